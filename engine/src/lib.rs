@@ -19,6 +19,7 @@
 
 pub mod apply;
 pub mod builtin;
+pub mod clocks;
 pub mod console;
 pub mod evaluation;
 pub mod event;

@@ -3,14 +3,11 @@
 //!
 //! It cannot change a host.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "events tell how long a host took, and its clock is compared with ours"
-)]
+#![expect(clippy::disallowed_methods, reason = "events tell how long a host took")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 use std::vec::IntoIter;
 
 pub use futures_util::future::join_all;
@@ -40,6 +37,13 @@ pub struct ObserveContext<'a> {
     pub env: &'a dyn Env,
     /// The receiver of progress events.
     pub events: &'a dyn Events,
+}
+
+impl ObserveContext<'_> {
+    /// Returns the time here, in milliseconds since 1970.
+    fn clock(&self) -> i64 {
+        self.env.now().saturating_mul(1000)
+    }
 }
 
 /// The most waves of questions. No real chain of data sources is longer.
@@ -102,19 +106,44 @@ pub async fn observe(
         }
         // Only data sources and imported objects can change what the configuration wants.
         let last = !import_id && questions.iter().all(|question| question.data.is_none());
-        let begun = clock();
+        let begun = context.clock();
         let answers = ask_all(&questions, look, events, &mut observed.failed).await;
-        let asked = begun..=clock();
+        let asked = begun..=context.clock();
         declared.extend(hosts_of(&questions, options.goal == Goal::RenewOnly));
         for (question, replies) in questions.into_iter().zip(answers) {
+            let replies = replies.map(|replies| without_moved(&question.asks, replies, options));
             settle(inputs, question, replies, &asked, &mut observed, diagnostics);
         }
         if last {
             break;
         }
     }
+    if options.goal == Goal::RenewOnly {
+        ask_for_clocks(&declared, context, &mut observed).await;
+    }
     refuse_without_hosts(&observed, &declared, diagnostics);
     diagnostics.reported().map(|()| observed)
+}
+
+/// Asks hosts for their time. A plan without a configuration has no data source that does so.
+async fn ask_for_clocks(
+    hosts: &BTreeSet<Host>,
+    context: ObserveContext<'_>,
+    observed: &mut Observed,
+) {
+    let begun = context.clock();
+    let reached = hosts.iter().filter(|host| !observed.failed.contains_key(host));
+    let ask = |host: &Host| exchange(host.clone(), vec![Query::Facts], context.look, &Silent);
+    let answers = join_all(reached.map(ask)).await;
+    let asked = begun..=context.clock();
+    for (host, answer) in answers {
+        match answer {
+            Ok(replies) => {
+                replies.iter().for_each(|facts| observed.wrong_clocks.compare(&host, facts, &asked))
+            }
+            Err(error) => drop(observed.failed.insert(host, error)),
+        }
+    }
 }
 
 /// Asks again about objects that had remarks, and returns the remarks that they have now.
@@ -312,12 +341,6 @@ fn anything_outside(inputs: &Inputs, state: &State) -> bool {
     })
 }
 
-/// Returns the time of the operator's clock, in milliseconds since 1970.
-fn clock() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-}
-
 fn questions(
     inputs: &Inputs,
     state: &State,
@@ -428,6 +451,21 @@ async fn exchange(
     (host, result)
 }
 
+/// Returns the replies as they will be when the command has moved its files away.
+fn without_moved(asks: &[Ask], mut replies: Vec<Reply>, options: &PlanOptions) -> Vec<Reply> {
+    for (ask, reply) in asks.iter().zip(&mut replies) {
+        if let Query::File { path, .. } = &ask.query
+            && options
+                .moved_away
+                .iter()
+                .any(|(host, moved)| *host == ask.host.name && moved == path)
+        {
+            *reply = Reply::Absent;
+        }
+    }
+    replies
+}
+
 fn settle(
     inputs: &Inputs,
     question: Question,
@@ -437,7 +475,10 @@ fn settle(
     diagnostics: &mut Diagnostics,
 ) {
     let Some(replies) = replies else { return };
-    let Question { addr, attrs, data, .. } = question;
+    let Question { addr, attrs, data, asks } = question;
+    for (ask, facts) in asks.iter().zip(&replies).filter(|(ask, _)| ask.query == Query::Facts) {
+        observed.wrong_clocks.compare(&ask.host, facts, asked);
+    }
     let Some(config) = data else {
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { return };
         let remarks = resource.remarks(&attrs, &replies).into_iter();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::InstanceAddr;
+use crate::clocks::WrongClocks;
 use crate::diag::Diagnostic;
 use crate::quorum::Peer;
 use crate::resource::{Registry, Seen};
@@ -27,6 +28,9 @@ pub struct Observed {
     /// Warnings and findings about what was seen, with the object that each is about.
     #[serde(skip)]
     pub remarks: Vec<(InstanceAddr, Diagnostic)>,
+    /// The hosts that have another time than this machine.
+    #[serde(skip)]
+    pub wrong_clocks: WrongClocks,
     /// Hosts that could not be read.
     #[serde(with = "pairs")]
     pub failed: BTreeMap<Host, WorldError>,

@@ -12,7 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Content, Expect, FileReply, Op, Query, Reply, StepResults, UnitReply, WantContent, WorldError,
+    Content, Expect, FileReply, Op, Query, Reply, Step, StepResults, UnitReply, WantContent,
+    WorldError,
 };
 use serde_json::Value as Json;
 
@@ -25,8 +26,8 @@ use quorate_engine::digest::sha256_hex;
 /// A simulation of the services on fake hosts. It sees their files, and answers questions to the
 /// services.
 pub trait Runner: Send + Sync {
-    /// A step was done on a host.
-    fn acted(&self, host: &str, world: &mut World);
+    /// A step was done on a host, and these files are not there any more.
+    fn acted(&self, host: &str, world: &mut World, removed: &[String]);
     /// A host is being asked.
     fn asked(&self, host: &str, world: &mut World);
     /// The answer to [`Query::Http`] or [`Query::Api`]; none where the test's own counts.
@@ -178,6 +179,14 @@ impl Fake {
         self.world().units.insert(name.to_owned(), Some(unit));
     }
 
+    /// Carries out steps that no trouble is meant for, or fails the test.
+    pub fn carry_out(&self, steps: &[Step]) {
+        let trouble = self.world().trouble.take();
+        let ops: Vec<Op> = steps.iter().map(|step| step.op.clone()).collect();
+        assert_eq!(self.run(&ops).failed, None);
+        self.world().trouble = trouble;
+    }
+
     /// Lets something happen after so many further steps.
     pub fn trouble(&self, after: usize, trouble: Trouble) {
         self.world().trouble = Some((after, trouble));
@@ -188,15 +197,21 @@ impl Fake {
         error::world("Fake host does not know this", detail, "")
     }
 
+    /// Lets the services catch up with their files before the host is asked.
+    fn catch_up(&self) {
+        if let Some(runner) = &self.runner {
+            runner.asked(&self.name, &mut self.world());
+        }
+    }
+
     fn answer(&self, query: &Query) -> Result<Reply, WorldError> {
         path::check_query(&self.name, query)?;
         let mut world = self.world();
         world.asked.push(query.clone());
-        if let Some(runner) = &self.runner {
-            runner.asked(&self.name, &mut world);
-            if let Some(answer) = runner.answer(&self.name, &world, query) {
-                return Ok(answer);
-            }
+        if let Some(runner) = &self.runner
+            && let Some(answer) = runner.answer(&self.name, &world, query)
+        {
+            return Ok(answer);
         }
         match query {
             Query::Facts => Ok(world.facts.clone().map_or(Reply::Absent, Reply::Value)),
@@ -286,6 +301,7 @@ impl Fake {
         if self.is_used(world, op) {
             return Err(error::step_failed(&self.name, &op.to_string(), "A process uses it"));
         }
+        let mut removed: Vec<String> = world.files.keys().cloned().collect();
         let reply = match (&self.runner, op) {
             (Some(runner), Op::Call { request, .. }) => {
                 let changed = runner.change(request).map(|()| Reply::Done);
@@ -294,7 +310,8 @@ impl Fake {
             _ => world.apply(op).map_err(|why| self.failure(op, why))?,
         };
         if let Some(runner) = &self.runner {
-            runner.acted(&self.name, world);
+            removed.retain(|path| !world.files.contains_key(path));
+            runner.acted(&self.name, world, &removed);
         }
         world.done.push(op.clone());
         match trouble {
@@ -339,6 +356,11 @@ impl World {
     pub fn put(&mut self, path: &str, file: FakeFile) {
         self.make_parents(path);
         self.files.insert(path.to_owned(), file);
+    }
+
+    /// Returns the text of a file.
+    pub fn text(&self, path: &str) -> Option<&str> {
+        std::str::from_utf8(&self.files.get(path)?.content).ok()
     }
 
     fn file(&self, path: &str, want: &WantContent) -> Result<Reply, String> {
@@ -518,6 +540,7 @@ impl World {
 impl Machine for Fake {
     async fn ask(&self, queries: &[Query]) -> Result<Answers, WorldError> {
         self.reachable()?;
+        self.catch_up();
         Ok(queries.iter().map(|query| self.answer(query)).collect())
     }
 
@@ -534,7 +557,11 @@ impl Machine for Fake {
 
     fn canned(&self, query: &Query) -> Option<Result<Reply, WorldError>> {
         let gone = matches!(self.world().trouble, Some((0, Trouble::Unreachable)));
-        Some(if gone { Err(self.unreachable()) } else { self.answer(query) })
+        if gone {
+            return Some(Err(self.unreachable()));
+        }
+        self.catch_up();
+        Some(self.answer(query))
     }
 
     fn is_simulated(&self) -> bool {

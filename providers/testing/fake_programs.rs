@@ -59,11 +59,7 @@ impl World {
                 self.copy(from, to);
                 self.files.remove(*from);
             }
-            // Of the expression only the last part counts here, which replaces a flag.
-            ["sed", "--in-place", change, path] => {
-                let flag = change.rsplit('#').nth(1).unwrap_or_default();
-                set(path, &format!("{flag}\n"));
-            }
+            ["sed", "--in-place", change, path] => self.edit_api_server(change, path),
             ["kubeadm", "join", ..] => set("/etc/kubernetes/kubelet.conf", "made by kubeadm"),
             [_, "snapshot", "restore", _, flags @ ..] => {
                 let flag = |name: &str| {
@@ -76,6 +72,17 @@ impl World {
             ["mv", "--no-target-directory", from, to] => self.rename(from, to),
             ["swapoff", "-a"] => set("/proc/swaps", "Filename Type Size Used Priority\n"),
             _ => {}
+        }
+    }
+
+    /// The last part of the expression replaces the flag, and those before it an annotation.
+    fn edit_api_server(&mut self, change: &str, path: &str) {
+        let flag = change.rsplit('#').nth(1).unwrap_or_default();
+        let former = self.text(path).and_then(|text| text.split_once('\n')).map(|(_, rest)| rest);
+        let annotation = change.rsplit_once("; ").map(|(first, _)| first).or(former);
+        let text = format!("{flag}\n{}", annotation.unwrap_or_default());
+        if let Some(file) = self.files.get_mut(path) {
+            file.content = text.into_bytes();
         }
     }
 

@@ -57,7 +57,19 @@ impl Simulation {
 
     /// Sets the time, from which on certificates count, and end.
     pub fn pass(&self, now: i64) {
-        self.inner().now = now;
+        self.inner().clocks.now = now;
+    }
+
+    /// Sets the clock of a host, or of the [`super::OPERATOR`], ahead of the true time.
+    pub fn set_clock(&self, machine: &str, seconds: i64) {
+        let mut inner = self.inner();
+        inner.clocks.ahead.insert(machine.to_owned(), seconds);
+        inner.elect("a clock was set");
+    }
+
+    /// Lets the members on these hosts, and no others, answer too late. They still vote.
+    pub fn overload(&self, hosts: impl IntoIterator<Item = String>) {
+        self.inner().overloaded = hosts.into_iter().collect();
     }
 
     /// Interrupts the network for a moment: all members have to let each other in again.
@@ -72,6 +84,7 @@ impl Simulation {
     pub fn kill(&self, host: &str) {
         let mut inner = self.inner();
         inner.dead.insert(host.to_owned());
+        inner.api_servers.remove(host);
         inner.processes.retain(|(of, _), _| of != host);
         inner.elect("a host died");
         // That was no step of ours.

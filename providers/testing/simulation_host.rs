@@ -19,13 +19,6 @@ impl Clone for Simulation {
     }
 }
 
-impl Process {
-    /// The folder on the host that has the data.
-    pub(super) fn data_dir(&self) -> String {
-        data_dir(&self.order, self.flag("data-dir"))
-    }
-}
-
 /// Returns where the host has the folder that a member knows by another path, if a manifest starts
 /// it.
 pub(super) fn data_dir(order: &str, told: &str) -> String {
@@ -51,9 +44,21 @@ impl Inner {
             Some(Reply::Processes(found.map(|(_, process)| process.pid).collect()))
         };
         match query {
+            Query::Facts if self.clocks.now != 0 => {
+                let clock = ("clock_ms", (self.clocks.on(host) * 1000).into());
+                Some(Reply::Value(crate::attrs::with(world.facts.as_ref()?, [clock])))
+            }
+            Query::Process { arguments, since: Some(_) }
+                if arguments.iter().any(|word| word == "kube-apiserver") =>
+            {
+                self.api_servers
+                    .get(host)?
+                    .is_older_than_its_cas(world)
+                    .then(|| Reply::Processes(Vec::new()))
+            }
             Query::Program { name } => numbers(&|_| name == "etcd"),
             Query::Locked { path } => {
-                numbers(&|process| *path == format!("{}/member/snap/db", process.data_dir()))
+                numbers(&|process| *path == format!("{}/member/snap/db", process.data_dir))
             }
             Query::File { path, .. } => {
                 let (pid, name) = path.strip_prefix("/proc/")?.split_once('/')?;

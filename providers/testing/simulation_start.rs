@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::simulation_trust::Papers;
-use super::{Etcd, Inner, Process, identity, minor, new_member, simulation_host};
+use super::{Etcd, Inner, Process, identity, minor, new_member, revision, simulation_host};
 use crate::etcd::api::Listed;
 use crate::etcd::restore::cluster_id;
 use crate::transport::fake::{FakeFile, World};
@@ -12,6 +12,7 @@ impl Inner {
     /// Starts a member by its flags and its data; none where real etcd would end.
     pub(super) fn begin(
         &mut self,
+        host: &str,
         order: String,
         flags: BTreeMap<String, String>,
         version: String,
@@ -36,7 +37,7 @@ impl Inner {
                     let own =
                         own.map_or_else(|| flag("initial-advertise-peer-urls"), str::to_owned);
                     self.restored_again(&cluster, &own);
-                    self.found(founders, &own, cluster)?
+                    self.found(founders, &own, cluster, token)?
                 }
                 None => text.split_once(' ').map(|(a, b)| (a.to_owned(), b.to_owned()))?,
             },
@@ -56,7 +57,21 @@ impl Inner {
         let pid = 1000 + self.started;
         let papers = Papers::read(&flags, world);
         let (follows, serves) = (false, false);
-        Some(Process { pid, order, flags, version, cluster, id, papers, follows, serves })
+        let (host, revision) = (host.to_owned(), revision(world, &data_dir));
+        Some(Process {
+            host,
+            data_dir,
+            revision,
+            pid,
+            order,
+            flags,
+            version,
+            cluster,
+            id,
+            papers,
+            follows,
+            serves,
+        })
     }
 
     /// A member can get the data of a snapshot twice. With data, nobody asks if it was there
@@ -84,11 +99,18 @@ impl Inner {
             return Some((cluster.clone(), id));
         }
         let cluster = identity(&urls.into_iter().collect::<Vec<_>>().join(","));
-        self.found(flags.get("initial-cluster")?, own, cluster)
+        self.found(flags.get("initial-cluster")?, own, cluster, "")
     }
 
     /// A member founds a cluster with others: `a=https://10.0.0.10:2380,b=...`.
-    fn found(&mut self, founders: &str, own: &str, cluster: String) -> Option<(String, String)> {
+    fn found(
+        &mut self,
+        founders: &str,
+        own: &str,
+        cluster: String,
+        token: &str,
+    ) -> Option<(String, String)> {
+        let identity = |url: &str| identity(&format!("{url}{token}"));
         let all = founders.split(',').filter_map(|one| one.split_once('='));
         let founders = all
             .map(|(name, url)| Listed { name: name.to_owned(), ..new_member(identity(url), url) });

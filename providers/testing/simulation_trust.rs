@@ -1,12 +1,64 @@
-//! TLS among members in memory, and between them and their clients: who is trusted, and until when.
+//! TLS among members in memory, and between them and their clients: who is trusted, and when.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 
-use crate::tls::bundle;
+use crate::tls::Certificate;
 use crate::transport::fake::World;
 
-/// Texts that are compared once: the CAs, the certificate, and until when it is trusted by them.
-pub(super) type Judged = BTreeMap<(String, String), Option<i64>>;
+/// The time in which a certificate is accepted, in seconds since 1970; none if it never is.
+type Period = Option<Range<i64>>;
+
+thread_local! {
+    /// The periods by the texts of the CAs and of the certificate. Checking a signature takes long.
+    static PERIODS: RefCell<HashMap<(String, String), Period>> = RefCell::default();
+}
+
+/// One side of a handshake.
+#[derive(Clone, Copy)]
+pub(super) struct Side<'a> {
+    pub trusts: &'a str,
+    pub shows: &'a str,
+    /// The time on its clock, in seconds since 1970.
+    pub now: i64,
+}
+
+impl Side<'_> {
+    /// Connects to the other side, or returns the error that a client gets.
+    pub fn connect(self, server: Side<'_>) -> Result<(), &'static str> {
+        match (self.accepts(server.shows), server.accepts(self.shows)) {
+            (false, _) => Err("invalid peer certificate"),
+            (_, false) => Err("received fatal alert: BadCertificate"),
+            _ => Ok(()),
+        }
+    }
+
+    /// Tests that set no time, or have no certificates, are about something else. One that is gone
+    /// finishes no handshake.
+    fn accepts(self, shown: &str) -> bool {
+        if self.now == 0
+            || !self.trusts.contains("BEGIN CERTIFICATE")
+            || !shown.is_empty() && !shown.contains("BEGIN")
+        {
+            return true;
+        }
+        PERIODS.with_borrow_mut(|periods| {
+            let known = periods.entry((self.trusts.to_owned(), shown.to_owned()));
+            let known = known.or_insert_with(|| period(self.trusts, shown));
+            known.as_ref().is_some_and(|period| period.contains(&self.now))
+        })
+    }
+}
+
+/// Returns the time in which both a certificate and the CA that issued it are valid.
+fn period(cas: &str, leaf: &str) -> Period {
+    let (cas, leaf) = (Certificate::bundle(cas).ok()?, Certificate::from_pem(leaf).ok()?);
+    let ca = cas.iter().find(|ca| leaf.verify_issued_by(ca).is_ok())?.info().ok()?;
+    let leaf = leaf.info().ok()?;
+    let (begin, end) = (ca.not_before.max(leaf.not_before), ca.not_after.min(leaf.not_after));
+    Some(begin.unix_timestamp()..end.unix_timestamp())
+}
 
 /// The files of a member, for its clients and for the other members.
 #[derive(Clone, Default)]
@@ -19,8 +71,8 @@ pub(super) struct Papers {
 
 impl Papers {
     pub fn read(flags: &BTreeMap<String, String>, world: &World) -> Papers {
-        let trusts =
-            ["trusted-ca-file", "peer-trusted-ca-file"].map(|flag| text(flags, flag, world));
+        let trusts = ["trusted-ca-file", "peer-trusted-ca-file"];
+        let trusts = trusts.map(|flag| text(flags, flag, world).to_owned());
         let mut papers = Papers { trusts, ..Papers::default() };
         papers.renew(flags, world);
         papers
@@ -30,44 +82,36 @@ impl Papers {
     pub fn renew(&mut self, flags: &BTreeMap<String, String>, world: &World) -> bool {
         let shows = ["cert-file", "peer-cert-file"].map(|flag| text(flags, flag, world));
         let is_new = shows != self.shows;
-        self.shows = shows;
+        if is_new {
+            self.shows = shows.map(str::to_owned);
+        }
         is_new
     }
 
-    /// True if two members let each other in.
-    pub fn know(&self, other: &Papers, now: i64, judged: &mut Judged) -> bool {
-        accepts(&self.trusts[1], &other.shows[1], now, judged)
-            && accepts(&other.trusts[1], &self.shows[1], now, judged)
+    pub fn for_clients(&self, now: i64) -> Side<'_> {
+        Side { trusts: &self.trusts[0], shows: &self.shows[0], now }
     }
 
-    /// The words of a client that does not get in with these CAs and this certificate.
-    pub fn refuse(&self, ca: &str, shows: &str, now: i64, judged: &mut Judged) -> Option<String> {
-        if !accepts(ca, &self.shows[0], now, judged) {
-            return Some("invalid peer certificate".to_owned());
-        }
-        let is_known = accepts(&self.trusts[0], shows, now, judged);
-        (!is_known).then(|| "received fatal alert: BadCertificate".to_owned())
+    pub fn for_peers(&self, now: i64) -> Side<'_> {
+        Side { trusts: &self.trusts[1], shows: &self.shows[1], now }
     }
 }
 
-fn text(flags: &BTreeMap<String, String>, flag: &str, world: &World) -> String {
-    let file = flags.get(flag).and_then(|path| world.files.get(path));
-    file.map_or_else(String::new, |file| String::from_utf8_lossy(&file.content).into_owned())
+fn text<'w>(flags: &BTreeMap<String, String>, flag: &str, world: &'w World) -> &'w str {
+    flags.get(flag).and_then(|path| world.text(path)).unwrap_or_default()
 }
 
-/// Tests that set no time, or have no certificates, are about something else. One that is gone
-/// finishes no handshake.
-fn accepts(trusts: &str, shows: &str, now: i64, judged: &mut Judged) -> bool {
-    if now == 0
-        || !trusts.contains("BEGIN CERTIFICATE")
-        || !shows.is_empty() && !shows.contains("BEGIN")
-    {
-        return true;
+/// The true time, and the clocks that differ from it.
+#[derive(Clone, Default)]
+pub(super) struct Clocks {
+    /// In seconds since 1970, or 0 in tests that set no time.
+    pub now: i64,
+    /// The seconds by which the clock of a machine is ahead, by its name.
+    pub ahead: BTreeMap<String, i64>,
+}
+
+impl Clocks {
+    pub fn on(&self, machine: &str) -> i64 {
+        self.now + self.ahead.get(machine).unwrap_or(&0)
     }
-    let until = || {
-        let end = bundle::last_end(trusts).min(bundle::last_end(shows));
-        end.filter(|_| bundle::trusts(trusts, shows))
-    };
-    let known = judged.entry((trusts.to_owned(), shows.to_owned())).or_insert_with(until);
-    known.is_some_and(|end| now < end)
 }

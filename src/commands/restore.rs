@@ -140,8 +140,13 @@ impl Restoring<'_> {
             (self.maintenance.locked.state(), &self.work.session.inputs.registry);
         let all: BTreeSet<Host> = known_hosts(state, registry).collect();
         let all: Vec<Host> = all.into_iter().collect();
-        let (before, api_servers) =
+        let (before, mut api_servers) =
             tokio::join!(before(hosts, members), api_servers::find(hosts, &all, &used));
+        let own = self.cluster.name.to_string();
+        if state.restores.iter().any(|(of, record)| **of != *own && !record.is_over) {
+            // The others may have been stopped for that cluster.
+            api_servers.retain(|server| server.uses(&used));
+        }
         Found { before, api_servers }
     }
 
@@ -149,7 +154,10 @@ impl Restoring<'_> {
     async fn replace(&mut self, found: Found, origin: Origin) -> Result<Exit, Stop> {
         facts::has_room(&found.before, origin.snapshot.size)?;
         let restore = self.restore(&origin, &found.before);
-        let options = PlanOptions { restore: Some(Arc::new(restore.clone())), ..self.options() };
+        let options = PlanOptions {
+            restore: Some(Arc::new(restore.clone())),
+            ..self.options(&found.api_servers)
+        };
         let (planning, schedule) = self.plan(&options).await?;
         if planning.plan.is_quiet() {
             return Err(facts::nobody_begins_again().into());
@@ -173,14 +181,15 @@ impl Restoring<'_> {
         let foreign: BTreeSet<Text> =
             before.foreign(&record).map(|member| member.name.clone()).collect();
         let question = if foreign.is_empty() { &TAKE_BACK } else { &JOIN };
-        let options = PlanOptions { rejoin: Some(foreign), ..self.options() };
+        // The API servers beside the others go on.
+        let is_foreign = |host: &Host| before.foreign(&record).any(|member| member.host == *host);
+        api_servers.retain(|server| server.is_stopped || is_foreign(&server.host));
+        let options = PlanOptions { rejoin: Some(foreign), ..self.options(&api_servers) };
         let (planning, schedule) = self.plan(&options).await?;
         self.put_two_clusters(&record, &before)?;
         self.approve(&planning.plan, question).await?;
         self.save_foreign(&before, &record).await?;
-        // The API servers beside the others go on.
-        let is_foreign = |host: &Host| before.foreign(&record).any(|member| member.host == *host);
-        api_servers.retain(|server| server.is_stopped || is_foreign(&server.host));
+
         self.carry_out(planning, schedule, &api_servers, record).await
     }
 
@@ -339,9 +348,11 @@ impl Restoring<'_> {
         all
     }
 
-    fn options(&self) -> PlanOptions {
+    /// The options of a plan that is carried out while these API servers are stopped.
+    fn options(&self, stopped: &[ApiServer]) -> PlanOptions {
+        let moved_away = stopped.iter().map(ApiServer::place).collect();
         let extent = Extent::Only(vec![self.cluster.name.clone()]);
-        PlanOptions { extent, ..PlanOptions::from(Goal::Converge) }
+        PlanOptions { extent, moved_away, ..PlanOptions::from(Goal::Converge) }
     }
 
     async fn plan(&mut self, options: &PlanOptions) -> Result<(Planning, Schedule), Stop> {

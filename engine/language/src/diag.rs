@@ -77,6 +77,16 @@ pub enum NextStep {
     },
     /// Put back the state that knows the objects that are there.
     PutStateBack,
+    /// Import files that are in the way, unless another state knows them.
+    Import {
+        /// The address and the id of each object.
+        objects: BTreeSet<(String, String)>,
+    },
+    /// Import the object that the message is about.
+    ImportObject {
+        /// Its id.
+        id: String,
+    },
     /// Run `quorate restore`. One that was interrupted goes on with the same snapshot.
     Restore,
     /// Wipe a host before it is used again.

@@ -51,6 +51,16 @@ impl<'a> Dependencies<'a> {
         objects.map(counterpart).collect()
     }
 
+    /// True if a block has instances only for some others of an instance's own block, by their keys.
+    pub fn is_for_siblings(&self, of: NodeRef, on: NodeRef) -> bool {
+        let (NodeRef::Instance(of), NodeRef::Block(node, module)) = (of, on) else { return false };
+        let both =
+            self.tables.instances(of.node, of.module).zip(self.tables.instances(node, module));
+        both.is_some_and(|(own, other)| {
+            other.keys.iter().all(|key| key.as_ref().is_some_and(|key| own.find(key).is_some()))
+        })
+    }
+
     fn objects(&self, of: NodeRef) -> BTreeSet<NodeRef> {
         let mut objects = BTreeSet::new();
         for on in self.tables.deps(of).iter().copied().chain(self.unsaid(of)) {

@@ -55,6 +55,10 @@ pub struct PlanOptions {
     /// This is set, and may be empty, if an interrupted restore is completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejoin: Option<BTreeSet<Text>>,
+    /// The files that the command moves away before it carries out the plan, each with the name of
+    /// its host. The plan is made as if they were gone already.
+    #[serde(skip)]
+    pub moved_away: BTreeSet<(Text, String)>,
     /// The objects that the command line imports, with their ids.
     #[serde(skip)]
     pub import: BTreeMap<InstanceAddr, Text>,

@@ -56,13 +56,13 @@ pub enum Heard {
     Silent,
     /// There is data of a member in a folder that represents a host. It is assumed to run.
     Staged,
-    /// It runs, but refuses to list the members.
+    /// It runs, but refuses to list the members, or does not answer in time.
     Refuses {
         /// The reason that it gives.
         why: Text,
         /// The time at which the last CA that it trusts expires, in seconds since 1970.
         trusted_until: i64,
-        /// True if it follows a leader, so that its vote counts.
+        /// True if it is known to follow a leader, so that its vote counts.
         follows: bool,
     },
     /// It answers.
@@ -235,7 +235,8 @@ impl ServiceStatus {
             return refuses;
         }
         if let Some(cluster) = running(said, &views).or_else(|| in_folders(said)) {
-            return ServiceStatus::Runs(cluster);
+            let unclear = said.iter().filter(|said| is_unclear(said, &cluster)).find_map(refusal);
+            return unclear.unwrap_or(ServiceStatus::Runs(cluster));
         }
         let those = |heard: Option<Heard>| -> Vec<Text> {
             said.iter().filter(|said| said.heard == heard).map(|said| said.name.clone()).collect()
@@ -274,6 +275,14 @@ fn mark_dropped_founders(
         let is_dropped = names(&stored, &member.peer_url) && !names(&wanted, &member.peer_url);
         member.left_over |= is_dropped && !member.healthy && !is_object(member);
     }
+}
+
+/// True if a member runs, and the others cannot say what depends on it. If they do not list it, it
+/// may serve another cluster. If too few are seen to follow their leader, it may be one that does.
+fn is_unclear(said: &Said, cluster: &Cluster) -> bool {
+    let Some(Heard::Refuses { follows, .. }) = said.heard else { return false };
+    cluster.listed(&said.name, &said.peer_url, &[]).is_none()
+        || !follows && cluster.healthy() < cluster.quorum()
 }
 
 fn refusal(said: &Said) -> Option<ServiceStatus> {

@@ -119,11 +119,12 @@ impl Session<'_> {
             let status = self.ask(Call::Status, endpoint).await?;
             match (api::members(Some(&members)), api::status(Some(&status))) {
                 (Ok(list), Ok(status)) => {
+                    let concerns_all = change.concerns_all(&list.members, &status);
                     let mut all = vec![status];
                     let others = list.members.iter().filter(|m| m.id != list.header.member_id);
                     // One that has never started has no URL: it does not answer.
                     let others = others.filter(|other| !other.client_urls.is_empty());
-                    for other in others.filter(|_| change.concerns_all()) {
+                    for other in others.filter(|_| concerns_all) {
                         let status = self.ask(Call::Status, other.client_url()).await?;
                         all.extend(api::status(Some(&status)));
                     }

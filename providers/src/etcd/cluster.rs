@@ -246,12 +246,20 @@ fn claimed(prior: &Value) -> Option<String> {
     prior.cluster_id().filter(|_| prior.version().is_none())
 }
 
+/// Returns the members that have answered with their status when the cluster was looked at.
+fn statuses<'m>(
+    members: &'m [Member],
+    replies: &[Reply],
+) -> impl Iterator<Item = (&'m Member, Status)> {
+    let replies = replies.iter().skip(watched(members).count());
+    let asked = members.iter().filter(|member| member.is_asked()).zip(replies);
+    asked.filter_map(|(member, reply)| Some((member, api::status(Some(reply)).ok()?)))
+}
+
 /// The lowest version among the members, if all of them say that they belong to this cluster.
 fn common_version(id: &str, members: &[Member], replies: &[Reply]) -> Option<String> {
     let asked = members.iter().filter(|member| member.is_asked()).count();
-    let statuses = replies.iter().skip(watched(members).count()).take(asked);
-    let statuses: Vec<Status> =
-        statuses.filter_map(|reply| api::status(Some(reply)).ok()).collect();
+    let statuses: Vec<Status> = statuses(members, replies).map(|(_, status)| status).collect();
     let is_whole = asked > 0 && statuses.len() == asked;
     let agree = is_whole && statuses.iter().all(|status| status.header.cluster_id == id);
     let versions = statuses.into_iter().map(|status| status.version).filter(|_| agree);
@@ -468,10 +476,21 @@ fn unhealthy(attrs: &Value, replies: &[Reply]) -> Option<Diagnostic> {
         is_well(reply).err().map(|why| format!("{} {why}.", member.name))
     };
     let members = members(attrs);
-    let complaints: Vec<String> = watched(&members).zip(replies).filter_map(complaint).collect();
+    let complaints = watched(&members).zip(replies).filter_map(complaint);
+    let complaints: Vec<String> = complaints.chain(strangers(&members, replies)).collect();
     let help = "A member that has just started needs some seconds. `quorate status` shows how all members are.";
     let warning = || Diagnostic::warning("Members are not healthy", complaints.join("\n"));
     (!complaints.is_empty()).then(|| warning().help(help))
+}
+
+/// Names the members that are in another cluster than the first one that answers. Each of them can
+/// be healthy, as a majority is that comes back after a restore.
+fn strangers(members: &[Member], replies: &[Reply]) -> Vec<String> {
+    let mut said =
+        statuses(members, replies).map(|(member, status)| (&member.name, status.header.cluster_id));
+    let Some((first, cluster)) = said.next() else { return Vec::new() };
+    let others = said.filter(|(_, own)| *own != cluster);
+    others.map(|(name, _)| format!("{name} is in another cluster than {first}.")).collect()
 }
 
 fn unstarted(member: &Listed) -> Diagnostic {

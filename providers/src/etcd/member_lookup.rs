@@ -84,6 +84,9 @@ pub(super) fn heard(object: &Value, founders: Option<usize>, replies: &[Reply]) 
         // Without metrics nobody knows how it is, and it is taken for a member that votes.
         let until = if metrics.is_some() { trusted_until(replies.get(3)) } else { i64::MAX };
         Heard::Refuses { why, trusted_until: until, follows: follows != Some(false) }
+    } else if matches!(metrics, Some(Reply::Failed(_))) {
+        // Nobody listens where a member is down. One that is only slow still votes.
+        Heard::Refuses { why, trusted_until: i64::MAX, follows: false }
     } else {
         Heard::Silent
     }

@@ -157,7 +157,11 @@ impl Change {
     }
 
     /// Returns true if every member must be asked for its status, and not only one that answers.
-    pub(super) fn concerns_all(&self) -> bool {
+    pub(super) fn concerns_all(&self, members: &[Listed], status: &Status) -> bool {
+        if let Change::MoveLeader { member } = self {
+            return named(members, member)
+                .is_some_and(|own| Some(&own.id) == status.leader.as_ref());
+        }
         matches!(
             self,
             Change::StepDown { .. }
@@ -192,7 +196,7 @@ impl Change {
             Change::Compact => space::compact(members, status),
             Change::Defragment { member } => space::defragment(member, members, all),
             Change::ClearNoSpace { quota } => space::clear_alarm(*quota, members, all),
-            Change::MoveLeader { member } => move_leader(member, members, status),
+            Change::MoveLeader { member } => move_leader(member, members, all),
             Change::AddLearner { peer_url, others, .. } => add(peer_url, others, members, status),
             Change::Promote { member, peer_url } => match at(members, peer_url) {
                 Some(found) if !found.is_learner => Next::Done,
@@ -268,11 +272,15 @@ fn post(
     at_leader(members, status, |_, endpoint| Next::Post { endpoint, path, body })
 }
 
-fn move_leader(member: &str, members: &[Listed], status: &Status) -> Next {
-    at_leader(members, status, |leader, endpoint| {
-        let can_lead = |other: &&Listed| {
-            other.id != leader.id && !other.is_learner && !other.client_urls.is_empty()
-        };
+/// The successor is one that follows the leader: etcd takes no writes while it waits for one that
+/// is down (go.etcd.io/raft: raft.go, `leadTransferee`).
+fn move_leader(member: &str, members: &[Listed], all: &[Status]) -> Next {
+    let follows = |other: &Listed| {
+        all.iter().any(|status| status.header.member_id == other.id && status.leader.is_some())
+    };
+    at_leader(members, &all[0], |leader, endpoint| {
+        let can_lead =
+            |other: &&Listed| other.id != leader.id && !other.is_learner && follows(other);
         match members.iter().find(can_lead) {
             Some(successor) if leader.name == member => {
                 let body = json!({ "targetID": decimal(&successor.id) });

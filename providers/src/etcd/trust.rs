@@ -6,6 +6,7 @@
 //! A CA is exchanged in three plans, each applied before the next is made: the members trust both,
 //! the new one issues certificates, the members trust the new one alone.
 
+mod api_servers;
 mod messages;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +17,10 @@ use quorate_engine::resource::{Outcome, Rule};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Op, Step};
 
+use api_servers::{ApiServer, FOLLOWERS};
 use messages::{
-    exchange, issuing_stage, not_heard, not_issued_again, not_let_in, not_trusted, renewed_first,
-    restored_with_other_cas, still_read,
+    exchange, issuing_stage, learns_nothing, not_heard, not_issued_again, not_let_in,
+    not_restarted, not_trusted, renewed_first, restored_with_other_cas, still_read,
 };
 
 use super::data::Data;
@@ -38,7 +40,7 @@ pub struct TrustedCa;
 
 impl Rule for TrustedCa {
     fn kinds(&self) -> &'static [&'static str] {
-        &["pki_certificate", "etcd_static_pod", "etcd_service", "pki_ca", "host_file"]
+        &["pki_certificate", "etcd_static_pod", "etcd_service", "pki_ca", "host_file", FOLLOWERS]
     }
 
     fn check(&self, objects: &[Outcome<'_>], now: i64) -> Vec<Diagnostic> {
@@ -77,6 +79,7 @@ struct Member<'o> {
 /// The members of one cluster, in a plan.
 struct Cluster<'p, 'o> {
     members: Vec<Member<'o>>,
+    api_servers: Vec<ApiServer<'o>>,
     objects: &'p [Outcome<'o>],
 }
 
@@ -101,7 +104,12 @@ fn clusters<'p, 'o>(objects: &'p [Outcome<'o>]) -> Vec<Cluster<'p, 'o>> {
         };
         match clusters.iter_mut().find(|cluster| cluster.members.iter().any(is_peer)) {
             Some(cluster) => cluster.members.push(member),
-            None => clusters.push(Cluster { members: vec![member], objects }),
+            None => {
+                let beside =
+                    objects.iter().filter(|object| object.addr.module == member.addr.module);
+                let api_servers = beside.flat_map(ApiServer::all_of).collect();
+                clusters.push(Cluster { members: vec![member], api_servers, objects });
+            }
         }
     }
     clusters
@@ -285,7 +293,7 @@ impl Cluster<'_, '_> {
         let is_certificate = |object: &&Outcome<'_>| &*object.addr.block.kind == "pki_certificate";
         // With another program, all of them can go.
         let now_in_use: Vec<&Outcome<'_>> = (self.objects.iter().filter(is_certificate))
-            .filter(|object| object.before.is_some_and(|c| self.members.iter().any(|m| m.uses(c))))
+            .filter(|object| object.before.is_some_and(|c| self.uses(c)))
             .collect();
         let in_use = now_in_use.iter().copied().filter(|object| object.after.is_some());
         let in_use: Vec<&Outcome<'_>> = in_use.collect();
@@ -321,7 +329,11 @@ impl Cluster<'_, '_> {
         if strangers.max(lost) > 0 {
             return vec![self.exchanged(strangers.max(lost))];
         }
-        if let Some(refused) = issued.iter().find_map(|after| self.cut_off_by(after)) {
+        let misses =
+            |after: &&Value| self.cut_off_by(after).or_else(|| self.unknown_to_api_server(after));
+        if let Some(refused) =
+            issued.iter().find_map(misses).or_else(|| self.new_ca_beside_as_found())
+        {
             return vec![refused];
         }
         let untrusted = self.untrusted(in_use.iter().copied());
@@ -330,6 +342,37 @@ impl Cluster<'_, '_> {
         }
         let issuer = reissued.first().and_then(|object| issuer(object.after));
         self.trust_stage().or(issuer.map(issuing_stage)).into_iter().collect()
+    }
+
+    /// True if a member or an API server shows a certificate.
+    fn uses(&self, certificate: &Value) -> bool {
+        self.members.iter().any(|member| member.uses(certificate))
+            || self.api_servers.iter().any(|server| server.uses(certificate))
+    }
+
+    /// Refuses a certificate of a CA that an API server has not read yet.
+    fn unknown_to_api_server(&self, certificate: &Value) -> Option<Diagnostic> {
+        let issuer = issuer(Some(certificate))?;
+        let server = self.api_servers.iter().find(|server| !server.has_read(issuer))?;
+        Some(not_restarted(&server.host).maybe_next(self.trust_first(false)))
+    }
+
+    /// Refuses to make a CA while a member cannot learn of it, whichever part the plan covers.
+    fn new_ca_beside_as_found(&self) -> Option<Diagnostic> {
+        let left = self.as_found()?;
+        let is_new = |of: &Outcome<'_>| {
+            &*of.addr.block.kind == "pki_ca" && of.before.is_none() && !of.steps.is_empty()
+        };
+        let mut new = self.objects.iter().filter(|of| is_new(of)).map(|of| of.addr.config());
+        let mut in_use =
+            self.objects.iter().filter(|of| of.before.is_some_and(|own| left.uses(own)));
+        let issuers = in_use.next()?.made_from;
+        new.any(|block| issuers.contains(&block)).then(|| learns_nothing(left.after))
+    }
+
+    /// Returns a member that stays as it was found.
+    fn as_found(&self) -> Option<&Member<'_>> {
+        self.members.iter().find(|member| AsFound::of(member.after).as_found() == Some(true))
     }
 
     /// Returns the new certificates that members will use, and whose CA may be new to them.
@@ -416,9 +459,12 @@ impl Cluster<'_, '_> {
     fn untrusted<'p>(&self, of: impl Iterator<Item = &'p Outcome<'p>>) -> Vec<Diagnostic> {
         let leaves: Vec<&str> =
             of.filter_map(|object| attrs::text(object.before?, "certificate_pem")).collect();
-        (self.members.iter())
-            .filter(|member| member.next.is_none() && !self.keeps_trust(member, &leaves))
-            .map(not_trusted)
+        let members = self.members.iter().filter(|member| member.next.is_none());
+        let members = members.map(|member| (&member.host, &*member.ca_file));
+        let api_servers = self.api_servers.iter().map(|server| (&server.host, server.ca_file));
+        let files: BTreeSet<(&Host, &str)> = members.chain(api_servers).collect();
+        let lost = files.into_iter().filter(|(host, file)| !self.keeps_trust(host, file, &leaves));
+        lost.map(|(host, file)| not_trusted(host, file).maybe_next(self.trust_first(false)))
             .collect()
     }
 
@@ -458,10 +504,7 @@ impl Cluster<'_, '_> {
     /// if `is_new_first`.
     fn trust_first(&self, is_new_first: bool) -> Option<NextStep> {
         // One that stays as it was found learns nothing.
-        let mut left =
-            self.members.iter().filter(|of| AsFound::of(of.after).as_found() == Some(true));
-        let left = left.find_map(|member| Inputs::of(member.after).name());
-        if let Some(value) = left {
+        if let Some(value) = self.as_found().and_then(|member| Inputs::of(member.after).name()) {
             return Some(NextStep::TakeOut { argument: "as_found", value });
         }
         let (before, after) = self.learned()?;
@@ -501,9 +544,8 @@ impl Cluster<'_, '_> {
         })
     }
 
-    /// True if the file that a member trusts still holds the CAs of all certificates in use.
-    fn keeps_trust(&self, member: &Member<'_>, leaves: &[&str]) -> bool {
-        let ca_file = &member.ca_file;
+    /// True if a file of trusted CAs still holds the CAs of all certificates in use.
+    fn keeps_trust(&self, host: &Host, ca_file: &str, leaves: &[&str]) -> bool {
         let trusts = |text: &str| leaves.iter().all(|leaf| bundle::trusts(text, leaf));
         let is_kept = |object: &Outcome<'_>, step: &Step| match &step.op {
             Op::WriteFile { path, content: Content::Plain(text), .. } if path == ca_file => {
@@ -515,7 +557,7 @@ impl Cluster<'_, '_> {
             _ => true,
         };
         self.objects.iter().all(|object| {
-            let mut here = object.steps.iter().filter(|s| s.host.as_ref() == Some(&member.host));
+            let mut here = object.steps.iter().filter(|s| s.host.as_ref() == Some(host));
             here.all(|step| is_kept(object, step))
         })
     }

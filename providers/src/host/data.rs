@@ -12,6 +12,7 @@
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
+use quorate_engine::clocks::minutes_ahead;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{DataSource, Refusal};
 use quorate_engine::schema::{Attr, Schema};
@@ -180,8 +181,7 @@ impl DataSource for HostData {
 
 /// The offset of a host's clock that was read at some time while the host was asked.
 fn offset(clock: i64, asked: &RangeInclusive<i64>) -> i64 {
-    let ahead = clock - clock.clamp(*asked.start(), *asked.end());
-    ahead / CLOCK_STEP_MS * CLOCK_STEP_MS
+    minutes_ahead(clock, asked) * CLOCK_STEP_MS
 }
 
 #[cfg(test)]

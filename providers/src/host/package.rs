@@ -24,6 +24,7 @@ use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 
+use super::as_found::{self, AsFound};
 use super::{place, steps};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -51,7 +52,7 @@ pub struct HostPackage;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let doc = "Packages that are installed on a host with apt.";
-    Schema::new("host_package", 0, doc, Packages::schema())
+    Schema::new("host_package", 0, doc, [Packages::schema(), AsFound::schema()].concat())
 });
 
 impl Resource for HostPackage {
@@ -98,6 +99,9 @@ impl Resource for HostPackage {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        if let Some(kept) = as_found::keep(request, &[]) {
+            return Ok(kept);
+        }
         let wanted = Packages::read(request.proposed)?;
         if wanted.host.is_folder() {
             let none = wanted.names.into_iter().map(|name| (name, Given::from(None::<String>)));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::observe::join_all;
+use quorate_engine::value::Text;
 use quorate_engine::world::{Content, Host, Look, Query, Reply, Step, WantContent, WorldError};
 
 use super::node::{self, MANIFEST, STOPPED};
@@ -39,6 +40,19 @@ impl ApiServer {
         self.moved(STOPPED, MANIFEST)
     }
 
+    /// The name of its host, and the file that is gone while it is stopped.
+    pub fn place(&self) -> (Text, String) {
+        (self.host.name.clone(), MANIFEST.to_owned())
+    }
+
+    /// True if it uses one of these members, each known by its host and its client URL.
+    pub fn uses(&self, members: &[(Host, String)]) -> bool {
+        let text = String::from_utf8_lossy(&self.manifest);
+        // kubeadm has an API server use the member beside it by the loopback address.
+        let is_beside = |host: &Host| *host == self.host && is_stacked(&text);
+        members.iter().any(|(host, url)| text.contains(url) || is_beside(host))
+    }
+
     fn moved(&self, from: &str, to: &str) -> Vec<Step> {
         let content = Content::Plain(self.manifest.clone());
         vec![node::write(&self.host, to, content), files::remove(&self.host, from)]
@@ -64,21 +78,16 @@ impl ApiServer {
     }
 }
 
-/// Finds the API servers that use one of these members, each known by its host and its client URL.
-/// Hosts that do not answer have none.
+/// Finds the API servers that use one of these members, and those that an earlier run has stopped:
+/// their members may have left since. Hosts that do not answer have none.
 pub async fn find(look: &dyn Look, hosts: &[Host], members: &[(Host, String)]) -> Vec<ApiServer> {
     let found = join_all(hosts.iter().map(|host| manifest(look, host))).await;
-    let uses = |server: &ApiServer| {
-        let text = String::from_utf8_lossy(&server.manifest);
-        // kubeadm has an API server use the member beside it by the loopback address.
-        let is_beside = |host: &Host| *host == server.host && is_stacked(&text);
-        members.iter().any(|(host, url)| text.contains(url) || is_beside(host))
-    };
+
     let servers = hosts.iter().zip(found).filter_map(|(host, found)| {
         let (is_stopped, manifest) = found?;
         Some(ApiServer { host: host.clone(), is_stopped, manifest })
     });
-    servers.filter(uses).collect()
+    servers.filter(|server| server.is_stopped || server.uses(members)).collect()
 }
 
 /// The manifest, and true if it is not where kubelet sees it.

@@ -59,7 +59,7 @@ fn check(follower: &Outcome<'_>, objects: &[Outcome<'_>]) -> Option<Diagnostic> 
     let beside = || members.iter().filter(|member| is.values().any(|node| is_on(member, node)));
     let follows = follower.after.map(UsedEtcd::of);
     let is_stacked = follows.is_some_and(|follows| follows.stacked() == Some(true));
-    let was_external = UsedEtcd::of(follower.before?).stacked() == Some(false);
+    let was_external = UsedEtcd::read(follower.before?).is_ok_and(|etcd| !etcd.has_members());
     let comes = || beside().find(|member| member.before.is_none() && !member.steps.is_empty());
     let had_none = beside().all(|member| member.before.is_none());
     (new.map(|name| untold(name)))

@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::resource::{
     Awaited, DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen,
@@ -109,7 +109,8 @@ impl Resource for KubeadmExternalEtcd {
                 steps::ask(&node.host, etcd.api_server(node).readiness()),
             ]
         };
-        etcd.reached().flat_map(questions).collect()
+        let stopped = etcd.reached().map(|(_, node)| files::ask_secret(&node.host, node::STOPPED));
+        etcd.reached().flat_map(questions).chain(stopped).collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
@@ -152,7 +153,11 @@ impl Resource for KubeadmExternalEtcd {
         let help = "Quorate cannot tell when such an API server is ready, and cannot change its etcd. Correct its address in \
                     `control_planes` or `api_server_port`, or renew the certificates of kubeadm.";
         let warning = Diagnostic::warning("API servers do not let Quorate in", refused.join("\n"));
-        (!refused.is_empty()).then(|| warning.help(help)).into_iter().collect()
+        (!refused.is_empty())
+            .then(|| warning.help(help))
+            .into_iter()
+            .chain(etcd.stopped(replies))
+            .collect()
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -177,7 +182,11 @@ impl Resource for KubeadmExternalEtcd {
         let after = attrs::with(request.proposed, [UsedEtcd::etcd_servers(servers)]);
         Ok(Planned {
             notes: Some(note).filter(|_| !names.is_empty()).into_iter().collect(),
-            warnings: prior.and_then(|prior| wanted.end_of_way_back(&prior)).into_iter().collect(),
+            warnings: prior
+                .iter()
+                .flat_map(|prior| [wanted.end_of_way_back(prior), wanted.untold(prior, &found)])
+                .flatten()
+                .collect(),
             ..Planned::new(after, steps)
         })
     }
@@ -270,8 +279,34 @@ impl UsedEtcd {
         self.api_server(node).tell(&node.host, external)
     }
 
+    /// Names the API servers that a restore has stopped, and not started again.
+    fn stopped(&self, replies: &[Reply]) -> Option<Diagnostic> {
+        let replies = replies.iter().skip(self.reached().count() * QUESTIONS);
+        let stopped = self.reached().zip(replies).filter(|(_, file)| **file != Reply::Absent);
+        let names: Vec<&str> = stopped.map(|((name, _), _)| name.as_str()).collect();
+        let detail = format!(
+            "A restore has stopped them, and did not start them again: {}.",
+            names.join(", ")
+        );
+        let warning = Diagnostic::warning("API servers are stopped", detail)
+            .help("`quorate restore` goes on from there, and asks before.");
+        (!names.is_empty()).then(|| warning.next(NextStep::Restore))
+    }
+
+    /// Names the API servers that miss a change of the members, because they are not `running`.
+    fn untold(&self, prior: &UsedEtcd, running: &BTreeMap<String, String>) -> Option<Diagnostic> {
+        let untold = self.reached().filter(|(name, node)| {
+            !running.contains_key(*name) && self.servers(node) != prior.servers(node)
+        });
+        let names: Vec<&str> = untold.map(|(name, _)| name.as_str()).collect();
+        let detail = format!("They do not run while the members change: {}.", names.join(", "));
+        let warning = Diagnostic::warning("API servers keep their former members", detail);
+        (!names.is_empty())
+            .then(|| warning.help("Run `quorate apply` as soon as they have started."))
+    }
+
     /// True if a control plane has a member.
-    fn has_members(&self) -> bool {
+    pub(super) fn has_members(&self) -> bool {
         let is_beside =
             |url: &String, node: &ControlPlane| url.starts_with(&format!("{}:", node.url()));
         let is_there = |url| self.control_planes.values().any(|node| is_beside(url, node));

@@ -79,7 +79,10 @@ impl Resource for PkiCertificate {
 
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
         let [cert_path, key_path] = profile::paths(config, config)?;
-        import_id::confirm(id, config, "cert_path", &cert_path)?;
+        // A plan names the key as the file that is in the way.
+        if import_id::confirm(id, config, "key_path", &key_path).is_err() {
+            import_id::confirm(id, config, "cert_path", &cert_path)?;
+        }
         let paths = [Place::cert_path(cert_path.clone()), Place::key_path(key_path)];
         Ok(files::unread(&attrs::with(config, paths), [cert_path.as_str()]))
     }

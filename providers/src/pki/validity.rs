@@ -1,5 +1,6 @@
 //! The validity of certificates: how long a new one lasts, and when too little of it is left.
 
+use quorate_engine::clocks::difference;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
@@ -44,7 +45,8 @@ pub(super) fn lifetime(object: &Value) -> Result<Duration, Refusal> {
 }
 
 /// Refuses a new certificate that its host would take for invalid, because one of the two clocks is
-/// wrong. What runs there would be let in by nobody.
+/// wrong. What runs there would be let in by nobody. The engine refuses such a plan as a whole, but
+/// after `-refresh=false` the clock of the host is known only when the certificate is made.
 pub(super) fn check_clock(
     config: &Value,
     host: &Host,
@@ -58,13 +60,9 @@ pub(super) fn check_clock(
     if is_old_enough && offset < lifetime {
         return Ok(());
     }
-    let side = if offset.is_negative() { "behind" } else { "ahead of" };
-    let by = match offset.abs().whole_minutes() {
-        minutes @ ..120 => format!("{minutes} minutes"),
-        _ => days(offset.abs()),
-    };
+    let difference = difference(offset.whole_minutes());
     let detail = format!(
-        "The clock of {host} is {by} {side} the clock here, so that a new certificate would be invalid there. Nothing has \
+        "The clock of {host} is {difference}, so that a new certificate would be invalid there. Nothing has \
          been touched."
     );
     let help = "Set the wrong clock right, best with NTP, and plan again.";

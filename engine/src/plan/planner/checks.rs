@@ -15,6 +15,7 @@ use crate::resource::{Outcome, Rule};
 use crate::state::State;
 use crate::suggest::did_you_mean;
 use crate::value::Value;
+use crate::world::Op;
 
 /// The most instances that are listed.
 const FEW: usize = 5;
@@ -174,6 +175,24 @@ impl Planner<'_> {
                 .unwrap_or_else(|| "\"quorate state list\" lists all addresses.".to_owned()),
         };
         Diagnostic::error("Object not found", detail).help(help)
+    }
+
+    /// Refuses a plan that depends on the time while clocks differ: it makes certificates, or it
+    /// changes members that turn us away, which seem to have certificates that have ended.
+    pub(super) fn check_clocks(&self, diagnostics: &mut Diagnostics) {
+        let Some(refusal) = self.observed.wrong_clocks.refusal() else { return };
+        let depends_on_time = |object: &PlannedObject| {
+            let status = self.services.get(&object.addr).map(|service| &service.status);
+            let refuses = matches!(status, Some(ServiceStatus::Refuses { .. }));
+            object
+                .change
+                .steps()
+                .iter()
+                .any(|step| refuses || matches!(step.op, Op::Compute { .. }))
+        };
+        if self.plan.objects.iter().any(depends_on_time) {
+            diagnostics.push(refusal);
+        }
     }
 
     /// Checks the rules of providers. Objects that the plan does not cover take part unchanged.

@@ -38,8 +38,9 @@ impl Planner<'_> {
             (true, None, _) if obstacles.iter().any(|at| at.removed_by.is_some()) => {
                 left_over(&obstacles)
             }
-            (true, None, 0 | 1) => return,
-            (true, None, _) => unknown("Files are in the way", &obstacles),
+            (true, None, 0) => return,
+            (true, None, 1) => refused[0].clone().next(imports(&refused)),
+            (true, None, _) => unknown("Files are in the way", &obstacles).next(imports(&refused)),
         };
         diagnostics.retain(|refused| refused.obstacle.is_none());
         diagnostics.push(message);
@@ -116,6 +117,12 @@ fn renamed(moves: &BTreeSet<(String, String)>) -> Diagnostic {
     );
     let next = NextStep::Move { moves: moves.clone() };
     Diagnostic::error("Renamed without a moved block", detail).help(help).next(next)
+}
+
+/// Returns the step that takes over the files that are in the way.
+fn imports(refused: &[Diagnostic]) -> NextStep {
+    let object = |of: &Diagnostic| Some((of.address.clone()?, of.obstacle.as_ref()?.path.clone()));
+    NextStep::Import { objects: refused.iter().filter_map(object).collect() }
 }
 
 /// Reports the objects that another tool left, with the command that removes them.

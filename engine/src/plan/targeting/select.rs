@@ -172,7 +172,12 @@ impl<'a> Sorter<'a> {
     /// Returns the reason to leave out an object because of another one that it needs. An object
     /// can be destroyed although the one that it was made from is left out.
     fn reason_of_needs(&self, dep: NodeRef) -> Option<Reason> {
-        let mut needs = self.dependencies.of_object(dep).into_iter();
+        // A member that has no object of its own in a block does not wait for those of the others.
+        let addr = self.wanted.places.get(&dep);
+        let is_member = addr.is_some_and(|addr| self.inputs.registry.membership(addr).is_some());
+        let needs = self.dependencies.of_object(dep).into_iter();
+        let mut needs =
+            needs.filter(|on| !is_member || !self.dependencies.is_for_siblings(dep, *on));
         let reason = needs.find_map(|on| self.away.get(&on));
         reason.filter(|_| self.options.goal != Goal::Destroy).cloned()
     }

@@ -12,6 +12,8 @@ use crate::attrs::typed::Names;
 use crate::etcd::data::Data;
 use crate::etcd::member::{Inputs, Life};
 use crate::etcd::runner::{self, Runner};
+use crate::etcd::{join_and_leave, upgrade};
+use crate::host::as_found::AsFound;
 use crate::host::files;
 
 /// Warns of a member for which there would be steps if it were not left as it was found. The
@@ -78,6 +80,32 @@ pub(super) fn keeps_its_program(request: &PlanRequest<'_>) -> Result<(), Refusal
                 each time. Then change `source`.";
     Err(Diagnostic::error("A member that stays as it was found keeps its program", detail)
         .help(help)
+        .next(NextStep::TakeOut { argument: "as_found", value: name })
+        .into())
+}
+
+/// Refuses to go on to a release of etcd that is two minors from that of a member which stays as it
+/// was found. A cluster has two neighbouring minors at most (etcd's upgrade guides).
+pub(super) fn stays_in_reach(
+    request: &PlanRequest<'_>,
+    before: &str,
+    after: &str,
+) -> Result<(), Refusal> {
+    let Some((old, new)) = upgrade::release(before).zip(upgrade::release(after)) else {
+        return Ok(());
+    };
+    let peers = request.service.into_iter().flat_map(|service| service.peers.values());
+    let mut left = peers.filter_map(|peer| {
+        let wanted = peer.wanted.as_ref().filter(|of| AsFound::of(of).as_found() == Some(true))?;
+        Inputs::of(wanted).name().zip(join_and_leave::release_of(peer))
+    });
+    let far = left.find(|(_, runs)| old.minor != new.minor && runs.minor.abs_diff(new.minor) > 1);
+    let Some((name, runs)) = far else { return Ok(()) };
+    let detail = format!(
+        "{name} is in as_found and runs etcd {runs}, and the others would go on to {new}. Nothing has been touched."
+    );
+    Err(Diagnostic::error("A member that stays as it was found would be left behind", detail)
+        .help(format!("Keep etcd {old}, take {name} out of as_found, and apply. Then go on."))
         .next(NextStep::TakeOut { argument: "as_found", value: name })
         .into())
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::resource::Outcome;
 use quorate_engine::value::Value;
+use quorate_engine::world::Host;
 
 use super::{Inputs, Member, trust_both, trusted_cas};
 use crate::attrs;
@@ -102,11 +103,30 @@ pub(super) fn still_read(member: &Member<'_>, path: &str) -> Diagnostic {
     ).next(NextStep::ApplyAll)
 }
 
-pub(super) fn not_trusted(member: &Member<'_>) -> Diagnostic {
+pub(super) fn not_trusted(host: &Host, ca_file: &str) -> Diagnostic {
+    exchange(format!(
+        "{ca_file} on {host} would no longer hold the CA of certificates that are in use. At its next start the member or \
+         API server there would refuse all others. Nothing has been touched."
+    ))
+}
+
+/// Refuses the second step of an exchange whose first one has not reached an API server.
+pub(super) fn not_restarted(host: &Host) -> Diagnostic {
     let detail = format!(
-        "{} on {} would no longer hold the CA of certificates that are in use. At its next start the member would \
-         refuse the others and every client. Nothing has been touched.",
-        member.ca_file, member.host
+        "The API server on {host} may not have restarted since the new CA was added, and would refuse the certificates \
+         that the members get. Nothing has been touched."
     );
-    exchange(detail)
+    Diagnostic::error("An API server does not trust the new CA yet", detail).help(
+        "Put the new name back at the end of certificate_authorities, and apply while all hosts answer. Then put it first.",
+    )
+}
+
+/// Refuses another CA beside a member that stays as it was found.
+pub(super) fn learns_nothing(member: &Value) -> Diagnostic {
+    let value = Inputs::of(member).name().unwrap_or_default();
+    let detail = format!(
+        "This plan makes a CA that {value} cannot learn to trust, since it stays as it was found. Take it out of as_found \
+         first, and apply while its host answers. Nothing has been touched."
+    );
+    exchange(detail).next(NextStep::TakeOut { argument: "as_found", value })
 }

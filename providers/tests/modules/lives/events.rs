@@ -1,32 +1,27 @@
 //! Things that happen to a cluster: one event is one roll of the dice.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::plan::{Extent, Goal, PlanOptions};
-use quorate_engine::quorum::{Restore, RestoreRecord};
-use quorate_engine::state::Entry;
-use quorate_engine::world::{Act as _, LocalFile};
-use quorate_providers::etcd::restore::{Before, Course, KnownMember, before, cluster_id};
-use quorate_providers::registry::registry;
+
 use quorate_providers::transport::fake::Trouble;
 
 use super::Dice;
-use super::life::{End, FOREVER, HOSTS, Life, Run};
+use super::life::{FOREVER, HOSTS, Life};
 use super::script::Act;
 
-/// The members, as the state names them.
-const SERVICE: &str = "module.etcd";
+/// The seconds by which a wrong clock is ahead: an hour, 400 days and 11 years.
+const JUMPS: [i64; 5] = [3_600, -3_600, 34_560_000, -34_560_000, 346_896_000];
 
 impl Life {
     pub async fn event(&mut self, dice: &mut Dice) -> Result<(), String> {
-        let host = dice.roll(HOSTS);
+        let host = self.any_host(dice);
         let name = format!("h{host}");
         let votes = self.simulation.running().contains_key(&name);
         let spares = self.simulation.spare() > Some(0);
         // Now and then more is lost than a cluster survives.
         let may_fall = !votes || spares || dice.roll(8) == 0;
-        match dice.roll(20) {
+        match dice.roll(25) {
             0 if may_fall => {
                 self.tell(format!("{name} dies"));
                 self.dies(host);
@@ -61,25 +56,23 @@ impl Life {
                 self.act(Act::RemoveMember(name.clone()));
                 self.simulation.remove_by_hand(name);
             }
-            7 if spares => {
+            7 if spares && host < HOSTS => {
                 let url = format!("https://10.0.0.{}:2380", 10 + host);
                 let is_learner = dice.roll(2) == 0;
                 self.tell(format!("etcdctl member add {url}, learner: {is_learner}"));
                 self.simulation.add_by_hand(&url, is_learner);
                 self.act(Act::AddMember { peer_url: url, is_learner });
             }
-            8 => {
-                self.snapshots += 1;
-                let wrong = self.disturb(dice);
-                self.tell(format!("restore a snapshot{wrong}"));
-                self.restore().await?;
-            }
+            8 => self.restores(dice).await?,
             9 => self.settle().await?,
             10 => {
                 self.tell("the network is interrupted");
                 self.simulation.interrupt();
             }
             11 => self.applies_with_an_old_state().await?,
+            12 => self.works_with_a_wrong_clock(dice).await?,
+            13 if dice.roll(3) == 0 => self.goes_on_after_taking_over().await?,
+            13 if dice.roll(2) == 0 => self.restores_a_minority().await?,
             _ => self.work(dice).await?,
         }
         self.wait();
@@ -103,11 +96,10 @@ impl Life {
         };
         let about = if how.is_empty() { "" } else { &addr };
         let wrong = self.disturb(dice);
-        let bound = [u64::MAX / 2, 10_000, 40_000, 200_000][dice.roll(8) % 5 % 4];
-        let killed =
-            if bound < 1_000_000 { format!("; killed after {bound} ms") } else { String::new() };
+        let wrong = wrong + &self.delay(dice);
+        let (bound, killed) = bound(dice);
         self.tell(format!("{edit}; apply {how} {about}{wrong}{killed}"));
-        self.apply(options, Duration::from_millis(bound)).await.map(drop)
+        self.apply(options, bound).await.map(drop)
     }
 
     /// Somebody has a copy of the state from an earlier day, and applies the same configuration.
@@ -116,16 +108,19 @@ impl Life {
         let Some(old) = self.old_state.replace(now.clone()) else { return Ok(()) };
         self.tell("apply with an old copy of the state");
         self.put_state_files(&old);
+        let steps = self.steps();
         let end = self.apply(PlanOptions::default(), FOREVER).await;
-        self.other_state = Some(self.state_files());
-        self.has_two_states = true;
+        if self.steps() != steps {
+            self.other_state = Some(self.state_files());
+            self.has_two_states = true;
+        }
         self.put_state_files(&now);
         end.map(drop)
     }
 
     /// Lets something go wrong on a host after some steps, or nothing.
     pub fn disturb(&self, dice: &mut Dice) -> String {
-        let (host, after) = (dice.roll(HOSTS), dice.roll(25));
+        let (host, after) = (self.any_host(dice), dice.roll(25));
         let kinds = [Trouble::Fail, Trouble::Drop, Trouble::DiskFull];
         let mut world = self.hosts[host].world();
         match kinds.get(dice.roll(6)) {
@@ -137,110 +132,96 @@ impl Life {
         }
     }
 
-    /// `quorate restore` with the last snapshot, as `src/commands/restore.rs` does it.
-    pub async fn restore(&mut self) -> Result<Run, String> {
-        let (members, hosts) = (self.members(), self.bench.hosts.clone());
-        let found = before(&*hosts, &members).await;
-        // Whoever does not answer is switched off, and wiped when it is back.
-        let away: Vec<usize> = (0..HOSTS).filter(|host| self.is_away(*host)).collect();
-        for host in away {
-            self.simulation.kill(&format!("h{host}"));
-            self.given_up.insert(host);
-        }
-        let sha256 = format!("{:016}", self.snapshots);
-        let record = self.bench.lock().state().restores.get(SERVICE).cloned();
-        let mut options = PlanOptions {
-            extent: Extent::Only(vec![SERVICE.parse().unwrap()]),
-            ..PlanOptions::default()
-        };
-        let record = match (Course::of(record.as_ref(), Some(&sha256), &found), record) {
-            (Course::Join, Some(record)) => {
-                let foreign = found.foreign(&record).map(|member| member.name.clone());
-                options.rejoin = Some(foreign.collect());
-                record
-            }
-            (course, earlier) => {
-                let earlier = earlier.filter(|_| course == Course::GoOn);
-                let record = self.begins(sha256, earlier.as_ref(), &found);
-                options.restore = Some(Arc::new(record.restore.clone()));
-                record
-            }
-        };
-        let former = self.bench.lock().state().restores.get(SERVICE).cloned();
-        self.record(Some(record.clone()));
-        self.clusters = self.simulation.born() + 1;
-        let run = self.apply(options, FOREVER).await?;
-        if run.end != End::Refused {
-            self.applied = Some(self.wish.clone());
-        }
-        match run.end {
-            End::Refused => self.record(former),
-            End::Whole => {
-                // `quorate restore` would wait for them in vain.
-                let now = before(&*hosts, &self.members()).await;
-                let left = now.members.iter().find(|member| {
-                    member.says.as_ref().is_some_and(|says| says.cluster != record.service)
-                });
-                if let Some(left) = left {
-                    return Err(format!("a restore has left a former member | {}", left.name));
-                }
-                self.record(Some(RestoreRecord { is_over: true, ..record }));
-                for member in self.members() {
-                    drop(hosts.act(&member.host, vec![member.clean().op]).await);
-                }
-            }
-            End::Part => {
-                let now = before(&*hosts, &members).await;
-                let has_begun =
-                    now.serving().contains(&record.service) || !now.done(&record).is_empty();
-                if !has_begun && !now.serving().is_empty() {
-                    self.record(None);
-                }
-            }
-        }
-        Ok(run)
+    fn any_host(&self, dice: &mut Dice) -> usize {
+        dice.roll(HOSTS.max(self.wish.control_planes.end))
     }
 
-    /// A restore that begins, or one that goes on.
-    fn begins(
-        &self,
-        sha256: String,
-        earlier: Option<&RestoreRecord>,
-        before: &Before,
-    ) -> RestoreRecord {
-        let new = || format!("{sha256}-{}", self.steps()).into();
-        let restore = Restore {
-            token: earlier.map_or_else(new, |record| record.restore.token.clone()),
-            snapshot: LocalFile { path: "snapshot.db".into(), size: 1, sha256 },
-            version: None,
-            program: None,
-            raises_revisions: true,
-            lacks_checksum: false,
-            done: earlier.map(|record| before.done(record)).unwrap_or_default(),
-        };
-        let reached = self.wish.members.values().filter(|(host, _)| !self.is_away(*host));
-        let urls = reached.map(|(_, address)| format!("https://{address}:2380"));
-        let urls: Vec<String> = urls.collect();
-        let service = cluster_id(&restore.token, urls.iter().map(String::as_str));
-        RestoreRecord { restore, service, since: "now".to_owned(), is_over: false }
+    /// Makes what the next plan knows untrue by the time it is approved, or nothing.
+    fn delay(&self, dice: &mut Dice) -> String {
+        let (host, simulation) = (dice.roll(HOSTS), self.simulation.clone());
+        let late: Vec<String> =
+            (0..HOSTS).filter(|_| dice.roll(2) == 0).map(|host| format!("h{host}")).collect();
+        match dice.roll(16) {
+            0 => {
+                simulation.overload(late.clone());
+                format!("; members on {late:?} answer too late")
+            }
+            1 => {
+                simulation.overload(late.clone());
+                self.meanwhile(move || simulation.overload([]));
+                format!("; members on {late:?} answer the plan too late")
+            }
+            2 if simulation.spare() > Some(0) && !self.is_away(host) => {
+                self.dies_meanwhile(host);
+                format!("; h{host} dies before the plan is approved")
+            }
+            _ => String::new(),
+        }
     }
 
-    fn record(&self, record: Option<RestoreRecord>) {
-        let mut state = self.bench.lock();
-        let record = record.map(Box::new);
-        state.record(&[Entry::Restore { of: SERVICE.into(), record }]).unwrap();
-        state.fold().unwrap();
-    }
-
-    fn members(&self) -> Vec<KnownMember> {
-        let (registry, locked) = (registry(), self.bench.lock());
-        let objects = locked.state().objects.iter();
-        let members = objects.filter_map(|(addr, stored)| {
-            registry.find_resource(&addr.block.kind)?.membership()?;
-            KnownMember::of(&stored.value(addr, &registry)?)
+    pub fn dies_meanwhile(&self, host: usize) {
+        let (simulation, machine) = (self.simulation.clone(), self.hosts[host].clone());
+        self.meanwhile(move || {
+            simulation.kill(&format!("h{host}"));
+            machine.trouble(0, Trouble::Unreachable);
         });
-        members.collect()
     }
+
+    /// Lets something happen between the next plan and its first step.
+    pub fn meanwhile(&self, event: impl FnOnce() + Send + 'static) {
+        *self.bench.meanwhile.lock().unwrap() = Some(Box::new(event));
+    }
+
+    /// A clock jumps, here or on a host, and is set right after the next run.
+    async fn works_with_a_wrong_clock(&mut self, dice: &mut Dice) -> Result<(), String> {
+        let (seconds, host) = (JUMPS[dice.roll(JUMPS.len())], format!("h{}", self.any_host(dice)));
+        if dice.roll(2) == 0 {
+            self.tell(format!("the clock here is {seconds} s ahead"));
+            self.set_own_clock(seconds).await;
+        } else {
+            self.tell(format!("the clock of {host} is {seconds} s ahead"));
+            self.simulation.set_clock(&host, seconds);
+        }
+        if dice.roll(4) == 0 {
+            self.tell("apply -renew-only");
+            self.apply(Goal::RenewOnly.into(), FOREVER).await?;
+        } else {
+            self.work(dice).await?;
+        }
+        self.set_own_clock(0).await;
+        self.simulation.set_clock(&host, 0);
+        self.has_no_certificate_of_the_future()
+    }
+
+    async fn restores(&mut self, dice: &mut Dice) -> Result<(), String> {
+        self.snapshots += 1;
+        let (wrong, (bound, killed)) = (self.disturb(dice), bound(dice));
+        self.tell(format!("restore a snapshot{wrong}{killed}"));
+        self.gives_up_hosts();
+        self.restore_from(Some(self.snapshot()), bound).await.map(drop)
+    }
+
+    /// Most members seem to be lost for good, and come back when the others have been restored.
+    pub async fn restores_a_minority(&mut self) -> Result<(), String> {
+        self.settle().await?;
+        let hosts = self.wish.members.values().map(|(host, _)| *host);
+        let most: Vec<usize> = hosts.skip((self.wish.members.len() - 1) / 2).collect();
+        self.tell(format!("the hosts {most:?} die, and are back after a restore"));
+        most.iter().for_each(|host| self.dies(*host));
+        self.snapshots += 1;
+        self.restore_from(Some(self.snapshot()), FOREVER).await?;
+        most.iter().for_each(|host| self.comes_back(*host));
+        Ok(())
+    }
+}
+
+/// The time after which a run is killed, and the words for that.
+fn bound(dice: &mut Dice) -> (Duration, String) {
+    let Some(most) = [10_000, 40_000, 40_000, 200_000].get(dice.roll(8)) else {
+        return (FOREVER, String::new());
+    };
+    let bound = Duration::from_millis(100 + dice.roll(*most) as u64);
+    (bound, format!("; killed after {bound:?}"))
 }
 
 /// The options of a plan that leaves out what is at an address.

@@ -1,6 +1,6 @@
-//! A cluster in memory with the people around it, and the laws that hold after each of their runs.
+//! A cluster in memory with the people around it, who apply their configuration.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
 use quorate_engine::plan::{Extent, Goal, PlanOptions};
-use quorate_providers::etcd::simulation::Simulation;
+use quorate_providers::etcd::simulation::{OPERATOR, Simulation};
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fake, Fakes, Runner as _, Trouble};
 use tokio::time::timeout;
@@ -18,7 +18,10 @@ use super::wish::{DATA_DIRS, RELEASES, Wish};
 use crate::cluster::{facts, simulated, well};
 use crate::{Bench, text};
 
+/// The number of hosts that can have a member.
 pub(super) const HOSTS: usize = 7;
+/// The number of all hosts. The last ones are for control planes alone.
+pub(super) const MACHINES: usize = HOSTS + 2;
 /// Longer than anything takes.
 pub(super) const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 
@@ -72,6 +75,8 @@ pub(super) struct Life {
     pub other_state: Option<StateFiles>,
     /// True once two people have applied, each with a state that does not know what the other did.
     pub has_two_states: bool,
+    /// The seconds by which the clock of the operator is ahead.
+    ahead: i64,
     told: Told,
 }
 
@@ -82,9 +87,9 @@ impl Life {
     /// Hosts, and a configuration that nobody has applied yet.
     pub fn begin(count: usize, is_systemd: bool, release: usize, told: Told) -> Life {
         let (fakes, simulation) = simulated();
-        let hosts = (0..HOSTS).map(|host| well(&fakes, &format!("h{host}"))).collect();
+        let hosts = (0..MACHINES).map(|host| well(&fakes, &format!("h{host}"))).collect();
         let mut bench = Bench::with(Hosts::with_fakes(fakes.clone()));
-        bench.pause = Duration::from_secs(4);
+        bench.latency.pause = Duration::from_secs(4);
         simulation.pass(bench.env.now);
         for release in RELEASES {
             std::fs::write(bench.dir.path().join(release), format!("etcd {release}")).unwrap();
@@ -104,6 +109,7 @@ impl Life {
             old_state: None,
             other_state: None,
             has_two_states: false,
+            ahead: 0,
             told,
         };
         let release = RELEASES[release];
@@ -144,23 +150,26 @@ impl Life {
 
     /// Applies, with what may go wrong, and holds the laws against what came of it.
     pub async fn apply(&mut self, options: PlanOptions, bound: Duration) -> Result<Run, String> {
-        let (running, steps) = (self.simulation.running(), self.steps());
+        self.simulation.write();
+        self.wait();
+        let before = self.before();
         if !self.simulation.has_data() {
             self.clusters = self.simulation.born() + 1;
         }
         let words = words(&options);
         let is_all = options.extent == Extent::All && options.goal == Goal::default();
-        let is_restore = options.restore.is_some();
+        let (is_restore, has_snapshot) = (options.is_restore(), options.restore.is_some());
+        let ends_a_cluster = has_snapshot || is_restore && self.simulation.clusters().len() > 1;
         let run = timeout(bound, self.bench.judged(&self.hcl(), options, true)).await;
         let run = match run {
             // Its plan was shown before.
             Err(_) => Run { end: End::Part, said: self.bench.shown() },
-            Ok(Err(said)) if self.steps() != steps => {
+            Ok(Err(said)) if self.steps() != before.steps => {
                 return Err(format!("a refused plan has done something | {}", text(&said)));
             }
             Ok(Err(said)) => Run { end: End::Refused, said },
             Ok(Ok((planned, outcome))) => {
-                self.stays(&running, &planned.changes)?;
+                self.stays(&before, &planned.changes)?;
                 if !planned.moves.is_empty() {
                     self.tell(format!("  {}", planned.moves.join(", ")));
                 }
@@ -178,20 +187,24 @@ impl Life {
             }
         };
         let (hcl, end) = (self.hcl(), format!("{:?}", run.end));
-        self.act(if is_restore { Act::Restore } else { Act::Run { hcl, words, end } });
+        self.act(if is_restore {
+            Act::Restore { hcl, has_snapshot }
+        } else {
+            Act::Run { hcl, words, end }
+        });
         self.note(&run);
         self.end_troubles();
         self.wait();
-        if is_restore {
-            // It ends all members at once, and begins anew.
+        if ends_a_cluster {
+            // It loses its quorum on purpose.
             self.simulation.interrupt();
         }
-        let lost = self.simulation.trouble();
-        if !lost.is_empty() {
-            return Err(format!("a step took the quorum | {lost:?}"));
+        self.is_unharmed()?;
+        if !has_snapshot {
+            self.keeps_data(&before)?;
         }
-        if self.simulation.born() > self.clusters {
-            return Err("there is a second cluster".to_owned());
+        if !is_restore {
+            self.keeps_api_servers(&before, run.end)?;
         }
         Ok(run)
     }
@@ -201,6 +214,7 @@ impl Life {
         let is_error = |said: &&Diagnostic| said.severity == Severity::Error;
         let (errors, others): (Vec<_>, Vec<_>) = run.said.iter().partition(is_error);
         let mut all = Diagnostics::default();
+        let others = others.into_iter().filter(|said| said.next.is_some());
         errors.into_iter().chain(others).for_each(|said| all.push(said.clone()));
         let said = text(&all);
         let said: String = said.chars().take(900).collect();
@@ -213,47 +227,17 @@ impl Life {
 
     /// Ends the faults that were meant for a run. Hosts that are away stay away.
     fn end_troubles(&self) {
+        self.simulation.overload([]);
+        self.bench.meanwhile.lock().unwrap().take();
         for host in &self.hosts {
             let mut world = host.world();
             world.trouble = world.trouble.filter(|trouble| *trouble == (0, Trouble::Unreachable));
         }
     }
 
-    /// Members that the plan does not name go on as they were.
-    fn stays(
-        &self,
-        before: &BTreeMap<String, (String, String, u32)>,
-        changes: &[String],
-    ) -> Result<(), String> {
-        let running = self.simulation.running();
-        let is_named = |name: &str| {
-            let kinds = ["etcd_static_pod", "etcd_service"];
-            let addr = |kind| format!("{kind}.member[{name:?}]");
-            changes.iter().any(|change| kinds.iter().any(|kind| change.contains(&addr(kind))))
-        };
-        for (name, (host, _)) in &self.wish.members {
-            let host = format!("h{host}");
-            let has_run = before.contains_key(&host);
-            if !is_named(name) && has_run && before.get(&host) != running.get(&host) {
-                return Err(format!("a member that no plan named has changed | {name} on {host}"));
-            }
-        }
-        Ok(())
-    }
-
-    /// "No changes", and nothing else, is said of clusters only that serve.
-    fn serves(&self, changes: &[String], said: &Diagnostics) -> Result<(), String> {
-        let is_away = |host: &Arc<Fake>| host.world().trouble.is_some();
-        let is_silent = changes.is_empty() && said.is_empty() && !self.hosts.iter().any(is_away);
-        match self.simulation.spare() {
-            None if is_silent => Err("no changes, and nobody is served".to_owned()),
-            _ => Ok(()),
-        }
-    }
-
     /// Lets kubelet and systemd do what they do by themselves.
     pub fn wait(&self) {
-        for host in (0..HOSTS).chain(0..HOSTS) {
+        for host in (0..MACHINES).chain(0..MACHINES) {
             self.simulation.asked(&format!("h{host}"), &mut self.hosts[host].world());
         }
     }
@@ -277,8 +261,10 @@ impl Life {
         world.files.clear();
         world.directories.clear();
         world.units.clear();
+        world.packages.clear();
         drop(world);
         well(&self.fakes, &name);
+        self.starts_node(host);
         self.hosts[host].world().facts = Some(facts(&format!("{name}-{installed}")));
     }
 
@@ -307,12 +293,23 @@ impl Life {
     }
 
     pub async fn ages(&mut self, days: i64) {
+        self.turn_clock(days * 86_400).await;
+        self.simulation.pass(self.bench.env.now - self.ahead);
+    }
+
+    /// Sets the clock of the machine on which Quorate runs ahead of the true time.
+    pub async fn set_own_clock(&mut self, seconds: i64) {
+        self.turn_clock(seconds - self.ahead).await;
+        self.ahead = seconds;
+        self.simulation.set_clock(OPERATOR, seconds);
+    }
+
+    async fn turn_clock(&mut self, seconds: i64) {
         // The last run may not have let go of the clock yet.
         while Arc::strong_count(&self.bench.env) > 1 {
             tokio::task::yield_now().await;
         }
-        self.bench.pass(days * 86_400);
-        self.simulation.pass(self.bench.env.now);
+        self.bench.pass(seconds);
     }
 }
 

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 pub enum Act {
     /// Somebody ran `quorate` with this configuration and these words, and it ended so.
     Run { hcl: String, words: Vec<String>, end: String },
-    /// Somebody restored a snapshot.
-    Restore,
+    /// Somebody ran `quorate restore`, with the last snapshot or without one.
+    Restore { hcl: String, has_snapshot: bool },
+    /// The state was lost, and the next run takes over what runs.
+    LosesState,
     /// A host lost its power.
     Dies(usize),
     /// A host could not be reached any more.

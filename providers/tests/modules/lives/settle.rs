@@ -7,7 +7,7 @@ use quorate_engine::diag::{Diagnostics, NextStep};
 use quorate_engine::plan::{Goal, PlanOptions};
 
 use super::Dice;
-use super::life::{End, FOREVER, HOSTS, Life, Run};
+use super::life::{End, FOREVER, Life, MACHINES, Run};
 use super::wish::{AUTHORITIES, RELEASES, Wish, seat_of};
 use crate::text;
 
@@ -31,7 +31,7 @@ enum Then {
 impl Life {
     pub async fn settle(&mut self) -> Result<(), String> {
         self.tell("all hosts are back");
-        (0..HOSTS).for_each(|host| self.comes_back(host));
+        (0..MACHINES).for_each(|host| self.comes_back(host));
         self.wait();
         let mut way = Way { goal: self.wish.clone(), first: Vec::new() };
         let (mut advised, mut tries) = (0, 0);
@@ -44,15 +44,17 @@ impl Life {
             tries += 1;
             match self.then(&run, is_all).await? {
                 Then::Again => continue,
-                Then::Follow(NextStep::PutStateBack)
-                    if self.has_two_states && self.other_state.is_none() =>
-                {
+                Then::Follow(
+                    NextStep::PutStateBack
+                    | NextStep::Import { .. }
+                    | NextStep::ImportObject { .. },
+                ) if self.has_two_states && self.other_state.is_none() => {
                     return self.can_be_taken_over();
                 }
                 Then::Follow(step) => {
                     advised += 1;
                     self.tell(format!("  as advised: {step:?}"));
-                    if advised > STEPS || !self.follow(&step, &mut way).await? {
+                    if advised > STEPS || !self.follow(&step, &run.said, &mut way).await? {
                         return Err(format!("advice leads nowhere: {}", summary(&run.said)));
                     }
                 }
@@ -68,7 +70,7 @@ impl Life {
     }
 
     /// No state knows all that two people did. What runs can still be taken over by `quorate
-    /// adopt`, which is not simulated.
+    /// adopt`.
     fn can_be_taken_over(&self) -> Result<(), String> {
         let is_served = self.simulation.spare().is_some();
         let lost = || format!("two states have taken the quorum | {}", self.simulation.describe());
@@ -121,7 +123,7 @@ impl Life {
         let is_named =
             voters == wanted || !self.wish.as_found.is_empty() && voters.len() == wanted.len();
         if is_named && running == wanted.len() && self.simulation.spare() == spare {
-            return Ok(());
+            return self.serves_api_servers();
         }
         let is = self.simulation.describe();
         Err(format!(
@@ -131,7 +133,12 @@ impl Life {
     }
 
     /// Takes a step that is advised. False if that cannot be done.
-    async fn follow(&mut self, step: &NextStep, way: &mut Way) -> Result<bool, String> {
+    async fn follow(
+        &mut self,
+        step: &NextStep,
+        said: &Diagnostics,
+        way: &mut Way,
+    ) -> Result<bool, String> {
         let now = self.wish.clone();
         let applied = self.applied.clone().unwrap_or_else(|| now.clone());
         let first = match step {
@@ -181,7 +188,7 @@ impl Life {
                 Wish { blocks: moves.iter().map(block).collect(), ..now }
             }
             NextStep::RemoveMember { id } if self.simulation.runs_anywhere(id) => {
-                return Box::pin(self.follow(&NextStep::PutStateBack, way)).await;
+                return Box::pin(self.follow(&NextStep::PutStateBack, said, way)).await;
             }
             NextStep::RemoveMember { id } => {
                 self.simulation.remove_by_hand(id);
@@ -201,15 +208,31 @@ impl Life {
                 return Ok(true);
             }
             NextStep::Restore => {
-                let run = self.restore().await?;
-                return match run.next().filter(|_| run.end == End::Refused) {
+                let run = self.restore_from(None, FOREVER).await?;
+                let is_needed = |step: &&NextStep| {
+                    run.end == End::Refused || matches!(step, NextStep::TakeOut { .. })
+                };
+                return match run.next().filter(is_needed) {
                     Some(NextStep::Restore) => Ok(false),
-                    Some(step) => Box::pin(self.follow(step, way)).await,
+                    Some(step) => Box::pin(self.follow(step, &run.said, way)).await,
                     None => Ok(true),
                 };
             }
             NextStep::ApplyAll => return Ok(true),
-            NextStep::PutStateBack => {
+            NextStep::ImportObject { id } => {
+                let about = said.iter().filter(|said| said.next.as_deref() == Some(step));
+                let objects =
+                    about.filter_map(|said| Some((said.address.clone()?, id.clone()))).collect();
+                return Box::pin(self.follow(&NextStep::Import { objects }, said, way)).await;
+            }
+            NextStep::Import { objects } if !self.has_two_states => {
+                let block = |(to, id): &(String, String)| {
+                    format!("import {{\n to = {to}\n id = {id:?}\n}}\n")
+                };
+                let blocks = objects.iter().map(block).collect::<String>() + &now.blocks;
+                Wish { blocks, ..now }
+            }
+            NextStep::PutStateBack | NextStep::Import { .. } => {
                 let other = self.other_state.take();
                 return Ok(other.inspect(|files| self.put_state_files(files)).is_some());
             }

@@ -1,0 +1,75 @@
+//! Compares the clocks of the hosts with the one here. Certificates are dated and judged by the
+//! clock here, and used by the clocks there.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use crate::diag::Diagnostic;
+use crate::world::{Host, Reply};
+
+/// The minutes by which a host's clock may be ahead. Certificates are dated back by five minutes,
+/// and the shortest one lasts an hour.
+const TOLERATED: RangeInclusive<i64> = -5..=59;
+
+/// The hosts whose clocks differ too much, each with the minutes by which it is ahead.
+#[derive(Clone, Debug, Default)]
+pub struct WrongClocks(BTreeMap<Host, i64>);
+
+impl WrongClocks {
+    /// Reads the facts of a host that was `asked` in this time, in milliseconds since 1970.
+    pub(crate) fn compare(&mut self, host: &Host, facts: &Reply, asked: &RangeInclusive<i64>) {
+        let Reply::Value(facts) = facts else { return };
+        let clock = facts.attr("clock_ms").and_then(|clock| clock.as_number()?.as_i64());
+        let wrong =
+            clock.map(|clock| minutes_ahead(clock, asked)).filter(|by| !TOLERATED.contains(by));
+        self.0.extend(wrong.map(|by| (host.clone(), by)));
+    }
+
+    /// Returns the error for a plan that depends on the time, unless all clocks agree.
+    pub(crate) fn refusal(&self) -> Option<Diagnostic> {
+        let row = |(host, by): (&Host, &i64)| format!("\n  - {host}: {}", difference(*by));
+        let rows: String = self.0.iter().map(row).collect();
+        let detail = format!(
+            "This plan dates or judges certificates by the clock here, and hosts have another time:{rows}\nNothing has \
+             been touched."
+        );
+        let help = "Set the wrong clock right, best with NTP, and plan again.";
+        (!self.0.is_empty()).then(|| Diagnostic::error("A clock is wrong", detail).help(help))
+    }
+}
+
+/// Returns the whole minutes by which a clock is ahead that was read while its host was `asked`.
+/// Both are in milliseconds since 1970. The clock here may have been set back meanwhile.
+pub fn minutes_ahead(clock: i64, asked: &RangeInclusive<i64>) -> i64 {
+    clock.saturating_sub(clock.max(*asked.start()).min(*asked.end())) / 60_000
+}
+
+/// Describes a clock that is ahead by some minutes: `2 hours behind the clock here`.
+pub fn difference(minutes: i64) -> String {
+    let side = if minutes < 0 { "behind" } else { "ahead of" };
+    let by = match minutes.abs() {
+        minutes @ ..120 => format!("{minutes} minutes"),
+        minutes @ 120..2880 => format!("{} hours", (minutes + 30) / 60),
+        minutes => format!("{} days", (minutes + 720) / 1440),
+    };
+    format!("{by} {side} the clock here")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clock_here_may_jump_back_while_a_host_is_asked() {
+        assert_eq!(minutes_ahead(600_000, &RangeInclusive::new(600_000, 0)), 10);
+    }
+
+    #[test]
+    fn a_difference_has_the_unit_that_fits() {
+        for (minutes, words) in
+            [(-6, "6 minutes behind"), (179, "3 hours ahead"), (575_999, "400 days ahead")]
+        {
+            assert!(difference(minutes).starts_with(words), "{}", difference(minutes));
+        }
+    }
+}

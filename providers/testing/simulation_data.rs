@@ -1,0 +1,71 @@
+//! The writes of clients in memory, and the files that processes need. Of the data of a member only
+//! the number of its last write is there.
+
+use std::collections::BTreeSet;
+
+use super::simulation_api_servers::FILES;
+use super::{Inner, Process, Simulation};
+use crate::transport::fake::{FakeFile, World};
+
+/// The file with the number of the last write, below the data folder.
+const REVISION: &str = "/member/revision";
+
+/// Returns the number of the last write that a data folder has.
+pub fn revision(world: &World, data_dir: &str) -> u64 {
+    let text = world.text(&format!("{data_dir}{REVISION}"));
+    text.and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
+impl Simulation {
+    /// Lets a client write to each cluster that has a quorum.
+    pub fn write(&self) {
+        let inner = &mut *self.inner();
+        inner.writes += 1;
+        inner.processes.values_mut().filter(|p| p.follows).for_each(|p| p.revision = inner.writes);
+    }
+
+    /// Returns the number of the last write that clients can read; none without a quorum.
+    pub fn served_revision(&self) -> Option<u64> {
+        self.inner().processes.values().filter(|p| p.follows).map(|p| p.revision).max()
+    }
+
+    /// Returns the files that a step has taken from a process which still reads them.
+    pub fn taken_files(&self) -> BTreeSet<String> {
+        self.inner().taken_files.clone()
+    }
+}
+
+impl Process {
+    fn marker(&self) -> String {
+        format!("{}/member/id", self.data_dir)
+    }
+
+    fn reads(&self) -> impl Iterator<Item = String> {
+        let files = self.flags.iter().filter(|(name, _)| name.ends_with("-file"));
+        files.map(|(_, path)| path.clone()).chain([self.marker()])
+    }
+}
+
+impl Inner {
+    /// Writes what the members on a host know to their disk.
+    pub(super) fn sync(&self, host: &str, world: &mut World) {
+        for process in self.processes.values().filter(|process| process.host == host) {
+            if revision(world, &process.data_dir) < process.revision
+                && let Some(marker) = world.files.get(&process.marker())
+            {
+                let content = process.revision.to_string().into_bytes();
+                let file = FakeFile { content, ..marker.clone() };
+                world.put(&format!("{}{REVISION}", process.data_dir), file);
+            }
+        }
+    }
+
+    /// Notes the files that a step has removed although a process on the host reads them.
+    pub(super) fn note_taken(&mut self, host: &str, removed: &[String]) {
+        let members = self.processes.values().filter(|process| process.host == host);
+        let of_api_server = FILES.into_iter().filter(|_| self.api_servers.contains_key(host));
+        let read = members.flat_map(Process::reads).chain(of_api_server.map(str::to_owned));
+        let taken = read.filter(|path| removed.contains(path));
+        self.taken_files.extend(taken.map(|path| format!("{host}:{path}")));
+    }
+}
