@@ -1,9 +1,9 @@
 //! A life that was lived in memory is lived again on real hosts: `QUORATE_LIVES=17 tests/run-lab
 //! lives` plays that one.
 //!
-//! `providers/tests/modules/lives.rs` writes down what happened. Faults between two steps, and
-//! years that go by, are left out here, so runs can end otherwise than in memory. In the end there
-//! must be one cluster, and nothing left to do.
+//! `providers/tests/modules/lives.rs` writes down what happened. Faults between two steps, late
+//! answers and the time are left out here, so runs can end otherwise than in memory. In the end
+//! there must be one cluster, and nothing left to do.
 
 #[path = "../../providers/tests/modules/lives/script.rs"]
 mod script;
@@ -11,15 +11,24 @@ mod script;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
+use quorate_engine::state::{FileStore, Holder};
+use quorate_providers::seal::Unsealer;
 use script::Act;
+use serde_json::Value as Json;
 
+use crate::cluster::Client;
 use crate::lab;
 use crate::workspace::Workspace;
 
-const HOSTS: usize = 7;
+const HOSTS: usize = 9;
+const IDENTITY: &str = "home/.config/quorate/identity";
 /// Lives that `QUORATE_LAB_ROWS=all` plays. Each has once ended badly.
 const SEEDS: [&str; 3] = ["1013", "5286", "7427"];
+
+/// Parts of the addresses of objects that are imported in memory only.
+const MISSING: [&str; 4] = ["host_package", "kubeadm_external_etcd", "\"m7\"", "\"m8\""];
 
 /// Has the life lived in memory, and reads what happened.
 fn script(seed: &str, folder: &Path) -> Vec<Act> {
@@ -37,33 +46,59 @@ fn host(number: usize) -> String {
 }
 
 /// The configuration with the hosts, addresses and programs of the lab.
-fn here(hcl: &str) -> String {
+fn here(hcl: &str, found: &Found) -> String {
     let way = format!("config_file = {:?}", lab::env("LAB_SSH_CONFIG"));
-    let mut hcl = hcl.replace("transport = \"fake\"", &way);
+    let mut hcl = addresses(hcl).replace("transport = \"fake\"", &way);
     for number in (0..HOSTS).rev() {
         hcl = hcl.replace(&format!("\"h{number}\""), &format!("{:?}", host(number)));
-        let (old, new) = (10 + number, 11 + number);
-        hcl = hcl.replace(&format!("\"10.0.0.{old}\""), &format!("\"10.77.0.{new}\""));
-        hcl = hcl.replace(&format!("\"10.1.0.{old}\""), &format!("\"10.77.1.{new}\""));
     }
-    let lines = hcl.lines().map(|line| match line.trim_start().strip_prefix("binary_version = ") {
-        Some(version) => {
-            let folder = Path::new(&lab::env("LAB_ETCD")).join(version.trim_matches('"'));
-            let programs = ["etcd", "etcdctl", "etcdutl"]
-                .map(|name| format!("{name} = {:?}", folder.join(name).display().to_string()));
-            format!("binary_version = {version}\nbinaries = {{ {} }}", programs.join(", "))
+    let lines = [""].into_iter().chain(hcl.lines()).zip(hcl.lines());
+    let line = |(before, line): (&str, &str)| match line.trim().split_once(" = ") {
+        Some(("binary_version", version)) => binaries(version.trim_matches('"')),
+        // The lab has no packages of these versions, and no API servers.
+        Some(("package_versions", versions)) => {
+            binaries(versions.split(['"', '-']).nth(2).unwrap())
         }
-        None => line.to_owned(),
-    });
-    let is_of_memory = |line: &String| {
-        line.contains("binary_checksums") || line.contains("binaries = { etcd = \"/tmp")
+        Some(("binaries" | "binary_checksums" | "control_planes", _)) => String::new(),
+        Some(("ca_certificate_pem", _)) => format!("ca_certificate_pem = {:?}", found.cas),
+        Some(("ca_private_key_pem", _)) => format!("ca_private_key_pem = {:?}", found.key),
+        Some(("id", _)) if before.ends_with("etcd_cluster.this") => format!("id = {:?}", found.id),
+        _ => line.to_owned(),
     };
-    lines.filter(|line| !is_of_memory(line)).collect::<Vec<_>>().join("\n")
+    let hcl = lines.map(line).collect::<Vec<_>>().join("\n");
+    let is_missing = |block: &&str| {
+        block.starts_with("import") && MISSING.iter().any(|word| block.contains(word))
+    };
+    hcl.split_inclusive("\n}\n").filter(|block| !is_missing(block)).collect()
+}
+
+fn addresses(text: &str) -> String {
+    (0..HOSTS).fold(text.to_owned(), |text, number| {
+        let (old, new) = (10 + number, 11 + number);
+        let text = text.replace(&format!("10.0.0.{old}"), &format!("10.77.0.{new}"));
+        text.replace(&format!("10.1.0.{old}"), &format!("10.77.1.{new}"))
+    })
+}
+
+fn binaries(version: &str) -> String {
+    let folder = Path::new(&lab::env("LAB_ETCD")).join(version);
+    let programs = ["etcd", "etcdctl", "etcdutl"]
+        .map(|name| format!("{name} = {:?}", folder.join(name).display().to_string()));
+    format!("binary_version = {version:?}\nbinaries = {{ {} }}", programs.join(", "))
+}
+
+/// The facts about a cluster that somebody needs who takes it over.
+#[derive(Default)]
+struct Found {
+    cas: String,
+    key: String,
+    id: String,
 }
 
 struct Life {
     workspace: Workspace,
     snapshot: String,
+    found: Found,
 }
 
 impl Life {
@@ -75,23 +110,30 @@ impl Life {
         for number in 0..HOSTS {
             second_address(number);
         }
+        let route = "ip address replace 10.77.1.1/24 dev $(ip -o -4 address show to 10.77.0.0/24 | cut -d' ' -f2)";
+        assert!(lab::operator("sh").args(["-c", route]).status().unwrap().success());
         let workspace = Workspace::new();
         let snapshot = workspace.path().join("snapshot.db").display().to_string();
-        Life { workspace, snapshot }
+        Life { workspace, snapshot, found: Found::default() }
     }
 
-    fn act(&self, act: &Act) {
+    fn act(&mut self, act: &Act) {
         match act {
             Act::Run { hcl, words, end } => {
-                fs::write(self.workspace.work().join("main.hcl"), here(hcl)).unwrap();
+                self.configure(hcl);
                 let words: Vec<&str> = words.iter().map(String::as_str).collect();
                 let run = self.workspace.run(&words);
                 println!("   exit code {:?}; in memory: {end}\n{}", run.code, run.errors());
                 // For the next restore; it fails where nobody serves.
-                self.workspace.run(&["snapshot", "save", &self.snapshot]);
+                if self.workspace.run(&["snapshot", "save", "next.db"]).code == Some(0) {
+                    fs::rename(self.workspace.work().join("next.db"), &self.snapshot).unwrap();
+                }
             }
-            Act::Restore => {
-                let run = self.workspace.run(&["restore", &self.snapshot, "-confirm=module.etcd"]);
+            Act::LosesState => self.loses_state(),
+            Act::Restore { hcl, has_snapshot } => {
+                self.configure(hcl);
+                let words = ["restore", "-confirm=module.etcd", &self.snapshot];
+                let run = self.workspace.run(&words[..2 + usize::from(*has_snapshot)]);
                 println!("   exit code {:?}\n{}", run.code, run.errors());
             }
             Act::Dies(number) => drop(lab::lab(&["off", &host(*number)])),
@@ -110,41 +152,76 @@ impl Life {
                 let script = "rm -rf /var/lib/etcd/member /data/etcd/member; pkill -x etcd; true";
                 lab::on(&host(*number), script);
             }
-            Act::RemoveMember(name) => self.etcdctl(&format!(
-                "member remove $(etcdctl member list | sed -n 's/, .*, {name}, .*//p')"
-            )),
+            Act::RemoveMember(name) => {
+                let list = self.etcdctl(&["member", "list"]);
+                let own = list.lines().find(|line| line.contains(&format!(", {name}, ")));
+                if let Some((id, _)) = own.and_then(|line| line.split_once(',')) {
+                    self.etcdctl(&["member", "remove", id]);
+                }
+            }
             Act::AddMember { peer_url, is_learner } => {
-                let learner = if *is_learner { "--learner" } else { "" };
-                self.etcdctl(&format!("member add by-hand --peer-urls={peer_url} {learner}"));
+                let peer_url = addresses(peer_url);
+                let learner = format!("--learner={is_learner}");
+                self.etcdctl(&["member", "add", "by-hand", "--peer-urls", &peer_url, &learner]);
             }
         }
     }
 
-    /// Runs `etcdctl` for the first host on which a member answers.
-    fn etcdctl(&self, what: &str) {
-        let files = "/etc/kubernetes/pki/etcd";
-        let client = lab::etcdctl().display().to_string();
-        for number in 0..HOSTS {
-            let name = host(number);
-            let read = |file: &str| lab::holds(&name, &format!("test -e {files}/{file}"));
-            if !read("healthcheck-client.key") {
-                continue;
-            }
-            let folder = self.workspace.path().display();
-            for file in ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"] {
-                let text = lab::on(&name, &format!("cat {files}/{file}"));
-                fs::write(self.workspace.path().join(file), text).unwrap();
-            }
-            let script = format!(
-                "etcdctl() {{ {client} --endpoints=https://10.77.0.{}:2379 --cacert={folder}/ca.crt \
-                 --cert={folder}/healthcheck-client.crt --key={folder}/healthcheck-client.key \"$@\"; }}; etcdctl {what}",
-                11 + number
-            );
-            if lab::operator("sh").args(["-c", &script]).status().unwrap().success() {
-                return;
-            }
-        }
+    fn configure(&self, hcl: &str) {
+        fs::write(self.workspace.work().join("main.hcl"), here(hcl, &self.found)).unwrap();
     }
+
+    /// The attributes of the objects of a type in the state.
+    fn objects(&self, kind: &str) -> Vec<Json> {
+        let store = FileStore::new(self.workspace.work().join("quorate.state.json"));
+        let locked = store.lock(&Holder::default(), Duration::ZERO, String::new).unwrap();
+        let all = locked.state().objects.iter().filter(|(addr, _)| &*addr.block.kind == kind);
+        all.map(|(_, stored)| stored.record.attributes().clone()).collect()
+    }
+
+    fn loses_state(&mut self) {
+        let issuer = self.objects("pki_certificate")[0]["ca"]["certificate_pem"].clone();
+        let mut cas = self.objects("pki_ca");
+        cas.sort_by_key(|ca| ca["certificate_pem"] != issuer);
+        let identity = fs::read_to_string(self.workspace.path().join(IDENTITY)).unwrap();
+        let key = Unsealer::with_identities(&identity).unwrap().unseal(text(&cas[0]["sealed_key"]));
+        self.found = Found {
+            cas: cas.iter().map(|ca| text(&ca["certificate_pem"])).collect(),
+            key: String::from_utf8(key.unwrap().to_vec()).unwrap(),
+            id: self.cluster_id(),
+        };
+        self.workspace.shell("rm quorate.state.json*");
+    }
+
+    fn cluster_id(&self) -> String {
+        let list: Json =
+            serde_json::from_str(&self.etcdctl(&["member", "list", "-w", "json"])).unwrap();
+        format!("{:x}", list["header"]["cluster_id"].as_u64().unwrap())
+    }
+
+    /// Runs `etcdctl` at the first member that does what it asks, and returns its output.
+    fn etcdctl(&self, words: &[&str]) -> String {
+        let Some(cluster) = self.objects("etcd_cluster").pop() else { return String::new() };
+        let ask = |(name, member): (&String, &Json)| {
+            let host = text(&member["host"]["name"]);
+            let files = ["ca_file", "cert_file", "key_file"].map(|file| {
+                cluster[format!("{file}s")][name]
+                    .as_str()
+                    .unwrap_or(text(&cluster[file]))
+                    .to_owned()
+            });
+            let client = lab::holds(host, &format!("test -e {}", files[2]))
+                .then(|| Client::with(host, files))?;
+            let url = text(&member["client_url"]).to_owned();
+            let output = client.command(&[url]).args(words).output().unwrap();
+            output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+        };
+        cluster["members"].as_object().unwrap().iter().find_map(ask).unwrap_or_default()
+    }
+}
+
+fn text(json: &Json) -> &str {
+    json.as_str().unwrap()
 }
 
 /// Members can get another address, which their hosts have beside the first.
@@ -155,7 +232,7 @@ fn second_address(number: usize) {
 
 fn lives_again(seed: &str) {
     println!("== life {seed}");
-    let life = Life::begin();
+    let mut life = Life::begin();
     let acts = script(seed, life.workspace.path());
     for act in &acts {
         println!("-- {act:?}");

@@ -15,8 +15,9 @@ impl Coordinator<'_> {
         let moved = objects.filter_map(|object| Some((object.moved_from.clone()?, object)));
         let (mut moves, mut wanted) = (Vec::new(), BTreeMap::new());
         for (from, object) in moved {
-            if let Some(after) = object.change.after() {
-                wanted.insert(&object.addr, after);
+            // One that is removed needs its new type too, in case the removal is interrupted.
+            if let Some(last) = object.change.after().or(object.change.before()) {
+                wanted.insert(&object.addr, last);
             }
             moves.push((from, object.addr.clone()));
         }

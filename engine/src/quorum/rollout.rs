@@ -182,7 +182,8 @@ fn carried(ranked: Vec<Ranked>) -> Vec<(Mover, Move)> {
 
 /// Returns the rank of a move. `known` is the current member that the move changes or replaces.
 fn rank(known: Option<&Member>, by: Mover, next: &Move, is_exchanged: bool) -> Rank {
-    let healthy = known.is_some_and(|member| member.healthy);
+    // Nobody needs a learner that begins again, and it is in the way of all others that join.
+    let healthy = known.is_some_and(|member| member.healthy && (member.votes || !is_exchanged));
     let answers = known.is_some_and(|member| member.answers);
     let moves = known.is_some_and(|member| member.peer_url != next.peer_url);
     let leads = known.is_some_and(|member| member.leads);

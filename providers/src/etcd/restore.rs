@@ -209,6 +209,12 @@ impl Before {
         says.filter(|says| says.has_quorum).map(|says| &says.cluster).collect()
     }
 
+    /// True if members answer for different clusters, with or without a quorum.
+    pub fn is_divided(&self) -> bool {
+        let says = self.members.iter().filter_map(|member| member.says.as_ref());
+        says.map(|says| &says.cluster).collect::<BTreeSet<_>>().len() > 1
+    }
+
     /// The last revision that a member tells; none if none answers.
     pub fn revision(&self) -> Option<u64> {
         self.members.iter().filter_map(|member| Some(member.says.as_ref()?.revision)).max()

@@ -59,13 +59,11 @@ impl Rule for TrustedCa {
 struct Member<'o> {
     addr: &'o InstanceAddr,
     host: Host,
-    /// The folder that its certificates are in, or below.
-    certificates_dir: &'o str,
+    /// The member as it runs now.
+    runs: &'o Value,
     ca_file: String,
-    /// Its own certificate, where that is known by its file: it can lie elsewhere.
-    cert_file: Option<&'o str>,
-    /// The folder and the CA file with which another program is to run the member.
-    next: Option<(&'o str, String)>,
+    /// True if another program is to run it, with other files.
+    gets_other_files: bool,
     /// True if it was just taken over, and is to read its CAs from another file than now.
     is_taken_over: bool,
     /// The files that it goes on reading after this plan.
@@ -135,22 +133,21 @@ fn certificates(member: &Value) -> Option<(&str, String)> {
     }
 }
 
-/// The host of a member, and the folder that its certificates are in as it runs now.
-fn place(member: &Value) -> Option<(Host, &str)> {
-    let runs = runner::former(member).unwrap_or(member);
-    Some((attrs::host(member).ok()?, certificates(runs)?.0))
-}
-
 /// The files that a member was told to read, such as its certificates.
 fn files_of(member: &Value) -> BTreeSet<String> {
     let flags = runner::of(member).known_flags(member).unwrap_or_default().into_iter();
     flags.filter(|(name, _)| name.ends_with("-file")).map(|(_, path)| path).collect()
 }
 
-fn is_below(host: &Host, dir: &str, certificate: &Value) -> bool {
-    let path = attrs::text(certificate, "cert_path").and_then(|path| path.strip_prefix(dir));
-    let here = attrs::host(certificate).is_ok_and(|own| own == *host);
-    here && path.is_some_and(|rest| rest.starts_with('/'))
+/// True if a member and its clients know each other by a certificate: it is the member's own, or it
+/// lies in the folder of its CAs or below.
+fn is_of(member: &Value, certificate: &Value) -> bool {
+    let Some(path) = attrs::text(certificate, "cert_path") else { return false };
+    let own = [Names::<Certificates>::cert_file, Names::<Certificates>::peer_cert_file];
+    let is_own = own.into_iter().any(|name| attrs::text(member, name) == Some(path));
+    let below = certificates(member).and_then(|(dir, _)| path.strip_prefix(dir));
+    (is_own || below.is_some_and(|rest| rest.starts_with('/')))
+        && attrs::host(certificate).is_ok_and(|host| attrs::host(member).ok() == Some(host))
 }
 
 /// The certificates that a file with CAs on a host has now, where that is known.
@@ -177,10 +174,12 @@ fn shut_out(objects: &[Outcome<'_>]) -> Option<Diagnostic> {
     let pairs = joins.flat_map(|own| running.clone().map(move |other| (own, other)));
     for ((addr, own), (other_addr, other)) in pairs {
         let known: BTreeSet<String> = peers(other).into_values().collect();
-        let place = attrs::host(own).ok().zip(certificates(own));
+
         let is_one =
             is_one_block(addr, other_addr) || peers(own).values().any(|at| known.contains(at));
-        let Some((host, (dir, _))) = place.filter(|_| is_one) else { continue };
+        if !is_one {
+            continue;
+        }
         let runs = runner::former(other).unwrap_or(other);
         let others = attrs::host(other).ok().zip(certificates(runs));
         let trusted = others.and_then(|(host, (_, ca_file))| cas_in(&ca_file, &host, objects));
@@ -190,7 +189,7 @@ fn shut_out(objects: &[Outcome<'_>]) -> Option<Diagnostic> {
         let is_late = trusted.is_some() && !trusted_cas(own).first().is_none_or(has_read);
         let is_stranger = |of: &&Outcome<'_>| {
             let issuer = issuer(of.after);
-            let is_own = of.after.is_some_and(|after| is_below(&host, dir, after));
+            let is_own = of.after.is_some_and(|after| is_of(own, after));
             let is_in_file = |text| issuer.is_some_and(|issuer| bundle::holds(text, issuer));
             is_own
                 && !of.steps.is_empty()
@@ -228,22 +227,22 @@ impl<'o> Member<'o> {
         }
         let runs = runner::former(before).unwrap_or(before);
         let now = certificates(runs)?;
-        let cert_file = attrs::text(runs, Names::<Certificates>::cert_file);
+
         // A plan that is about something else leaves it to the program that runs it now.
         let goes_on = runner::former(after).unwrap_or(after);
         let is_handed_over = runner::former(before).is_some() && runner::former(after).is_none();
-        let next = certificates(after).filter(|next| is_handed_over && *next != now);
+        let gets_other_files =
+            is_handed_over && certificates(after).is_some_and(|next| next != now);
         let is_taken_over = runner::former(before).is_none()
             && certificates(after).is_some_and(|(_, ca_file)| ca_file != now.1);
         let host = attrs::host(before).ok().filter(|_| !is_moved(before, after))?;
-        let (certificates_dir, ca_file) = now;
+
         Some(Member {
             addr: outcome.addr,
             host,
-            certificates_dir,
-            ca_file,
-            cert_file,
-            next,
+            runs,
+            ca_file: now.1,
+            gets_other_files,
             is_taken_over,
             reads: files_of(goes_on),
             begins_again: outcome.is_restored && AsFound::of(after).as_found() != Some(true),
@@ -262,15 +261,12 @@ impl<'o> Member<'o> {
 
     /// True if this member and its clients know each other by a certificate.
     fn uses(&self, certificate: &Value) -> bool {
-        let path =
-            attrs::text(certificate, "cert_path").filter(|path| Some(*path) == self.cert_file);
-        let is_own = || attrs::host(certificate).is_ok_and(|host| host == self.host);
-        is_below(&self.host, self.certificates_dir, certificate) || path.is_some() && is_own()
+        is_of(self.runs, certificate)
     }
 
     /// True if a certificate is one that the member is to use when another program runs it.
     fn gets(&self, certificate: &Value) -> bool {
-        self.next.as_ref().is_some_and(|(dir, _)| is_below(&self.host, dir, certificate))
+        self.gets_other_files && is_of(self.after, certificate)
     }
 
     /// Returns a file that this plan removes although the member goes on reading it.
@@ -429,10 +425,10 @@ impl Cluster<'_, '_> {
             return None;
         }
         let leaving = changed.iter().filter(|of| of.after.is_none()).filter_map(|of| of.before);
-        let leaving: Vec<_> = leaving.filter_map(place).collect();
+        let leaving: Vec<_> = leaving.map(|own| runner::former(own).unwrap_or(own)).collect();
         let is_of_leaving = |of: &&Outcome<'_>| {
             let own = of.before.filter(|_| &*of.addr.block.kind == "pki_certificate");
-            own.is_some_and(|own| leaving.iter().any(|(host, dir)| is_below(host, dir, own)))
+            own.is_some_and(|own| leaving.iter().any(|member| is_of(member, own)))
         };
         let mut all = in_use.iter().copied().chain(self.objects.iter().filter(is_of_leaving));
         all.find(|of| is_over(of, now) && self.can_renew(of, now)).map(renewed_first)
@@ -459,7 +455,7 @@ impl Cluster<'_, '_> {
     fn untrusted<'p>(&self, of: impl Iterator<Item = &'p Outcome<'p>>) -> Vec<Diagnostic> {
         let leaves: Vec<&str> =
             of.filter_map(|object| attrs::text(object.before?, "certificate_pem")).collect();
-        let members = self.members.iter().filter(|member| member.next.is_none());
+        let members = self.members.iter().filter(|member| !member.gets_other_files);
         let members = members.map(|member| (&member.host, &*member.ca_file));
         let api_servers = self.api_servers.iter().map(|server| (&server.host, server.ca_file));
         let files: BTreeSet<(&Host, &str)> = members.chain(api_servers).collect();

@@ -117,6 +117,8 @@ pub(super) fn check(
     match verdict(old, new) {
         Verdict::Safe => Ok(None),
         Verdict::Risky(first) => Ok(Some(risky(old, new, first))),
+        // The others may have removed it, and then it joins without its data.
+        _ if matches!(others, Others::Unasked) => Ok(None),
         Verdict::First(first) => refused(
             "Another version of etcd must come first",
             format!("From etcd {old} straight to {new}, members of the cluster may be lost."),
@@ -125,7 +127,7 @@ pub(super) fn check(
             ),
             NextStep::VersionFirst { version: first.to_string() },
         ),
-        Verdict::Back | Verdict::StepDown if matches!(others, Others::Unasked) => Ok(None),
+
         Verdict::Back | Verdict::StepDown if has_not_followed => Ok(None),
         Verdict::StepDown if matches!(others, Others::Run { .. }) => Ok(Some(goes_back(old, new))),
         Verdict::Back | Verdict::StepDown => refused(

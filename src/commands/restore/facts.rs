@@ -163,15 +163,15 @@ pub fn nobody_begins_again() -> Diagnostic {
 
 /// The answer where a cluster is well, or where nobody can know which of two is meant.
 pub fn nothing_is_lost(before: &Before) -> Diagnostic {
-    let clusters = before.serving();
-    if clusters.len() > 1 {
+    if before.is_divided() {
         let each =
             before.members.iter().map(|member| format!("{}: {}", member.name, status(member)));
         let detail = format!(
-            "The members are two clusters, and the state does not know which one a restore has made:\n{}",
+            "The members are two clusters, and the state does not say which one is to go on:\n{}",
             each.collect::<Vec<_>>().join("\n")
         );
-        let help = "Save both with `quorate snapshot save -host=HOST`. Then restore the one that counts: quorate restore FILE";
+        let help = "Save each one that has a quorum with `quorate snapshot save -host=HOST`. Then restore the snapshot that \
+                    counts: quorate restore FILE";
         return Diagnostic::world("Two clusters", detail).help(help);
     }
     let detail = "Most members answer, so nothing is lost.";

@@ -13,11 +13,11 @@ use crate::value::Value;
 
 impl Planner<'_> {
     /// Plans the renewal of an object, if it is due. One that is not on its host any more, or was
-    /// to be made or removed, is left to a plan that knows the configuration.
+    /// never finished, is left to a plan that knows the configuration.
     pub(super) fn renew(&mut self, addr: &InstanceAddr, stored: &Stored) -> Result<(), Diagnostic> {
         let registry = &self.inputs.registry;
-        let stays = matches!(stored.status, Status::Ready | Status::Tainted | Status::Updating);
-        let seen = self.observed.objects.get(addr).filter(|_| stays);
+
+        let seen = self.observed.objects.get(addr).filter(|_| stored.status != Status::Creating);
         let resource = registry.find_resource(&addr.block.kind);
         let Some((resource, Seen::Present(seen))) = resource.zip(seen) else { return Ok(()) };
         let value = stored.record.value(resource.schema().ty());

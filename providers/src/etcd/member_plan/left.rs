@@ -34,6 +34,15 @@ pub(super) fn warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> Option<
         "does not run as it should"
     } else if cluster.is_some_and(|cluster| cluster.find(&name).is_none()) {
         "is not listed by the other members any more"
+    } else if cluster
+        .and_then(|cluster| cluster.find(&name))
+        .is_some_and(|own| !own.votes || own.client_url.is_empty())
+    {
+        "has not finished joining the other members"
+    } else if runner.parts(object).is_ok_and(|parts| {
+        parts.iter().all(|part| files::known_sha256(object, &part.path).is_none())
+    }) {
+        "has lost the files that start it"
     } else {
         return None;
     };

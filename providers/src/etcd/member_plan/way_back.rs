@@ -51,7 +51,7 @@ impl MemberPlan<'_> {
     }
 
     /// True if `quorate restore` has the member join the cluster that it made.
-    fn joins_without_its_data(&self) -> bool {
+    pub(super) fn joins_without_its_data(&self) -> bool {
         let name = &*self.member.name;
         self.request.service.is_some_and(|service| service.rejoin.contains(name))
     }
@@ -102,9 +102,14 @@ impl MemberPlan<'_> {
         ))
     }
 
+    /// True if the data in its place may be in use. What an earlier run began and did not start
+    /// leaves the list before it joins again.
     fn is_listed_or_heard(&self, service: &Service) -> bool {
         let (name, url) = (&*self.member.name, self.member.peer_url());
-        let is_it = |known: &Member| *known.name == *name || *known.peer_url == *url;
+        let is_it = |known: &Member| {
+            (*known.name == *name || *known.peer_url == *url)
+                && (known.healthy || !self.request.in_flight)
+        };
         service.cluster().is_some_and(|cluster| cluster.members.iter().any(is_it))
             || join_and_leave::is_heard(name, service)
     }

@@ -2,7 +2,7 @@
 //! start, so an exchange of the CA must not pass them by.
 
 use quorate_engine::resource::Outcome;
-use quorate_engine::value::Value;
+use quorate_engine::value::{Text, Value};
 use quorate_engine::world::Host;
 
 use crate::attrs;
@@ -11,7 +11,7 @@ use crate::tls::bundle;
 /// The type that tells API servers of the members in its module.
 pub(super) const FOLLOWERS: &str = "kubeadm_external_etcd";
 
-/// An API server that runs before and after a plan.
+/// The API server of a host that is a control plane before and after a plan.
 pub(super) struct ApiServer<'o> {
     pub host: Host,
     pub ca_file: &'o str,
@@ -26,15 +26,16 @@ impl<'o> ApiServer<'o> {
         let both =
             object.before.zip(object.after).filter(|_| &*object.addr.block.kind == FOLLOWERS);
         let Some((before, after)) = both else { return Vec::new() };
-        let one = |name: String| {
+        let one = |name: &Text| {
             Some(ApiServer {
-                host: attrs::host(after.attr("control_planes")?.attr(&name)?).ok()?,
+                host: attrs::host(after.attr("control_planes")?.attr(name)?).ok()?,
                 ca_file: attrs::text(before, "ca_file")?,
                 cert_file: attrs::text(before, "cert_file")?,
                 trusts: attrs::text(before, "etcd_ca_certificate_pem"),
             })
         };
-        attrs::text_map(before, "etcd_servers").into_keys().filter_map(one).collect()
+        let nodes = before.attr("control_planes").and_then(Value::entries).into_iter().flatten();
+        nodes.map(|(name, _)| name).filter_map(one).collect()
     }
 
     /// True if it shows this certificate to the members.

@@ -47,7 +47,8 @@ impl Life {
         if !lost.is_empty() {
             return Err(format!("a step took the quorum | {lost:?}"));
         }
-        if !taken.is_empty() {
+        // A state cannot spare the files of a member that only another state knows.
+        if !taken.is_empty() && !self.has_two_states {
             return Err(format!("a step took files that are read | {taken:?}"));
         }
         if self.simulation.born() > self.clusters {

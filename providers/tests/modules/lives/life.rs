@@ -49,9 +49,10 @@ pub(super) enum End {
 }
 
 impl Run {
-    /// The first step that is advised.
+    /// The first step that is advised. That of an error counts more than that of a warning.
     pub fn next(&self) -> Option<&NextStep> {
-        let mut steps = self.said.iter().filter_map(|said| said.next.as_deref());
+        let errors = self.said.iter().filter(|said| said.severity == Severity::Error);
+        let mut steps = errors.chain(self.said.iter()).filter_map(|said| said.next.as_deref());
         steps.find(|step| !matches!(step, NextStep::Wipe { .. }))
     }
 }

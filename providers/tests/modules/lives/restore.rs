@@ -50,6 +50,11 @@ impl Life {
         let mut servers = self.api_servers(&members).await;
         let course = Course::of(former.as_ref(), given.as_deref(), &found);
         self.tell(format!("  {course:?}"));
+        if course == Course::Nothing && found.is_divided() {
+            // The command has a person choose a snapshot.
+            self.snapshots += 1;
+            return Box::pin(self.restore_from(Some(self.snapshot()), bound)).await;
+        }
         let Some((record, options)) = self.course(course, &found) else {
             self.starts(&servers);
             self.end(former.filter(|record| record.is_over)).await;

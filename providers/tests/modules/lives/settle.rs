@@ -198,7 +198,9 @@ impl Life {
                 way.goal.as_found.clear();
                 way.first.iter_mut().for_each(|(wish, _)| wish.as_found.clear());
                 // Its program runs it until then.
-                Wish { is_systemd: applied.is_systemd, as_found: BTreeSet::new(), ..now }
+                let blocks =
+                    if applied.is_systemd == now.is_systemd { now.blocks } else { String::new() };
+                Wish { is_systemd: applied.is_systemd, as_found: BTreeSet::new(), blocks, ..now }
             }
             NextStep::KeepVersion { minor } => {
                 let known = RELEASES.iter().position(|release| release.starts_with(minor));

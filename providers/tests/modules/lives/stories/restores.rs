@@ -364,3 +364,30 @@ async fn a_restore_goes_on_with_the_same_cas_in_another_order() {
     })
     .await;
 }
+
+/// Every member is healthy, and no file differs.
+#[tokio::test(start_paused = true)]
+async fn a_plan_notices_a_majority_that_is_back() {
+    story(3, |life| {
+        Box::pin(async move {
+            life.restores_a_minority().await?;
+            let run = life.apply(PlanOptions::default(), FOREVER).await?;
+            assert!(text(&run.said).contains("Two clusters"), "{}", text(&run.said));
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// Only the former cluster has a quorum, which does not mean that nothing is lost.
+#[tokio::test(start_paused = true)]
+async fn a_restored_cluster_loses_its_quorum_beside_the_former_one() {
+    story(5, |life| {
+        Box::pin(async move {
+            life.restores_a_minority().await?;
+            life.loses_data(0);
+            life.settle().await
+        })
+    })
+    .await;
+}

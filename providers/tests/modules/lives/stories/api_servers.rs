@@ -1,0 +1,102 @@
+//! Stories of clusters that API servers use.
+
+use super::*;
+
+/// A control plane was away during the first step of an exchange, so no API server has restarted.
+#[tokio::test(start_paused = true)]
+async fn no_ca_issues_before_api_servers_trust_it() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.gets_control_planes(7..9).await?;
+            life.hosts[8].trouble(0, Trouble::Unreachable);
+            life.wish.authorities.push(AUTHORITIES[1]);
+            life.apply(PlanOptions::default(), FOREVER).await?;
+            life.wish.authorities.rotate_left(1);
+            is_refused(life, PlanOptions::default(), "An API server does not trust the new CA yet")
+                .await?;
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// The members stay as they were found, and only the control planes would get the other CA.
+#[tokio::test(start_paused = true)]
+async fn api_servers_do_not_get_another_ca_alone() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.gets_control_planes(7..9).await?;
+            life.wish.as_found = ["m0".to_owned()].into();
+            life.wish.authorities = vec![AUTHORITIES[1]];
+            is_refused(
+                life,
+                but("module.etcd.etcd_cluster.this"),
+                "The CA of a cluster would be exchanged",
+            )
+            .await
+        })
+    })
+    .await;
+}
+
+/// Its plan must not wait for the API servers that the command has stopped.
+#[tokio::test(start_paused = true)]
+async fn a_restore_with_other_members_comes_to_its_end() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.gets_control_planes(7..9).await?;
+            life.wish.members = [("m1".to_owned(), seat(1))].into();
+            let run = life.restore().await?;
+            assert_eq!(run.end, End::Whole);
+            assert!(text(&run.said).contains("API servers keep their former members"));
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// A plan says so, and a restore finds them although their member has left since.
+#[tokio::test(start_paused = true)]
+async fn api_servers_are_not_left_stopped() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.gets_control_planes(7..8).await?;
+            life.hosts[7].world().files.remove("/etc/kubernetes/manifests/kube-apiserver.yaml");
+            let former = b"--etcd-servers=https://10.0.0.15:2379\n";
+            life.hosts[7].put("/etc/kubernetes/kube-apiserver.yaml.stopped", 0o600, former);
+            assert_eq!(
+                life.apply(PlanOptions::default(), FOREVER).await?.next(),
+                Some(&NextStep::Restore)
+            );
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// It has no drop-in for kubelet, and does not wait for that of a host that is dead.
+#[tokio::test(start_paused = true)]
+async fn a_member_on_a_control_plane_is_restored_without_the_others() {
+    story_from(
+        3,
+        |wish| wish.control_planes = 0..1,
+        |life| Box::pin(async move { life.restores_a_minority().await }),
+    )
+    .await;
+}
+
+/// That is a repair, and no way back from an external etcd.
+#[tokio::test(start_paused = true)]
+async fn the_last_member_on_a_control_plane_joins_again() {
+    story_from(
+        3,
+        |wish| wish.control_planes = 0..1,
+        |life| {
+            Box::pin(async move {
+                anew(life, 0);
+                life.settle().await
+            })
+        },
+    )
+    .await;
+}

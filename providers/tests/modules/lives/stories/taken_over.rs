@@ -1,0 +1,151 @@
+//! Stories of clusters that were taken over, and of members that stay as they were found.
+
+use super::*;
+
+fn from_a_package(wish: &mut Wish) {
+    (wish.is_systemd, wish.layout) = (true, Layout::Package);
+}
+
+/// The lost state had made that file.
+#[tokio::test(start_paused = true)]
+async fn a_former_configuration_of_kubeadm_is_set_aside() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.goes_on_after_taking_over().await?;
+            life.wish.as_found.clear();
+            life.wish.flag = 1;
+            assert_eq!(life.apply(PlanOptions::default(), FOREVER).await?.end, End::Whole);
+            assert!(
+                life.hosts[0].world().files.contains_key("/etc/kubernetes/.kubeadmcfg.yaml-TIME")
+            );
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// Its files have the mark of a former CA of the same name.
+#[tokio::test(start_paused = true)]
+async fn a_member_restarts_for_a_ca_whose_name_it_knows() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.wish.authorities.push(AUTHORITIES[1]);
+            life.goes_on_after_taking_over().await?;
+            life.wish.authorities.push(AUTHORITIES[1]);
+            let started = life.simulation.started();
+            life.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(life.simulation.started(), started + 1);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// The next certificate does not lie beside its CA.
+#[tokio::test(start_paused = true)]
+async fn another_program_does_not_hide_another_ca() {
+    story(1, |life| {
+        Box::pin(async move {
+            (life.wish.is_systemd, life.wish.layout) = (true, Layout::Document);
+            life.wish.authorities = vec![AUTHORITIES[1]];
+            is_refused(life, PlanOptions::default(), "The CA of a cluster would be exchanged").await
+        })
+    })
+    .await;
+}
+
+/// Imported files stay on their hosts when the members go to another program.
+#[tokio::test(start_paused = true)]
+async fn files_that_were_left_are_imported_on_the_way_back() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.goes_on_after_taking_over().await?;
+            life.wish.as_found.clear();
+            life.wish.is_systemd = true;
+            life.settle().await?;
+            life.wish.is_systemd = false;
+            life.wish.authorities.push(AUTHORITIES[1]);
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// There is nothing on it that could stay as it was found.
+#[tokio::test(start_paused = true)]
+async fn a_new_host_gets_the_wanted_package() {
+    story_from(3, from_a_package, |life| {
+        Box::pin(async move {
+            life.wish.as_found = ["m0".to_owned()].into();
+            anew(life, 0);
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// The others would go back twice.
+#[tokio::test(start_paused = true)]
+async fn no_member_is_left_two_minors_behind() {
+    story_from(
+        3,
+        |wish| wish.release = 2,
+        |life| {
+            Box::pin(async move {
+                life.wish.as_found = ["m0".to_owned()].into();
+                life.wish.release = 1;
+                life.settle().await?;
+                life.wish.release = 0;
+                is_refused(life, PlanOptions::default(), "would be left behind").await
+            })
+        },
+    )
+    .await;
+}
+
+/// It joins without its data, so its former version does not count.
+#[tokio::test(start_paused = true)]
+async fn a_removed_member_skips_a_minor() {
+    story_from(3, from_a_package, |life| {
+        Box::pin(async move {
+            life.wish.as_found = ["m2".to_owned()].into();
+            life.simulation.remove_by_hand("m2");
+            for release in [1, 2] {
+                life.wish.release = release;
+                life.apply(PlanOptions::default(), FOREVER).await?;
+            }
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// The plan leaves out everything that would notice.
+#[tokio::test(start_paused = true)]
+async fn no_ca_is_made_beside_a_member_as_found() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.goes_on_after_taking_over().await?;
+            life.wish.authorities = vec![AUTHORITIES[1]];
+            is_refused(life, but(&life.wish.addr_of("m0")), "cannot learn to trust").await
+        })
+    })
+    .await;
+}
+
+/// One was removed and added again by hand, and later one loses its manifest.
+#[tokio::test(start_paused = true)]
+async fn a_member_as_found_that_cannot_start_is_named() {
+    story(3, |life| {
+        Box::pin(async move {
+            life.wish.as_found = ["m2".to_owned()].into();
+            life.simulation.remove_by_hand("m2");
+            life.simulation.add_by_hand("https://10.0.0.12:2380", true);
+            life.settle().await?;
+            life.wish.as_found = ["m1".to_owned()].into();
+            life.hosts[1].world().files.remove("/etc/kubernetes/manifests/etcd.yaml");
+            life.settle().await
+        })
+    })
+    .await;
+}
