@@ -8,8 +8,8 @@ use crate::diag::Diagnostic;
 use crate::world::{Host, Reply};
 
 /// The minutes by which a host's clock may be ahead. Certificates are dated back by five minutes,
-/// and the shortest one lasts an hour.
-const TOLERATED: RangeInclusive<i64> = -5..=59;
+/// and hardly any lasts less than a day.
+const TOLERATED: RangeInclusive<i64> = -5..=24 * 60;
 
 /// The hosts whose clocks differ too much, each with the minutes by which it is ahead.
 #[derive(Clone, Debug, Default)]
@@ -25,16 +25,16 @@ impl WrongClocks {
         self.0.extend(wrong.map(|by| (host.clone(), by)));
     }
 
-    /// Returns the error for a plan that depends on the time, unless all clocks agree.
-    pub(crate) fn refusal(&self) -> Option<Diagnostic> {
+    /// Returns the error for a plan that depends on the time, unless the clocks of its hosts agree.
+    pub(crate) fn refusal(&self, is_concerned: impl Fn(&Host) -> bool) -> Option<Diagnostic> {
         let row = |(host, by): (&Host, &i64)| format!("\n  - {host}: {}", difference(*by));
-        let rows: String = self.0.iter().map(row).collect();
+        let rows: String = self.0.iter().filter(|(host, _)| is_concerned(host)).map(row).collect();
         let detail = format!(
             "This plan dates or judges certificates by the clock here, and hosts have another time:{rows}\nNothing has \
              been touched."
         );
         let help = "Set the wrong clock right, best with NTP, and plan again.";
-        (!self.0.is_empty()).then(|| Diagnostic::error("A clock is wrong", detail).help(help))
+        (!rows.is_empty()).then(|| Diagnostic::error("A clock is wrong", detail).help(help))
     }
 }
 

@@ -23,9 +23,9 @@ use crate::lab;
 use crate::workspace::Workspace;
 
 const HOSTS: usize = 9;
-const IDENTITY: &str = "home/.config/quorate/identity";
+const IDENTITY: &str = "home/.config/quorate/identity.txt";
 /// Lives that `QUORATE_LAB_ROWS=all` plays. Each has once ended badly.
-const SEEDS: [&str; 3] = ["1013", "5286", "7427"];
+const SEEDS: [&str; 3] = ["56", "182", "865"];
 
 /// Parts of the addresses of objects that are imported in memory only.
 const MISSING: [&str; 4] = ["host_package", "kubeadm_external_etcd", "\"m7\"", "\"m8\""];

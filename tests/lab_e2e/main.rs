@@ -22,6 +22,7 @@ mod interrupts;
 mod kills;
 mod kubernetes;
 mod lab;
+mod late;
 mod life;
 mod lives;
 mod logins;

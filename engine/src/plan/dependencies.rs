@@ -51,7 +51,7 @@ impl<'a> Dependencies<'a> {
         objects.map(counterpart).collect()
     }
 
-    /// True if a block has instances only for some others of an instance's own block, by their keys.
+    /// True if the keys of a block are those of other instances in an instance's own block.
     pub fn is_for_siblings(&self, of: NodeRef, on: NodeRef) -> bool {
         let (NodeRef::Instance(of), NodeRef::Block(node, module)) = (of, on) else { return false };
         let both =

@@ -86,7 +86,7 @@ pub(super) fn heard(object: &Value, founders: Option<usize>, replies: &[Reply]) 
         Heard::Refuses { why, trusted_until: until, follows: follows != Some(false) }
     } else if matches!(metrics, Some(Reply::Failed(_))) {
         // Nobody listens where a member is down. One that is only slow still votes.
-        Heard::Refuses { why, trusted_until: i64::MAX, follows: false }
+        Heard::Refuses { why, trusted_until: trusted_until(replies.get(3)), follows: false }
     } else {
         Heard::Silent
     }

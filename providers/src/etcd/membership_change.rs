@@ -461,7 +461,9 @@ mod tests {
             ),
         ];
         for (change, expected) in table {
-            assert_eq!(path(&change.next(&members, &[status("a")])), expected, "{change}");
+            let mut all = [status("a"), status("a")];
+            all[1].header.member_id = "b".into();
+            assert_eq!(path(&change.next(&members, &all)), expected, "{change}");
         }
     }
 

@@ -45,7 +45,7 @@ impl Rule for TrustedCa {
 
     fn check(&self, objects: &[Outcome<'_>], now: i64) -> Vec<Diagnostic> {
         let authorities = authorities(objects);
-        let clusters = clusters(objects);
+        let clusters = clusters(objects, now);
         let mut found: Vec<Diagnostic> =
             clusters.iter().flat_map(|cluster| cluster.check(&authorities, now)).collect();
         if !found.iter().any(|found| found.severity == Severity::Error) {
@@ -94,7 +94,7 @@ fn authorities(objects: &[Outcome<'_>]) -> Authorities {
     all
 }
 
-fn clusters<'p, 'o>(objects: &'p [Outcome<'o>]) -> Vec<Cluster<'p, 'o>> {
+fn clusters<'p, 'o>(objects: &'p [Outcome<'o>], now: i64) -> Vec<Cluster<'p, 'o>> {
     let mut clusters: Vec<Cluster<'p, 'o>> = Vec::new();
     for member in objects.iter().filter_map(Member::of) {
         let is_peer = |other: &Member<'_>| {
@@ -105,7 +105,10 @@ fn clusters<'p, 'o>(objects: &'p [Outcome<'o>]) -> Vec<Cluster<'p, 'o>> {
             None => {
                 let beside =
                     objects.iter().filter(|object| object.addr.module == member.addr.module);
-                let api_servers = beside.flat_map(ApiServer::all_of).collect();
+                let api_servers = beside
+                    .flat_map(ApiServer::all_of)
+                    .filter(|server| !server.has_expired(now))
+                    .collect();
                 clusters.push(Cluster { members: vec![member], api_servers, objects });
             }
         }
@@ -340,17 +343,27 @@ impl Cluster<'_, '_> {
         self.trust_stage().or(issuer.map(issuing_stage)).into_iter().collect()
     }
 
-    /// True if a member or an API server shows a certificate.
+    /// True if a member shows a certificate, or an API server that the members let in with it. One
+    /// that has missed an exchange has nothing to lose.
     fn uses(&self, certificate: &Value) -> bool {
+        let pem = attrs::text(certificate, "certificate_pem").unwrap_or_default();
+        let is_let_in = || self.known_cas().flatten().any(|cas| bundle::trusts(cas, pem));
         self.members.iter().any(|member| member.uses(certificate))
-            || self.api_servers.iter().any(|server| server.uses(certificate))
+            || self.api_servers.iter().any(|server| server.uses(certificate)) && is_let_in()
     }
 
     /// Refuses a certificate of a CA that an API server has not read yet.
     fn unknown_to_api_server(&self, certificate: &Value) -> Option<Diagnostic> {
         let issuer = issuer(Some(certificate))?;
         let server = self.api_servers.iter().find(|server| !server.has_read(issuer))?;
-        Some(not_restarted(&server.host).maybe_next(self.trust_first(false)))
+        let cas = self.objects.iter().filter_map(|object| object.after);
+        let read = cas.filter(|ca| {
+            attrs::text(ca, "certificate_pem").is_some_and(|pem| server.has_read(pem))
+        });
+        let read: Vec<&str> = read.filter_map(|ca| attrs::text(ca, "common_name")).collect();
+        let names = trusted_cas(self.members.first()?.after).into_iter();
+        let (known, new) = names.partition(|name| read.contains(&name.as_str()));
+        Some(not_restarted(&server.host).next(trust_both(known, new)))
     }
 
     /// Refuses to make a CA while a member cannot learn of it, whichever part the plan covers.

@@ -24,7 +24,7 @@ use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 
-use super::as_found::{self, AsFound};
+use super::as_found::AsFound;
 use super::{place, steps};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -99,9 +99,6 @@ impl Resource for HostPackage {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        if let Some(kept) = as_found::keep(request, &[]) {
-            return Ok(kept);
-        }
         let wanted = Packages::read(request.proposed)?;
         if wanted.host.is_folder() {
             let none = wanted.names.into_iter().map(|name| (name, Given::from(None::<String>)));
@@ -112,8 +109,9 @@ impl Resource for HostPackage {
         }
         let seen = request.prior.or(request.found).map(Packages::recorded).transpose()?;
         let there = seen.as_ref().map_or_else(BTreeMap::new, Packages::versions_there);
-        let missing: Vec<&String> =
-            wanted.names.iter().filter(|name| !wanted.has(&there, name)).collect();
+        let is_left = AsFound::of(request.config).as_found() == Some(true);
+        let stays = |name: &String| is_left && there.contains_key(name) || wanted.has(&there, name);
+        let missing: Vec<&String> = wanted.names.iter().filter(|name| !stays(name)).collect();
         let before = request.prior.and_then(|prior| Packages::of(prior).added());
         let (kept, dropped): (Vec<String>, Vec<String>) =
             before.into_iter().flatten().partition(|name| wanted.names.contains(name));

@@ -281,8 +281,9 @@ impl UsedEtcd {
 
     /// Names the API servers that a restore has stopped, and not started again.
     fn stopped(&self, replies: &[Reply]) -> Option<Diagnostic> {
-        let replies = replies.iter().skip(self.reached().count() * QUESTIONS);
-        let stopped = self.reached().zip(replies).filter(|(_, file)| **file != Reply::Absent);
+        let aside = replies.iter().skip(self.reached().count() * QUESTIONS);
+        let files = self.reached().zip(replies.iter().step_by(QUESTIONS).zip(aside));
+        let stopped = files.filter(|(_, files)| matches!(files, (Reply::Absent, Reply::File(_))));
         let names: Vec<&str> = stopped.map(|((name, _), _)| name.as_str()).collect();
         let detail = format!(
             "A restore has stopped them, and did not start them again: {}.",

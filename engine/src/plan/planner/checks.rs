@@ -1,6 +1,7 @@
 //! Checks a plan as a whole: moves, imports, the rules of providers, and the objects that the
 //! command line names.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use super::Planner;
@@ -178,10 +179,10 @@ impl Planner<'_> {
     }
 
     /// Refuses a plan that depends on the time while clocks differ: it makes certificates, or it
-    /// changes members that turn us away, which seem to have certificates that have ended.
+    /// changes members that turn us away, which seem to have certificates that have ended. Only the
+    /// hosts of the same module count.
     pub(super) fn check_clocks(&self, diagnostics: &mut Diagnostics) {
-        let Some(refusal) = self.observed.wrong_clocks.refusal() else { return };
-        let depends_on_time = |object: &PlannedObject| {
+        let depends_on_time = |object: &&PlannedObject| {
             let status = self.services.get(&object.addr).map(|service| &service.status);
             let refuses = matches!(status, Some(ServiceStatus::Refuses { .. }));
             object
@@ -190,7 +191,16 @@ impl Planner<'_> {
                 .iter()
                 .any(|step| refuses || matches!(step.op, Op::Compute { .. }))
         };
-        if self.plan.objects.iter().any(depends_on_time) {
+        let objects = || self.plan.objects.iter();
+        let hosts = LazyCell::new(|| {
+            let modules: BTreeSet<_> =
+                objects().filter(depends_on_time).map(|of| &of.addr.module).collect();
+            let beside = objects().filter(|of| modules.contains(&of.addr.module));
+            let asks = beside
+                .filter_map(|of| Some(self.inputs.registry.look(&of.addr, of.change.after()?)));
+            asks.flatten().map(|ask| ask.host).collect::<BTreeSet<_>>()
+        });
+        if let Some(refusal) = self.observed.wrong_clocks.refusal(|host| hosts.contains(host)) {
             diagnostics.push(refusal);
         }
     }

@@ -101,7 +101,10 @@ fn what_is_installed_decides_when_it_restarts() {
         ["systemctl restart etcd.service", "wait until infra0 has started (at most 120 s)"]
     );
     let skipped = but(&config(), [("version", "3.7.4-1".into())]);
-    let refusal = plan(&resource, &skipped, Some(&made)).unwrap_err();
+    let proposed = propose(resource.schema(), &skipped, Some(&made));
+    let asked = Service { status: ServiceStatus::Silent(Vec::new()), ..Service::default() };
+    let case = PlanCase::of(&skipped).proposed(&proposed).prior(&made).service(&asked);
+    let refusal = case.plan(&resource).unwrap_err();
     assert_eq!(refusal.attr, Some("version"));
 }
 

@@ -44,6 +44,11 @@ impl<'o> ApiServer<'o> {
             && attrs::host(certificate).is_ok_and(|host| host == self.host)
     }
 
+    /// True if all of its CAs have ended, so that it trusts nobody any more.
+    pub fn has_expired(&self, now: i64) -> bool {
+        self.trusts.and_then(bundle::last_end).is_some_and(|end| end < now)
+    }
+
     /// True unless it is known to have started without this CA.
     pub fn has_read(&self, issuer: &str) -> bool {
         self.trusts.is_none_or(|cas| bundle::holds(cas, issuer))

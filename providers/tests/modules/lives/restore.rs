@@ -71,14 +71,20 @@ impl Life {
         let begun = Instant::now();
         let moved_away = servers.iter().map(ApiServer::place).collect();
         let run = self.apply(PlanOptions { moved_away, ..options }, bound).await?;
-        if run.end != End::Refused {
+        let now = before(&*self.bench.hosts, &members).await;
+        let has_begun = now.serving().contains(&record.service) || !now.done(&record).is_empty();
+        let is_as_before = !has_begun && !now.serving().is_empty();
+        if run.end != End::Refused && !is_as_before {
             self.applied = Some(self.wish.clone());
         }
         match run.end {
             End::Refused => self.record(former),
             End::Whole => self.finishes(record, &servers).await?,
-            End::Part if begun.elapsed() >= bound => {}
-            End::Part => self.goes_on_as_before(&record, &members, &servers).await,
+            End::Part if is_as_before && begun.elapsed() < bound => {
+                self.starts(&servers);
+                self.end(None).await;
+            }
+            End::Part => {}
         }
         Ok(run)
     }
@@ -116,20 +122,6 @@ impl Life {
         self.starts(servers);
         self.end(Some(record)).await;
         Ok(())
-    }
-
-    async fn goes_on_as_before(
-        &self,
-        record: &RestoreRecord,
-        members: &[KnownMember],
-        servers: &[ApiServer],
-    ) {
-        let now = before(&*self.bench.hosts, members).await;
-        let has_begun = now.serving().contains(&record.service) || !now.done(record).is_empty();
-        if !has_begun && !now.serving().is_empty() {
-            self.starts(servers);
-            self.end(None).await;
-        }
     }
 
     async fn end(&self, record: Option<RestoreRecord>) {

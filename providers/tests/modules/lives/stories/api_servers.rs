@@ -100,3 +100,19 @@ async fn the_last_member_on_a_control_plane_joins_again() {
     )
     .await;
 }
+
+/// It was away when the members got a new CA in one step.
+#[tokio::test(start_paused = true)]
+async fn a_control_plane_catches_up_after_its_ca_has_expired() {
+    story(1, |life| {
+        Box::pin(async move {
+            life.gets_control_planes(7..9).await?;
+            life.ages(4000).await;
+            life.hosts[8].trouble(0, Trouble::Unreachable);
+            life.wish.authorities = vec![AUTHORITIES[1]];
+            assert_eq!(life.apply(PlanOptions::default(), FOREVER).await?.end, End::Whole);
+            life.settle().await
+        })
+    })
+    .await;
+}

@@ -1,0 +1,61 @@
+//! Members that answer late or not at all, and wrong clocks: the simulation behaves as these do.
+
+use serde_json::Value as Json;
+
+use crate::cluster::{self, Client};
+use crate::lab::{self, HOSTS};
+use crate::workspace::Workspace;
+
+const APPLY: [&str; 2] = ["apply", "-auto-approve"];
+
+#[test]
+#[ignore = "needs the lab"]
+fn nothing_is_done_by_a_wrong_clock_or_to_members_that_hang() {
+    lab::reset();
+    let workspace = Workspace::new();
+    workspace.run(&APPLY).ends(0);
+
+    // Its certificate is due, since its key can be read by others.
+    lab::on("h1", "chmod 0644 /etc/kubernetes/pki/etcd/peer.key");
+    lab::lab(&["clock", "h3", "-10800s"]);
+    let said = workspace.run(&["apply", "-auto-approve", "-renew-only"]).ends(1).errors();
+    assert!(said.contains("infra2: 3 hours behind"), "{said}");
+
+    lab::on("h1", "chmod 0600 /etc/kubernetes/pki/etcd/peer.key");
+    workspace.with_argument("snapshot-count = \"20000\"");
+    HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, "pkill -STOP -x etcd")));
+    let said = workspace.run(&APPLY).ends(1).errors();
+    assert!(said.contains("is left alone"), "{said}");
+}
+
+/// The member that is listed first is dead when the leader restarts.
+#[test]
+#[ignore = "needs the lab"]
+fn leadership_moves_to_a_member_that_runs() {
+    lab::lab(&["up", "5"]);
+    lab::lab(&["reset", "h1", "h2", "h3", "h4", "h5"]);
+    let workspace = Workspace::new();
+    let more = ", infra3 = \"10.77.0.14\", infra4 = \"10.77.0.15\" }";
+    workspace.edit("\"10.77.0.13\" }", &format!("\"10.77.0.13\"{more}"));
+    workspace.run(&APPLY).ends(0);
+    let client = Client::new();
+    let ask = |words: [&str; 2]| -> Json {
+        let output = client.run(HOSTS[0].2, &[words[0], words[1], "-w", "json"]);
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
+    let (status, list) = (ask(["endpoint", "status"]), ask(["member", "list"]));
+    let members = list["members"].as_array().unwrap().iter();
+    let (leader, others): (Vec<_>, Vec<_>) =
+        members.partition(|member| member["ID"] == status[0]["Status"]["leader"]);
+    let number = |member: &Json| member["name"].as_str().unwrap()[5..].parse::<u8>().unwrap() + 1;
+    lab::lab(&["off", &format!("h{}", number(others[0]))]);
+
+    let dead = format!("{:x}", others[0]["ID"].as_u64().unwrap());
+    let moved = client.run(&format!("10.77.0.1{}", number(leader[0])), &["move-leader", &dead]);
+    assert!(cluster::both(&moved).contains("deadline exceeded"), "{}", cluster::both(&moved));
+
+    workspace.with_argument("snapshot-count = \"20000\"");
+    let target = format!("-target=module.etcd.etcd_static_pod.member[{}]", leader[0]["name"]);
+    let run = workspace.run(&["apply", "-auto-approve", &target]);
+    assert!(run.out.contains("Modifications complete"), "{}\n{}", run.out, run.err);
+}
