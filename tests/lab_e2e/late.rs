@@ -17,9 +17,9 @@ fn nothing_is_done_by_a_wrong_clock_or_to_members_that_hang() {
 
     // Its certificate is due, since its key can be read by others.
     lab::on("h1", "chmod 0644 /etc/kubernetes/pki/etcd/peer.key");
-    lab::lab(&["clock", "h3", "-10800s"]);
+    lab::lab(&["clock", "h1", "-10800s"]);
     let said = workspace.run(&["apply", "-auto-approve", "-renew-only"]).ends(1).errors();
-    assert!(said.contains("infra2: 3 hours behind"), "{said}");
+    assert!(said.contains("infra0: 3 hours behind"), "{said}");
 
     lab::on("h1", "chmod 0600 /etc/kubernetes/pki/etcd/peer.key");
     workspace.with_argument("snapshot-count = \"20000\"");
