@@ -213,6 +213,7 @@ pub(crate) async fn ask_members(
     }
     let mut remarks = hear(inputs, questions, context, &mut members).await;
     let mut questions = elsewhere(inputs, &members);
+    questions.extend(where_begun(inputs, &state, &mut members));
     questions.retain(|question| !question.asks.iter().any(|ask| is_silent(&ask.host)));
     remarks.extend(hear(inputs, questions, context, &mut members).await);
     observed.remarks.extend(remarks);
@@ -232,6 +233,24 @@ fn elsewhere(inputs: &Inputs, members: &BTreeMap<InstanceAddr, Peer>) -> Vec<Que
         is_elsewhere.then(|| Question { addr: addr.clone(), attrs, data: None, asks })
     };
     members.iter().filter_map(question).filter(|question| !question.asks.is_empty()).collect()
+}
+
+/// Asks the members that an interrupted run has started at the place where it did so, if they run
+/// and do not answer where the configuration has them by now. They count as made from here on.
+fn where_begun(
+    inputs: &Inputs,
+    state: &State,
+    members: &mut BTreeMap<InstanceAddr, Peer>,
+) -> Vec<Question> {
+    let is_missed =
+        |peer: &Peer| peer.stored.is_none() && matches!(peer.heard, Some(Heard::Refuses { .. }));
+    let question = |(addr, peer): (&InstanceAddr, &mut Peer)| {
+        let attrs = state.objects.get(addr)?.value(addr, &inputs.registry)?;
+        let asks = inputs.registry.membership(addr)?.look(&attrs);
+        peer.stored = Some(attrs.clone());
+        Some(Question { addr: addr.clone(), attrs, data: None, asks })
+    };
+    members.iter_mut().filter(|(_, peer)| is_missed(peer)).filter_map(question).collect()
 }
 
 /// Returns an imported member as it runs now. It is asked as if it had always been in the state.

@@ -154,3 +154,18 @@ async fn a_member_that_is_only_forgotten_goes_on() {
     let left = &plan.rollouts[0].stages[0].after;
     assert_eq!(left.members.len(), 1, "h2 leaves, and h1 carries on");
 }
+
+/// The members are asked before the plan knows the new content of the list.
+#[tokio::test]
+async fn a_member_that_nobody_was_asked_about_is_not_made() {
+    let listed = |hosts: &str| {
+        let list = format!("host = {{ name = \"c1\" }}\n path = \"/list\"\n content = {hosts:?}");
+        let members =
+            members(&["h1"], "x").replace("[\"h1\"]", "split(\" \", toy_file.list.content)");
+        format!("resource \"toy_file\" \"list\" {{\n {list}\n}}\n{members}")
+    };
+    let bench = Bench::new();
+    bench.apply(&listed("h1")).await;
+    let refused = bench.plan(&listed("h1 h2")).await;
+    assert!(refused.contains("A member is not known yet"), "{refused}");
+}

@@ -169,7 +169,8 @@ impl Restoring<'_> {
         self.context.diagnostics.extend_with(same_revisions);
         let service = self.service(&planning.plan, &restore.token);
         let (since, is_over) = (rfc3339(self.maintenance.now), false);
-        let record = RestoreRecord { restore, service, since, is_over };
+        let follows_unfinished = found.before.is_half_restored(self.recorded());
+        let record = RestoreRecord { restore, service, since, is_over, follows_unfinished };
         // From here on no other plan touches the members.
         self.record(Some(record.clone()))?;
         self.carry_out(planning, schedule, &found.api_servers, record).await
@@ -289,9 +290,7 @@ impl Restoring<'_> {
         unfinished: Option<Diagnostic>,
     ) -> Result<(), Stop> {
         let now = before(self.maintenance.hosts, &self.cluster.members).await;
-        let has_begun = self.recorded().is_some_and(|record| {
-            now.serving().contains(&record.service) || !now.done(record).is_empty()
-        });
+        let has_begun = self.recorded().is_some_and(|record| now.has_begun(record));
         if has_begun || now.serving().is_empty() {
             self.context.diagnostics.extend_with(unfinished);
         } else if self.start_servers(servers).await {

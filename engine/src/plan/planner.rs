@@ -227,6 +227,7 @@ impl<'a> Planner<'a> {
     ) -> Result<Planning, Reported> {
         // If members must be asked first, another plan with their answers follows.
         if self.observed.members.is_some() || self.unasked().is_empty() {
+            self.refuse_unasked(diagnostics);
             self.check_clocks(diagnostics);
             self.check_rules(diagnostics);
         }

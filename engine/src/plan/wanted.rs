@@ -10,7 +10,7 @@ use crate::evaluation::{
     Configured, EvalMode, Evaluator, Inputs, InstanceAt, InstanceHandler, NodeRef, Tables, visible,
 };
 use crate::observed::Observed;
-use crate::state::State;
+use crate::state::{State, Status};
 use crate::value::Value;
 
 /// The objects and data sources of a configuration, as far as they are known.
@@ -45,7 +45,9 @@ impl Gather<'_> {
             let seen = self.observed.objects.get(&at.addr)?;
             ImportedObject::find(id, &at.addr, configured, &**resource, Some(seen)).ok()
         });
-        let value = stored.zip(resource).and_then(|(stored, resource)| {
+        // An object whose creation only began lacks values, and what uses them would be missed.
+        let made = stored.filter(|stored| stored.status != Status::Creating);
+        let value = made.zip(resource).and_then(|(stored, resource)| {
             stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
         });
         let value = value.or(imported.map(|imported| imported.seen));

@@ -43,6 +43,10 @@ pub struct RestoreRecord {
     pub since: String,
     /// True once its members serve.
     pub is_over: bool,
+    /// True if it took the place of one that had given some members other data. Then the service
+    /// cannot go on as it was, even before this one has changed a member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_unfinished: bool,
 }
 
 impl RestoreRecord {

@@ -227,6 +227,18 @@ impl Before {
         done.filter_map(|member| Some((member.host.name.clone(), member.note.clone()?))).collect()
     }
 
+    /// True if a restore cannot be given up any more, because members have begun again.
+    pub fn has_begun(&self, record: &RestoreRecord) -> bool {
+        record.follows_unfinished
+            || self.serving().contains(&record.service)
+            || !self.done(record).is_empty()
+    }
+
+    /// True if the `last` restore has left the members half way.
+    pub fn is_half_restored(&self, last: Option<&RestoreRecord>) -> bool {
+        last.is_some_and(|last| !last.is_over && self.has_begun(last))
+    }
+
     /// The members that are of another cluster than the one that a restore made.
     pub fn foreign<'b>(
         &'b self,

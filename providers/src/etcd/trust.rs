@@ -11,7 +11,7 @@ mod messages;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::addr::{ConfigAddr, InstanceAddr};
+use quorate_engine::addr::{ConfigAddr, InstanceAddr, Key};
 use quorate_engine::diag::{Diagnostic, NextStep, Severity};
 use quorate_engine::resource::{Outcome, Rule};
 use quorate_engine::value::Value;
@@ -19,7 +19,7 @@ use quorate_engine::world::{Content, Host, Op, Step};
 
 use api_servers::{ApiServer, FOLLOWERS};
 use messages::{
-    exchange, issuing_stage, learns_nothing, not_heard, not_issued_again, not_let_in,
+    exchange, issuing_stage, learns_nothing, left_out, not_heard, not_issued_again, not_let_in,
     not_restarted, not_trusted, renewed_first, restored_with_other_cas, still_read,
 };
 
@@ -328,8 +328,11 @@ impl Cluster<'_, '_> {
         if strangers.max(lost) > 0 {
             return vec![self.exchanged(strangers.max(lost))];
         }
-        let misses =
-            |after: &&Value| self.cut_off_by(after).or_else(|| self.unknown_to_api_server(after));
+        let misses = |after: &&Value| {
+            self.cut_off_by(after)
+                .or_else(|| self.unknown_to_member(after))
+                .or_else(|| self.unknown_to_api_server(after))
+        };
         if let Some(refused) =
             issued.iter().find_map(misses).or_else(|| self.new_ca_beside_as_found())
         {
@@ -352,15 +355,38 @@ impl Cluster<'_, '_> {
             || self.api_servers.iter().any(|server| server.uses(certificate)) && is_let_in()
     }
 
+    /// The certificates of the CAs in the module of the members, each with its key there.
+    fn named_cas(&self) -> impl Iterator<Item = (&str, &str)> {
+        let module = self.members.first().map(|member| &member.addr.module);
+        let cas = self
+            .objects
+            .iter()
+            .filter(move |of| &*of.addr.block.kind == "pki_ca" && Some(&of.addr.module) == module);
+        cas.filter_map(|ca| match &ca.addr.key {
+            Some(Key::Name(name)) => Some((&**name, attrs::text(ca.after?, "certificate_pem")?)),
+            _ => None,
+        })
+    }
+
+    /// Refuses a certificate of a CA that is in the file of a member which has not restarted since,
+    /// because plans have left it out.
+    fn unknown_to_member(&self, certificate: &Value) -> Option<Diagnostic> {
+        let issuer = issuer(Some(certificate))?;
+        let misses_it = |member: &&Member<'_>| {
+            let names = trusted_cas(member.before);
+            let mut read =
+                self.named_cas().filter(|(name, _)| names.iter().any(|own| own == name)).peekable();
+            read.peek().is_some() && read.all(|(_, pem)| !bundle::holds(pem, issuer))
+        };
+        self.members.iter().find(misses_it).map(|member| left_out(member.before))
+    }
+
     /// Refuses a certificate of a CA that an API server has not read yet.
     fn unknown_to_api_server(&self, certificate: &Value) -> Option<Diagnostic> {
         let issuer = issuer(Some(certificate))?;
         let server = self.api_servers.iter().find(|server| !server.has_read(issuer))?;
-        let cas = self.objects.iter().filter_map(|object| object.after);
-        let read = cas.filter(|ca| {
-            attrs::text(ca, "certificate_pem").is_some_and(|pem| server.has_read(pem))
-        });
-        let read: Vec<&str> = read.filter_map(|ca| attrs::text(ca, "common_name")).collect();
+        let read = self.named_cas().filter(|(_, pem)| server.has_read(pem));
+        let read: Vec<&str> = read.map(|(name, _)| name).collect();
         let names = trusted_cas(self.members.first()?.after).into_iter();
         let (known, new) = names.partition(|name| read.contains(&name.as_str()));
         Some(not_restarted(&server.host).next(trust_both(known, new)))
@@ -443,7 +469,14 @@ impl Cluster<'_, '_> {
             let own = of.before.filter(|_| &*of.addr.block.kind == "pki_certificate");
             own.is_some_and(|own| leaving.iter().any(|member| is_of(member, own)))
         };
-        let mut all = in_use.iter().copied().chain(self.objects.iter().filter(is_of_leaving));
+        // One that goes, and that no member reads, may be gone already, and cannot be renewed.
+        let is_needed = |of: &&Outcome<'_>| {
+            let path = of.before.and_then(|own| attrs::text(own, "cert_path")).unwrap_or_default();
+            of.after.is_some()
+                || self.members.iter().any(|member| files_of(member.runs).contains(path))
+        };
+        let over = in_use.iter().copied().filter(|of| is_over(of, now));
+        let mut all = over.filter(is_needed).chain(self.objects.iter().filter(is_of_leaving));
         all.find(|of| is_over(of, now) && self.can_renew(of, now)).map(renewed_first)
     }
 

@@ -205,14 +205,15 @@ fn runs(reply: &Reply) -> bool {
 }
 
 /// Returns a mark if API servers must start again to trust other CAs of etcd. It is made of the
-/// former ones: the next may not be known yet.
+/// former ones, since the next may not be known yet, and of the time, since CAs can come back.
 fn other_cas(request: &PlanRequest<'_>) -> Result<Option<String>, Refusal> {
     let wanted = Trust::read(request.proposed)?.etcd_ca_certificate_pem;
     let prior =
         request.prior.map(Trust::read).transpose()?.map(|prior| prior.etcd_ca_certificate_pem);
     let former = prior.filter(|prior| node::has_changed(prior, &wanted));
     let pem = former.and_then(|former| former.known.flatten());
-    Ok(pem.map(|pem| format!("after-{}", &sha256_hex(pem.as_bytes())[..12])))
+    let digest = |pem| sha256_hex(format!("{pem}{}", request.now).as_bytes());
+    Ok(pem.map(|pem| format!("after-{}", &digest(pem)[..12])))
 }
 
 impl ControlPlane {
@@ -386,6 +387,15 @@ mod tests {
         assert_eq!(said(1, 2), (9, no_way));
         assert_eq!(said(0, 2), (9, no_way));
         assert_eq!(said(2, 3), (9, None));
+    }
+
+    /// The manifest may still have the mark of the first time, and kubelet would not restart it.
+    #[test]
+    fn the_same_change_of_cas_has_another_mark_later() {
+        let schema = KubeadmExternalEtcd.schema();
+        let [from, to] = ["first", "next"].map(|cas| propose(schema, &config(&["1"], cas), None));
+        let mark = |now| other_cas(&PlanCase::of(&to).prior(&from).at(now).request()).unwrap();
+        assert_ne!(mark(1), mark(2));
     }
 
     /// The next CA is made by the same run.

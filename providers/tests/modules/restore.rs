@@ -43,7 +43,7 @@ fn record(bench: &Bench, founders: usize, is_over: bool) -> RestoreRecord {
     let urls: Vec<String> = urls.collect();
     let (restore, since) = (from_snapshot(BTreeMap::new()), "now".to_owned());
     let service = cluster_id(&restore.token, urls.iter().map(String::as_str));
-    let record = RestoreRecord { restore, service, since, is_over };
+    let record = RestoreRecord { restore, service, since, is_over, follows_unfinished: false };
     let mut state = bench.lock();
     let entry = Entry::Restore { of: "module.etcd".into(), record: Some(record.clone().into()) };
     state.record(&[entry]).unwrap();

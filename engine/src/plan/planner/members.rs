@@ -177,6 +177,27 @@ impl Planner<'_> {
         touched
     }
 
+    /// Refuses steps for a member that was missed when the members were asked. It is planned as if
+    /// no cluster ran, and would found a second one.
+    pub(super) fn refuse_unasked(&self, diagnostics: &mut Diagnostics) {
+        let is_missed = |object: &&PlannedObject| {
+            self.inputs.registry.membership(&object.addr).is_some()
+                && !self.services.contains_key(&object.addr)
+                && !object.change.steps().is_empty()
+        };
+        let Some(PlannedObject { addr, .. }) = self.plan.objects.iter().find(is_missed) else {
+            return;
+        };
+        let detail = format!(
+            "{addr} follows from other changes of this plan, so its cluster could not be asked about it. Nothing has \
+             been touched."
+        );
+        let refused =
+            Diagnostic::error("A member is not known yet", detail).about(addr.to_string());
+        diagnostics
+            .push(refused.help("Apply the objects that it is made from first, with -target."));
+    }
+
     /// Orders the moves of each running service, and checks that its quorum is kept.
     pub(super) fn roll_out(&mut self, diagnostics: &mut Diagnostics) {
         let mut services: Vec<(Arc<Service>, Moves)> = Vec::new();

@@ -9,7 +9,7 @@ use crate::diag::{Diagnostic, Diagnostics};
 use crate::plan::{Change, DeleteReason, Goal, PlannedObject};
 use crate::quorum::Half;
 use crate::resource::{DestroyRequest, Seen};
-use crate::state::Stored;
+use crate::state::{Status, Stored};
 
 impl Planner<'_> {
     /// Plans the removal of objects that are in the state but not in the configuration, dependents
@@ -91,7 +91,10 @@ impl Planner<'_> {
         let (before, because) = match self.observed.objects.get(addr) {
             // An interrupted creation may have left folders that only its own steps remove. A
             // member without its files is still in the lists of the other members.
-            Some(Seen::Absent) if !stored.status.is_in_flight() && leaves.is_none() => {
+            Some(Seen::Absent)
+                if !matches!(stored.status, Status::Creating | Status::Deleting)
+                    && leaves.is_none() =>
+            {
                 (None, DeleteReason::AlreadyGone)
             }
             Some(Seen::Present(seen)) => (Some(seen.clone()), self.reason(addr)),

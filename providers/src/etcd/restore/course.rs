@@ -73,7 +73,7 @@ impl Course {
             _ if serving.is_empty() => Serves::Nobody,
             _ => Serves::Other,
         };
-        let has_begun = record.is_some_and(|record| !before.done(record).is_empty());
+        let has_begun = record.is_some_and(|record| before.has_begun(record));
         decide(earlier, given, serves, has_begun)
     }
 }
@@ -110,7 +110,13 @@ mod tests {
             lacks_checksum: false,
             done: Default::default(),
         };
-        RestoreRecord { restore, service: "new".into(), since: String::new(), is_over }
+        RestoreRecord {
+            restore,
+            service: "new".into(),
+            since: String::new(),
+            is_over,
+            follows_unfinished: false,
+        }
     }
 
     /// A member that says its cluster, or whose host has a note.
@@ -134,6 +140,7 @@ mod tests {
         let cleaned = member("new", "");
         let given = member("", "word");
         let forgotten = member("old", "word");
+        let second = Some(RestoreRecord { follows_unfinished: true, ..record(false) });
         let rows = [
             // A restore that is over is over, whatever its clean-up has left: the same file begins
             // anew.
@@ -152,6 +159,8 @@ mod tests {
             (&unfinished, Some("aa"), vec![&new, &new, &down], Course::Join),
             (&unfinished, None, vec![&new, &new, &old], Course::Join),
             (&unfinished, None, vec![&old, &old, &old], Course::TakeBack),
+            // The cluster that serves is half of an earlier restore.
+            (&second, None, vec![&old, &old, &down], Course::GoOn),
             // Somebody else has brought the cluster back since.
             (&unfinished, None, vec![&forgotten, &old, &old], Course::TakeBack),
             // Members of the former cluster are back.

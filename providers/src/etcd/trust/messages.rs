@@ -121,6 +121,17 @@ pub(super) fn not_restarted(host: &Host) -> Diagnostic {
     )
 }
 
+/// Refuses the second step of an exchange whose first one has left out a member.
+pub(super) fn left_out(member: &Value) -> Diagnostic {
+    let name = Inputs::of(member).name().unwrap_or_default();
+    let detail = format!(
+        "{name} has not restarted since the new CA was added, and would refuse its certificates. Nothing has been touched."
+    );
+    Diagnostic::error("A member does not trust the new CA yet", detail)
+        .help("Plan without -target and -exclude, while all hosts answer.")
+        .next(NextStep::ApplyAll)
+}
+
 /// Refuses another CA beside a member that stays as it was found.
 pub(super) fn learns_nothing(member: &Value) -> Diagnostic {
     let value = Inputs::of(member).name().unwrap_or_default();

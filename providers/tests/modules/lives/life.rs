@@ -151,6 +151,7 @@ impl Life {
 
     /// Applies, with what may go wrong, and holds the laws against what came of it.
     pub async fn apply(&mut self, options: PlanOptions, bound: Duration) -> Result<Run, String> {
+        self.passes(1).await;
         self.simulation.write();
         self.wait();
         let before = self.before();
@@ -294,7 +295,11 @@ impl Life {
     }
 
     pub async fn ages(&mut self, days: i64) {
-        self.turn_clock(days * 86_400).await;
+        self.passes(days * 86_400).await;
+    }
+
+    async fn passes(&mut self, seconds: i64) {
+        self.turn_clock(seconds).await;
         self.simulation.pass(self.bench.env.now - self.ahead);
     }
 

@@ -72,8 +72,8 @@ impl Life {
         let moved_away = servers.iter().map(ApiServer::place).collect();
         let run = self.apply(PlanOptions { moved_away, ..options }, bound).await?;
         let now = before(&*self.bench.hosts, &members).await;
-        let has_begun = now.serving().contains(&record.service) || !now.done(&record).is_empty();
-        let is_as_before = !has_begun && !now.serving().is_empty();
+
+        let is_as_before = !now.has_begun(&record) && !now.serving().is_empty();
         if run.end != End::Refused && !is_as_before {
             self.applied = Some(self.wish.clone());
         }
@@ -180,7 +180,14 @@ impl Life {
         let urls = reached.map(|(_, address)| format!("https://{address}:2380"));
         let urls: Vec<String> = urls.collect();
         let service = cluster_id(&restore.token, urls.iter().map(String::as_str));
-        RestoreRecord { restore, service, since: "now".to_owned(), is_over: false }
+        let follows_unfinished = before.is_half_restored(self.recorded().as_ref());
+        RestoreRecord {
+            restore,
+            service,
+            since: "now".to_owned(),
+            is_over: false,
+            follows_unfinished,
+        }
     }
 
     fn record(&self, record: Option<RestoreRecord>) {

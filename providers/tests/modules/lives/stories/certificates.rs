@@ -254,3 +254,35 @@ async fn a_member_that_leaves_is_still_heard() {
     })
     .await;
 }
+
+/// Its renewal was cut off, and then its host was installed anew and its member dropped.
+#[tokio::test(start_paused = true)]
+async fn a_certificate_that_is_gone_is_not_renewed_first() {
+    story(3, |life| {
+        Box::pin(async move {
+            life.ages(400).await;
+            life.hosts[1].trouble(1, Trouble::DiskFull);
+            life.apply(Goal::RenewOnly.into(), FOREVER).await?;
+            anew(life, 1);
+            life.wish.members.remove("m1");
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+/// Its file has both CAs, and it has read only the first.
+#[tokio::test(start_paused = true)]
+async fn no_ca_issues_while_plans_leave_a_member_out() {
+    story(1, |life| {
+        Box::pin(async move {
+            let options = but(&life.wish.addr_of("m0"));
+            life.wish.authorities.push(AUTHORITIES[1]);
+            life.apply(options.clone(), FOREVER).await?;
+            life.wish.authorities.rotate_left(1);
+            is_refused(life, options, "A member does not trust the new CA yet").await?;
+            life.settle().await
+        })
+    })
+    .await;
+}

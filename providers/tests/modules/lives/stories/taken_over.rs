@@ -149,3 +149,20 @@ async fn a_member_as_found_that_cannot_start_is_named() {
     })
     .await;
 }
+
+/// The state does not know which etcd it has, and the member that is made from that was missed.
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_installation_founds_no_second_cluster() {
+    story_from(1, from_a_package, |life| {
+        Box::pin(async move {
+            life.wish.members.insert("m1".to_owned(), seat(1));
+            life.hosts[1].trouble(0, Trouble::Drop);
+            let package = target("module.etcd.host_package.etcd");
+            assert_eq!(life.apply(package, FOREVER).await?.end, End::Part);
+            assert_eq!(life.apply(PlanOptions::default(), FOREVER).await?.end, End::Whole);
+            assert_eq!(life.simulation.clusters().len(), 1);
+            Ok(())
+        })
+    })
+    .await;
+}
