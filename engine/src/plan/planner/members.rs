@@ -315,8 +315,8 @@ fn nobody_told(addr: &InstanceAddr, status: &ServiceStatus) -> Diagnostic {
     let refused = Diagnostic::error("A member cannot leave now", detail).about(addr.to_string());
     if matches!(status, ServiceStatus::Refuses { .. }) {
         let help = "If certificates have ended, run `quorate apply -renew-only` first. If users and roles are switched on in \
-                    etcd, run `etcdctl --user=root auth disable` for the time of the change. If that member hangs, restart \
-                    etcd on its host.";
+                    etcd, run `etcdctl --user=root auth disable` for the time of the change. A slow member still votes: \
+                    restart it only if `quorate status` shows a quorum without it.";
         return refused.help(help).next(NextStep::Renew);
     }
     let help = "Bring back the members that can come back, and plan again. If they do not find each other, `quorate restore` \
