@@ -108,12 +108,11 @@ impl Life {
         let Some(old) = self.old_state.replace(now.clone()) else { return Ok(()) };
         self.tell("apply with an old copy of the state");
         self.put_state_files(&old);
-        let (steps, had_two) = (self.steps(), std::mem::replace(&mut self.has_two_states, true));
+        let steps = self.steps();
         let end = self.apply(PlanOptions::default(), FOREVER).await;
-        if self.steps() == steps {
-            self.has_two_states = had_two;
-        } else {
+        if self.steps() != steps {
             self.other_state = Some(self.state_files());
+            self.has_two_states = true;
         }
         self.put_state_files(&now);
         end.map(drop)

@@ -47,8 +47,7 @@ impl Life {
         if !lost.is_empty() {
             return Err(format!("a step took the quorum | {lost:?}"));
         }
-        // A state cannot spare the files of a member that only another state knows.
-        if !taken.is_empty() && !self.has_two_states {
+        if !taken.is_empty() {
             return Err(format!("a step took files that are read | {taken:?}"));
         }
         if self.simulation.born() > self.clusters {
