@@ -97,11 +97,8 @@ pub async fn observe(
         let targeting = Targeting::of(options, inputs, written, state, &wanted, &failed);
         wanted.keep(&targeting);
         let import_id = !wanted.imports.is_empty();
-        let mut questions = questions(inputs, state, &observed, wanted, &targeting);
-        if options.refresh == Refresh::Believe {
-            questions.clear();
-        }
-        if questions.is_empty() {
+        let questions = questions(inputs, state, &observed, wanted, &targeting);
+        if questions.is_empty() || options.refresh == Refresh::Believe {
             break;
         }
         // Only data sources and imported objects can change what the configuration wants.

@@ -24,21 +24,7 @@ impl Inner {
         let known = world.files.get(&marker).map(|file| file.content.clone());
         let (cluster, id) = match known.and_then(|content| String::from_utf8(content).ok()) {
             Some(text) => match text.strip_prefix("restored ") {
-                // The members are those that the snapshot was restored with, where it was told.
-                Some(made) => {
-                    let (token, founders) = made.split_once(' ').unwrap_or((made, ""));
-                    let founders =
-                        if founders.is_empty() { flags.get("initial-cluster")? } else { founders };
-                    let urls = founders.split(',').filter_map(|one| Some(one.split_once('=')?.1));
-                    let cluster = cluster_id(token, urls).to_string();
-                    // Its data have its identity, whatever its address is by now.
-                    let by_name = format!("{}=", flag("name"));
-                    let own = founders.split(',').find_map(|one| one.strip_prefix(&*by_name));
-                    let own =
-                        own.map_or_else(|| flag("initial-advertise-peer-urls"), str::to_owned);
-                    self.restored_again(&cluster, &own);
-                    self.found(founders, &own, cluster, token)?
-                }
+                Some(made) => self.start_restored(made, &flags)?,
                 None => text.split_once(' ').map(|(a, b)| (a.to_owned(), b.to_owned()))?,
             },
             None => self.first_start(&flags)?,
@@ -72,6 +58,25 @@ impl Inner {
             follows,
             serves,
         })
+    }
+
+    /// A member starts with the data of a snapshot, which have a token and perhaps the founders.
+    fn start_restored(
+        &mut self,
+        made: &str,
+        flags: &BTreeMap<String, String>,
+    ) -> Option<(String, String)> {
+        let flag = |name: &str| flags.get(name).cloned().unwrap_or_default();
+        let (token, founders) = made.split_once(' ').unwrap_or((made, ""));
+        let founders = if founders.is_empty() { flags.get("initial-cluster")? } else { founders };
+        let urls = founders.split(',').filter_map(|one| Some(one.split_once('=')?.1));
+        let cluster = cluster_id(token, urls).to_string();
+        // Its data have its identity, whatever its address is by now.
+        let by_name = format!("{}=", flag("name"));
+        let own = founders.split(',').find_map(|one| one.strip_prefix(&*by_name));
+        let own = own.map_or_else(|| flag("initial-advertise-peer-urls"), str::to_owned);
+        self.restored_again(&cluster, &own);
+        self.found(founders, &own, cluster, token)
     }
 
     /// A member can get the data of a snapshot twice. With data, nobody asks if it was there

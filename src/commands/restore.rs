@@ -190,7 +190,6 @@ impl Restoring<'_> {
         self.put_two_clusters(&record, &before)?;
         self.approve(&planning.plan, question).await?;
         self.save_foreign(&before, &record).await?;
-
         self.carry_out(planning, schedule, &api_servers, record).await
     }
 

@@ -18,7 +18,7 @@ use crate::host::files::is_moved;
 const CLUSTER: &str = "etcd_cluster";
 const CONTROL_PLANE: &str = "kubeadm_init";
 /// API servers that follow the members of the same module.
-const FOLLOWERS: &str = "kubeadm_external_etcd";
+pub(super) const FOLLOWERS: &str = "kubeadm_external_etcd";
 
 /// A cluster that has served keeps one of the URLs that its clients know, or they are told.
 #[derive(Debug)]

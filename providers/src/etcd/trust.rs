@@ -8,21 +8,23 @@
 
 mod api_servers;
 mod messages;
+mod unknown_issuer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::addr::{ConfigAddr, InstanceAddr, Key};
+use quorate_engine::addr::{ConfigAddr, InstanceAddr};
 use quorate_engine::diag::{Diagnostic, NextStep, Severity};
 use quorate_engine::resource::{Outcome, Rule};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Op, Step};
 
-use api_servers::{ApiServer, FOLLOWERS};
+use api_servers::ApiServer;
 use messages::{
-    exchange, issuing_stage, learns_nothing, left_out, not_heard, not_issued_again, not_let_in,
-    not_restarted, not_trusted, renewed_first, restored_with_other_cas, still_read,
+    exchange, issuing_stage, not_issued_again, not_let_in, not_trusted, renewed_first,
+    restored_with_other_cas, still_read,
 };
 
+use super::clients::FOLLOWERS;
 use super::data::Data;
 use super::member::{Inputs, Life};
 use super::runner;
@@ -177,7 +179,6 @@ fn shut_out(objects: &[Outcome<'_>]) -> Option<Diagnostic> {
     let pairs = joins.flat_map(|own| running.clone().map(move |other| (own, other)));
     for ((addr, own), (other_addr, other)) in pairs {
         let known: BTreeSet<String> = peers(other).into_values().collect();
-
         let is_one =
             is_one_block(addr, other_addr) || peers(own).values().any(|at| known.contains(at));
         if !is_one {
@@ -230,7 +231,6 @@ impl<'o> Member<'o> {
         }
         let runs = runner::former(before).unwrap_or(before);
         let now = certificates(runs)?;
-
         // A plan that is about something else leaves it to the program that runs it now.
         let goes_on = runner::former(after).unwrap_or(after);
         let is_handed_over = runner::former(before).is_some() && runner::former(after).is_none();
@@ -239,7 +239,6 @@ impl<'o> Member<'o> {
         let is_taken_over = runner::former(before).is_none()
             && certificates(after).is_some_and(|(_, ca_file)| ca_file != now.1);
         let host = attrs::host(before).ok().filter(|_| !is_moved(before, after))?;
-
         Some(Member {
             addr: outcome.addr,
             host,
@@ -328,14 +327,7 @@ impl Cluster<'_, '_> {
         if strangers.max(lost) > 0 {
             return vec![self.exchanged(strangers.max(lost))];
         }
-        let misses = |after: &&Value| {
-            self.cut_off_by(after)
-                .or_else(|| self.unknown_to_member(after))
-                .or_else(|| self.unknown_to_api_server(after))
-        };
-        if let Some(refused) =
-            issued.iter().find_map(misses).or_else(|| self.new_ca_beside_as_found())
-        {
+        if let Some(refused) = self.unknown_issuer(&issued) {
             return vec![refused];
         }
         let untrusted = self.untrusted(in_use.iter().copied());
@@ -353,56 +345,6 @@ impl Cluster<'_, '_> {
         let is_let_in = || self.known_cas().flatten().any(|cas| bundle::trusts(cas, pem));
         self.members.iter().any(|member| member.uses(certificate))
             || self.api_servers.iter().any(|server| server.uses(certificate)) && is_let_in()
-    }
-
-    /// The certificates of the CAs in the module of the members, each with its key there.
-    fn named_cas(&self) -> impl Iterator<Item = (&str, &str)> {
-        let module = self.members.first().map(|member| &member.addr.module);
-        let cas = self
-            .objects
-            .iter()
-            .filter(move |of| &*of.addr.block.kind == "pki_ca" && Some(&of.addr.module) == module);
-        cas.filter_map(|ca| match &ca.addr.key {
-            Some(Key::Name(name)) => Some((&**name, attrs::text(ca.after?, "certificate_pem")?)),
-            _ => None,
-        })
-    }
-
-    /// Refuses a certificate of a CA that is in the file of a member which has not restarted since,
-    /// because plans have left it out.
-    fn unknown_to_member(&self, certificate: &Value) -> Option<Diagnostic> {
-        let issuer = issuer(Some(certificate))?;
-        let misses_it = |member: &&Member<'_>| {
-            let names = trusted_cas(member.before);
-            let mut read =
-                self.named_cas().filter(|(name, _)| names.iter().any(|own| own == name)).peekable();
-            read.peek().is_some() && read.all(|(_, pem)| !bundle::holds(pem, issuer))
-        };
-        self.members.iter().find(misses_it).map(|member| left_out(member.before))
-    }
-
-    /// Refuses a certificate of a CA that an API server has not read yet.
-    fn unknown_to_api_server(&self, certificate: &Value) -> Option<Diagnostic> {
-        let issuer = issuer(Some(certificate))?;
-        let server = self.api_servers.iter().find(|server| !server.has_read(issuer))?;
-        let read = self.named_cas().filter(|(_, pem)| server.has_read(pem));
-        let read: Vec<&str> = read.map(|(name, _)| name).collect();
-        let names = trusted_cas(self.members.first()?.after).into_iter();
-        let (known, new) = names.partition(|name| read.contains(&name.as_str()));
-        Some(not_restarted(&server.host).next(trust_both(known, new)))
-    }
-
-    /// Refuses to make a CA while a member cannot learn of it, whichever part the plan covers.
-    fn new_ca_beside_as_found(&self) -> Option<Diagnostic> {
-        let left = self.as_found()?;
-        let is_new = |of: &Outcome<'_>| {
-            &*of.addr.block.kind == "pki_ca" && of.before.is_none() && !of.steps.is_empty()
-        };
-        let mut new = self.objects.iter().filter(|of| is_new(of)).map(|of| of.addr.config());
-        let mut in_use =
-            self.objects.iter().filter(|of| of.before.is_some_and(|own| left.uses(own)));
-        let issuers = in_use.next()?.made_from;
-        new.any(|block| issuers.contains(&block)).then(|| learns_nothing(left.after))
     }
 
     /// Returns a member that stays as it was found.
@@ -428,22 +370,6 @@ impl Cluster<'_, '_> {
         let next = next.filter(|after| self.members.iter().any(|member| member.gets(after)));
         let next = next.filter(|after| !is_known(after));
         reissued.iter().filter_map(|object| object.after).chain(next).collect()
-    }
-
-    /// Refuses a certificate whose CA a member does not trust that leaves. Until it has left, the
-    /// others may need it for a quorum.
-    fn cut_off_by(&self, certificate: &Value) -> Option<Diagnostic> {
-        let (stays, issuer) = self.members.first().zip(issuer(Some(certificate)))?;
-        let leaving = self.objects.iter().filter(|of| is_member(of) && of.after.is_none());
-        let leaving = leaving.filter(|of| is_one_block(of.addr, stays.addr));
-        let trusts = |own: &&Value| {
-            let runs = runner::former(own).unwrap_or(own);
-            let place = certificates(runs).zip(attrs::host(runs).ok());
-            let known = place.and_then(|((_, file), host)| cas_in(&file, &host, self.objects));
-            known.is_none_or(|text| bundle::holds(text, issuer))
-        };
-        let stranger = leaving.filter_map(|of| of.before).find(|own| !trusts(own))?;
-        Some(not_heard(stranger, stays.after))
     }
 
     /// Refuses to change members that might not find each other then: with certificates that have

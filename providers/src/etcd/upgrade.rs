@@ -127,7 +127,6 @@ pub(super) fn check(
             ),
             NextStep::VersionFirst { version: first.to_string() },
         ),
-
         Verdict::Back | Verdict::StepDown if has_not_followed => Ok(None),
         Verdict::StepDown if matches!(others, Others::Run { .. }) => Ok(Some(goes_back(old, new))),
         Verdict::Back | Verdict::StepDown => refused(

@@ -82,7 +82,6 @@ impl ApiServer {
 /// their members may have left since. Hosts that do not answer have none.
 pub async fn find(look: &dyn Look, hosts: &[Host], members: &[(Host, String)]) -> Vec<ApiServer> {
     let found = join_all(hosts.iter().map(|host| manifest(look, host))).await;
-
     let servers = hosts.iter().zip(found).filter_map(|(host, found)| {
         let (is_stopped, manifest) = found?;
         Some(ApiServer { host: host.clone(), is_stopped, manifest })

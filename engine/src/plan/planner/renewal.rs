@@ -16,7 +16,6 @@ impl Planner<'_> {
     /// never finished, is left to a plan that knows the configuration.
     pub(super) fn renew(&mut self, addr: &InstanceAddr, stored: &Stored) -> Result<(), Diagnostic> {
         let registry = &self.inputs.registry;
-
         let seen = self.observed.objects.get(addr).filter(|_| stored.status != Status::Creating);
         let resource = registry.find_resource(&addr.block.kind);
         let Some((resource, Seen::Present(seen))) = resource.zip(seen) else { return Ok(()) };

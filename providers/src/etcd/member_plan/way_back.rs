@@ -102,8 +102,8 @@ impl MemberPlan<'_> {
         ))
     }
 
-    /// True if the data in its place may be in use. What an earlier run began and did not start
-    /// leaves the list before it joins again.
+    /// True if the data in its place may be in use. A member that an earlier run began, and that is
+    /// down, leaves the list before it joins again.
     fn is_listed_or_heard(&self, service: &Service) -> bool {
         let (name, url) = (&*self.member.name, self.member.peer_url());
         let is_it = |known: &Member| {

@@ -6,10 +6,8 @@ use quorate_engine::value::{Text, Value};
 use quorate_engine::world::Host;
 
 use crate::attrs;
+use crate::etcd::clients::FOLLOWERS;
 use crate::tls::bundle;
-
-/// The type that tells API servers of the members in its module.
-pub(super) const FOLLOWERS: &str = "kubeadm_external_etcd";
 
 /// The API server of a host that is a control plane before and after a plan.
 pub(super) struct ApiServer<'o> {

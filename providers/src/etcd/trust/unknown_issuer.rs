@@ -1,0 +1,93 @@
+//! Finds the processes that the first step of an exchange has not reached, so that they would
+//! refuse the certificates of the new CA.
+
+use quorate_engine::addr::Key;
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::resource::Outcome;
+use quorate_engine::value::Value;
+
+use super::messages::{learns_nothing, left_out, not_heard, not_restarted};
+use super::{
+    Cluster, Member, cas_in, certificates, is_member, is_one_block, issuer, trust_both, trusted_cas,
+};
+use crate::attrs;
+use crate::etcd::runner;
+use crate::tls::bundle;
+
+impl Cluster<'_, '_> {
+    /// Refuses a CA that a member or an API server does not know when it has `issued` these.
+    pub(super) fn unknown_issuer(&self, issued: &[&Value]) -> Option<Diagnostic> {
+        let refusal = |after: &&Value| {
+            self.cut_off_by(after)
+                .or_else(|| self.unknown_to_member(after))
+                .or_else(|| self.unknown_to_api_server(after))
+        };
+        issued.iter().find_map(refusal).or_else(|| self.new_ca_beside_as_found())
+    }
+
+    /// The certificates of the CAs in the module of the members, each with its key there.
+    fn named_cas(&self) -> impl Iterator<Item = (&str, &str)> {
+        let module = self.members.first().map(|member| &member.addr.module);
+        let cas = self
+            .objects
+            .iter()
+            .filter(move |of| &*of.addr.block.kind == "pki_ca" && Some(&of.addr.module) == module);
+        cas.filter_map(|ca| match &ca.addr.key {
+            Some(Key::Name(name)) => Some((&**name, attrs::text(ca.after?, "certificate_pem")?)),
+            _ => None,
+        })
+    }
+
+    /// Refuses a certificate of a CA that is in the file of a member which has not restarted since,
+    /// because plans have left it out.
+    fn unknown_to_member(&self, certificate: &Value) -> Option<Diagnostic> {
+        let issuer = issuer(Some(certificate))?;
+        let misses_it = |member: &&Member<'_>| {
+            let names = trusted_cas(member.before);
+            let mut read =
+                self.named_cas().filter(|(name, _)| names.iter().any(|own| own == name)).peekable();
+            read.peek().is_some() && read.all(|(_, pem)| !bundle::holds(pem, issuer))
+        };
+        self.members.iter().find(misses_it).map(|member| left_out(member.before))
+    }
+
+    /// Refuses a certificate of a CA that an API server has not read yet.
+    fn unknown_to_api_server(&self, certificate: &Value) -> Option<Diagnostic> {
+        let issuer = issuer(Some(certificate))?;
+        let server = self.api_servers.iter().find(|server| !server.has_read(issuer))?;
+        let read = self.named_cas().filter(|(_, pem)| server.has_read(pem));
+        let read: Vec<&str> = read.map(|(name, _)| name).collect();
+        let names = trusted_cas(self.members.first()?.after).into_iter();
+        let (known, new) = names.partition(|name| read.contains(&name.as_str()));
+        Some(not_restarted(&server.host).next(trust_both(known, new)))
+    }
+
+    /// Refuses to make a CA while a member cannot learn of it, whichever part the plan covers.
+    fn new_ca_beside_as_found(&self) -> Option<Diagnostic> {
+        let left = self.as_found()?;
+        let is_new = |of: &Outcome<'_>| {
+            &*of.addr.block.kind == "pki_ca" && of.before.is_none() && !of.steps.is_empty()
+        };
+        let mut new = self.objects.iter().filter(|of| is_new(of)).map(|of| of.addr.config());
+        let mut in_use =
+            self.objects.iter().filter(|of| of.before.is_some_and(|own| left.uses(own)));
+        let issuers = in_use.next()?.made_from;
+        new.any(|block| issuers.contains(&block)).then(|| learns_nothing(left.after))
+    }
+
+    /// Refuses a certificate whose CA a member does not trust that leaves. Until it has left, the
+    /// others may need it for a quorum.
+    fn cut_off_by(&self, certificate: &Value) -> Option<Diagnostic> {
+        let (stays, issuer) = self.members.first().zip(issuer(Some(certificate)))?;
+        let leaving = self.objects.iter().filter(|of| is_member(of) && of.after.is_none());
+        let leaving = leaving.filter(|of| is_one_block(of.addr, stays.addr));
+        let trusts = |own: &&Value| {
+            let runs = runner::former(own).unwrap_or(own);
+            let place = certificates(runs).zip(attrs::host(runs).ok());
+            let known = place.and_then(|((_, file), host)| cas_in(&file, &host, self.objects));
+            known.is_none_or(|text| bundle::holds(text, issuer))
+        };
+        let stranger = leaving.filter_map(|of| of.before).find(|own| !trusts(own))?;
+        Some(not_heard(stranger, stays.after))
+    }
+}
