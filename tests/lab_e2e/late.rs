@@ -1,5 +1,7 @@
 //! Members that answer late or not at all, and wrong clocks: the simulation behaves as these do.
 
+use std::time::Instant;
+
 use serde_json::Value as Json;
 
 use crate::cluster::{self, Client};
@@ -51,8 +53,11 @@ fn leadership_moves_to_a_member_that_runs() {
     lab::lab(&["off", &format!("h{}", number(others[0]))]);
 
     let dead = format!("{:x}", others[0]["ID"].as_u64().unwrap());
-    let moved = client.run(&format!("10.77.0.1{}", number(leader[0])), &["move-leader", &dead]);
-    assert!(cluster::both(&moved).contains("deadline exceeded"), "{}", cluster::both(&moved));
+    // The leader tries until the limit of its client. Either of them may be the first to say so.
+    let (words, begun) = (["--command-timeout=3s", "move-leader", &dead], Instant::now());
+    let moved = client.run(&format!("10.77.0.1{}", number(leader[0])), &words);
+    let has_timed_out = !moved.status.success() && begun.elapsed().as_secs() >= 3;
+    assert!(has_timed_out, "{}", cluster::both(&moved));
 
     workspace.with_argument("snapshot-count = \"20000\"");
     let target = format!("-target=module.etcd.etcd_static_pod.member[{}]", leader[0]["name"]);
