@@ -145,10 +145,14 @@ pub(super) fn check(
 /// Holds the release of a new member against the version of the cluster that it joins.
 ///
 /// # Errors
-/// Refuses a member that would end at each start, since its cluster is of a later minor.
+/// Refuses a member that would end at each start, since its cluster is of a later minor, and one
+/// that skips a minor.
 pub(super) fn may_join(after: &str, others: &Others) -> Result<(), Refusal> {
     let (Some(new), Some(cluster)) = (minor_of(after), others.version()) else { return Ok(()) };
     let Others::Run { releases, .. } = others else { return Ok(()) };
+    if let Some(oldest) = releases.iter().min().filter(|oldest| oldest.minor + 1 < new.1) {
+        return check(&oldest.to_string(), after, others).map(drop);
+    }
     if cluster <= new {
         return Ok(());
     }
