@@ -12,6 +12,7 @@ use super::task::{Task, Work};
 use crate::diag::Diagnostic;
 use crate::event::Event;
 use crate::plan::{Action, Goal, ReplaceOrder};
+use crate::quorum::MoveKind;
 use crate::state::{Entry, Origin, Record, Status, StepProgress, Stored};
 
 impl Coordinator<'_> {
@@ -135,7 +136,10 @@ impl Coordinator<'_> {
             (Action::Create, _) | (_, None) => Status::Creating,
             _ => Status::Updating,
         };
-        if let Some(stored) = stored.filter(|_| status != Status::Creating) {
+        // A member that an interrupted run has started is found by that run's record until it restarts.
+        let moves = self.plan.objects[index].change.moves();
+        let restarts = moves.iter().any(|next| next.kind == MoveKind::Restart);
+        if let Some(stored) = stored.filter(|_| status != Status::Creating || restarts) {
             // Until the change has ended, the object may need its old and its new dependencies.
             let mut object = Stored { status, ..stored.clone() };
             let next = &self.sources[index].depends_on;

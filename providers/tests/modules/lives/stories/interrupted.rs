@@ -161,3 +161,25 @@ async fn a_member_that_was_never_recorded_gets_another_address() {
     })
     .await;
 }
+
+/// The second run records the next address, and is killed before the member has it.
+#[tokio::test(start_paused = true)]
+async fn a_member_that_was_never_recorded_is_found_after_two_killed_runs() {
+    for seconds in [2, 4, 6, 8, 12] {
+        let told = Told::default();
+        let mut life = Life::begin(1, false, 2, told.clone());
+        life.bench.latency.seed = Some(3603);
+        life.gets_control_planes(7..9).await.unwrap();
+        life.settle().await.unwrap();
+        life.wish.members = [("m3".to_owned(), seat(3))].into();
+        for seconds in 1.. {
+            life.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
+            if life.simulation.voters().len() == 2 {
+                break;
+            }
+        }
+        life.wish.members.insert("m3".to_owned(), (3, "10.1.0.13".to_owned()));
+        life.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
+        assert_eq!(life.settle().await, Ok(()), "{seconds} {}", told.lock().unwrap().text);
+    }
+}
