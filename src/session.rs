@@ -13,8 +13,8 @@ use quorate_engine::config_graph::{ConfigGraph, build};
 use quorate_engine::context::Files;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::evaluation::Inputs;
-use quorate_engine::event::Events;
-use quorate_engine::observe::ObserveContext;
+use quorate_engine::event::{Events, Silent};
+use quorate_engine::observe::{ObserveContext, confirm_clocks};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::Materials;
 use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule, schedule};
@@ -322,6 +322,16 @@ impl Session {
         let hosts: BTreeMap<Text, Host> =
             stored.chain(planned).map(|host| (host.name.clone(), host)).collect();
         lock_all(&self.hosts, &hosts.into_values().collect::<Vec<_>>(), locked).await
+    }
+
+    /// Refuses to date certificates by a clock that differs from those of their hosts.
+    pub async fn confirm_clocks(&self, plan: &Plan) -> Result<(), Diagnostic> {
+        let context = ObserveContext { look: &*self.hosts, env: &*self.person, events: &Silent };
+        let confirmed = confirm_clocks(&self.inputs, plan, context).await;
+        if confirmed.is_err() {
+            self.hosts.close().await;
+        }
+        confirmed
     }
 
     /// Carries out a plan.

@@ -1,11 +1,14 @@
 //! Compares the clocks of the hosts with the one here. Certificates are dated and judged by the
 //! clock here, and used by the clocks there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
-use crate::world::{Host, Reply};
+use crate::plan::{Plan, PlannedObject};
+use crate::resource::Registry;
+use crate::world::{Host, Op, Reply};
 
 /// The minutes by which a host's clock may be ahead. Certificates are dated back by five minutes,
 /// and hardly any lasts less than a day.
@@ -36,6 +39,24 @@ impl WrongClocks {
         let help = "Set the wrong clock right, best with NTP, and plan again.";
         (!rows.is_empty()).then(|| Diagnostic::error("A clock is wrong", detail).help(help))
     }
+}
+
+/// Returns the hosts whose clocks count for a plan: those of each module in which it makes a
+/// certificate, or changes an object that `depends_on_time`.
+pub(crate) fn concerned(
+    plan: &Plan,
+    registry: &Registry,
+    depends_on_time: impl Fn(&InstanceAddr) -> bool,
+) -> BTreeSet<Host> {
+    let is_dated = |object: &&PlannedObject| {
+        let mut steps = object.change.steps().into_iter();
+        steps.any(|step| matches!(step.op, Op::Compute { .. }) || depends_on_time(&object.addr))
+    };
+    let modules: BTreeSet<_> =
+        plan.objects.iter().filter(is_dated).map(|of| &of.addr.module).collect();
+    let beside = plan.objects.iter().filter(|of| modules.contains(&of.addr.module));
+    let asks = beside.filter_map(|of| Some(registry.look(&of.addr, of.change.after()?)));
+    asks.flatten().map(|ask| ask.host).collect()
 }
 
 /// Returns the whole minutes by which a clock is ahead that was read while its host was `asked`.

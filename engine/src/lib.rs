@@ -23,6 +23,7 @@ pub mod clocks;
 pub mod console;
 pub mod evaluation;
 pub mod event;
+mod files_in_use;
 pub mod observe;
 pub mod observed;
 pub mod plan;

@@ -7,6 +7,7 @@
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
+use crate::files_in_use;
 use crate::observe::{ObserveContext, ask_members, observe};
 use crate::observed::Observed;
 use crate::plan::{PlanOptions, Planning, make};
@@ -43,5 +44,8 @@ pub async fn prepare(
         observed.causes().into_iter().for_each(|cause| diagnostics.push(cause));
         diagnostics.extend(others);
     }
-    Ok((planning?, observed))
+    let planning = planning?;
+    let in_use = files_in_use::check(&planning.plan, &inputs.registry, context.look).await;
+    in_use.into_iter().for_each(|refusal| diagnostics.push(refusal));
+    diagnostics.reported().map(|()| (planning, observed))
 }

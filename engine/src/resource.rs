@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 
 use crate::addr::{BlockAddr, ConfigAddr, InstanceAddr, Mode};
 use crate::diag::Diagnostic;
-use crate::quorum::{Membership, Move, Service, Turn};
+use crate::quorum::{Heard, Membership, Move, Service, ServiceStatus, Turn};
 use crate::schema::Schema;
 use crate::value::Value;
 use crate::world::{Ask, Reply, Step};
@@ -359,8 +359,26 @@ pub struct Outcome<'a> {
     pub steps: Vec<&'a Step>,
     /// The blocks that it was made from, according to the state.
     pub made_from: &'a BTreeSet<ConfigAddr>,
+    /// The service that it is a member of, if the members were asked.
+    pub service: Option<&'a Service>,
+}
+
+impl Outcome<'_> {
     /// True if this plan gives it the data of a snapshot, as it does to all others of its service.
-    pub is_restored: bool,
+    pub fn is_restored(&self) -> bool {
+        let status = self.service.map(|service| &service.status);
+        self.after.is_some() && matches!(status, Some(ServiceStatus::Restores(_)))
+    }
+
+    /// True if the other members of its service run without it, and this plan does not change that.
+    pub fn stays_down(&self) -> bool {
+        let service = self.service.filter(|service| service.cluster().is_some());
+        let peer = service.and_then(|service| service.peers.get(self.addr));
+        self.steps.is_empty()
+            && peer.is_some_and(|peer| {
+                matches!(peer.heard, None | Some(Heard::Nothing | Heard::Silent))
+            })
+    }
 }
 
 /// A rule about several objects at once, including those that a plan does not cover. It is checked
@@ -413,6 +431,11 @@ impl Registry {
     /// Returns how an object is a member of a service, if objects of its type are.
     pub fn membership(&self, addr: &InstanceAddr) -> Option<&dyn Membership> {
         self.find_resource(&addr.block.kind)?.membership()
+    }
+
+    /// Returns the programs of all replicated services.
+    pub(crate) fn programs(&self) -> BTreeSet<&'static str> {
+        self.resources.values().filter_map(|kind| Some(kind.membership()?.program())).collect()
     }
 
     /// Returns the questions about an object with these attributes.

@@ -111,6 +111,14 @@ pub enum Query {
         /// The name of its file, such as `etcd`.
         name: String,
     },
+    /// The processes of a program that were told a path: by an argument, a variable, or the file of
+    /// their `--config-file`. Answered with [`Reply::Processes`].
+    Readers {
+        /// The name of the program's file, such as `etcd`.
+        program: String,
+        /// The absolute path.
+        path: String,
+    },
     /// The processes that have locked a file, as etcd does with its database. Answered with
     /// [`Reply::Processes`].
     Locked {

@@ -233,7 +233,9 @@ impl Fake {
                 Ok(Reply::Processes(found.map(|(pid, _)| *pid).collect()))
             }
             // Whoever simulates programs says what they are.
-            Query::Program { .. } | Query::Locked { .. } => Ok(Reply::Processes(vec![])),
+            Query::Program { .. } | Query::Readers { .. } | Query::Locked { .. } => {
+                Ok(Reply::Processes(vec![]))
+            }
             // Only commands ask for it, and no resource type.
             Query::Listing { .. } => Ok(Reply::Absent),
             Query::Log { .. } => Ok(Reply::Log { unit: world.log.clone(), pod: vec![] }),

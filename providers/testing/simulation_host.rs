@@ -57,6 +57,9 @@ impl Inner {
                     .then(|| Reply::Processes(Vec::new()))
             }
             Query::Program { name } => numbers(&|_| name == "etcd"),
+            Query::Readers { program, path } => numbers(&|process| {
+                program == "etcd" && process.flags.values().any(|told| told == path)
+            }),
             Query::Locked { path } => {
                 numbers(&|process| *path == format!("{}/member/snap/db", process.data_dir))
             }

@@ -7,7 +7,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::{Outcome, Stop as StopSignal};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::remarks_now;
-use quorate_engine::plan::{Action, Goal, Plan, PlannedObject, Planning, Schedule};
+use quorate_engine::plan::{Action, Goal, Plan, PlannedObject, Planning, Refresh, Schedule};
 use quorate_engine::state::LockedState;
 use quorate_engine::world::WorldError;
 use tokio::runtime::Runtime;
@@ -154,6 +154,9 @@ impl Work<'_> {
     ) -> Result<Exit, Stop> {
         let cas = new_ca::cas(locked.state());
         let schedule = self.session.schedule(&planning, locked.state())?;
+        if args.file.is_some() || planning.plan.options.refresh == Refresh::Believe {
+            runtime.block_on(self.session.confirm_clocks(&planning.plan))?;
+        }
         runtime.block_on(self.lock_hosts(&planning.plan, locked))?;
         let outcome = runtime.block_on(async {
             let outcome = self.apply(planning, schedule, locked, args.work.parallelism).await;

@@ -19,9 +19,13 @@ fn nothing_is_done_by_a_wrong_clock_or_to_members_that_hang() {
 
     // Its certificate is due, since its key can be read by others.
     lab::on("h1", "chmod 0644 /etc/kubernetes/pki/etcd/peer.key");
+    workspace.run(&["plan", "-out=renewal"]).ends(0);
     lab::lab(&["clock", "h1", "-10800s"]);
-    let said = workspace.run(&["apply", "-auto-approve", "-renew-only"]).ends(1).errors();
-    assert!(said.contains("infra0: 3 hours behind"), "{said}");
+    let replace = "-replace=module.etcd.pki_certificate.peer[\"infra0\"]";
+    for words in [&["-renew-only"][..], &["renewal"], &["-refresh=false", replace]] {
+        let said = workspace.run(&[&APPLY, words].concat()).ends(1).errors();
+        assert!(said.contains("infra0: 3 hours behind"), "{words:?}: {said}");
+    }
 
     lab::on("h1", "chmod 0600 /etc/kubernetes/pki/etcd/peer.key");
     workspace.with_argument("snapshot-count = \"20000\"");

@@ -32,6 +32,8 @@ impl Rule for KnownToClients {
     fn check(&self, objects: &[Outcome<'_>], _now: i64) -> Vec<Diagnostic> {
         let of_kind = |kind| objects.iter().filter(move |object| &*object.addr.block.kind == kind);
         let used: BTreeSet<String> = objects.iter().flat_map(urls).collect();
+        let down: BTreeSet<String> =
+            objects.iter().filter(|of| of.stays_down()).flat_map(urls).collect();
         let config = |object: Option<&Value>| object.and_then(|o| o.attr("config").cloned());
         let told: Vec<&str> = of_kind(CONTROL_PLANE)
             .filter(|object| config(object.before) != config(object.after))
@@ -48,7 +50,7 @@ impl Rule for KnownToClients {
         };
         let stays = |object: &&Outcome<'_>| object.after.is_some() && !follows(object);
         let known = of_kind(CLUSTER).filter(stays).filter_map(|object| object.before);
-        known.filter_map(|cluster| check_cluster(cluster, &used, &told)).collect()
+        known.filter_map(|cluster| check_cluster(cluster, &used, &down, &told)).collect()
     }
 }
 
@@ -64,12 +66,18 @@ fn urls(object: &Outcome<'_>) -> Vec<String> {
     Life::of(after).client_url().into_iter().chain(known.filter(is_name)).collect()
 }
 
-fn check_cluster(cluster: &Value, used: &BTreeSet<String>, told: &[&str]) -> Option<Diagnostic> {
+/// Of the URLs that are `used` after the plan, those of members that are `down` serve nobody.
+fn check_cluster(
+    cluster: &Value,
+    used: &BTreeSet<String>,
+    down: &BTreeSet<String>,
+    told: &[&str],
+) -> Option<Diagnostic> {
     let known = Cluster::of(cluster).endpoints()?;
     let is_told = told.iter().any(|config| known.iter().any(|url| config.contains(url)));
     let (stay, go): (Vec<String>, Vec<String>) =
         known.into_iter().partition(|url| used.contains(url));
-    match (stay.is_empty(), go.is_empty() || is_told) {
+    match (stay.iter().all(|url| down.contains(url)), go.is_empty() || is_told) {
         (_, true) => None,
         (true, _) => Some(lost(&go, used.len())),
         (false, _) => Some(fewer(&go)),
@@ -127,7 +135,7 @@ mod tests {
         let none = BTreeSet::new();
         let outcome = |at: usize, before, after| {
             let (addr, steps, made_from) = (&kinds[at], Vec::new(), &none);
-            Outcome { addr, before, after, steps, made_from, is_restored: false }
+            Outcome { addr, before, after, steps, made_from, service: None }
         };
         let mut objects = vec![
             outcome(0, Some(&cluster), Some(&cluster)),
@@ -153,7 +161,7 @@ mod tests {
             let outcome = |addr, before, after| {
                 let (steps, made_from) = (Vec::new(), &none);
                 let (before, after) = (Some(before), Some(after));
-                Outcome { addr, before, after, steps, made_from, is_restored: false }
+                Outcome { addr, before, after, steps, made_from, service: None }
             };
             let objects = [outcome(&of, &cluster, &cluster), outcome(&addr, &before, &after)];
             assert_eq!(KnownToClients.check(&objects, 0).is_empty(), finds, "{address}");

@@ -109,7 +109,7 @@ mod tests {
         let made_from = BTreeSet::from([pod.config()]);
         let outcome = |addr, before, after, steps| {
             let made_from = &made_from;
-            Outcome { addr, before, after, steps, made_from, is_restored: false }
+            Outcome { addr, before, after, steps, made_from, service: None }
         };
         let mut objects = vec![
             outcome(&cluster_addr, Some(&cluster), Some(&cluster), Vec::new()),

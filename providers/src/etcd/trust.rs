@@ -8,6 +8,7 @@
 
 mod api_servers;
 mod messages;
+mod too_early;
 mod unknown_issuer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +20,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Op, Step};
 
 use api_servers::ApiServer;
-use messages::{
-    exchange, issuing_stage, not_issued_again, not_let_in, not_trusted, renewed_first,
-    restored_with_other_cas, still_read,
-};
+use messages::{exchange, issuing_stage, not_issued_again, not_let_in, not_trusted, still_read};
 
 use super::clients::FOLLOWERS;
 use super::data::Data;
@@ -171,10 +169,11 @@ fn shut_out(objects: &[Outcome<'_>]) -> Option<Diagnostic> {
     let has_data =
         |member: &&Value| Life::of(member).data() == Some(Data::Present) && !is_staging(member);
     let members = objects.iter().filter(|object| is_member(object));
-    let running = members.clone().filter(|of| !of.is_restored);
+    let running = members.clone().filter(|of| !of.is_restored());
     let running = running.filter_map(|of| Some((of.addr, of.before.filter(has_data)?)));
     let peers = |member: &Value| attrs::text_map(member, Names::<Inputs>::cluster);
-    let joins = members.filter(|of| !of.is_restored && of.before.is_none_or(|own| !has_data(&own)));
+    let joins =
+        members.filter(|of| !of.is_restored() && of.before.is_none_or(|own| !has_data(&own)));
     let joins = joins.filter_map(|of| Some((of.addr, of.after.filter(|own| !is_staging(own))?)));
     let pairs = joins.flat_map(|own| running.clone().map(move |other| (own, other)));
     for ((addr, own), (other_addr, other)) in pairs {
@@ -247,7 +246,7 @@ impl<'o> Member<'o> {
             gets_other_files,
             is_taken_over,
             reads: files_of(goes_on),
-            begins_again: outcome.is_restored && AsFound::of(after).as_found() != Some(true),
+            begins_again: outcome.is_restored() && AsFound::of(after).as_found() != Some(true),
             before,
             after,
         })
@@ -370,57 +369,6 @@ impl Cluster<'_, '_> {
         let next = next.filter(|after| self.members.iter().any(|member| member.gets(after)));
         let next = next.filter(|after| !is_known(after));
         reissued.iter().filter_map(|object| object.after).chain(next).collect()
-    }
-
-    /// Refuses to change members that might not find each other then: with certificates that have
-    /// ended, or with other CAs after a restore, which some of them may miss.
-    fn too_early(&self, in_use: &[&Outcome<'_>], now: i64) -> Option<Diagnostic> {
-        if let Some(first) = self.members.iter().find(|member| member.begins_again) {
-            let next = trusted_cas(first.after);
-            // If they trust different ones, those that trust most know the certificates of all.
-            let known = self.members.iter().map(|member| trusted_cas(member.before));
-            let names = |all: &[String]| all.iter().cloned().collect::<BTreeSet<String>>();
-            let known = known.max_by_key(Vec::len).filter(|known| names(known) != names(&next))?;
-            // Another CA is the only way if nobody can issue certificates of this one any more.
-            let can_stay = in_use.iter().any(|of| self.can_renew(of, now));
-            return can_stay.then(|| restored_with_other_cas(known));
-        }
-        let changed: Vec<_> = self.objects.iter().filter(|of| self.changes_one(of)).collect();
-        if changed.is_empty() {
-            return None;
-        }
-        let leaving = changed.iter().filter(|of| of.after.is_none()).filter_map(|of| of.before);
-        let leaving: Vec<_> = leaving.map(|own| runner::former(own).unwrap_or(own)).collect();
-        let is_of_leaving = |of: &&Outcome<'_>| {
-            let own = of.before.filter(|_| &*of.addr.block.kind == "pki_certificate");
-            own.is_some_and(|own| leaving.iter().any(|member| is_of(member, own)))
-        };
-        // One that goes, and that no member reads, may be gone already, and cannot be renewed.
-        let is_needed = |of: &&Outcome<'_>| {
-            let path = of.before.and_then(|own| attrs::text(own, "cert_path")).unwrap_or_default();
-            of.after.is_some()
-                || self.members.iter().any(|member| files_of(member.runs).contains(path))
-        };
-        let over = in_use.iter().copied().filter(|of| is_over(of, now));
-        let mut all = over.filter(is_needed).chain(self.objects.iter().filter(is_of_leaving));
-        all.find(|of| is_over(of, now) && self.can_renew(of, now)).map(renewed_first)
-    }
-
-    /// True if the state has the key of the CA that issued a certificate, and the CA has not ended.
-    fn can_renew(&self, certificate: &Outcome<'_>, now: i64) -> bool {
-        let issuer = issuer_digest(certificate.before);
-        let mut known = self.objects.iter().filter_map(|object| object.before);
-        !has_ended(certificate, now)
-            && known.any(|ca| {
-                attrs::text(ca, "sealed_key").is_some()
-                    && attrs::text(ca, "certificate_pem").and_then(bundle::digest) == issuer
-            })
-    }
-
-    /// True if a member of this cluster starts, restarts or leaves.
-    fn changes_one(&self, object: &Outcome<'_>) -> bool {
-        let is_own = |member: &Member<'_>| is_one_block(member.addr, object.addr);
-        is_member(object) && !object.steps.is_empty() && self.members.iter().any(is_own)
     }
 
     /// Refuses to write a file of CAs with which a member would not trust these certificates.
@@ -587,12 +535,6 @@ fn is_reissued(object: &Outcome<'_>) -> bool {
 /// True if the CA that issued a certificate has ended.
 fn has_ended(object: &Outcome<'_>, now: i64) -> bool {
     issuer(object.before).and_then(bundle::last_end).is_some_and(|end| end < now)
-}
-
-/// True if the plan changes a certificate that has ended.
-fn is_over(object: &Outcome<'_>, now: i64) -> bool {
-    let pem = object.before.and_then(|before| attrs::text(before, "certificate_pem"));
-    !object.steps.is_empty() && pem.and_then(bundle::last_end).is_some_and(|end| end < now)
 }
 
 /// True if the next plan would issue a certificate again, since its block would have another CA.

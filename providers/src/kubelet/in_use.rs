@@ -77,7 +77,7 @@ mod tests {
                 after,
                 steps,
                 made_from: &none,
-                is_restored: false,
+                service: None,
             };
             let objects = [
                 outcome(&kubelet, Some(&here), None, vec![&removal]),

@@ -100,9 +100,10 @@ impl Directory {
         match query {
             Query::File { path, content } => self.file(path, content),
             Query::Directory { path } => self.folder(path),
-            Query::Process { .. } | Query::Program { .. } | Query::Locked { .. } => {
-                Ok(Reply::Processes(vec![]))
-            }
+            Query::Process { .. }
+            | Query::Program { .. }
+            | Query::Readers { .. }
+            | Query::Locked { .. } => Ok(Reply::Processes(vec![])),
             Query::Log { .. } => Ok(Reply::Log { unit: vec![], pod: vec![] }),
             Query::Facts
             | Query::Listing { .. }

@@ -58,6 +58,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     let (Query::File { path, .. }
     | Query::Directory { path }
     | Query::Listing { path }
+    | Query::Readers { path, .. }
     | Query::Locked { path }) = query
     else {
         return Ok(());

@@ -339,6 +339,24 @@ async fn one_failing_object_does_not_stop_the_others() {
 }
 
 #[tokio::test]
+async fn a_process_is_told_its_files_in_three_ways() {
+    let (hosts, mut host) = (hosts(), host(Transport::Local, std::path::Path::new("")));
+    host.connection = host.connection.replace("\"root\":\"\"", "\"root\":null").into();
+    let document = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&document, "tls:\n  key-file: '/told/c' # was /told/d\n").unwrap();
+    let mut command = std::process::Command::new("bash");
+    command.args(["-c", "read", "--cert-file=/told/a", "--config-file"]).arg(document.path());
+    let mut child =
+        command.env("CA", "/told/b").stdin(std::process::Stdio::piped()).spawn().unwrap();
+    let paths = ["/told/a", "/told/b", "/told/c", "/told/d", "/told"];
+    let queries = paths.map(|path| Query::Readers { program: "bash".into(), path: path.into() });
+    let replies = hosts.ask(&host, queries.into()).await;
+    child.wait().unwrap();
+    let expected = [1, 1, 1, 0, 0].map(|count| Reply::Processes(vec![child.id(); count]));
+    assert_eq!(replies.unwrap(), expected);
+}
+
+#[tokio::test]
 async fn this_machine_has_facts_and_processes() {
     let (hosts, mut host) = (hosts(), host(Transport::Local, std::path::Path::new("")));
     host.connection = host.connection.replace("\"root\":\"\"", "\"root\":null").into();

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::Planner;
 use crate::addr::InstanceAddr;
+use crate::clocks;
 use crate::config_graph::Node;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Evaluator;
@@ -16,25 +17,26 @@ use crate::resource::{Outcome, Rule};
 use crate::state::State;
 use crate::suggest::did_you_mean;
 use crate::value::Value;
-use crate::world::Op;
 
 /// The most instances that are listed.
 const FEW: usize = 5;
 
 /// Refuses to change a service whose restore from a snapshot is not finished, because some of its
-/// members may still have the old data.
+/// members may still have the old data. It can be destroyed, but only as a whole.
 pub(super) fn refuse_unfinished_restores(
     state: &State,
     options: &PlanOptions,
     is_touched: &dyn Fn(&InstanceAddr) -> bool,
     diagnostics: &mut Diagnostics,
 ) {
-    if options.goal != Goal::Converge || options.is_restore() {
+    if !matches!(options.goal, Goal::Converge | Goal::Destroy) || options.is_restore() {
         return;
     }
     for (of, record) in state.restores.iter().filter(|(_, record)| !record.is_over) {
         let Ok(members) = of.parse::<Target>() else { continue };
-        if state.objects.keys().any(|addr| members.contains(addr) && is_touched(addr)) {
+        let objects = || state.objects.keys().filter(|addr| members.contains(addr));
+        let ends = options.goal == Goal::Destroy && objects().all(is_touched);
+        if !ends && objects().any(is_touched) {
             diagnostics.push(record.unfinished(of));
         }
     }
@@ -179,27 +181,13 @@ impl Planner<'_> {
     }
 
     /// Refuses a plan that depends on the time while clocks differ: it makes certificates, or it
-    /// changes members that turn us away, which seem to have certificates that have ended. Only the
-    /// hosts of the same module count.
+    /// changes members that turn us away, which seem to have certificates that have ended.
     pub(super) fn check_clocks(&self, diagnostics: &mut Diagnostics) {
-        let depends_on_time = |object: &&PlannedObject| {
-            let status = self.services.get(&object.addr).map(|service| &service.status);
-            let refuses = matches!(status, Some(ServiceStatus::Refuses { .. }));
-            object
-                .change
-                .steps()
-                .iter()
-                .any(|step| refuses || matches!(step.op, Op::Compute { .. }))
+        let refuses = |addr: &InstanceAddr| {
+            let status = self.services.get(addr).map(|service| &service.status);
+            matches!(status, Some(ServiceStatus::Refuses { .. }))
         };
-        let objects = || self.plan.objects.iter();
-        let hosts = LazyCell::new(|| {
-            let modules: BTreeSet<_> =
-                objects().filter(depends_on_time).map(|of| &of.addr.module).collect();
-            let beside = objects().filter(|of| modules.contains(&of.addr.module));
-            let asks = beside
-                .filter_map(|of| Some(self.inputs.registry.look(&of.addr, of.change.after()?)));
-            asks.flatten().map(|ask| ask.host).collect::<BTreeSet<_>>()
-        });
+        let hosts = LazyCell::new(|| clocks::concerned(&self.plan, &self.inputs.registry, refuses));
         if let Some(refusal) = self.observed.wrong_clocks.refusal(|host| hosts.contains(host)) {
             diagnostics.push(refusal);
         }
@@ -226,11 +214,7 @@ impl Planner<'_> {
             .collect();
         let made_from =
             |addr: &InstanceAddr| self.stored.get(addr).map_or(&none, |stored| &*stored.depends_on);
-        // A member that is restored from a snapshot begins with what this plan gives it.
-        let is_restored = |object: &PlannedObject| {
-            let status = self.services.get(&object.addr).map(|service| &service.status);
-            object.change.after().is_some() && matches!(status, Some(ServiceStatus::Restores(_)))
-        };
+        let service = |addr: &InstanceAddr| self.services.get(addr).map(|service| &**service);
         // An object of any type may write a file and so break a rule.
         let planned = self.plan.objects.iter().map(|object| Outcome {
             addr: &object.addr,
@@ -238,7 +222,7 @@ impl Planner<'_> {
             after: object.change.after(),
             steps: object.change.steps(),
             made_from: made_from(&object.addr),
-            is_restored: is_restored(object),
+            service: service(&object.addr),
         });
         let still = left_alone.iter().map(|(addr, value)| Outcome {
             addr,
@@ -246,7 +230,7 @@ impl Planner<'_> {
             after: Some(value),
             steps: Vec::new(),
             made_from: made_from(addr),
-            is_restored: false,
+            service: service(addr),
         });
         let outcomes: Vec<Outcome<'_>> = planned.chain(still).collect();
         let broken = rule.check(&outcomes, self.inputs.now);

@@ -37,6 +37,9 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Program { name } => {
                 commands.push(format!("program {index} {}", sh::quote(name)));
             }
+            Query::Readers { program, path } => {
+                commands.push(format!("readers {index} {} {}", sh::quote(program), word(path)));
+            }
             Query::Log { unit, pod, within } => {
                 let (unit, pod) = (sh::quote(unit), sh::quote(pod.as_deref().unwrap_or_default()));
                 let seconds = within.as_secs_f64();
@@ -253,7 +256,10 @@ impl<'a> Found<'a> {
                 let version = self.packages.get(&**name).copied();
                 Ok(version.map_or(Reply::Absent, |version| Reply::Value(version.into())))
             }
-            Query::Process { .. } | Query::Program { .. } | Query::Locked { .. } => {
+            Query::Process { .. }
+            | Query::Program { .. }
+            | Query::Readers { .. }
+            | Query::Locked { .. } => {
                 let mine = self.processes.iter().filter(|(query, _)| *query == index);
                 Ok(Reply::Processes(mine.map(|(_, pid)| *pid).collect()))
             }

@@ -105,6 +105,16 @@ program() {
         printf 'q %s %s\n' "$1" "${f#/proc/}"
     done
 }
+# The processes of program $2 that were told path $3.
+readers() {
+    for f in $(grep -lx -- "$2" /proc/[0-9]*/comm 2>/dev/null); do
+        f=${f%/comm}
+        a=$(cat "$f/cmdline" "$f/environ" 2>/dev/null | tr '\000=' '\n\n')
+        c=$(printf '%s\n' "$a" | sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
+        if [ -n "$c" ]; then a=$a$NL$(sed 's/#.*//' "$f/root$c" 2>/dev/null | tr " \"'" '\n\n\n'); fi
+        case $NL$a$NL in *"$NL$3$NL"*) printf 'q %s %s\n' "$1" "${f#/proc/}" ;; esac
+    done
+}
 # The processes that have locked file $2. Only processes with any lock are looked at.
 holders() {
     for p in $(sed -nE 's/^[0-9]+: FLOCK .* ([0-9]+) [^ ]+:[^ ]+:[0-9]+ .*/\1/p' /proc/locks 2>/dev/null | sort -u); do

@@ -116,3 +116,21 @@ async fn a_control_plane_catches_up_after_its_ca_has_expired() {
     })
     .await;
 }
+
+/// The only address that would stay is that of a member which has missed a restore.
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_down_serves_no_api_server() {
+    story(2, |life| {
+        Box::pin(async move {
+            life.gets_control_planes(7..9).await?;
+            life.dies(0);
+            life.snapshots = 1;
+            life.restore().await?;
+            life.wish.members.get_mut("m1").unwrap().1 = "10.1.0.11".to_owned();
+            let part = but(&life.wish.addr_of("m0"));
+            is_refused(life, part, "Clients would not find the cluster any more").await?;
+            life.settle().await
+        })
+    })
+    .await;
+}

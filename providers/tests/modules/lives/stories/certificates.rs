@@ -286,3 +286,22 @@ async fn no_ca_issues_while_plans_leave_a_member_out() {
     })
     .await;
 }
+
+/// Somebody with another state has made a member again, of which this one knows the certificates.
+#[tokio::test(start_paused = true)]
+async fn a_member_of_another_state_keeps_its_certificates() {
+    story(3, |life| {
+        Box::pin(async move {
+            let one = PlanOptions { goal: Goal::Destroy, ..target(&life.wish.addr_of("m1")) };
+            life.apply(one, FOREVER).await?;
+            let own = life.state_files();
+            life.settle().await?;
+            life.put_state_files(&own);
+            life.wish.members.remove("m1");
+            life.wish.members.insert("m4".to_owned(), seat(4));
+            let part = but(&life.wish.addr_of("m4"));
+            is_refused(life, part, "A process would lose files that it reads").await
+        })
+    })
+    .await;
+}

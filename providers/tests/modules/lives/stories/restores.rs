@@ -391,3 +391,35 @@ async fn a_restored_cluster_loses_its_quorum_beside_the_former_one() {
     })
     .await;
 }
+
+/// The member that the restore has missed joins without its data, so its former etcd does not count.
+#[tokio::test(start_paused = true)]
+async fn a_member_joins_after_a_restore_that_skipped_a_minor() {
+    story(3, |life| {
+        Box::pin(async move {
+            life.wish.release = 2;
+            life.snapshots = 1;
+            life.hosts[2].trouble(10, Trouble::Drop);
+            life.restore().await?;
+            life.settle().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_single_member_is_destroyed_during_a_restore() {
+    story(3, |life| {
+        Box::pin(async move {
+            life.snapshots = 1;
+            life.hosts[2].trouble(16, Trouble::Drop);
+            life.restore().await?;
+            let one = PlanOptions { goal: Goal::Destroy, ..target(&life.wish.addr_of("m2")) };
+            is_refused(life, one, "A restore is unfinished").await?;
+            let all = PlanOptions { goal: Goal::Destroy, ..target("module.etcd") };
+            let planned = life.bench.judged(&life.hcl(), all, false).await;
+            planned.map(drop).map_err(|said| text(&said))
+        })
+    })
+    .await;
+}

@@ -166,3 +166,21 @@ async fn an_interrupted_installation_founds_no_second_cluster() {
     })
     .await;
 }
+
+/// Imported certificates are only forgotten when another program runs the members.
+#[tokio::test(start_paused = true)]
+async fn imported_certificates_are_renewed_before_the_program_changes() {
+    story_from(3, from_a_package, |life| {
+        Box::pin(async move {
+            life.goes_on_after_taking_over().await?;
+            life.ages(400).await;
+            life.apply(target(&life.wish.addr_of("m0")), FOREVER).await?;
+            life.wish.as_found.clear();
+            life.wish.is_systemd = false;
+            let run = life.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!((run.end, run.next()), (End::Refused, Some(&NextStep::Renew)));
+            life.settle().await
+        })
+    })
+    .await;
+}

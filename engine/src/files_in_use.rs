@@ -1,0 +1,71 @@
+//! Keeps the files of members that the state does not know. Another state may have made them, or
+//! this one has forgotten them, so only their hosts can say that they run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::diag::{Diagnostic, NextStep};
+use crate::event::Silent;
+use crate::observe::{exchange, join_all};
+use crate::plan::{Change, Plan, PlannedObject};
+use crate::resource::Registry;
+use crate::world::{Host, Look, Op, Query, Reply};
+
+/// Returns an error for each host from which a plan deletes a file that a member there was told to
+/// read, or which cannot say so.
+pub(crate) async fn check(plan: &Plan, registry: &Registry, look: &dyn Look) -> Vec<Diagnostic> {
+    let deleted = deleted_files(plan, registry);
+    let checks = registry.programs().into_iter().flat_map(|program| {
+        deleted.iter().map(move |(host, paths)| check_host(host, program, paths, look))
+    });
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+/// Returns the files of deleted objects. Hosts on which the plan changes a member are left out,
+/// because that one stops reading its files before they go.
+fn deleted_files<'p>(plan: &'p Plan, registry: &Registry) -> BTreeMap<&'p Host, Vec<&'p str>> {
+    let steps = |object: &'p PlannedObject| object.change.steps();
+    let members = plan.objects.iter().filter(|object| registry.membership(&object.addr).is_some());
+    let changed: BTreeSet<&Host> =
+        members.flat_map(steps).filter_map(|step| step.host.as_ref()).collect();
+    let deleted =
+        plan.objects.iter().filter(|object| matches!(object.change, Change::Delete { .. }));
+    let mut files: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for step in deleted.flat_map(steps) {
+        let host = step.host.as_ref().filter(|host| !changed.contains(host));
+        if let (Some(host), Op::RemoveFile { path, .. }) = (host, &step.op) {
+            files.entry(host).or_default().push(&**path);
+        }
+    }
+    files
+}
+
+async fn check_host(
+    host: &Host,
+    program: &str,
+    paths: &[&str],
+    look: &dyn Look,
+) -> Option<Diagnostic> {
+    let query = |path: &&str| Query::Readers { program: program.into(), path: (*path).into() };
+    let replies =
+        match exchange(host.clone(), paths.iter().map(query).collect(), look, &Silent).await {
+            (_, Ok(replies)) => replies,
+            (_, Err(error)) => return Some(error.diagnostic()),
+        };
+    let is_read = |reply: &Reply| matches!(reply, Reply::Processes(readers) if !readers.is_empty());
+    let read = paths.iter().zip(&replies).filter(|(_, reply)| is_read(reply));
+    let rows: String = read.map(|(path, _)| format!("\n  - {path}")).collect();
+    (!rows.is_empty()).then(|| refusal(host, program, &rows))
+}
+
+fn refusal(host: &Host, program: &str, rows: &str) -> Diagnostic {
+    let detail = format!(
+        "This plan would leave {program} running on {host}, and remove files that it was started with:{rows}\nNothing \
+         has been touched."
+    );
+    let help = "If another state knows that member, put that state back. Otherwise put the member back in the \
+                configuration, and take it over with `quorate import`. To let it run on without Quorate, make the state \
+                forget the objects of these files with `quorate state rm`.";
+    Diagnostic::error("A process would lose files that it reads", detail)
+        .help(help)
+        .next(NextStep::PutStateBack)
+}

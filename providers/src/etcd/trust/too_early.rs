@@ -1,0 +1,76 @@
+//! Refuses changes of members that must wait for a renewal, or for the end of a restore.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::resource::Outcome;
+
+use super::messages::{renewed_first, restored_with_other_cas};
+use super::{
+    Cluster, Member, files_of, has_ended, is_member, is_of, is_one_block, issuer_digest,
+    trusted_cas,
+};
+use crate::attrs;
+use crate::etcd::runner;
+use crate::tls::bundle;
+
+impl Cluster<'_, '_> {
+    /// Refuses to change members that might not find each other then: with certificates that have
+    /// ended, or with other CAs after a restore, which some of them may miss.
+    pub(super) fn too_early(&self, in_use: &[&Outcome<'_>], now: i64) -> Option<Diagnostic> {
+        if let Some(first) = self.members.iter().find(|member| member.begins_again) {
+            let next = trusted_cas(first.after);
+            // If they trust different ones, those that trust most know the certificates of all.
+            let known = self.members.iter().map(|member| trusted_cas(member.before));
+            let names = |all: &[String]| all.iter().cloned().collect::<BTreeSet<String>>();
+            let known = known.max_by_key(Vec::len).filter(|known| names(known) != names(&next))?;
+            // Another CA is the only way if nobody can issue certificates of this one any more.
+            let can_stay = in_use.iter().any(|of| self.can_renew(of, now));
+            return can_stay.then(|| restored_with_other_cas(known));
+        }
+        let changed: Vec<_> = self.objects.iter().filter(|of| self.changes_one(of)).collect();
+        if changed.is_empty() {
+            return None;
+        }
+        let leaving = changed.iter().filter(|of| of.after.is_none()).filter_map(|of| of.before);
+        let leaving: Vec<_> = leaving.map(|own| runner::former(own).unwrap_or(own)).collect();
+        let is_of_leaving = |of: &&Outcome<'_>| {
+            let own = of.before.filter(|_| &*of.addr.block.kind == "pki_certificate");
+            !of.steps.is_empty()
+                && own.is_some_and(|own| leaving.iter().any(|member| is_of(member, own)))
+        };
+        // One that goes, and that no member reads, may be gone already, and cannot be renewed.
+        let is_needed = |of: &&Outcome<'_>| {
+            let path = of.before.and_then(|own| attrs::text(own, "cert_path")).unwrap_or_default();
+            of.after.is_some()
+                || self.members.iter().any(|member| files_of(member.runs).contains(path))
+        };
+        let over = in_use.iter().copied().filter(|of| is_over(of, now));
+        let mut all = over.filter(is_needed).chain(self.objects.iter().filter(is_of_leaving));
+        all.find(|of| is_over(of, now) && self.can_renew(of, now)).map(renewed_first)
+    }
+
+    /// True if the state has the key of the CA that issued a certificate, and the CA has not ended.
+    fn can_renew(&self, certificate: &Outcome<'_>, now: i64) -> bool {
+        let issuer = issuer_digest(certificate.before);
+        let mut known = self.objects.iter().filter_map(|object| object.before);
+        !has_ended(certificate, now)
+            && known.any(|ca| {
+                attrs::text(ca, "sealed_key").is_some()
+                    && attrs::text(ca, "certificate_pem").and_then(bundle::digest) == issuer
+            })
+    }
+
+    /// True if a member of this cluster starts, restarts or leaves.
+    fn changes_one(&self, object: &Outcome<'_>) -> bool {
+        let is_own = |member: &Member<'_>| is_one_block(member.addr, object.addr);
+        is_member(object) && !object.steps.is_empty() && self.members.iter().any(is_own)
+    }
+}
+
+/// True if the plan changes or forgets a certificate that has ended.
+fn is_over(object: &Outcome<'_>, now: i64) -> bool {
+    let pem = object.before.and_then(|before| attrs::text(before, "certificate_pem"));
+    let is_planned = !object.steps.is_empty() || object.after.is_none();
+    is_planned && pem.and_then(bundle::last_end).is_some_and(|end| end < now)
+}
