@@ -86,7 +86,8 @@ fn forgotten(
     let steps = || objects.iter().flat_map(|object| &object.steps);
     let is_given_up = |name: &String, node: &ControlPlane| {
         let stays = |member: &&&Outcome<'_>| member.after.is_some() && is_on(member, node);
-        steps().any(|step| takes_file(step, node))
+        is.is_empty()
+            || steps().any(|step| takes_file(step, node))
             || (!is.contains_key(name) && members.iter().any(|member| stays(&member)))
     };
     let seen = UsedEtcd::of(follower).etcd_servers().unwrap_or_default();
@@ -95,7 +96,8 @@ fn forgotten(
     let detail = format!(
         "An API server runs on {name}. It would lose its certificates for etcd, or not be told any more when members change."
     );
-    let help = "Keep it in `control_planes` as long as it is a control plane. When `kubeadm reset` has ended it, take it out.";
+    let help = "Keep it in `control_planes` as long as it is a control plane. When `kubeadm reset` has ended it, take it out. \
+                To remove a member, take that out of `members` and apply, without `destroy -target`.";
     Some(Diagnostic::error("An API server would be forgotten", detail).help(help))
 }
 

@@ -134,3 +134,16 @@ async fn a_member_that_is_down_serves_no_api_server() {
     })
     .await;
 }
+
+/// `destroy -target` takes along the object that knows which CAs the API servers have read.
+#[tokio::test(start_paused = true)]
+async fn api_servers_are_not_forgotten_with_a_member() {
+    story(3, |life| {
+        Box::pin(async move {
+            life.gets_control_planes(7..9).await?;
+            let one = PlanOptions { goal: Goal::Destroy, ..target(&life.wish.addr_of("m0")) };
+            is_refused(life, one, "An API server would be forgotten").await
+        })
+    })
+    .await;
+}
