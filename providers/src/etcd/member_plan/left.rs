@@ -11,7 +11,8 @@ use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::data::Data;
 use crate::etcd::member::{Inputs, Life};
-use crate::etcd::runner::{self, Runner};
+use crate::etcd::runner::{self, Program, Runner};
+use crate::etcd::upgrade::Others;
 use crate::etcd::{join_and_leave, upgrade};
 use crate::host::as_found::AsFound;
 use crate::host::files;
@@ -89,6 +90,30 @@ pub(super) fn keeps_its_program(request: &PlanRequest<'_>) -> Result<(), Refusal
                 each time. Then change `source`.";
     Err(Diagnostic::error("A member that stays as it was found keeps its program", detail)
         .help(help)
+        .next(NextStep::TakeOut { argument: "as_found", value: name })
+        .into())
+}
+
+/// Refuses to put a program under a member with which it could not start again. systemd runs
+/// whatever file is there by then, while a static pod keeps its image.
+pub(super) fn can_start_again(
+    runner: &dyn Runner,
+    request: &PlanRequest<'_>,
+) -> Result<(), Refusal> {
+    let release = |object| attrs::text(object, runner.release());
+    let prior = request.prior.filter(|_| matches!(runner.program(), Program::Systemd));
+    let both = prior.and_then(release).zip(release(request.proposed));
+    let both = both.filter(|(old, new)| upgrade::check(old, new, &Others::Folders).is_err());
+    let Some((old, new)) = both else { return Ok(()) };
+    let name = Inputs::of(request.proposed).name().unwrap_or_default();
+    let detail = format!(
+        "{name} is in as_found with etcd {old}. At its next start it would be etcd {new}, which may not read its data. \
+         Nothing has been touched."
+    );
+    Err(Diagnostic::error("A member that stays as it was found could not start again", detail)
+        .help(format!(
+            "Take {name} out of as_found, and the next plan shows the way to etcd {new}."
+        ))
         .next(NextStep::TakeOut { argument: "as_found", value: name })
         .into())
 }
