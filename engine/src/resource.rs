@@ -271,8 +271,16 @@ pub trait Resource: Send + Sync {
     /// object can be renewed without the configuration that there is now. `seen` is the object on
     /// its host, which may be another machine by now, and `used` are the objects that it was made
     /// from.
-    fn recorded(&self, _object: &Value, _seen: &Value, _used: &[Value]) -> Option<Value> {
-        None
+    ///
+    /// # Errors
+    /// Returns a warning if objects of this type are renewed, and this one cannot be.
+    fn recorded(
+        &self,
+        _object: &Value,
+        _seen: &Value,
+        _used: &[Value],
+    ) -> Result<Option<Value>, Diagnostic> {
+        Ok(None)
     }
 
     /// Returns warnings about a replacement of this object, such as the loss of its data.

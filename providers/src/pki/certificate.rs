@@ -17,7 +17,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::resource::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
@@ -137,6 +137,7 @@ impl Resource for PkiCertificate {
             }
             Some(reason) => {
                 let wanted = renewal::with_former_address(prior, &wanted);
+                let wanted = import::with_own_names(prior, &wanted).unwrap_or(wanted);
                 let planned = issue(request, &host, &wanted)?;
                 let notes = [reason].into_iter().chain(renewal::consequence(&wanted)).collect();
                 Ok(Planned { notes, ..planned })
@@ -154,19 +155,29 @@ impl Resource for PkiCertificate {
 
     /// The CA with its key, which the certificate does not keep. One that the state has lost has no
     /// key.
-    fn recorded(&self, object: &Value, seen: &Value, used: &[Value]) -> Option<Value> {
+    fn recorded(
+        &self,
+        object: &Value,
+        seen: &Value,
+        used: &[Value],
+    ) -> Result<Option<Value>, Diagnostic> {
         let subject = |object: &Value| {
             let pem = Made::of(object).certificate_pem()?;
             Some(Certificate::from_pem(&pem).ok()?.info().ok()?.subject)
         };
         // The address of the host may lead to another member by now, which needs its own names.
-        subject(object).filter(|own| subject(seen).as_ref() == Some(own))?;
+        if subject(object) != subject(seen) {
+            return Err(not_renewed(object, "is not the one that the state knows")
+                .next(NextStep::PutStateBack));
+        }
         let pem = |ca: &Value| Ca::of(ca).certificate_pem();
-        let own = object.attr(Names::<Signed>::ca).filter(|own| pem(own).is_some())?;
+        let own = object.attr(Names::<Signed>::ca).filter(|own| pem(own).is_some());
+        let own =
+            own.ok_or_else(|| not_renewed(object, "is of a CA that the state does not know"))?;
         let known = used.iter().find(|ca| pem(ca) == pem(own)).cloned();
         let ca =
             known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
-        Some(attrs::with(object, [(Names::<Signed>::ca, ca)]))
+        Ok(Some(attrs::with(object, [(Names::<Signed>::ca, ca)])))
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
@@ -217,11 +228,23 @@ const WITHOUT_KEY: &str = "Give the key of the CA as ca_private_key_pem of the m
                            take all names out of as_found, if there are any, and apply. Then add a new name at the end of \
                            certificate_authorities, apply, and the plan names the next step.";
 
-fn not_issued(object: &Value, reason: &str) -> Diagnostic {
-    let path = Place::of(object).cert_path().unwrap_or_default();
+/// Names the file of a certificate and its host.
+fn located(object: &Value) -> String {
     let host = attrs::host(object).map_or_else(|_| String::new(), |host| format!(" on {host}"));
-    let detail =
-        format!("{path}{host} stays as it is, since its CA has no key here. It would be {reason}.");
+    Place::of(object).cert_path().unwrap_or_default() + &host
+}
+
+fn not_renewed(object: &Value, reason: &str) -> Diagnostic {
+    let detail = format!("{} {reason}, so -renew-only leaves it as it is.", located(object));
+    Diagnostic::warning("A certificate is not renewed", detail)
+        .help("If another state has made it, put that state back. Otherwise `quorate plan` shows what it needs.")
+}
+
+fn not_issued(object: &Value, reason: &str) -> Diagnostic {
+    let detail = format!(
+        "{} stays as it is, since its CA has no key here. It would be {reason}.",
+        located(object)
+    );
     Diagnostic::warning("A certificate cannot be issued", detail).help(WITHOUT_KEY)
 }
 

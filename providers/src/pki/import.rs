@@ -11,6 +11,7 @@ use quorate_engine::value::Value;
 
 use super::Description;
 use super::profile::{self, Identity, Made, Place, Signed, Signer};
+use crate::host::as_found::AsFound;
 use crate::host::files;
 use crate::tls::{Certificate, CertificateFormat, CertificateInfo, bundle};
 use crate::transport::error::chain;
@@ -63,6 +64,31 @@ fn differences(
         found.push(Identity::uses(info.extended_key_usage.clone()));
     }
     Ok(found)
+}
+
+/// Gives the successor of an imported certificate the names that this one has, if nobody asks for
+/// others, as with `-renew-only`. Its attributes only say that it differs from their profile. The
+/// CA must have signed these names before, or a host could have any of them signed.
+pub(super) fn with_own_names(prior: &Value, wanted: &Value) -> Option<Value> {
+    let (pem, ca) = (Made::of(prior).certificate_pem()?, Signed::of(wanted).ca()?.certificate_pem?);
+    let certificate = Certificate::from_pem(&pem).ok()?;
+    let info = certificate.info().ok()?;
+    let is_known = AsFound::of(wanted).as_found() == Some(true)
+        || Description::of(prior).fingerprint().as_ref() == Some(&info.fingerprint);
+    let is_kept = is_known && attrs::same(prior, wanted, &Identity::NAMES);
+    let fits = || differences(prior, &info).is_ok_and(|found| found.is_empty());
+    if !is_kept || fits() || !bundle::trusts(&ca, &pem) {
+        return None;
+    }
+    let holder = certificate.holder().ok()?;
+    let identity = [
+        Identity::profile("free".to_owned()),
+        Identity::common_name(holder.common_name),
+        Identity::organizations(holder.organizations),
+        Identity::sans(holder.alt_names),
+        Identity::uses(holder.uses),
+    ];
+    Some(attrs::with(wanted, identity))
 }
 
 /// A CA that did not sign the certificate is not its own: the object has none.

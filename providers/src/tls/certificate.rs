@@ -10,7 +10,7 @@ use thiserror::Error;
 use time::OffsetDateTime;
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter};
 use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
 use super::key::PEM_FORMAT;
@@ -64,6 +64,17 @@ pub struct CertificateInfo {
     pub key_fingerprint: String,
     /// The SHA-256 of the whole certificate, 64 lower-case hexadecimal digits.
     pub fingerprint: String,
+}
+
+/// The holder of a certificate, in the terms of a configuration. Other parts of the subject, and
+/// other kinds of names, are left out.
+pub(crate) struct Holder {
+    pub common_name: Option<String>,
+    pub organizations: Vec<String>,
+    /// The DNS names and IP addresses.
+    pub alt_names: Vec<String>,
+    /// `server`, `client` or both.
+    pub uses: Vec<String>,
 }
 
 impl From<rcgen::Certificate> for Certificate {
@@ -131,6 +142,33 @@ impl Certificate {
             key_algorithm: key_algorithm(&parsed),
             key_fingerprint: sha256_hex(parsed.public_key().raw),
             fingerprint: self.fingerprint(),
+        })
+    }
+
+    /// Reads whom the certificate was issued to.
+    pub(crate) fn holder(&self) -> Result<Holder, ReadError> {
+        let parsed = self.parse()?;
+        let text = |part: &AttributeTypeAndValue<'_>| part.as_str().ok().map(str::to_owned);
+        let plain = |name: &GeneralName<'_>| match name {
+            GeneralName::DNSName(name) => Some(name.to_lowercase()),
+            GeneralName::IPAddress(bytes) => Some(address(bytes)?.to_string()),
+            _ => None,
+        };
+        let names = parsed.subject_alternative_name().map_err(|_| ReadError::Fields)?;
+        // A certificate that names no use is good for all (RFC 5280, 4.2.1.12).
+        let usage = parsed.extended_key_usage().map_err(|_| ReadError::Fields)?;
+        let usage = usage.map(|found| found.value).filter(|usage| !usage.any);
+        let uses = usage.map_or([true; 2], |usage| [usage.server_auth, usage.client_auth]);
+        let uses = ["server", "client"].into_iter().zip(uses).filter(|(_, is_set)| *is_set);
+        Ok(Holder {
+            common_name: parsed.subject().iter_common_name().find_map(text),
+            organizations: parsed.subject().iter_organization().filter_map(text).collect(),
+            alt_names: names
+                .iter()
+                .flat_map(|all| &all.value.general_names)
+                .filter_map(plain)
+                .collect(),
+            uses: uses.map(|(name, _)| name.to_owned()).collect(),
         })
     }
 

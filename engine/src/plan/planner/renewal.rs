@@ -23,7 +23,11 @@ impl Planner<'_> {
         let value = value.map_err(|error| unreadable(addr, &error))?;
         let used = self.stored.iter().filter(|(of, _)| stored.depends_on.contains(&of.config()));
         let used: Vec<Value> = used.filter_map(|(of, stored)| stored.value(of, registry)).collect();
-        let Some(raw) = resource.recorded(&value, seen, &used) else { return Ok(()) };
+        let raw = resource.recorded(&value, seen, &used).unwrap_or_else(|skipped| {
+            self.plan.warnings.push(skipped.about(addr.to_string()));
+            None
+        });
+        let Some(raw) = raw else { return Ok(()) };
         let places = Arc::new(Places::none(addr.config()));
         let recorded = Configured { raw, typed: value, places };
         let (now, prior) = (self.inputs.now, Some(seen.clone()));

@@ -84,6 +84,7 @@ impl Life {
                 Err(format!("refused for good: {} | {}", summary(said), text(said)))
             }
             (End::Refused, Some(step))
+            | (End::Whole, Some(step @ NextStep::PutStateBack))
             | (End::Part, Some(step @ (NextStep::Restore | NextStep::TakeOut { .. }))) => {
                 Ok(Then::Follow(step.clone()))
             }

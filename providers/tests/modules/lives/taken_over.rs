@@ -55,7 +55,7 @@ impl Life {
     }
 
     /// The key of the CA that issues certificates.
-    fn ca_key(&self) -> String {
+    pub fn ca_key(&self) -> String {
         let addr = format!("module.etcd.pki_ca.this[{:?}]", self.wish.authorities[0]);
         let locked = self.bench.lock();
         let ca = locked.state().objects[&addr.parse().unwrap()].record.attributes();
@@ -64,7 +64,7 @@ impl Life {
     }
 
     /// Imports what runs into an empty state, which changes nothing on the hosts.
-    async fn takes_over(&mut self, ca_key: Option<String>) -> Result<(), String> {
+    pub async fn takes_over(&mut self, ca_key: Option<String>) -> Result<(), String> {
         self.tell("the state is lost, and somebody takes over what runs");
         let mut found = self.look_at().await;
         while let Err(refused) = &found

@@ -305,3 +305,21 @@ async fn a_member_of_another_state_keeps_its_certificates() {
     })
     .await;
 }
+
+/// Another state has given the member another name.
+#[tokio::test(start_paused = true)]
+async fn a_renewal_names_the_certificates_that_it_leaves_out() {
+    story(3, |life| {
+        Box::pin(async move {
+            let own = life.state_files();
+            let seat = life.wish.members.remove("m0").unwrap();
+            life.wish.members.insert("other".to_owned(), seat);
+            life.settle().await?;
+            life.put_state_files(&own);
+            let said = text(&life.apply(Goal::RenewOnly.into(), FOREVER).await?.said);
+            assert!(said.contains("peer.crt on h0 is not the one that the state knows"), "{said}");
+            Ok(())
+        })
+    })
+    .await;
+}

@@ -1,5 +1,7 @@
 //! Stories of clusters that were taken over, and of members that stay as they were found.
 
+use quorate_providers::tls::{Certificate, CertificateInfo};
+
 use super::*;
 
 fn from_a_package(wish: &mut Wish) {
@@ -182,5 +184,54 @@ async fn imported_certificates_are_renewed_before_the_program_changes() {
             life.settle().await
         })
     })
+    .await;
+}
+
+/// The certificate has other names than the configuration, and clients may know the member by them.
+#[tokio::test(start_paused = true)]
+async fn an_imported_certificate_is_renewed_with_its_own_names() {
+    story_from(
+        1,
+        |wish| wish.sans = 2,
+        |life| {
+            Box::pin(async move {
+                let info = |life: &Life| {
+                    let world = life.hosts[0].world();
+                    let pem = world.text("/etc/kubernetes/pki/etcd/server.crt").unwrap();
+                    Certificate::from_pem(pem).unwrap().info().unwrap()
+                };
+                let holder =
+                    |of: CertificateInfo| (of.subject, of.alt_names, of.extended_key_usage);
+                life.wish.sans = 0;
+                life.takes_over(Some(life.ca_key())).await?;
+                for _ in 0..2 {
+                    let before = info(life);
+                    life.ages(360).await;
+                    assert_eq!(life.apply(Goal::RenewOnly.into(), FOREVER).await?.end, End::Whole);
+                    assert!(info(life).not_after > before.not_after);
+                    assert_eq!(holder(info(life)), holder(before));
+                }
+                life.wish.as_found.clear();
+                life.settle().await
+            })
+        },
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_as_found_gets_no_program_that_skips_a_minor() {
+    story_from(
+        1,
+        |wish| wish.is_systemd = true,
+        |life| {
+            Box::pin(async move {
+                life.goes_on_after_taking_over().await?;
+                life.wish.release = 2;
+                is_refused(life, PlanOptions::default(), "could not start again").await?;
+                life.settle().await
+            })
+        },
+    )
     .await;
 }
