@@ -60,6 +60,10 @@ fn here(hcl: &str, found: &Found) -> String {
             binaries(versions.split(['"', '-']).nth(2).unwrap())
         }
         Some(("binaries" | "binary_checksums" | "control_planes", _)) => String::new(),
+        // etcd wants the address from which a peer calls in its certificate.
+        Some(("sans", names)) => {
+            format!("sans = concat({names}, formatlist(\"10.77.0.%d\", range(11, 20)))")
+        }
         Some(("ca_certificate_pem", _)) => format!("ca_certificate_pem = {:?}", found.cas),
         Some(("ca_private_key_pem", _)) => format!("ca_private_key_pem = {:?}", found.key),
         Some(("id", _)) if before.ends_with("etcd_cluster.this") => format!("id = {:?}", found.id),
@@ -224,10 +228,16 @@ fn text(json: &Json) -> &str {
     json.as_str().unwrap()
 }
 
-/// Members can get another address, which their hosts have beside the first.
+/// Members can get another address, which their hosts have beside the first. Connections come from
+/// the first one.
 fn second_address(number: usize) {
     let device = "$(ip -o -4 address | sed -n 's/^[0-9]*: \\([^ ]*\\) .*10\\.77\\.0\\..*/\\1/p')";
-    lab::on(&host(number), &format!("ip address replace 10.77.1.{}/24 dev {device}", 11 + number));
+    let last = 11 + number;
+    lab::on(&host(number), &format!("ip address replace 10.77.1.{last}/24 dev {device}"));
+    lab::on(
+        &host(number),
+        &format!("ip route replace 10.77.1.0/24 dev {device} src 10.77.0.{last}"),
+    );
 }
 
 fn lives_again(seed: &str) {

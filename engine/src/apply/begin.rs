@@ -136,7 +136,8 @@ impl Coordinator<'_> {
             (Action::Create, _) | (_, None) => Status::Creating,
             _ => Status::Updating,
         };
-        // A member that an interrupted run has started is found by that run's record until it restarts.
+        // A member that an interrupted run has started is found by that run's record until it has
+        // restarted.
         let moves = self.plan.objects[index].change.moves();
         let restarts = moves.iter().any(|next| next.kind == MoveKind::Restart);
         if let Some(stored) = stored.filter(|_| status != Status::Creating || restarts) {

@@ -154,7 +154,7 @@ impl Life {
             }
             NextStep::KeepMember { client_urls } => {
                 // One that stays as it was found has another address than its configuration.
-                let known: Vec<_> = applied.members.iter().chain(&now.members).collect();
+                let known: Vec<_> = now.members.iter().chain(&applied.members).collect();
                 let kept = client_urls.iter().find_map(|url| {
                     let seat = seat_of(url.strip_prefix("https://")?.split(':').next()?)?;
                     let (name, _) = known.iter().find(|(_, (host, _))| *host == seat.0)?;

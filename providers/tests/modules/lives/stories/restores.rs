@@ -392,7 +392,8 @@ async fn a_restored_cluster_loses_its_quorum_beside_the_former_one() {
     .await;
 }
 
-/// The member that the restore has missed joins without its data, so its former etcd does not count.
+/// The member that the restore has missed joins without its data, so its former etcd does not
+/// count.
 #[tokio::test(start_paused = true)]
 async fn a_member_joins_after_a_restore_that_skipped_a_minor() {
     story(3, |life| {
