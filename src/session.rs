@@ -14,11 +14,11 @@ use quorate_engine::context::Files;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::event::{Events, Silent};
-use quorate_engine::observe::{ObserveContext, confirm_clocks};
+use quorate_engine::observe::ObserveContext;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::Materials;
 use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule, schedule};
-use quorate_engine::prepare::prepare;
+use quorate_engine::prepare::{confirm, prepare};
 use quorate_engine::resource::{Env, Registry};
 use quorate_engine::state::{
     Backend, Entry, Holder, Lease, LockedState, State, Status, sealed_texts,
@@ -324,14 +324,14 @@ impl Session {
         lock_all(&self.hosts, &hosts.into_values().collect::<Vec<_>>(), locked).await
     }
 
-    /// Refuses to date certificates by a clock that differs from those of their hosts.
-    pub async fn confirm_clocks(&self, plan: &Plan) -> Result<(), Diagnostic> {
+    /// Repeats the checks that need the hosts, for a plan that was saved or made without them.
+    pub async fn confirm(&self, plan: &Plan, diagnostics: &mut Diagnostics) -> Result<(), Stop> {
         let context = ObserveContext { look: &*self.hosts, env: &*self.person, events: &Silent };
-        let confirmed = confirm_clocks(&self.inputs, plan, context).await;
+        let confirmed = confirm(&self.inputs, plan, context, diagnostics).await;
         if confirmed.is_err() {
             self.hosts.close().await;
         }
-        confirmed
+        Ok(confirmed?)
     }
 
     /// Carries out a plan.

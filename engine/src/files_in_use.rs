@@ -3,21 +3,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::diag::{Diagnostic, NextStep};
+use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::event::Silent;
 use crate::observe::{exchange, join_all};
 use crate::plan::{Change, Plan, PlannedObject};
 use crate::resource::Registry;
 use crate::world::{Host, Look, Op, Query, Reply};
 
-/// Returns an error for each host from which a plan deletes a file that a member there was told to
+/// Reports an error for each host from which a plan deletes a file that a member there was told to
 /// read, or which cannot say so.
-pub(crate) async fn check(plan: &Plan, registry: &Registry, look: &dyn Look) -> Vec<Diagnostic> {
+pub(crate) async fn check(
+    plan: &Plan,
+    registry: &Registry,
+    look: &dyn Look,
+    diagnostics: &mut Diagnostics,
+) {
     let deleted = deleted_files(plan, registry);
     let checks = registry.programs().into_iter().flat_map(|program| {
         deleted.iter().map(move |(host, paths)| check_host(host, program, paths, look))
     });
-    join_all(checks).await.into_iter().flatten().collect()
+    join_all(checks).await.into_iter().flatten().for_each(|refusal| diagnostics.push(refusal));
 }
 
 /// Returns the files of deleted objects. Hosts on which the plan changes a member are left out,

@@ -13,13 +13,12 @@ use std::vec::IntoIter;
 pub use futures_util::future::join_all;
 
 use crate::addr::{InstanceAddr, Mode};
-use crate::clocks;
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, Silent};
 use crate::observed::Observed;
-use crate::plan::{Goal, Plan, PlanOptions, Refresh, Targeting, Wanted};
+use crate::plan::{Goal, PlanOptions, Refresh, Targeting, Wanted};
 use crate::quorum::{Heard, Peer, services};
 use crate::readable::natural;
 use crate::refactor::{Prior, Removals, renamed};
@@ -124,7 +123,7 @@ pub async fn observe(
 }
 
 /// Asks hosts for their time. A plan without a configuration has no data source that does so.
-async fn ask_for_clocks(
+pub(crate) async fn ask_for_clocks(
     hosts: &BTreeSet<Host>,
     context: ObserveContext<'_>,
     observed: &mut Observed,
@@ -142,22 +141,6 @@ async fn ask_for_clocks(
             Err(error) => drop(observed.failed.insert(host, error)),
         }
     }
-}
-
-/// Compares the clocks for a plan that was made elsewhere, or without reading the hosts. A host
-/// that does not answer is left to the steps that need it.
-///
-/// # Errors
-/// The plan makes certificates, and a host has another time than this machine.
-pub async fn confirm_clocks(
-    inputs: &Inputs,
-    plan: &Plan,
-    context: ObserveContext<'_>,
-) -> Result<(), Diagnostic> {
-    let mut observed = Observed::default();
-    ask_for_clocks(&clocks::concerned(plan, &inputs.registry, |_| false), context, &mut observed)
-        .await;
-    observed.wrong_clocks.refusal(|_| true).map_or(Ok(()), Err)
 }
 
 /// Asks again about objects that had remarks, and returns the remarks that they have now.

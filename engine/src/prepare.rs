@@ -4,13 +4,14 @@
 //! plan is made again with the answers of the members, which alone know who is a member, who leads
 //! and who is healthy.
 
+use crate::clocks;
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::files_in_use;
-use crate::observe::{ObserveContext, ask_members, observe};
+use crate::observe::{ObserveContext, ask_for_clocks, ask_members, observe};
 use crate::observed::Observed;
-use crate::plan::{PlanOptions, Planning, make};
+use crate::plan::{Plan, PlanOptions, Planning, Refresh, make};
 use crate::state::State;
 
 /// Looks at the hosts and plans.
@@ -45,7 +46,27 @@ pub async fn prepare(
         diagnostics.extend(others);
     }
     let planning = planning?;
-    let in_use = files_in_use::check(&planning.plan, &inputs.registry, context.look).await;
-    in_use.into_iter().for_each(|refusal| diagnostics.push(refusal));
+    if options.refresh != Refresh::Believe {
+        files_in_use::check(&planning.plan, &inputs.registry, context.look, diagnostics).await;
+    }
     diagnostics.reported().map(|()| (planning, observed))
+}
+
+/// Repeats the checks that need the hosts, for a plan that was saved or made without reading them.
+///
+/// # Errors
+/// The plan would date certificates by a wrong clock, or delete files that a member reads. Every
+/// error is in `diagnostics`.
+pub async fn confirm(
+    inputs: &Inputs,
+    plan: &Plan,
+    context: ObserveContext<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Result<(), Reported> {
+    let mut observed = Observed::default();
+    let hosts = clocks::concerned(plan, &inputs.registry, |_| false);
+    ask_for_clocks(&hosts, context, &mut observed).await;
+    diagnostics.extend_with(observed.wrong_clocks.refusal(|_| true));
+    files_in_use::check(plan, &inputs.registry, context.look, diagnostics).await;
+    diagnostics.reported()
 }

@@ -155,7 +155,7 @@ impl Work<'_> {
         let cas = new_ca::cas(locked.state());
         let schedule = self.session.schedule(&planning, locked.state())?;
         if args.file.is_some() || planning.plan.options.refresh == Refresh::Believe {
-            runtime.block_on(self.session.confirm_clocks(&planning.plan))?;
+            runtime.block_on(self.session.confirm(&planning.plan, &mut context.diagnostics))?;
         }
         runtime.block_on(self.lock_hosts(&planning.plan, locked))?;
         let outcome = runtime.block_on(async {

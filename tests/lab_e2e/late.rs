@@ -59,7 +59,9 @@ fn leadership_moves_to_a_member_that_runs() {
     let dead = format!("{:x}", others[0]["ID"].as_u64().unwrap());
     // The leader tries until the limit of its client. Either of them may be the first to say so.
     let (words, begun) = (["--command-timeout=3s", "move-leader", &dead], Instant::now());
-    let moved = client.run(&format!("10.77.0.1{}", number(leader[0])), &words);
+    let url = |member: &&Json| member["clientURLs"][0].as_str().unwrap().to_owned();
+    let running: Vec<String> = leader.iter().chain(&others[1..]).map(url).collect();
+    let moved = client.command(&running).args(words).output().unwrap();
     let has_timed_out = !moved.status.success() && begun.elapsed().as_secs() >= 3;
     assert!(has_timed_out, "{}", cluster::both(&moved));
 
@@ -67,4 +69,6 @@ fn leadership_moves_to_a_member_that_runs() {
     let target = format!("-target=module.etcd.etcd_static_pod.member[{}]", leader[0]["name"]);
     let run = workspace.run(&["apply", "-auto-approve", &target]);
     assert!(run.out.contains("Modifications complete"), "{}\n{}", run.out, run.err);
+    // The next test has this lab, and resets only the hosts that it uses.
+    lab::lab(&["reset", "h4", "h5"]);
 }

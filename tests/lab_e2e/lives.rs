@@ -233,6 +233,7 @@ fn text(json: &Json) -> &str {
 fn second_address(number: usize) {
     let device = "$(ip -o -4 address | sed -n 's/^[0-9]*: \\([^ ]*\\) .*10\\.77\\.0\\..*/\\1/p')";
     let last = 11 + number;
+    lab::on(&host(number), "ip rule add pref 99 to 10.77.1.0/24 lookup main || true");
     lab::on(&host(number), &format!("ip address replace 10.77.1.{last}/24 dev {device}"));
     lab::on(
         &host(number),

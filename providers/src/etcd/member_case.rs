@@ -158,7 +158,7 @@ impl Case {
     pub fn keeps_the_member(self) -> bool {
         use Case::*;
         let is_new = matches!(self, Restore | Found | RefuseToFound | StartAsListed | Join);
-        !is_new && !matches!(self, Move | FoundAgain | JoinAnew | JoinAgain | Start)
+        !is_new && !matches!(self, Move | FoundAgain | JoinAnew | Start)
     }
 }
 

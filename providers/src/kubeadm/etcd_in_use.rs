@@ -20,7 +20,7 @@ pub struct EtcdInUse;
 
 impl Rule for EtcdInUse {
     fn kinds(&self) -> &'static [&'static str] {
-        &[FOLLOWERS, MEMBERS[0], MEMBERS[1]]
+        &[FOLLOWERS, MEMBERS[0], MEMBERS[1], "pki_certificate"]
     }
 
     fn check(&self, objects: &[Outcome<'_>], _now: i64) -> Vec<Diagnostic> {
@@ -85,10 +85,12 @@ fn forgotten(
     };
     let steps = || objects.iter().flat_map(|object| &object.steps);
     let is_given_up = |name: &String, node: &ControlPlane| {
-        let stays = |member: &&&Outcome<'_>| member.after.is_some() && is_on(member, node);
-        is.is_empty()
-            || steps().any(|step| takes_file(step, node))
-            || (!is.contains_key(name) && members.iter().any(|member| stays(&member)))
+        let stays = |object: &Outcome<'_>| object.after.is_some() && is_on(object, node);
+        let is_own = |of: &&Outcome<'_>| {
+            of.after.is_some_and(|after| attrs::text(after, "cert_path") == files[1])
+        };
+        let mut here = members.iter().copied().chain(objects.iter().filter(is_own));
+        steps().any(|step| takes_file(step, node)) || (!is.contains_key(name) && here.any(stays))
     };
     let seen = UsedEtcd::of(follower).etcd_servers().unwrap_or_default();
     let mut seen = was.iter().filter(|(name, _)| seen.contains_key(*name));

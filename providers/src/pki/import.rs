@@ -11,7 +11,6 @@ use quorate_engine::value::Value;
 
 use super::Description;
 use super::profile::{self, Identity, Made, Place, Signed, Signer};
-use crate::host::as_found::AsFound;
 use crate::host::files;
 use crate::tls::{Certificate, CertificateFormat, CertificateInfo, bundle};
 use crate::transport::error::chain;
@@ -73,9 +72,7 @@ pub(super) fn with_own_names(prior: &Value, wanted: &Value) -> Option<Value> {
     let (pem, ca) = (Made::of(prior).certificate_pem()?, Signed::of(wanted).ca()?.certificate_pem?);
     let certificate = Certificate::from_pem(&pem).ok()?;
     let info = certificate.info().ok()?;
-    let is_known = AsFound::of(wanted).as_found() == Some(true)
-        || Description::of(prior).fingerprint().as_ref() == Some(&info.fingerprint);
-    let is_kept = is_known && attrs::same(prior, wanted, &Identity::NAMES);
+    let is_kept = was_imported(prior, &info) && attrs::same(prior, wanted, &Identity::NAMES);
     let fits = || differences(prior, &info).is_ok_and(|found| found.is_empty());
     if !is_kept || fits() || !bundle::trusts(&ca, &pem) {
         return None;
@@ -89,6 +86,15 @@ pub(super) fn with_own_names(prior: &Value, wanted: &Value) -> Option<Value> {
         Identity::uses(holder.uses),
     ];
     Some(attrs::with(wanted, identity))
+}
+
+/// True if a certificate is the recorded one, or has the [`differences`] of that one, as after
+/// another tool has renewed it. Anybody can put the public certificate of another holder there.
+fn was_imported(prior: &Value, info: &CertificateInfo) -> bool {
+    let known = Identity::of(prior);
+    Description::of(prior).fingerprint().as_ref() == Some(&info.fingerprint)
+        || known.name().or(known.common_name()).as_ref() == Some(&info.subject)
+        || !info.alt_names.is_empty() && known.sans().as_ref() == Some(&info.alt_names)
 }
 
 /// A CA that did not sign the certificate is not its own: the object has none.

@@ -35,7 +35,7 @@ pub(super) fn refuse_unfinished_restores(
     for (of, record) in state.restores.iter().filter(|(_, record)| !record.is_over) {
         let Ok(members) = of.parse::<Target>() else { continue };
         let objects = || state.objects.keys().filter(|addr| members.contains(addr));
-        let ends = options.goal == Goal::Destroy && objects().all(is_touched);
+        let ends = options.goal == Goal::Destroy && objects().all(|addr| options.names(addr));
         if !ends && objects().any(is_touched) {
             diagnostics.push(record.unfinished(of));
         }

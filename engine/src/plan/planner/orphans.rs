@@ -107,8 +107,12 @@ impl Planner<'_> {
             None => Vec::new(),
         };
         let had_steps = || request.is_some_and(|request| !resource.destroy(&request).is_empty());
-        if steps.is_empty() && self.is_left(addr) && had_steps() {
-            return Ok(self.forgotten(addr, stored));
+        if steps.is_empty()
+            && self.is_left(addr)
+            && had_steps()
+            && let Some(before) = before
+        {
+            return Ok(PlannedObject::new(addr.clone(), Change::Forget { before }));
         }
         let change = Change::Delete { before, steps, because };
         Ok(PlannedObject::new(addr.clone(), change))

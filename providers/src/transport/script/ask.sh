@@ -111,7 +111,7 @@ readers() {
         f=${f%/comm}
         a=$(cat "$f/cmdline" "$f/environ" 2>/dev/null | tr '\000=' '\n\n')
         c=$(printf '%s\n' "$a" | sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
-        if [ -n "$c" ]; then a=$a$NL$(sed 's/#.*//' "$f/root$c" 2>/dev/null | tr " \"'" '\n\n\n'); fi
+        if [ -n "$c" ]; then a=$a$NL$(sed 's/#.*//' "$f/root$c" 2>/dev/null | tr " \"'\r" '\n\n\n\n'); fi
         case $NL$a$NL in *"$NL$3$NL"*) printf 'q %s %s\n' "$1" "${f#/proc/}" ;; esac
     done
 }

@@ -142,7 +142,12 @@ async fn api_servers_are_not_forgotten_with_a_member() {
         Box::pin(async move {
             life.gets_control_planes(7..9).await?;
             let one = PlanOptions { goal: Goal::Destroy, ..target(&life.wish.addr_of("m0")) };
-            is_refused(life, one, "An API server would be forgotten").await
+            is_refused(life, one, "An API server would be forgotten").await?;
+            // Control planes whose machines are gone can be given up.
+            (7..9).for_each(|host| life.dies(host));
+            life.wish.control_planes = 0..0;
+            assert_eq!(life.apply(PlanOptions::default(), FOREVER).await?.end, End::Whole);
+            Ok(())
         })
     })
     .await;

@@ -417,9 +417,12 @@ async fn no_single_member_is_destroyed_during_a_restore() {
             life.restore().await?;
             let one = PlanOptions { goal: Goal::Destroy, ..target(&life.wish.addr_of("m2")) };
             is_refused(life, one, "A restore is unfinished").await?;
+            life.dies(2);
             let all = PlanOptions { goal: Goal::Destroy, ..target("module.etcd") };
-            let planned = life.bench.judged(&life.hcl(), all, false).await;
-            planned.map(drop).map_err(|said| text(&said))
+            let refused =
+                life.bench.judged(&life.hcl(), all, false).await.err().unwrap_or_default();
+            assert!(!text(&refused).contains("A restore is unfinished"), "{}", text(&refused));
+            Ok(())
         })
     })
     .await;

@@ -235,3 +235,25 @@ async fn a_member_as_found_gets_no_program_that_skips_a_minor() {
     )
     .await;
 }
+
+/// Somebody on a host puts the public certificate of another member in the place of its own.
+#[tokio::test(start_paused = true)]
+async fn no_host_gets_a_key_for_the_names_of_another_one() {
+    story(2, |life| {
+        Box::pin(async move {
+            let path = "/etc/kubernetes/pki/etcd/peer.crt";
+            let pem =
+                |life: &Life, host: usize| life.hosts[host].world().text(path).unwrap().to_owned();
+            life.goes_on_after_taking_over().await?;
+            life.hosts[0].put(path, 0o644, pem(life, 1).as_bytes());
+            life.ages(360).await;
+            life.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(
+                Certificate::from_pem(&pem(life, 0)).unwrap().info().unwrap().subject,
+                "CN=m0"
+            );
+            Ok(())
+        })
+    })
+    .await;
+}
