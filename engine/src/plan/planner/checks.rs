@@ -230,7 +230,8 @@ impl Planner<'_> {
             after: Some(value),
             steps: Vec::new(),
             made_from: made_from(addr),
-            service: service(addr),
+            // A restore does nothing for the members that it leaves out.
+            service: service(addr).filter(|service| service.cluster().is_some()),
         });
         let outcomes: Vec<Outcome<'_>> = planned.chain(still).collect();
         let broken = rule.check(&outcomes, self.inputs.now);
