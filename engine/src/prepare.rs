@@ -66,7 +66,11 @@ pub async fn confirm(
     let mut observed = Observed::default();
     let hosts = clocks::concerned(plan, &inputs.registry, |_| false);
     ask_for_clocks(&hosts, context, &mut observed).await;
-    diagnostics.extend_with(observed.wrong_clocks.refusal(|_| true));
-    files_in_use::check(plan, &inputs.registry, context.look, diagnostics).await;
-    diagnostics.reported()
+    // Hosts that the plan did not reach are errors already, and do not stop the others.
+    let mut refusals = Diagnostics::default();
+    refusals.extend_with(observed.wrong_clocks.refusal(|_| true));
+    files_in_use::check(plan, &inputs.registry, context.look, &mut refusals).await;
+    let confirmed = refusals.reported();
+    diagnostics.extend(refusals);
+    confirmed
 }
