@@ -1,7 +1,8 @@
 //! Caches the versions of binaries on hosts between runs.
 //!
 //! `kubelet --version` takes longer than all other facts together. A binary is not run again while
-//! its device, inode, size and timestamps are unchanged.
+//! its device, inode, size and timestamps are unchanged. Each host has its own entries, because a
+//! compromised host can report any identity.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -10,13 +11,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::sh;
 
-/// The maximum number of entries, far more than the distinct binaries in any cluster.
-const MAX_ENTRIES: usize = 500;
+/// The identity and the version of each binary, by host and then by the binary's name.
+type Known = BTreeMap<String, BTreeMap<String, (String, String)>>;
 
-/// The versions of binaries, by `NAME=IDENTITY`.
+/// The versions of binaries on hosts.
 #[derive(Debug, Default)]
 pub struct Versions {
-    known: Mutex<BTreeMap<String, String>>,
+    known: Mutex<Known>,
     file: Option<PathBuf>,
 }
 
@@ -43,26 +44,27 @@ impl Versions {
         }
     }
 
-    /// Returns the cache keys as one quoted shell word.
-    pub fn words(&self) -> String {
-        sh::quote(&self.known().keys().cloned().collect::<Vec<_>>().join(" "))
+    /// Returns a host's known binaries, each as `NAME=IDENTITY`, in one quoted shell word.
+    pub fn words(&self, host: &str) -> String {
+        let known = self.known();
+        let binaries = known.get(host).into_iter().flatten();
+        let words = binaries.map(|(binary, (identity, _))| format!("{binary}={identity}"));
+        sh::quote(&words.collect::<Vec<_>>().join(" "))
     }
 
     /// Returns the version of a binary: `printed`, which is then cached, or else the cached one.
-    pub fn resolve(&self, binary: &str, identity: &str, printed: &str) -> String {
-        let key = format!("{binary}={identity}");
+    pub fn resolve(&self, host: &str, binary: &str, identity: &str, printed: &str) -> String {
         let mut known = self.known();
-        if printed.is_empty() {
-            return known.get(&key).cloned().unwrap_or_default();
+        if !printed.is_empty() {
+            let entry = (identity.to_owned(), printed.to_owned());
+            known.entry(host.to_owned()).or_default().insert(binary.to_owned(), entry);
         }
-        if known.len() >= MAX_ENTRIES {
-            known.clear();
-        }
-        known.insert(key, printed.to_owned());
-        printed.to_owned()
+        let cached = known.get(host).and_then(|binaries| binaries.get(binary));
+        let cached = cached.filter(|(known, _)| known == identity);
+        cached.map(|(_, version)| version.clone()).unwrap_or_default()
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+    fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -72,18 +74,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn host_cannot_set_the_version_of_another_host() {
+        let versions = Versions::default();
+        versions.resolve("a", "kubelet", "1.2.3", "1.34.3");
+        assert_eq!(versions.words("b"), "''");
+        versions.resolve("b", "kubelet", "1.2.3", "1.20.2");
+        assert_eq!(versions.resolve("a", "kubelet", "1.2.3", ""), "1.34.3");
+    }
+
+    #[test]
     fn a_version_is_remembered_between_runs() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("versions.json");
         let first = Versions::load(&file);
-        assert_eq!(first.words(), "''");
-        assert_eq!(first.resolve("kubelet", "1.2.3", "1.20.2"), "1.20.2");
+        assert_eq!(first.words("a"), "''");
+        assert_eq!(first.resolve("a", "kubelet", "1.2.3", "1.20.2"), "1.20.2");
         first.save();
         let second = Versions::load(&file);
-        assert_eq!(second.words(), "kubelet=1.2.3");
-        assert_eq!(second.resolve("kubelet", "1.2.3", ""), "1.20.2");
-        assert_eq!(second.resolve("kubelet", "9.9.9", ""), "");
+        assert_eq!(second.words("a"), "kubelet=1.2.3");
+        assert_eq!(second.resolve("a", "kubelet", "1.2.3", ""), "1.20.2");
+        assert_eq!(second.resolve("a", "kubelet", "9.9.9", ""), "");
         std::fs::write(&file, "{").unwrap();
-        assert_eq!(Versions::load(&file).words(), "''");
+        assert_eq!(Versions::load(&file).words("a"), "''");
     }
 }

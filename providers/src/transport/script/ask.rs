@@ -70,7 +70,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
         commands.push(format!("{begin}{patterns}}}\nprocesses"));
     }
     if queries.contains(&Query::Facts) {
-        commands.push(format!("{FACTS}K={}\nfacts", scripts.versions.words()));
+        commands.push(format!("{FACTS}K={}\nfacts", scripts.versions.words(&scripts.name)));
     }
     // Read logs last, so that they cover a unit that has just exited.
     commands.extend(logs);
@@ -116,7 +116,7 @@ pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<An
     let reply = |(index, query)| match query {
         &Query::Facts => match facts::timed_out_command(&found.facts) {
             Some(command) => Err(error::command_timed_out(host, command)),
-            None => Ok(Reply::Value(facts::value(&found.facts, &scripts.versions))),
+            None => Ok(Reply::Value(facts::value(&found.facts, host, &scripts.versions))),
         },
         query => found.reply(host, index, query),
     };
