@@ -215,6 +215,23 @@ fn ssh_forwards_neither_the_agent_nor_x11() {
 }
 
 #[test]
+fn ssh_configuration_overrides_the_default_connect_timeout() {
+    for (config, seconds) in [("", 5), ("ConnectTimeout 40\n", 40)] {
+        let workspace = applied("");
+        let hcl = "data \"host\" \"a\" {\naddress = \"127.0.0.1\"\nconfig_file = \"config\"\n}";
+        let script = "#!/bin/sh\n[ \"$1\" != -G ] || exec /usr/bin/ssh \"$@\"\n/usr/bin/ssh -G \"$@\" >>seen\nexit 255";
+        for (name, text) in [("main.hcl", hcl), ("config", config), ("ssh", script)] {
+            fs::write(path(&workspace, name), text).unwrap();
+        }
+        fs::set_permissions(path(&workspace, "ssh"), fs::Permissions::from_mode(0o755)).unwrap();
+        let dir = workspace.0.path().display();
+        workspace.run(&format!("PATH={dir}/work:/usr/bin:/bin quorate plan"));
+        let seen = fs::read_to_string(path(&workspace, "seen")).unwrap();
+        assert!(seen.contains(&format!("\nconnecttimeout {seconds}\n")), "{seen}");
+    }
+}
+
+#[test]
 fn foreign_pem_block_in_a_ca_is_not_trusted() {
     let workspace = applied(CLUSTER);
     edit_objects(&workspace, |objects| {

@@ -16,15 +16,16 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::connect_error::{is_transient, refused};
-use super::shared::{Shared, destination};
+use super::shared::{Shared, destination, setting, settings};
 use crate::transport::child_process;
 use crate::transport::connection::Connection;
 use crate::transport::error::world;
 
-/// The connect timeout per address, in seconds. A dead host must not stall a plan.
+/// The connect timeout per address in seconds, unless the user's SSH configuration sets one. A dead
+/// host must not stall a plan.
 const CONNECT_SECONDS: u64 = 5;
-/// The timeout for the whole connection setup, including jump hosts and hardware keys.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
+/// The additional time for the connection setup, including jump hosts and hardware keys.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(55);
 /// The file in which ssh keeps its log.
 const LOG: &str = "log";
 /// Retry delays in milliseconds for when sshd throttles new connections (MaxStartups).
@@ -157,8 +158,12 @@ async fn connect(
     socket: &Path,
     sharing: Sharing,
 ) -> io::Result<Option<String>> {
-    let mut ssh = command(connection, dir, socket, sharing);
-    let status = match tokio::time::timeout(SETUP_TIMEOUT, ssh.status()).await {
+    let settings = settings(connection, dir).await.unwrap_or_default();
+    let configured = setting(&settings, "connecttimeout").and_then(|text| text.parse().ok());
+    let seconds = configured.unwrap_or(CONNECT_SECONDS);
+    let mut ssh = command(connection, dir, socket, sharing, seconds);
+    let limit = Duration::from_secs(seconds) + SETUP_TIMEOUT;
+    let status = match tokio::time::timeout(limit, ssh.status()).await {
         Ok(status) => status?,
         Err(_) => return Ok(Some("connection setup timed out".to_owned())),
     };
@@ -168,11 +173,17 @@ async fn connect(
     Ok(Some(read_log(dir)))
 }
 
-fn command(connection: &Connection, dir: &Path, socket: &Path, sharing: Sharing) -> Command {
+fn command(
+    connection: &Connection,
+    dir: &Path,
+    socket: &Path,
+    sharing: Sharing,
+    connect_seconds: u64,
+) -> Command {
     let mut ssh = Command::from(child_process("ssh"));
     ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
     ssh.arg("-E").arg(dir.join(LOG)).arg("-S").arg(socket).args(["-M", "-f", "-N"]);
-    let connect_timeout = format!("ConnectTimeout={CONNECT_SECONDS}");
+    let connect_timeout = format!("ConnectTimeout={connect_seconds}");
     // If Quorate is killed, ssh exits after this idle time.
     let persist =
         if sharing == Sharing::Exclusive { "ControlPersist=300" } else { "ControlPersist=60" };

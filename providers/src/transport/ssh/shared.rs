@@ -36,15 +36,13 @@ impl Shared {
     /// jump host resolves the host name, because a changed address would then go unnoticed.
     pub async fn of(connection: &Connection, own: &Path) -> Option<Shared> {
         let settings = settings(connection, own).await?;
-        let setting = |name: &str| {
-            let mut lines = settings.lines().filter_map(|line| line.split_once(' '));
-            lines.find(|(key, _)| *key == name).map(|(_, value)| value)
-        };
+        let setting = |name| setting(&settings, name);
         if setting("controlpath") != Some(UNSET) {
             return None;
         }
         let (host, port) = (setting("hostname")?, setting("port")?.parse().ok()?);
-        let is_direct = ["proxyjump", "proxycommand"].iter().all(|name| setting(name).is_none());
+        let is_direct =
+            ["proxyjump", "proxycommand"].into_iter().all(|name| setting(name).is_none());
         let addresses: BTreeSet<IpAddr> = match host.parse() {
             Ok(address) => BTreeSet::from([address]),
             Err(_) if !is_direct => return None,
@@ -77,8 +75,13 @@ impl Shared {
     }
 }
 
-/// Returns the effective SSH configuration for the host (`ssh -G`).
-async fn settings(connection: &Connection, own: &Path) -> Option<String> {
+/// Returns a value in [`settings`], whose names are in lowercase.
+pub fn setting<'s>(settings: &'s str, name: &str) -> Option<&'s str> {
+    settings.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+}
+
+/// Returns the effective SSH configuration for the host (`ssh -G`). Writes a file in `own`.
+pub async fn settings(connection: &Connection, own: &Path) -> Option<String> {
     let included = match &connection.config_file {
         Some(file) => format!("Include \"{}\"\n", std::path::absolute(file).ok()?.display()),
         None => "Include ~/.ssh/config\nInclude /etc/ssh/ssh_config\n".to_owned(),
