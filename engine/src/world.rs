@@ -122,7 +122,8 @@ pub enum Query {
         name: String,
     },
     /// The processes of an executable that reference a path in an argument, an environment variable
-    /// or their `--config-file`. Returns [`Reply::Processes`].
+    /// or their `--config-file`. Only those of root, of the path's owner, or in a system unit named
+    /// after the executable count, since any user can start one. Returns [`Reply::Processes`].
     Readers {
         /// The executable's file name, such as `etcd`.
         executable: String,
@@ -329,6 +330,8 @@ pub enum Expect {
     /// The file has this SHA-256, or already has the content that will be written. A saved plan
     /// omits the digest, because the content may be secret.
     Sha256(#[serde(skip)] String),
+    /// A write replaces an existing file, whatever its content, and never creates one.
+    Present,
     /// No precondition. Used when resuming an interrupted change or only removing the object.
     Anything,
 }

@@ -475,7 +475,8 @@ impl World {
             (Expect::Anything, _) | (Expect::AbsentOrSame | Expect::AbsentOrCommentsOnly, None) => {
                 true
             }
-            (Expect::Sha256(_), None) => new.is_none(),
+            (Expect::Sha256(_) | Expect::Present, None) => new.is_none(),
+            (Expect::Present, Some(_)) => true,
             (_, Some(file)) if new == Some(&file.content) => true,
             (Expect::AbsentOrSame, Some(_)) => false,
             (Expect::AbsentOrCommentsOnly, Some(file)) => sets_nothing(&file.content),

@@ -289,3 +289,25 @@ fn process_names_cannot_make_a_host_unmanageable() {
     );
     workspace.run(&["plan"]).expect_exit(0);
 }
+
+#[test]
+#[ignore = "needs the lab"]
+fn local_user_cannot_forge_the_log_of_a_stopped_member() {
+    let workspace = systemd_cluster(1, "");
+    workspace.run(&APPLY).expect_exit(0);
+    let id = lab::on("h1", "systemctl show --value -p InvocationID etcd; systemctl stop etcd");
+    let status_after_logging = |as_user: &str| {
+        let fields = format!("MESSAGE=panic: crc mismatch\\nINVOCATION_ID={}\\n", id.trim());
+        lab::on(
+            "h1",
+            &format!("printf '{fields}' | {as_user} logger --journald; journalctl --sync"),
+        );
+        let run = workspace.run(&["status"]);
+        format!("{}{}", run.out, run.err)
+    };
+    let forged = status_after_logging(AS_LOCAL_USER);
+    assert!(!forged.contains("crc mismatch"), "{forged}");
+    // systemd reports a failed exec in this way, after it has changed to the unit's user.
+    let genuine = status_after_logging(AS_ETCD);
+    assert!(genuine.contains("crc mismatch"), "{genuine}");
+}

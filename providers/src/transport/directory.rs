@@ -288,12 +288,13 @@ impl Directory {
         let conflict = |found| Err(error::conflict(&self.name, path, found));
         match (expect, fs::read(&place)) {
             (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => match expect {
-                Expect::Sha256(_) if new.is_some() => conflict("missing"),
+                Expect::Sha256(_) | Expect::Present if new.is_some() => conflict("missing"),
                 _ => Ok(()),
             },
             (_, Err(error)) => Err(self.failed(&format!("read {path}"), &error)),
             (_, Ok(found)) if new == Some(&found[..]) => Ok(()),
             (Expect::Sha256(sha256), Ok(found)) if *sha256 == sha256_hex(&found) => Ok(()),
+            (Expect::Present, Ok(_)) => Ok(()),
             (Expect::AbsentOrCommentsOnly, Ok(found)) if sets_nothing(&found) => Ok(()),
             _ => conflict("not what the plan expected"),
         }

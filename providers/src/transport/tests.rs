@@ -300,6 +300,92 @@ async fn links_are_replaced_and_not_followed() {
 }
 
 #[tokio::test]
+async fn default_acl_gives_no_access_to_new_files() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let root = tempfile::tempdir().unwrap();
+    // The kernel's encoding (`posix_acl_xattr.h`) of u::rwx,u:12345:rwx,g::rwx,m::rwx,o::rwx.
+    let entries = [(1, u32::MAX), (2, 12345), (4, u32::MAX), (16, u32::MAX), (32, u32::MAX)];
+    let entries = entries.map(|(tag, id)| [[tag, 0, 7, 0], id.to_le_bytes()].concat());
+    let acl = [vec![2, 0, 0, 0], entries.concat()].concat();
+    let flags = rustix::fs::XattrFlags::empty();
+    rustix::fs::setxattr(root.path(), "system.posix_acl_default", &acl, flags).unwrap();
+    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let files = [("/pki/a.key", 0o600), ("/pki/b.key", 0o640), ("/pki/c.crt", 0o644)];
+    let ops = files.map(|(path, mode)| write(path, mode, b"secret", Expect::AbsentOrSame));
+    assert!(hosts.act(&host, ops.into()).await.failed.is_none());
+    let mode = |path: &str| root.path().join(path).metadata().unwrap().permissions().mode() & 0o777;
+    for (path, wanted) in files {
+        assert_eq!(mode(&path[1..]), wanted, "{path}");
+        let (path, mut acl) = (root.path().join(&path[1..]), [0; 99]);
+        assert!(rustix::fs::getxattr(&path, "system.posix_acl_access", &mut acl).is_err());
+    }
+    assert_eq!(mode("pki"), 0o755);
+}
+
+/// The attack runs while the script waits for the content of the file.
+#[test]
+fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
+    use std::io::Write as _;
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+    use std::process::{Command, Stdio};
+    let root = tempfile::tempdir().unwrap();
+    let victim = std::fs::File::create(root.path().join("ca.key")).unwrap();
+    victim.set_permissions(std::fs::Permissions::from_mode(0o600)).unwrap();
+    let access = || victim.metadata().map(|found| (found.uid(), found.mode())).unwrap();
+    let before = access();
+    let mut op = write("/member.key", 0o755, b"content", Expect::Anything);
+    if let (0, Op::WriteFile { owner, .. }) = (before.0, &mut op) {
+        *owner = "daemon".to_owned();
+    }
+    let (name, prefix) = ("h1".to_owned(), root.path().display().to_string());
+    let scripts = super::shell::Scripts { name, root: prefix, versions: Arc::default() };
+    let input = super::script::act::request(&scripts, &[vec![op]]).input;
+    let (script, content) = input.split_at(input.len() - "content.\n".len());
+    let mut sh = Command::new("sh");
+    sh.args(super::script::arguments(false)).stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut sh = sh.spawn().unwrap();
+    sh.stdin.as_ref().unwrap().write_all(script).unwrap();
+    while std::fs::read_dir(root.path()).unwrap().count() < 2 {
+        assert!(sh.try_wait().unwrap().is_none());
+        std::thread::sleep(std::time::Duration::from_millis(5));
+    }
+    std::fs::rename(root.path().join("ca.key"), root.path().join(".member.key.quorate")).unwrap();
+    sh.stdin.take().unwrap().write_all(content).unwrap();
+    sh.wait().unwrap();
+    assert_eq!(access(), before);
+    assert_eq!(std::fs::read(root.path().join("member.key")).unwrap(), b"content");
+}
+
+#[tokio::test]
+async fn staging_directory_is_reused_only_if_it_is_private() {
+    use std::os::unix::fs::PermissionsExt as _;
+    for (mode, is_private) in [(0o700, true), (0o777, false)] {
+        let root = tempfile::tempdir().unwrap();
+        let staging = root.path().join(".key.quorate.d");
+        std::fs::create_dir(&staging).unwrap();
+        std::fs::write(staging.join(".key.quorate"), "left behind").unwrap();
+        std::fs::set_permissions(&staging, std::fs::Permissions::from_mode(mode)).unwrap();
+        let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+        let acted = hosts.act(&host, vec![write("/key", 0o600, b"new", Expect::Anything)]).await;
+        assert_eq!(acted.failed.is_none(), is_private, "{:?}", acted.failed);
+        assert_eq!([root.path().join("key").exists(), !staging.exists()], [is_private; 2]);
+    }
+}
+
+#[tokio::test]
+async fn write_that_expects_a_file_creates_none() {
+    for transport in ALL {
+        let root = tempfile::tempdir().unwrap();
+        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let replace = || vec![write("/key", 0o600, b"new", Expect::Present)];
+        let error = hosts.act(&host, replace()).await.failed.unwrap();
+        assert_eq!(error.summary, "File changed since the plan", "{transport:?}");
+        hosts.act(&host, vec![write("/key", 0o600, b"old", Expect::AbsentOrSame)]).await;
+        assert!(hosts.act(&host, replace()).await.failed.is_none(), "{transport:?}");
+    }
+}
+
+#[tokio::test]
 async fn directory_transport_does_not_escape_its_root() {
     let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     std::os::unix::fs::symlink(outside.path(), root.path().join("out")).unwrap();
@@ -389,6 +475,31 @@ async fn readers_are_found_by_arguments_environment_and_config_file() {
     child.wait().unwrap();
     let expected = [1, 1, 1, 0, 0].map(|count| Reply::Processes(vec![child.id(); count]));
     assert_eq!(replies.unwrap(), expected);
+}
+
+#[tokio::test]
+async fn process_of_another_user_is_no_reader_and_gets_no_file_read_as_root() {
+    use std::os::unix::process::CommandExt as _;
+    if me().0 != "root" {
+        return;
+    }
+    let (hosts, mut host) = (hosts(), host(Transport::Local, std::path::Path::new("")));
+    host.connection = host.connection.replace("\"root\":\"\"", "\"root\":null").into();
+    let files = [(); 4].map(|()| tempfile::NamedTempFile::new().unwrap());
+    let [own, roots, hidden, config] = files.each_ref().map(|file| file.path().to_str().unwrap());
+    std::fs::write(config, hidden).unwrap();
+    let give = |path| std::os::unix::fs::chown(path, Some(12345), None).unwrap();
+    [own, hidden].into_iter().for_each(give);
+    let mut command = std::process::Command::new("bash");
+    command.args(["-c", "read", own, roots, "--config-file", config]).uid(12345).gid(12345);
+    let mut child = command.stdin(std::process::Stdio::piped()).spawn().unwrap();
+    let query = |path: &str| Query::Readers { executable: "bash".into(), path: path.into() };
+    let readers = |count| Reply::Processes(vec![child.id(); count]);
+    let replies = hosts.ask(&host, [own, roots, hidden].map(query).into()).await;
+    assert_eq!(replies.unwrap(), [1, 0, 0].map(readers));
+    give(config);
+    assert_eq!(hosts.ask(&host, vec![query(hidden)]).await.unwrap(), [readers(1)]);
+    child.wait().unwrap();
 }
 
 #[tokio::test]

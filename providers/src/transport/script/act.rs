@@ -110,16 +110,11 @@ impl<'a> Writer<'a> {
         for (at, op) in ops.iter().enumerate().skip(from) {
             let Op::WriteFile { path, mode, owner, group, content, .. } = op else { continue };
             let staging = self.path(&temp_path(path));
-            // Without execute or special bits, umask alone can set the mode, so skip chmod.
-            let plain = mode & !0o666 == 0;
-            let umask = if plain { 0o777 & !mode } else { 0o077 };
-            let chmod = if plain { "-".to_owned() } else { format!("{mode:04o}") };
             chain.push(format!(
-                "stage {at} {path} {dir} {staging} {size} {umask:04o} {chmod} {owner}",
-                path = self.path(path),
+                "stage {at} {dir} {staging} {size} {mode:04o} {accounts}",
                 dir = self.directory(path),
                 size = content.size().unwrap_or_default(),
-                owner = sh::quote(&format!("{owner}:{group}")),
+                accounts = sh::join([owner, group]),
             ));
             if let Content::File(file) = content {
                 chain.push(format!("is_same {staging} {}", file.sha256));
@@ -148,6 +143,7 @@ impl<'a> Writer<'a> {
             Expect::Anything => return None,
             Expect::AbsentOrSame => "-",
             Expect::AbsentOrCommentsOnly => "#",
+            Expect::Present => "+",
             Expect::Sha256(sha256) => sha256,
         };
         Some(format!("expect {} {new} {}", self.path(path), sh::quote(old)))

@@ -58,11 +58,18 @@ at() {
 }
 # Renames the file that has $1's name in $2's directory to $2.
 rename() { mv -fT -- "${2%/*}/${1##*/}" "$2"; }
-# Copies $1 bytes of input to the new file $2. noclobber alone would follow a link to a device.
-receive() {
-    set -C
-    { [ -f /dev/fd/1 ] && head -c "$1"; } >"$2"
-}
+# Copies $1 bytes of input to a new file with mode $2, owner $3 and group $4, and moves it to the
+# name $5 in the parent of directory $6. No other user can open or replace the file in that private
+# directory. `install` drops inherited ACL entries. A default ACL would override the umask.
+receive() (
+    cd -P -- "$6" || exit
+    case $(stat -c %u:%a .) in
+    "$u":700 | "$u":2700) ;;
+    *) echo "A user other than root can replace files in $6" && exit 1 ;;
+    esac
+    head -c "$1" | command install -T -m "$2" -o "$3" -g "$4" -- /dev/stdin "$5" &&
+        mv -fT -- "$5" "../$5" || { rm -f -- "$5"; exit 1; }
+)
 parents() {
     p=$1 q=
     while [ ! -d "$p" ]; do
@@ -71,36 +78,33 @@ parents() {
         [ -n "$p" ] || p=/
     done
     [ -n "$q" ] || return 0
-    umask 022
     IFS=$NL; set -f
     set -- "$2" $q
     set +f; unset IFS
     i=$1
     shift
     for p in "$@"; do
-        try at "$p" mkdir -- || return 1
+        try at "$p" mkdir -m 755 -- || return 1
         printf 'm %s %s\n' "$i" "$p"
     done
 }
-own() {
-    [ "$u$1" = 0root:root ] && [ ! -g "$3" ] || try at "$2" chown -h -- "$1"
-}
+# For step $1, writes $4 bytes of input to the temporary path $3 in directory $2, with mode $5,
+# owner $6 and group $7. Reuses the private directory that a killed script left behind.
 stage() {
     S=$1
-    parents "$3" "$1" || return 1
-    if [ -e "$4" ] || [ -L "$4" ]; then try at "$4" rm -f -- || return 1; fi
-    T=$T$NL$4 N=$((N + 1))
-    umask "$6"
-    if e=$(at "$4" receive "$5" 2>&1) && read -r m && [ "$m" = . ]; then
-        left=$((left - $5 - 2))
+    parents "$2" "$1" || return 1
+    [ -d "$3.d" ] || try at "$3.d" mkdir -m 700 -- || return 1
+    T=$T$NL$3 N=$((N + 1))
+    e=$(pinned "$3.d" /. receive "$4" "$5" "$6" "$7" "${3##*/}" 2>&1)
+    r=$?
+    (at "$3.d" rmdir --) >/dev/null 2>&1
+    if [ "$r" = 0 ] && read -r m && [ "$m" = . ]; then
+        left=$((left - $4 - 2)) S=
     else
         fail x "${e:-the connection was closed}"
         printf '@abort\n'
         exit 1
     fi
-    own "$8" "$4" "$3" || return 1
-    [ "$7" = - ] || try pinned "$4" '' chmod -- "$7" || return 1
-    S=
 }
 is_same() {
     e=$(sha256sum <"$1")
@@ -116,6 +120,7 @@ expect() {
     fi
     e=$(sha256sum 2>&1 <"$1") || { fail x "${e:-$1 cannot be read: Permission denied}"; return 1; }
     e=${e%% *}
+    [ "$3" != + ] || return 0
     [ "$e" = "$2" ] || [ "$e" = "$3" ] || { [ "$3" = '#' ] && unset_in "$1"; } || fail c "$1"
 }
 place() {
@@ -131,8 +136,7 @@ hide() {
 make_dir() {
     parents "$2" "$1" || return 1
     if [ ! -d "$3" ]; then
-        umask 077
-        try at "$3" mkdir -- || return 1
+        try at "$3" mkdir -m 700 -- || return 1
         printf 'm %s %s\n' "$1" "$3"
     fi
     try pinned "$3" /. chown -- "$5" && try pinned "$3" /. chmod -- "$4"
@@ -207,7 +211,7 @@ measure_syncs() {
     N=$((N - 1))
     if [ "$most" != 0 ]; then printf 's %s\n' "$most"; fi
 }
-# Resets the umask: the one left by earlier steps could make a command's directories unusable.
+# Sets the umask, so that the login's does not decide who can use a command's files.
 attempt() {
     e=$(umask 022; timeout -k 5 "$@" 2>&1 </dev/null)
     r=$?

@@ -116,13 +116,32 @@ program() {
         printf 'q %s %s\n' "$1" "${f#/proc/}"
     done
 }
-# Prints the processes named $2 whose arguments, environment or config file mention path $3.
+# Succeeds if process directory $1, whose real user is $2, may be a member that uses path $3. Any
+# user can name a process, so it must be root's, the path's owner's, or in a unit named after $4.
+# A link to a setuid program has the name of the link, so check the executable too.
+is_member() {
+    a=$(readlink "$1/exe" 2>/dev/null)
+    case ${a##*/} in *"$4"*) ;; *) return 1 ;; esac
+    [ "$2" = 0 ] || [ "$2" = "$(id -u)" ] || [ "$2" = "$(stat -L -c %u -- "$3" 2>/dev/null)" ] ||
+        grep -qE "^[^:]*:[^:]*:/system\.slice/([^/]*\.slice/)?[^/]*$4[^/]*\.service$" "$1/cgroup"
+}
+# Prints file $2 as process directory $1 sees it, with the permissions of user $3 and groups $4...
+read_as() (
+    cd -P "$1/root" && [ -f "./$2" ] || exit
+    c=./$2 i=$3 IFS=,
+    shift 3
+    if [ "$i" = "$(id -u)" ]; then set --; else set -- setpriv "--reuid=$i" "--regid=$1" "--groups=$*"; fi
+    timeout 2 "$@" head -c 65536 "$c"
+)
+# Prints the members named $2 whose arguments, environment or config file mention path $3.
 readers() {
     for f in $(grep -lx -- "$2" /proc/[0-9]*/comm 2>/dev/null); do
         f=${f%/comm}
+        ids=$(sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' "$f/status" 2>/dev/null)
+        is_member "$f" "${ids%%"$NL"*}" "$3" "$2" || continue
         a=$(cat "$f/cmdline" "$f/environ" 2>/dev/null | tr '\000=' '\n\n')
         c=$(printf '%s\n' "$a" | sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
-        if [ -n "$c" ]; then a=$a$NL$(timeout 2 head -c 65536 "$f/root$c" 2>/dev/null | sed 's/#.*//' | tr " \"'\r" '\n\n\n\n'); fi
+        if [ -n "$c" ]; then a=$a$NL$(read_as "$f" "$c" $ids 2>/dev/null | sed 's/#.*//' | tr " \"'\r" '\n\n\n\n'); fi
         case $NL$a$NL in *"$NL$3$NL"*) printf 'q %s %s\n' "$1" "${f#/proc/}" ;; esac
     done
 }
@@ -145,7 +164,9 @@ logs() {
     if [ -z "$4" ]; then
         i=$(journalctl -u "$2" -n 1 -o export 2>/dev/null </dev/null |
             sed -nE 's/^(_SYSTEMD_)?INVOCATION_ID=([0-9a-f]+)$/\2/p' | head -n 1)
-        j="journal _SYSTEMD_INVOCATION_ID=${i:-none} + INVOCATION_ID=${i:-none}"
+        # Any user can log an INVOCATION_ID. systemd does so as root or as the unit's user.
+        a=$(id -u -- "$(systemctl show --value -p User -- "$2" 2>/dev/null)" 2>/dev/null </dev/null)
+        j="journal _SYSTEMD_INVOCATION_ID=${i:-none} + INVOCATION_ID=${i:-none} _UID=0 _UID=${a:-0}"
         # What kubelet logged before the container's last output did not keep it from running.
         runs=${runs%%"$NL"*}
         if [ -n "$runs" ]; then j="$j --since @$(stat -L -c %Y -- "$runs")"; fi
