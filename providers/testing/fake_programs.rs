@@ -61,8 +61,10 @@ impl World {
             ["sh", "-c", script, name] if script.contains("useradd") => {
                 self.users.insert((*name).to_owned());
             }
-            ["cp", "--preserve" | "-PpT", .., from, to] => drop(self.copy(from, to)),
-            ["mv", from, to] | ["mv", "-T", from, to] => {
+            ["cp", "--preserve", .., from, to] | ["ln", "-fPT", from, to] => {
+                drop(self.copy(from, to))
+            }
+            ["mv", from, to] => {
                 self.copy(from, to);
                 self.files.remove(*from);
             }

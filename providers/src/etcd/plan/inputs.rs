@@ -159,15 +159,17 @@ impl<'a> Reader<'a> {
         let pairs: Vec<[String; 2]> = paths.map(|path| [path.clone(), previous(path)]).collect();
         let run = |argv: &[&str]| steps::run(&self.host, argv, COPY_TIMEOUT);
         let first = planned.steps.iter().take_while(|step| step.host.is_none()).count();
-        // The member's user may own the directory. With these flags, `cp` and `mv` follow no link.
-        let backups = pairs
-            .iter()
-            .map(|[path, copy]| run(&["cp", "-PpT", "--remove-destination", path, copy]));
+        // The member's user may own the directory. `ln` follows no link and, unlike `cp -p`, does
+        // not chown a name that this user could rename another file to.
+        let backups = pairs.iter().map(|[path, copy]| run(&["ln", "-fPT", path, copy]));
         planned.steps.splice(first..first, backups);
         planned.steps.push(self.until_accepted(self.connections(cluster)));
         let covers = first + pairs.len()..planned.steps.len();
-        planned.steps.extend(pairs.iter().map(|[_, copy]| files::remove(&self.host, copy)));
-        let restore = pairs.iter().map(|[path, copy]| run(&["mv", "-T", copy, path]));
+        let removals = pairs.iter().map(|[_, copy]| files::remove(&self.host, copy));
+        planned.steps.extend(removals.clone());
+        // `mv` would fail for a file that has not been replaced yet.
+        let restore = pairs.iter().map(|[path, copy]| run(&["ln", "-fPT", copy, path]));
+        let restore = restore.chain(removals);
         let serves = self.until_accepted(vec![self.status(&self.client)]);
         planned.rollback = Some(Rollback { covers, steps: restore.chain([serves]).collect() });
     }
