@@ -60,8 +60,8 @@ pub(crate) fn ask_for_metrics(object: &Value) -> Option<Ask> {
     Some(Ask { host: attrs::host(object).ok()?, query: Query::Http { url } })
 }
 
-/// Interprets the replies to [`look`]. `initial_size` is the number of initial members the member
-/// was bootstrapped with, including itself, if known.
+/// Interprets the replies to [`look`] and then to [`data_dir::lock`]. `initial_size` is the number
+/// of initial members the member was bootstrapped with, including itself, if known.
 pub(crate) fn probe_result(
     object: &Value,
     initial_size: Option<usize>,
@@ -71,7 +71,9 @@ pub(crate) fn probe_result(
         return ProbeResult::NoData;
     };
     let has_data = matches!(replies.first(), Some(Reply::Directory { .. }));
-    let metrics = replies.get(4);
+    // Any local user can listen on the ports of a stopped member, but cannot lock its database.
+    let is_stopped = replies.contains(&Reply::Processes(Vec::new()));
+    let metrics = replies.get(4).filter(|_| !is_stopped);
     let follows = metric(metrics, "etcd_server_has_leader").map(|has_leader| has_leader == 1.0);
     let why = match view(replies.get(1), replies.get(2)) {
         Ok(view) => {
@@ -92,6 +94,8 @@ pub(crate) fn probe_result(
     } else if replies.get(1) == Some(&Reply::Absent) && follows != Some(true) && is_empty(log, snap)
     {
         ProbeResult::NoData
+    } else if is_stopped {
+        ProbeResult::Down
     } else if initial_size.is_some_and(|count| never_had_a_quorum(count, metrics)) {
         ProbeResult::WaitingForPeers
     } else if follows == Some(true) || rejects_queries(replies.get(1)) {
@@ -204,6 +208,30 @@ pub(crate) fn exited(name: &str, words: &str, advice: Option<&Advice>) -> Diagno
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn metrics_count_only_while_the_database_is_locked() {
+        let probe = |holders: &[u32], has_leader: u8| {
+            let text = format!(
+                "etcd_server_has_leader {has_leader}\netcd_server_leader_changes_seen_total 0\n\
+                 etcd_server_proposals_applied_total 3\netcd_debugging_mvcc_keys_total 0\n"
+            );
+            let mut replies = vec![Reply::Absent; 11];
+            replies[2] = Reply::Done;
+            replies[5] = Reply::Directory {
+                mode: 0o700,
+                owner: "etcd".into(),
+                group: "etcd".into(),
+                entries: 2,
+            };
+            replies[9] = Reply::Http { status: 200, body: text.into_bytes().into() };
+            replies[10] = Reply::Processes(holders.to_vec());
+            probe_result(&Value::NULL, Some(3), &replies)
+        };
+        assert_eq!(probe(&[7], 0), ProbeResult::WaitingForPeers);
+        assert!(probe(&[7], 1).has_leader());
+        assert_eq!([probe(&[], 0), probe(&[], 1)], [ProbeResult::Down, ProbeResult::Down]);
+    }
 
     #[test]
     fn never_had_quorum_requires_no_leader_ever() {
