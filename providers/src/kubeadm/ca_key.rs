@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use quorate_engine::resource::{Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Content, Host, Op, Query, Reply, WantContent};
+use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, WantContent};
 
 use super::external_etcd::UsedEtcd;
-use super::node;
 use crate::attrs::typed::{Names, attributes, record};
+use crate::host::files::{self, WantedFile};
 use crate::host::steps;
 use crate::tls::{Certificate, PrivateKey};
 use crate::transport::path::parent;
@@ -78,8 +78,8 @@ pub(super) fn plan(request: &PlanRequest<'_>, wanted: &UsedEtcd) -> Planned {
     for (name, node) in nodes {
         notes.push(format!("the new CA key replaces kubeadm's copy of the old one on {name}"));
         // The operator may have deleted the old key since the plan, to keep the new one away.
-        steps.push(node::command(&node.host, &["ls", &path]));
-        steps.push(node::write(&node.host, &path, Content::Unknown));
+        let file = WantedFile::new(&path, 0o600, Content::Unknown);
+        steps.push(Step::on(&node.host, files::write(&file, Expect::Present)));
     }
     let unseals = key.filter(|_| !steps.is_empty()).cloned();
     let after = attrs::with(request.proposed, [CaKeys::ca_keys(found)]);

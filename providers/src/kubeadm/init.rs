@@ -22,7 +22,7 @@ use quorate_engine::resource::{
 };
 use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Host, Op, Reply, Step};
+use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 
 use super::node::{self, Run};
 use crate::attrs::typed::{Given, attributes};
@@ -155,7 +155,8 @@ impl Resource for KubeadmInit {
 }
 
 fn awaits_files(step: &Step) -> bool {
-    matches!(&step.op, Op::Await { condition, .. } if condition.is_null())
+    let is_file = |ask: &Ask| matches!(ask.query, Query::File { .. });
+    matches!(&step.op, Op::Await { asks, .. } if asks.iter().any(is_file))
 }
 
 fn described(object: &Value, ca: Option<&Reply>, complete: bool) -> Value {

@@ -4,6 +4,7 @@
 //! resource "kubeadm_join" "node1" {
 //!   host               = data.host.node1
 //!   via                = data.host.master0
+//!   node_name          = "node1"
 //!   config             = kubeadm_config.control_plane.content
 //!   ca_certificate_pem = kubeadm_init.master0.ca_certificate_pem
 //! }
@@ -51,14 +52,15 @@ attributes! {
         /// The content of the cluster's kubeadm configuration, such as
         /// `kubeadm_config.master0.content`.
         required config: Given<Option<String>>,
+        /// The node name. It has no default, because removing the node deletes the Node object of
+        /// that name, and a compromised host could report the hostname of another node.
+        required node_name: Given<Option<String>>,
         /// The Kubernetes cluster's CA certificate, such as `kubeadm_init.this.ca_certificate_pem`.
         optional ca_certificate_pem: Given<Option<String>> = None,
         /// The role of the node: `worker` or `control-plane`.
         optional role: String = "worker",
         /// The address and port of an API server. Defaults to `controlPlaneEndpoint` in `config`.
         optional endpoint: Option<String> = None,
-        /// The node name. Defaults to the hostname.
-        defaulted node_name: Given<Option<String>>,
         /// The container runtime socket. Set this if kubeadm cannot detect it.
         optional cri_socket: Option<String> = None,
         /// The address of this host's API server (control plane role only).
@@ -145,8 +147,7 @@ impl Resource for KubeadmJoin {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        let settled = [Join::node_name(node_name(request)?), Run::complete(true)];
-        let after = attrs::with(request.proposed, settled);
+        let after = attrs::with(request.proposed, [Run::complete(true)]);
         let (wanted, in_flight) = (Node::read(&after)?, request.in_flight);
         if wanted.run.host.is_dir() {
             return Ok(Planned::new(after, Vec::new()));
@@ -223,18 +224,6 @@ impl KubeadmJoin {
         let made = random_hex(32).map_err(failed)?;
         Ok(self.certificate_key.get_or_init(|| made).clone())
     }
-}
-
-/// Returns the configured or recorded node name, or else the hostname. The name is unknown until
-/// the host's facts have been read.
-fn node_name(request: &PlanRequest<'_>) -> Result<Given<Option<String>>, Refusal> {
-    if let Some(name) = Join::of(request.proposed).node_name() {
-        return Ok(Some(name).into());
-    }
-    Ok(match Facts::about(request.config).map(|facts| facts.hostname) {
-        Some(hostname) if hostname.known != Some(None) => hostname,
-        _ => Some(Run::read(request.proposed)?.host.name.to_string()).into(),
-    })
 }
 
 /// The parsed attributes of a `kubeadm_join`.
@@ -387,10 +376,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn host_cannot_choose_the_node_that_is_deleted() {
+        let name = Join::schema().into_iter().find(|attr| attr.name == "node_name").unwrap();
+        assert!(matches!(name.role, quorate_engine::schema::Role::Required));
+    }
+
     fn config(role: &str) -> Value {
         Value::object([
             ("host", host_value("node1")),
             ("via", host_value("master0")),
+            ("node_name", "node1".into()),
             ("config", CONFIG.into()),
             ("ca_certificate_pem", CA.into()),
             ("role", role.into()),

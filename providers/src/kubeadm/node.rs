@@ -58,8 +58,6 @@ const NODE_FILES: [&str; 5] = [
     "/var/lib/kubelet/config.yaml",
     "/var/lib/kubelet/kubeadm-flags.env",
 ];
-/// The condition of a wait for a process to exit.
-const EXITED: &str = "ended";
 /// The command timeout. It covers image pulls and kubeadm's four-minute wait for a control plane.
 pub(super) const LIMIT: Duration = Duration::from_secs(900);
 
@@ -147,7 +145,7 @@ pub(super) fn process_since(host: &Host, arguments: &[&str], file: Option<&str>)
 
 fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration) -> Step {
     let asks = vec![process(host, arguments)];
-    Step::on(host, Op::Await { condition: EXITED.into(), what, asks, limit })
+    Step::on(host, Op::Await { condition: serde_json::Value::Null, what, asks, limit })
 }
 
 /// Waits for the kubeadm process of an interrupted run, which keeps running on the host.

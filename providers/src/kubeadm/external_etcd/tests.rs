@@ -140,9 +140,8 @@ fn ca_key_is_written_only_where_the_old_one_is() {
     };
     assert_eq!(with_ca(CA.into()).steps, []);
     let rotated = with_ca(Value::unknown(Type::String));
-    assert_eq!(
-        lines(&rotated.steps)[1..],
-        ["write /etc/kubernetes/pki/etcd/ca.key (0600 root:root)"]
-    );
+    assert_eq!(lines(&rotated.steps), ["write /etc/kubernetes/pki/etcd/ca.key (0600 root:root)"]);
+    use quorate_engine::world::{Expect, Op};
+    assert!(matches!(rotated.steps[0].op, Op::WriteFile { expect: Expect::Present, .. }));
     assert_eq!(rotated.notes, ["the new CA key replaces kubeadm's copy of the old one on a"]);
 }
