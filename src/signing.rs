@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Env;
-use quorate_engine::state::{Backend, Signing};
+use quorate_engine::state::{Backend, Signing, peek};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -16,8 +16,8 @@ use crate::{atomic_file, backend};
 /// The name of the key file.
 pub const FILE: &str = "quorate.signing-key";
 
-/// The summary of the warning about a remote state without a key.
-pub const UNVERIFIED: &str = "State is not verified";
+/// Holds a new key from before the state is signed with it until it is in [`FILE`].
+const PENDING: &str = "quorate.signing-key.new";
 
 /// The content of the key file.
 #[derive(Deserialize, Serialize)]
@@ -38,16 +38,31 @@ impl KeyFile {
         Ok((KeyFile { public_key, sealed_key: seal(&seed)? }, signing))
     }
 
+    /// Keeps the key for [`resume`], in case the run is interrupted before [`KeyFile::save`].
+    pub fn save_pending(&self) -> Result<(), Diagnostic> {
+        self.write(PENDING)
+    }
+
     /// Writes the file, and asks the user to commit it.
     pub fn save(&self, context: &mut Context) -> Result<(), Stop> {
-        let text = serde_json::to_string_pretty(self).map_err(unusable)? + "\n";
-        atomic_file::write(FILE.as_ref(), text.as_bytes(), 0o644).map_err(unusable)?;
+        self.write(FILE)?;
+        // There may be no pending key, and one that is left behind is harmless.
+        let _ = fs::remove_file(PENDING);
         Ok(context.ui.line(format_args!("Wrote a new signing key to {FILE}. Commit it.\n"))?)
+    }
+
+    fn write(&self, path: &str) -> Result<(), Diagnostic> {
+        let text = serde_json::to_string_pretty(self).map_err(unusable)? + "\n";
+        atomic_file::write(path.as_ref(), text.as_bytes(), 0o644).map_err(unusable)
     }
 
     /// Reads the file. Returns `None` if it does not exist.
     pub fn read() -> Result<Option<KeyFile>, Diagnostic> {
-        match fs::read(FILE) {
+        KeyFile::read_from(FILE)
+    }
+
+    fn read_from(path: &str) -> Result<Option<KeyFile>, Diagnostic> {
+        match fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             text => serde_json::from_slice(&text.map_err(unusable)?).map(Some).map_err(unusable),
         }
@@ -59,13 +74,31 @@ fn unusable(reason: impl std::fmt::Display) -> Diagnostic {
         .help("Check the file's permissions, or restore it from version control.")
 }
 
-/// Returns the key for reading a state. Warns if a remote state has none.
-pub fn verifier(context: &mut Context, backend: &dyn Backend) -> Result<Signing, Stop> {
+/// Returns the key that this directory pins for a state.
+fn pinned(backend: &dyn Backend) -> Result<Signing, Diagnostic> {
     if !backend.is_remote() {
         return Ok(Signing::Off);
     }
-    if let Some(file) = KeyFile::read()? {
-        return Ok(Signing::Verify(file.public_key));
+    Ok(KeyFile::read()?.map_or(Signing::Unpinned, |file| Signing::Verify(file.public_key)))
+}
+
+/// Returns the key for reading a state that is about to get a new key. First pins the key of an
+/// interrupted `state reseal`, if that run has signed the state with it.
+pub fn resume(context: &mut Context, backend: &dyn Backend) -> Result<Signing, Stop> {
+    if backend.is_remote()
+        && let Ok(Some(file)) = KeyFile::read_from(PENDING)
+        && peek(backend, &Signing::Verify(file.public_key.clone())).is_ok()
+    {
+        file.save(context)?;
+    }
+    Ok(pinned(backend)?)
+}
+
+/// Returns the key for reading a state. Warns if a remote state has none.
+pub fn verifier(context: &mut Context, backend: &dyn Backend) -> Result<Signing, Stop> {
+    let key = pinned(backend)?;
+    if !matches!(key, Signing::Unpinned) {
+        return Ok(key);
     }
     let detail = format!(
         "This directory has no {FILE}. Anyone who can write {} can make the hosts trust their CA, \
@@ -73,8 +106,8 @@ pub fn verifier(context: &mut Context, backend: &dyn Backend) -> Result<Signing,
         backend.location()
     );
     let help = "Check that a plan shows no unexpected changes, then run \"quorate state reseal\".";
-    context.diagnostics.push(Diagnostic::warning(UNVERIFIED, detail).help(help));
-    Ok(Signing::Unpinned)
+    context.diagnostics.push(Diagnostic::warning("State is not verified", detail).help(help));
+    Ok(key)
 }
 
 /// Returns the key for writing a state. `identity` defaults to that of the working directory.

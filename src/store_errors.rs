@@ -85,9 +85,10 @@ fn corrupt_state_help(backup: Option<&Backup>) -> String {
 }
 
 /// The recovery instructions for a state without a valid signature.
-const UNVERIFIED: &str = "Check that quorate.signing-key is the latest version. If it is, find out \
-    who wrote the state, and restore an earlier version in the backend. To sign a copy that you \
-    have reviewed, such as quorate.backup, run \"quorate state push -force FILE\".";
+const UNVERIFIED: &str = "If \"quorate state reseal\" was interrupted, run it again. Otherwise, \
+    check that quorate.signing-key is the latest version. If it is, find out who wrote the state, \
+    and restore an earlier version in the backend. To sign a copy that you have reviewed, such as \
+    quorate.backup, run \"quorate state push -force FILE\".";
 
 /// The consequences of discarding a journal.
 const LOST: &str = "Objects recorded only in the journal then exist on their hosts but not in the \

@@ -39,7 +39,11 @@ pub struct ResealArgs {
 pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     let config = context.config()?;
     let backend = backend::of_dir(context)?;
-    let (key, timeout) = (signing::verifier(context, &*backend)?, args.lock.lock_timeout);
+    let key = match args.dry_run {
+        true => signing::verifier(context, &*backend)?,
+        false => signing::resume(context, &*backend)?,
+    };
+    let timeout = args.lock.lock_timeout;
     let mut locked =
         backend::lock_with(context, backend, key, "state reseal", timeout, Overwrite::IfNewer)?;
     let ring = Keyring::gather(&context.environment, &config.settings, args.from.as_deref())?;
@@ -58,11 +62,10 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     if locked.is_remote() {
         let random = LocalIdentity::from_environment(&context.environment);
         let (file, key) = KeyFile::generate(&random, |seed| ring.seal(seed))?;
-        // The backend is more likely to fail than the disk, so write the state first.
+        file.save_pending()?;
         locked.replace_key(resealed.state.clone(), key)?;
         file.save(context)?;
         context.ui.line(format_args!("Signed the state as serial {}.", locked.state().serial))?;
-        context.diagnostics.retain(|found| found.summary != signing::UNVERIFIED);
     } else {
         locked.push(resealed.state.clone(), Overwrite::IfNewer)?;
     }

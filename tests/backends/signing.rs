@@ -186,6 +186,37 @@ fn reseal_invalidates_the_previous_key_and_earlier_versions() {
     assert!(removed.fails(APPLY).contains("not encrypted for your identity"));
 }
 
+/// strace kills the command at each of its renames and removals of a local file.
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn interrupted_reseal_is_completed_by_the_next_one() {
+    let gitlab = Gitlab::start();
+    let machine = applied(&gitlab);
+    for calls in ["/^rename", "/^unlink"] {
+        for nth in 1.. {
+            let reseal = machine.command("state reseal");
+            let mut strace = std::process::Command::new("strace");
+            strace.args([
+                "-fqq",
+                "-o/dev/null",
+                &format!("-einject={calls}:signal=KILL:when={nth}"),
+            ]);
+            strace.envs(reseal.get_envs().filter_map(|(name, value)| Some((name, value?))));
+            strace.arg(reseal.get_program()).args(reseal.get_args()).current_dir(machine.file(""));
+            let output = strace.output().unwrap();
+            if output.status.code().is_some() {
+                assert!(output.status.success() && nth > 1, "{}", super::text(&output));
+                break;
+            }
+            let lock: serde_json::Value = serde_json::from_str(&gitlab.stored("lock")).unwrap();
+            machine.succeeds(&format!("force-unlock -force {}", lock["ID"].as_str().unwrap()));
+            machine.succeeds("state reseal");
+            machine.succeeds(IS_CONVERGED);
+            assert!(!machine.file("quorate.signing-key.new").exists());
+        }
+    }
+}
+
 #[test]
 #[ignore = "needs servers; tests/run-backends"]
 fn damaged_key_file_is_an_error() {
