@@ -72,6 +72,11 @@ pub struct PlanOptionArgs {
 }
 
 impl WorkArgs {
+    /// Returns how long to wait for the state lock, or `None` for `-lock=false`.
+    pub fn lock_timeout(&self) -> Option<Duration> {
+        self.lock.then_some(self.locking.lock_timeout)
+    }
+
     /// Returns the plan options. `-refresh-only` and `-renew-only` override `goal`.
     ///
     /// # Errors

@@ -55,6 +55,15 @@ pub struct Session {
     pub releases: Arc<ReleaseStore>,
 }
 
+/// What a run does with the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Writes only to upload an interrupted run's journal, which may hold a new CA key.
+    Read,
+    /// Changes the state, which needs the private signing key.
+    Write,
+}
+
 /// A plan and the observations that it is based on.
 pub struct PlanResult {
     /// The plan, with everything needed to apply it.
@@ -246,14 +255,14 @@ impl Session {
         self.identity.try_without_passphrase(&plan.secrets(&self.inputs.registry))
     }
 
-    /// Reads the state, locking it unless `-lock=false` is given.
+    /// Reads the state in order to change it, locking it unless `-lock=false` is given.
     pub fn lock_for(
         &self,
         context: &mut Context,
         operation: &str,
         args: &WorkArgs,
     ) -> Result<LockedState, Stop> {
-        self.open_state(context, operation, args.lock.then_some(args.locking.lock_timeout))
+        self.open_state(context, operation, Access::Write, args.lock_timeout())
     }
 
     /// Reads the state. Locks it if there is a `lock_timeout`.
@@ -261,12 +270,12 @@ impl Session {
         &self,
         context: &mut Context,
         operation: &str,
+        access: Access,
         lock_timeout: Option<Duration>,
     ) -> Result<LockedState, Stop> {
         let backend = backend::of_config(context, self.inputs.config.settings.backend.as_ref())?;
         let earlier = context.diagnostics.len();
-        // A plan writes only to upload an interrupted run's journal, which may hold a new CA key.
-        let signing = match operation != "plan" || backend.journal().path().exists() {
+        let signing = match access == Access::Write || backend.journal().path().exists() {
             true => signing::signer(context, &*backend, Some(self.identity.clone()))?,
             false => signing::verifier(context, &*backend)?,
         };

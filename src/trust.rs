@@ -47,8 +47,8 @@ pub fn permit(environment: &Environment, inputs: &Inputs, only_configured: bool)
     })
 }
 
-/// Checks that the CAs and hosts of `objects` and the endpoints of `cluster` are granted. Commands
-/// that exchange data or keys with them without a plan call this first.
+/// Checks that the hosts of `objects` and the endpoints of `cluster` are granted. Commands that
+/// exchange data or keys with them without a plan call this first.
 pub fn check_destinations(
     context: &Context,
     inputs: Option<Inputs>,
@@ -58,12 +58,24 @@ pub fn check_destinations(
     let environment = context.environment.clone();
     let require =
         requirement(&context.environment, || inputs.or_else(move || checkout(&environment)));
-    let own = objects.iter().filter_map(|object| host_grant(object).or_else(|| ca_grant(object)));
-    let endpoints = cluster.iter().flat_map(|cluster| &cluster.members);
-    let grants = own.chain(endpoints.filter_map(|member| endpoint_grant(&member.object)));
-    let missing: Vec<_> = grants.filter(|grant| require(grant).is_err()).collect();
-    // Report all of them at once, in the form that QUORATE_ALLOW takes.
-    Ok(if missing.is_empty() { Ok(()) } else { require(&missing.join(",")) }?)
+    let hosts = objects.iter().filter_map(host_grant);
+    Ok(require_all(require, hosts.chain(cluster.into_iter().flat_map(endpoint_grants)))?)
+}
+
+/// Checks that the `pki_ca` objects and the endpoints that a client is given are granted.
+pub fn check_client(context: &Context, cas: &[Value], cluster: &Cluster) -> Result<(), Stop> {
+    let environment = &context.environment;
+    let require = requirement(environment, || checkout(environment));
+    Ok(require_all(require, cas.iter().map(ca_grant).chain(endpoint_grants(cluster)))?)
+}
+
+/// Reports all missing grants at once, in the form that `QUORATE_ALLOW` takes.
+fn require_all(
+    require: impl Fn(&String) -> Result<(), WorldError>,
+    grants: impl IntoIterator<Item = String>,
+) -> Result<(), WorldError> {
+    let missing: Vec<_> = grants.into_iter().filter(|grant| require(grant).is_err()).collect();
+    if missing.is_empty() { Ok(()) } else { require(&missing.join(",")) }
 }
 
 /// Returns the check for a mirror of etcd releases, which can be any URL or local directory.
@@ -95,6 +107,17 @@ pub fn check_path(environment: &Environment, text: &str, path: &Path) -> Result<
         return Ok(());
     }
     requirement(environment, || None)(&format!("path={text}")).map_err(|error| error.diagnostic())
+}
+
+/// Checks that the backend URLs in a confined configuration are granted, because they receive the
+/// credentials in the environment.
+pub fn check_backend<'u>(
+    environment: &Environment,
+    urls: impl Iterator<Item = &'u str>,
+) -> Result<(), Diagnostic> {
+    let urls = urls.filter(|_| environment.confinement().is_some());
+    let grants: BTreeSet<_> = urls.map(|url| format!("backend={url}")).collect();
+    require_all(requirement(environment, || None), grants).map_err(|error| error.diagnostic())
 }
 
 /// Checks the identity and passphrase files of a `seal` block.
@@ -156,11 +179,13 @@ fn configured_grants(inputs: Option<Inputs>, is_confined: bool) -> BTreeSet<Stri
         let config_graph = build(&inputs.config, &mut Diagnostics::default()).ok()?;
         Some(configured_values(&inputs, &config_graph))
     });
-    let connections = values.iter().flatten().filter(|_| !is_confined).flat_map(connection_grants);
-    let hosts = values.iter().flatten().filter_map(host_grant);
-    let destinations = hosts.chain(values.iter().flatten().filter_map(endpoint_grant));
-    let executables = values.iter().flatten().flat_map(executable_grants);
-    let cas = values.iter().flatten().filter_map(ca_grant);
+    let objects = values.unwrap_or_default();
+    let values = || objects.iter().map(|(_, value)| value);
+    let connections = values().filter(|_| !is_confined).flat_map(connection_grants);
+    let destinations = values().filter_map(host_grant).chain(values().filter_map(endpoint_grant));
+    let executables = values().flat_map(executable_grants);
+    let cas = objects.iter().filter(|(addr, _)| &*addr.block.kind == "pki_ca");
+    let cas = cas.map(|(_, ca)| ca_grant(ca));
     connections.chain(destinations).chain(executables).chain(cas).collect()
 }
 
@@ -175,9 +200,12 @@ fn host_grant(value: &Value) -> Option<String> {
 }
 
 /// Returns the grant for a `pki_ca`. The configuration knows only the name of a generated CA.
-fn ca_grant(object: &Value) -> Option<String> {
-    let name = object.attr("private_key_pem").and(object.attr("common_name"))?;
-    Some(format!("ca={}", name.as_str()?))
+fn ca_grant(ca: &Value) -> String {
+    format!("ca={}", ca.attr("common_name").and_then(Value::as_str).unwrap_or_default())
+}
+
+fn endpoint_grants(cluster: &Cluster) -> impl Iterator<Item = String> {
+    cluster.members.iter().filter_map(|member| endpoint_grant(&member.object))
 }
 
 fn endpoint_grant(member: &Value) -> Option<String> {

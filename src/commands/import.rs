@@ -14,7 +14,7 @@ use crate::args::{LockArgs, VariableArgs};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::runtime;
-use crate::session::Session;
+use crate::session::{Access, Session};
 use crate::text::clean;
 
 /// Arguments of `import`.
@@ -42,7 +42,8 @@ pub fn run(context: &mut Context, args: &ImportArgs) -> Result<Exit, Stop> {
     }
     let session = Session::open(context, &args.variables)?;
     refuse_undeclared(&session, addr)?;
-    let mut locked = session.open_state(context, "import", Some(args.lock.lock_timeout))?;
+    let mut locked =
+        session.open_state(context, "import", Access::Write, Some(args.lock.lock_timeout))?;
     refuse_managed(&locked, addr)?;
     let id = clean(&args.id);
     context.ui.line(format_args!("{addr}: Importing from ID \"{id}\"..."))?;

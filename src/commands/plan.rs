@@ -12,7 +12,7 @@ use crate::args::WorkArgs;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::runtime;
-use crate::session::Session;
+use crate::session::{Access, Session};
 
 /// Arguments of `plan`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -44,7 +44,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     }
     let session = Session::open_for(context, &args.work.variables, options.goal)?;
     let (runtime, _interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
-    let locked = session.lock_for(context, "plan", &args.work)?;
+    let locked = session.open_state(context, "plan", Access::Read, args.work.lock_timeout())?;
     let made = runtime.block_on(async {
         let (events, diagnostics) = (reporter.events(), &mut context.diagnostics);
         let planning = session.plan(locked.state(), &options, &*events, diagnostics);

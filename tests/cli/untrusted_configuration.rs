@@ -146,6 +146,41 @@ fn links_in_the_checkout_redirect_no_write() {
 }
 
 #[test]
+fn confined_configuration_cannot_redirect_the_backend_credentials() {
+    let workspace = applied("");
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let init = |kind: &str, settings: &str, variables: &str, status| {
+        let block = format!("quorate {{\nbackend \"{kind}\" {{\nretry_max = 0\n{settings}\n}}\n}}");
+        write(&workspace, "main.hcl", &block);
+        let command = format!("QUORATE_CONFINE=. {variables} quorate init -reconfigure");
+        refused(&workspace, &command, status)
+    };
+    let s3 = "bucket = \"b\"\nkey = \"k\"\nregion = \"r\"\n";
+    for (kind, others, name) in [
+        ("http", "", "address"),
+        ("http", "", "lock_address"),
+        ("http", "", "unlock_address"),
+        ("s3", s3, "endpoint"),
+    ] {
+        let variables = "QUORATE_HTTP_ADDRESS=http://127.0.0.1:1";
+        let why = init(kind, &format!("{others}{name} = \"{url}\""), variables, 3);
+        assert!(why.contains(&format!("backend={url} requires your consent")), "{why}");
+    }
+    assert!(listener.accept().is_err());
+    for name in ["\"b\"", "\"r\""] {
+        let why = init("s3", &s3.replace(name, "\"localhost/\""), "", 1);
+        assert!(why.contains("must not contain '/'"), "{why}");
+    }
+    let http =
+        "quorate {\nbackend \"http\" {\nretry_max = 0\naddress = \"http://127.0.0.1:1\"\n}\n}";
+    write(&workspace, "main.hcl", http);
+    let granted = "QUORATE_CONFINE=. QUORATE_ALLOW=backend=http://127.0.0.1:1";
+    succeeds(&workspace, &format!("{granted} quorate init -reconfigure -input=false"));
+}
+
+#[test]
 fn confined_backend_and_seal_name_no_outside_file() {
     let workspace = applied("");
     write(&workspace, "../outside", "private text");

@@ -86,14 +86,18 @@ impl InstanceHandler for Collector<'_> {
 }
 
 /// Returns the objects and data sources as far as the configuration alone determines them.
-pub fn configured_values(inputs: &Inputs, config_graph: &ConfigGraph) -> Vec<Value> {
+pub fn configured_values(
+    inputs: &Inputs,
+    config_graph: &ConfigGraph,
+) -> Vec<(InstanceAddr, Value)> {
     let (state, observed, options) =
         (State::default(), Observed::default(), PlanOptions::default());
     let desired = Desired::find(inputs, config_graph, &state, &observed, &options);
     let data = desired.data.iter().filter_map(|(addr, configured)| {
-        Some(inputs.registry.find_data_source(&addr.block.kind)?.unread(&configured.typed))
+        let source = inputs.registry.find_data_source(&addr.block.kind)?;
+        Some((addr.clone(), source.unread(&configured.typed)))
     });
-    data.chain(desired.objects.into_values()).collect()
+    data.chain(desired.objects).collect()
 }
 
 impl Desired {

@@ -229,6 +229,12 @@ impl Settings {
         state.into_iter().chain(pem.map(|(_, path)| path.as_str()))
     }
 
+    /// Returns the URLs that these settings send requests to, and with them the credentials.
+    pub fn urls(&self) -> impl Iterator<Item = &str> {
+        let names = ["address", "lock_address", "unlock_address", "endpoint"];
+        names.into_iter().filter_map(|name| self.text(name))
+    }
+
     /// Returns a setting.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)

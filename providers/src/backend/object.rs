@@ -36,6 +36,14 @@ struct Bucket {
 impl ObjectBackend {
     pub(super) fn new(settings: &Settings, journal: PathBuf) -> Result<Self, SettingError> {
         let [bucket, key, region] = settings.required(["bucket", "key", "region"])?;
+        // Both become part of the host name, where other characters could name another server.
+        for (name, text) in [("bucket", bucket), ("region", region)] {
+            if let Some(odd) =
+                text.chars().find(|c| !c.is_ascii_alphanumeric() && !"-._:".contains(*c))
+            {
+                return Err(invalid_setting(name, format!("must not contain {odd:?}")));
+            }
+        }
         let path = |text: &str| {
             Path::parse(text)
                 .map_err(|error| invalid_setting("key", format!("is invalid: {error}")))
