@@ -18,7 +18,7 @@ use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Refresh, Targeting};
-use crate::quorum::{ObservedMember, ProbeResult, group_into_clusters};
+use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, Removals, renamed};
 use crate::resource::{Env, Seen};
@@ -223,10 +223,10 @@ pub(crate) async fn probe_members(
         }
         // The members of a block may share no peer URL if all were replaced and the old ones have
         // not left yet. Only probing shows whether they form one cluster.
-        let block = |addr: &InstanceAddr| (addr.module.clone(), addr.block.name.clone());
-        let blocks: BTreeSet<_> = touched.iter().map(block).collect();
+        let blocks: BTreeSet<_> = touched.iter().map(block_of).collect();
         let all = group_into_clusters(&member_objects, &membership).into_iter();
-        let affected = all.filter(|s| s.members.keys().any(|addr| blocks.contains(&block(addr))));
+        let affected =
+            all.filter(|s| s.members.keys().any(|addr| blocks.contains(&block_of(addr))));
         for (addr, member) in affected.flat_map(|cluster| cluster.members) {
             let attrs = member.attrs().cloned().unwrap_or(Value::NULL);
             let asks = membership(&addr).map_or(Vec::new(), |membership| membership.look(&attrs));
@@ -378,7 +378,8 @@ fn members_by_executable(
             stored.revealed_by(resource.schema(), desired.as_ref(), observed.objects.get(addr)).ok()
         });
         let stored = recorded.clone().filter(|_| object.filter(is_known).is_some());
-        let member = ObservedMember { stored, desired, recorded, probe: None };
+        let id = object.and_then(|stored| stored.member.clone());
+        let member = ObservedMember { stored, desired, recorded, id, ..ObservedMember::default() };
         member_objects.entry(membership.executable()).or_default().insert(addr.clone(), member);
     }
     member_objects

@@ -19,7 +19,8 @@ use zeroize::Zeroizing;
 use crate::addr::{BlockAddr, ConfigAddr, InstanceAddr, Mode};
 use crate::diag::Diagnostic;
 use crate::quorum::{
-    ClusterCondition, MemberChange, Membership, ObservedCluster, ProbeResult, Turn,
+    ClusterCondition, Member, MemberChange, Membership, ObservedCluster, ObservedMember,
+    ProbeResult, Turn,
 };
 use crate::schema::Schema;
 use crate::value::Value;
@@ -84,6 +85,8 @@ pub struct PlanRequest<'a> {
     /// The cluster that the object is a member of. `None` for types that are not members, and in
     /// the first planning pass, which only determines whether members must be probed.
     pub cluster: Option<&'a ObservedCluster>,
+    /// The object itself, among the members of `cluster`.
+    pub member: Option<&'a ObservedMember>,
     /// This change's place in the rollout. `None` if the cluster is not running, and before the
     /// rollout has been ordered (such a plan is never applied).
     pub turn: Option<&'a Turn>,
@@ -138,6 +141,8 @@ pub struct DestroyRequest<'a> {
     pub prior: &'a Value,
     /// The running cluster that the object leaves, if other members remain in it.
     pub leaves: Option<&'a ObservedCluster>,
+    /// The object's entry in the member list of that cluster.
+    pub listed: Option<&'a Member>,
     /// See [`PlanRequest::turn`].
     pub turn: Option<&'a Turn>,
     /// True for `quorate destroy`, which is the only command that may delete data.
@@ -152,6 +157,7 @@ impl<'a> DestroyRequest<'a> {
         DestroyRequest {
             prior,
             leaves: None,
+            listed: None,
             turn: None,
             is_destroy: true,
             is_bootstrapping: false,

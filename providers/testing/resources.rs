@@ -181,6 +181,10 @@ impl<'a> PlanCase<'a> {
             replaced: None,
             now: self.now,
             cluster: self.service,
+            member: self.service.and_then(|all| {
+                let is_named = |attrs: &Value| attrs.attr("name") == self.proposed.attr("name");
+                all.members.values().find(|member| member.attrs().is_some_and(is_named))
+            }),
             turn: self.turn,
         }
     }

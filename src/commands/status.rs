@@ -111,7 +111,7 @@ pub fn recorded_clusters(state: &State) -> Vec<Value> {
 
 /// Returns the hosts of all members in the state.
 pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
-    let all: Vec<MemberHost> = members(state).iter().filter_map(MemberHost::of).collect();
+    let all = MemberHost::all(state, &registry());
     if all.is_empty() {
         let diagnostic =
             Diagnostic::error("No members found", "The state contains no etcd members.");

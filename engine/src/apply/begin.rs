@@ -155,6 +155,7 @@ impl Coordinator<'_> {
         let record = Record::partial(&request.planned.after, schema.ty(), &*self.run.env);
         let record = record.map_err(|e| object_store_error(&self.plan.objects[index].addr, &e))?;
         let (schema_version, depends_on) = (schema.version, self.sources[index].depends_on.clone());
-        Ok(Some(Stored { record, schema_version, status, depends_on, origin: Origin::Made }))
+        let (origin, member) = (Origin::Made, None);
+        Ok(Some(Stored { record, schema_version, status, depends_on, origin, member }))
     }
 }

@@ -14,7 +14,7 @@ use crate::event::{Event, IgnoreEvents};
 use crate::observe::{ObserveContext, probe_in_place};
 use crate::plan::Goal;
 use crate::quorum::{
-    ClusterCondition, ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
+    ClusterCondition, MemberId, ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
 };
 use crate::state::{Entry, Record, Stored};
 
@@ -40,6 +40,7 @@ impl Coordinator<'_> {
             let clusters = self.probe_clusters().await;
             let problems: Vec<_> = clusters.iter().filter_map(|one| self.problem(one)).collect();
             let Some((addr, why)) = problems.first().cloned() else {
+                self.record_member_ids(&clusters);
                 return self.record_revisions(&clusters);
             };
             if started.elapsed() >= TIMEOUT || *self.run.stop.borrow() != Stop::Run {
@@ -66,7 +67,8 @@ impl Coordinator<'_> {
             let is_checked = (before.probe.is_some() || self.is_changed(addr))
                 && registry.membership(addr)?.has_api(&attrs);
             let (stored, desired) = (Some(attrs.clone()), Some(attrs));
-            let member = ObservedMember { stored, desired, probe: None, recorded: None };
+            let id = objects.get(addr).and_then(|now| now.member.clone());
+            let member = ObservedMember { stored, desired, id, ..ObservedMember::default() };
             is_checked.then(|| (addr.clone(), member))
         };
         let mut members: BTreeMap<_, _> = self.assumed.iter().filter_map(member).collect();
@@ -116,6 +118,20 @@ impl Coordinator<'_> {
             (_, (true, true)) => false,
             (_, (false, _)) => self.is_changed(addr),
         }
+    }
+
+    /// Stores the IDs of each member that reports the ID of its own entry in the member list.
+    fn record_member_ids(&mut self, clusters: &[ObservedCluster]) {
+        let objects = &self.state.state().objects;
+        let entries = clusters.iter().flat_map(|all| &all.members).filter_map(|(addr, member)| {
+            let (view, listed) = member.view().zip(member.listed.as_ref())?;
+            let id = MemberId { cluster_id: view.cluster_id.clone(), member_id: listed.id.clone() };
+            let is_new = view.member_id == listed.id && member.id.as_ref() != Some(&id);
+            let stored = objects.get(addr).filter(|_| is_new)?;
+            let object = Box::new(Stored { member: Some(id), ..stored.clone() });
+            Some(Entry::Became { addr: addr.clone(), object })
+        });
+        self.entries.extend(entries);
     }
 
     /// Stores health check results, such as the revision, in the objects that depend on a cluster.

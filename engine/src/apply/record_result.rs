@@ -71,7 +71,8 @@ impl Coordinator<'_> {
         let addr = self.plan.objects[index].addr.clone();
         let (registry, env) = (&self.run.inputs.registry, &*self.run.env);
         let stored = stored(&addr, value, &self.sources[index], registry, env)?;
-        let object = Box::new(Stored { origin: self.origin(index), ..stored });
+        let member = self.state.state().objects.get(&addr).and_then(|old| old.member.clone());
+        let object = Box::new(Stored { origin: self.origin(index), member, ..stored });
         Ok(Entry::Became { addr, object })
     }
 

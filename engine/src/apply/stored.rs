@@ -55,6 +55,7 @@ pub(super) fn stored(
         status: Status::Ready,
         depends_on: source.depends_on.clone(),
         origin: Origin::Made,
+        member: None,
     })
 }
 

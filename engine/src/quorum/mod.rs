@@ -10,6 +10,7 @@ mod restore;
 mod rollout;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 use std::fmt;
 
@@ -20,12 +21,16 @@ use crate::value::Text;
 
 pub(crate) use assumptions::change_since;
 pub use observed_cluster::{
-    ClusterCondition, ListedMember, MemberKey, MemberReport, MemberView, Membership, MembershipOf,
-    ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
+    ClusterCondition, ListedMember, MemberKey, MemberReport, MemberView, Membership,
+    ObservedCluster, ObservedMember, ProbeResult,
 };
 pub use restore::{Restore, RestoreRecord, host_address};
 pub(crate) use restore::{excluded_by, predates_restore};
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
+pub(crate) use topology::block_of;
+pub use topology::{
+    Identity, ListEntry, MemberId, MembershipOf, group_into_clusters, match_members,
+};
 
 /// A running cluster, as reported by its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -253,19 +258,6 @@ impl Cluster {
     /// Finds a member by name.
     pub fn find(&self, name: &str) -> Option<&Member> {
         self.members.iter().find(|member| &*member.name == name)
-    }
-
-    /// Finds a member by name, or else by peer URL in case an interrupted run renamed the member. A
-    /// member found by URL is ignored if its name belongs to one of `others`.
-    pub fn find_by_name_or_url(
-        &self,
-        name: &str,
-        peer_url: &str,
-        others: &[MemberKey],
-    ) -> Option<&Member> {
-        let is_free = |member: &Member| others.iter().all(|other| other.name != member.name);
-        let mut at_url = self.members.iter().filter(|member| &*member.peer_url == peer_url);
-        self.find(name).or_else(|| at_url.find(|member| is_free(member)))
     }
 
     /// Returns true if the cluster loses quorum while a member is down. This is unavoidable with

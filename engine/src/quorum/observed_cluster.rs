@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::topology::{Identity, ListEntry, MemberId, MembershipOf, match_members};
 use super::{Cluster, Member, Restore};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
@@ -110,6 +111,15 @@ pub enum ProbeResult {
     Responding(MemberView),
 }
 
+impl ProbeResult {
+    fn view(&self) -> Option<&MemberView> {
+        match self {
+            ProbeResult::Responding(view) => Some(view),
+            _ => None,
+        }
+    }
+}
+
 /// The cluster as reported by one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberView {
@@ -160,8 +170,8 @@ impl ListedMember {
     }
 }
 
-/// A member object from the state or the configuration, with its probe result.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// Everything that is recorded, desired and observed about one member object.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ObservedMember {
     /// The stored attributes, or `None` if the object is not in the state or only partially
     /// created.
@@ -172,9 +182,20 @@ pub struct ObservedMember {
     pub recorded: Option<Value>,
     /// The probe result, or `None` if the host was unreachable.
     pub probe: Option<ProbeResult>,
+    /// The IDs in the state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<MemberId>,
+    /// The object's entry in the member list. Set once the objects are grouped into clusters.
+    #[serde(skip)]
+    pub listed: Option<Member>,
 }
 
 impl ObservedMember {
+    /// Returns what the member reports, if it responded.
+    pub fn view(&self) -> Option<&MemberView> {
+        self.probe.as_ref()?.view()
+    }
+
     /// Returns the attributes that describe the member's current location.
     pub fn attrs(&self) -> Option<&Value> {
         self.stored.as_ref().or(self.desired.as_ref())
@@ -194,13 +215,11 @@ pub struct ObservedCluster {
     pub is_in_restore: bool,
 }
 
-/// The probe result of a named member.
+/// The probe result of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberReport {
-    /// The name of the member.
-    pub name: Text,
-    /// The advertised peer URL.
-    pub peer_url: Text,
+    /// The member that was probed.
+    pub identity: Identity,
     /// The probe result, or `None` if the host was unreachable.
     pub probe: Option<ProbeResult>,
 }
@@ -238,25 +257,37 @@ pub enum ClusterCondition {
 }
 
 impl ObservedCluster {
-    fn of(
-        members: BTreeMap<InstanceAddr, ObservedMember>,
+    pub(super) fn of(
+        mut members: BTreeMap<InstanceAddr, ObservedMember>,
         membership: &MembershipOf<'_>,
     ) -> ObservedCluster {
-        let reports = members.iter().filter_map(|(addr, peer)| {
-            let key = membership(addr)?.member_key(peer.attrs()?)?;
-            // The cluster does not wait for a member that never started and is being removed.
-            let is_dropped = peer.desired.is_none() && peer.probe == Some(ProbeResult::NoData);
-            (!is_dropped || peer.stored.is_none()).then(|| MemberReport {
-                name: key.name,
-                peer_url: key.peer_url,
-                probe: peer.probe.clone(),
-            })
+        let identified = members
+            .iter_mut()
+            .filter_map(|(addr, member)| Some((Identity::of(member, membership(addr)?)?, member)));
+        let mut identified: Vec<_> = identified.collect();
+        // The cluster does not wait for a member that never started and is being removed.
+        let awaited = identified.iter().filter(|(_, member)| {
+            member.desired.is_some() || member.probe != Some(ProbeResult::NoData)
+        });
+        let reports = awaited.map(|(identity, member)| MemberReport {
+            identity: identity.clone(),
+            probe: member.probe.clone(),
         });
         let mut condition = ClusterCondition::of(&reports.collect::<Vec<_>>());
         if let ClusterCondition::Running(cluster) = &mut condition {
+            let entries: Vec<ListEntry<'_>> = cluster.members.iter().map(Into::into).collect();
+            let owners = match_members(identified.iter().map(|one| &one.0), &cluster.id, &entries);
+            for (entry, owner) in cluster.members.iter().zip(owners) {
+                owner.into_iter().for_each(|at| identified[at].1.listed = Some(entry.clone()));
+            }
             mark_dropped_initial_members(cluster, &members, membership);
         }
         ObservedCluster { members, condition, ..ObservedCluster::default() }
+    }
+
+    /// Returns true if a member is an object in the state or the configuration.
+    pub fn is_managed(&self, member: &Member) -> bool {
+        self.members.values().filter_map(|own| own.listed.as_ref()).any(|own| own.id == member.id)
     }
 
     /// Returns true if `quorate restore` replaces a member's data.
@@ -285,10 +316,7 @@ impl ClusterCondition {
     /// Derives the condition of a cluster from its members' probe results.
     pub fn of(reports: &[MemberReport]) -> ClusterCondition {
         let views: Vec<(&MemberReport, &MemberView)> = (reports.iter())
-            .filter_map(|report| match &report.probe {
-                Some(ProbeResult::Responding(view)) => Some((report, view)),
-                _ => None,
-            })
+            .filter_map(|report| Some((report, report.probe.as_ref()?.view()?)))
             .collect();
         if let Some(split) = split(&views).or_else(|| member_list_mismatch(&views)) {
             return split;
@@ -299,18 +327,12 @@ impl ClusterCondition {
             // counts as down until then.
             return failure;
         }
-        if let Some(cluster) =
-            cluster_from_views(reports, &views).or_else(|| simulated_cluster(reports))
-        {
-            let unclear = reports
-                .iter()
-                .filter(|report| is_unclear(report, &cluster))
-                .find_map(query_failure);
-            return unclear.unwrap_or(ClusterCondition::Running(cluster));
+        if let Some(condition) = from_views(reports, &views).or_else(|| simulated(reports)) {
+            return condition;
         }
         let names_with = |test: fn(&Option<ProbeResult>) -> bool| -> Vec<Text> {
             let matching = reports.iter().filter(|report| test(&report.probe));
-            matching.map(|report| report.name.clone()).collect()
+            matching.map(|report| report.identity.name.clone()).collect()
         };
         let down = names_with(|probe| {
             matches!(probe, Some(ProbeResult::Down | ProbeResult::Unmounted(_)))
@@ -344,32 +366,26 @@ fn mark_dropped_initial_members(
     let names = |keys: &[MemberKey], url: &Text| {
         keys.iter().any(|key| key.peer_url == *url || key.peers.values().any(|peer| peer == url))
     };
-    let is_object = |member: &Member| stored.iter().any(|key| key.name == member.name);
+    let is_object =
+        |member: &Member| peers.values().any(|peer| peer.listed.as_ref() == Some(member));
     for member in cluster.members.iter_mut().filter(|member| member.client_url.is_empty()) {
         let is_dropped = names(&stored, &member.peer_url) && !names(&desired, &member.peer_url);
         member.is_abandoned |= is_dropped && !member.healthy && !is_object(member);
     }
 }
 
-/// Returns true if a member's failed query leaves the cluster's condition uncertain: either the
-/// member is not in the member list and may belong to another cluster, or quorum may depend on it.
-fn is_unclear(report: &MemberReport, cluster: &Cluster) -> bool {
-    let Some(ProbeResult::QueryFailed { has_leader, .. }) = report.probe else { return false };
-    cluster.find_by_name_or_url(&report.name, &report.peer_url, &[]).is_none()
-        || !has_leader && cluster.healthy() < cluster.quorum()
-}
-
 fn query_failure(report: &MemberReport) -> Option<ClusterCondition> {
     let Some(ProbeResult::QueryFailed { why, trusted_until, .. }) = &report.probe else {
         return None;
     };
-    let (member, why) = (report.name.clone(), why.clone());
+    let (member, why) = (report.identity.name.clone(), why.clone());
     Some(ClusterCondition::QueryFailed { member, why, trusted_until: *trusted_until })
 }
 
 fn split(views: &[(&MemberReport, &MemberView)]) -> Option<ClusterCondition> {
     let clusters: BTreeSet<&Text> = views.iter().map(|(_, view)| &view.cluster_id).collect();
-    let each = views.iter().map(|(report, view)| (report.name.clone(), view.cluster_id.clone()));
+    let each =
+        views.iter().map(|(report, view)| (report.identity.name.clone(), view.cluster_id.clone()));
     (clusters.len() > 1).then(|| ClusterCondition::SplitBrain(each.collect()))
 }
 
@@ -382,7 +398,7 @@ fn member_list_mismatch(views: &[(&MemberReport, &MemberView)]) -> Option<Cluste
     };
     let differ = up_to_date.iter().any(|(_, a)| up_to_date.iter().any(|(_, b)| !contains(a, b)));
     let list = |view: &MemberView| view.members.iter().map(|one| one.describe().into()).collect();
-    let each = up_to_date.iter().map(|(report, view)| (report.name.clone(), list(view)));
+    let each = up_to_date.iter().map(|(report, view)| (report.identity.name.clone(), list(view)));
     differ.then(|| ClusterCondition::MemberListMismatch(each.collect()))
 }
 
@@ -398,173 +414,70 @@ impl MemberView {
     }
 }
 
-/// Builds the cluster from the views of the responding members.
-fn cluster_from_views(
+/// Derives the condition from the views of the responding members, if there are any.
+fn from_views(
     reports: &[MemberReport],
     views: &[(&MemberReport, &MemberView)],
-) -> Option<Cluster> {
-    let up_to_date = views.iter().find(|(_, view)| view.is_up_to_date());
-    let (_, view) = up_to_date.or(views.first())?;
+) -> Option<ClusterCondition> {
+    let (_, view) = views.iter().find(|(_, view)| view.is_up_to_date()).or(views.first())?;
+    let entries: Vec<ListEntry<'_>> = view.members.iter().map(Into::into).collect();
+    let owners = match_members(reports.iter().map(|of| &of.identity), &view.cluster_id, &entries);
+    let members = view.members.iter().zip(&owners).map(|(listed, owner)| {
+        let own = views.iter().map(|(_, of)| *of).find(|of| of.member_id == listed.id);
+        member(listed, view, owner.map(|at| &reports[at]), own)
+    });
+    let mut cluster = Cluster { id: view.cluster_id.clone(), members: members.collect() };
+    cluster.members.sort_by(|a, b| a.name.cmp(&b.name));
+    // A member whose query failed may belong to another cluster, or quorum may depend on it.
+    let is_unclear = |(at, report): &(usize, &MemberReport)| {
+        !owners.contains(&Some(*at))
+            || !report.probe.as_ref().is_some_and(ProbeResult::has_leader)
+                && cluster.healthy() < cluster.quorum()
+    };
+    let unclear = reports.iter().enumerate().filter(is_unclear).find_map(|of| query_failure(of.1));
+    Some(unclear.unwrap_or(ClusterCondition::Running(cluster)))
+}
+
+/// Joins an entry of `list` with the report of its object and with the member's `own` response.
+fn member(
+    listed: &ListedMember,
+    list: &MemberView,
+    report: Option<&MemberReport>,
+    own: Option<&MemberView>,
+) -> Member {
+    // A member that never started has no name, so it takes that of its object.
+    let is_free = |name: &&Text| list.members.iter().all(|other| other.name != **name);
+    let name = Some(&listed.name).filter(|name| !name.is_empty());
+    let name = name.or(report.map(|report| &report.identity.name).filter(is_free));
     // A member with a leader counts toward quorum even if it rejects queries, for example because
     // of an expired certificate.
-    let is_following = |listed: &ListedMember| {
-        // A member that is about to move still runs at its old address.
-        let is_it = |report: &&MemberReport| {
-            report.peer_url == listed.peer_url || report.name == listed.name
-        };
-        let mut own = reports.iter().filter(is_it);
-        own.any(|report| {
-            matches!(report.probe, Some(ProbeResult::QueryFailed { has_leader: true, .. }))
-        })
-    };
-    let members = view.members.iter().map(|listed| {
-        let own = views.iter().find(|(_, of)| of.member_id == listed.id);
-        let name = listed_name(listed, &view.members, reports);
-        Member {
-            id: listed.id.clone(),
-            // A named member may be running even if it has no client URL.
-            is_abandoned: name.is_none(),
-            name: name.unwrap_or_else(|| listed.id.clone()),
-            peer_url: listed.peer_url.clone(),
-            client_url: listed.client_url.clone(),
-            is_voter: listed.is_voter,
-            is_responding: own.is_some(),
-            healthy: own.map_or_else(|| is_following(listed), |(_, of)| of.leader.is_some()),
-            is_leader: view.leader.as_ref() == Some(&listed.id),
-        }
-    });
-    let mut members: Vec<Member> = members.collect();
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    Some(Cluster { id: view.cluster_id.clone(), members })
-}
-
-/// Returns the name of a listed member. A member that never started has no name, so it takes the
-/// name of the object with its peer URL, unless that name is already in `members`.
-fn listed_name(
-    listed: &ListedMember,
-    members: &[ListedMember],
-    reports: &[MemberReport],
-) -> Option<Text> {
-    if !listed.name.is_empty() {
-        return Some(listed.name.clone());
+    let probe = report.and_then(|report| report.probe.as_ref());
+    let is_following = matches!(probe, Some(ProbeResult::QueryFailed { has_leader: true, .. }));
+    Member {
+        id: listed.id.clone(),
+        // A named member may be running even if it has no client URL.
+        is_abandoned: name.is_none(),
+        name: name.unwrap_or(&listed.id).clone(),
+        peer_url: listed.peer_url.clone(),
+        client_url: listed.client_url.clone(),
+        is_voter: listed.is_voter,
+        is_responding: own.is_some(),
+        healthy: own.map_or(is_following, |own| own.leader.is_some()),
+        is_leader: list.leader.as_ref() == Some(&listed.id),
     }
-    let is_free = |name: &Text| members.iter().all(|other| other.name != *name);
-    let known = reports.iter().find(|report| report.peer_url == listed.peer_url);
-    known.map(|report| report.name.clone()).filter(is_free)
 }
 
-/// Builds the cluster for simulated hosts. Every member with data counts as healthy.
-fn simulated_cluster(reports: &[MemberReport]) -> Option<Cluster> {
+/// Derives the condition for simulated hosts. Every member with data counts as healthy.
+fn simulated(reports: &[MemberReport]) -> Option<ClusterCondition> {
     let there = reports.iter().filter(|report| report.probe == Some(ProbeResult::Simulated));
-    let members = there.map(|report| Member {
-        name: report.name.clone(),
-        peer_url: report.peer_url.clone(),
+    let members = there.map(|MemberReport { identity, .. }| Member {
+        name: identity.name.clone(),
+        peer_url: identity.stored_url.clone().or(identity.desired_url.clone()).unwrap_or_default(),
         is_voter: true,
         is_responding: true,
         healthy: true,
         ..Member::default()
     });
     let members: Vec<Member> = members.collect();
-    (!members.is_empty()).then(|| Cluster { id: "".into(), members })
-}
-
-/// Looks up the [`Membership`] of an object's resource type.
-pub type MembershipOf<'a> = dyn Fn(&InstanceAddr) -> Option<&'a dyn Membership> + 'a;
-
-/// Groups objects into clusters by shared peer URLs. If all members are replaced at once, the old
-/// and new members share no URL and are grouped by block instead.
-pub fn group_into_clusters(
-    peers: &BTreeMap<InstanceAddr, ObservedMember>,
-    membership: &MembershipOf<'_>,
-) -> Vec<ObservedCluster> {
-    let mut groups: Vec<Group<'_>> = Vec::new();
-    for (addr, peer) in peers {
-        let mut mine = Group { members: vec![(addr, peer)], ..Group::default() };
-        let attrs = peer.stored.iter().chain(&peer.desired);
-        for key in attrs.filter_map(|attrs| membership(addr)?.member_key(attrs)) {
-            mine.names.insert(key.name);
-            mine.listed.extend(key.peers.keys().cloned());
-            mine.urls.extend(key.peers.into_values().chain([key.peer_url]));
-        }
-        groups.retain_mut(|group| {
-            let apart = group.urls.is_disjoint(&mine.urls);
-            if !apart {
-                mine.absorb(group);
-            }
-            apart
-        });
-        groups.push(mine);
-    }
-    merge_successors(&mut groups);
-    let owned = |group: Group<'_>| {
-        let members = group.members.into_iter();
-        members.map(|(addr, peer)| (addr.clone(), peer.clone())).collect()
-    };
-    groups.into_iter().map(|group| ObservedCluster::of(owned(group), membership)).collect()
-}
-
-#[derive(Default)]
-struct Group<'p> {
-    urls: BTreeSet<Text>,
-    /// The names of the members in this group.
-    names: BTreeSet<Text>,
-    /// The peer names that the members of this group list.
-    listed: BTreeSet<Text>,
-    members: Vec<(&'p InstanceAddr, &'p ObservedMember)>,
-}
-
-impl Group<'_> {
-    fn absorb(&mut self, other: &mut Self) {
-        self.urls.append(&mut other.urls);
-        self.names.append(&mut other.names);
-        self.listed.append(&mut other.listed);
-        self.members.append(&mut other.members);
-    }
-
-    /// Returns true if a member of this group lists a member of `other`, possibly at another URL.
-    fn lists_member_of(&self, other: &Self) -> bool {
-        let mut missing = self.listed.difference(&self.names);
-        if missing.any(|name| other.names.contains(name)) {
-            return true;
-        }
-        let views = self.members.iter().filter_map(|(_, peer)| match &peer.probe {
-            Some(ProbeResult::Responding(view)) => Some(&view.members),
-            _ => None,
-        });
-        views.flatten().any(|listed| other.urls.contains(&listed.peer_url))
-    }
-
-    /// Returns true if all members of `other` will be removed, and this group replaces them in the
-    /// same block and cluster.
-    fn succeeds(&self, other: &Self) -> bool {
-        let block = |group: &Self| {
-            let addr = group.members.first().map(|(addr, _)| *addr);
-            // Ignore the resource type: the new members may use a different runner.
-            addr.map(|addr| (addr.module.clone(), addr.block.name.clone()))
-        };
-        let stays = |group: &Self| group.members.iter().any(|(_, peer)| peer.desired.is_some());
-        // A member whose host was reinstalled also counts as new.
-        let is_new = |peer: &ObservedMember| {
-            peer.stored.is_none() || peer.probe == Some(ProbeResult::NoData)
-        };
-        let is_new = self.members.iter().all(|(_, peer)| is_new(peer));
-        let is_one = is_new || self.lists_member_of(other) || other.lists_member_of(self);
-        stays(self) && !stays(other) && block(self) == block(other) && is_one
-    }
-}
-
-/// Merges each group with the group that replaces it. One cluster can have several groups, because
-/// a partially created object lists no peers and forms a group of its own.
-fn merge_successors(groups: &mut Vec<Group<'_>>) {
-    let pair = |groups: &[Group<'_>]| {
-        (0..groups.len()).find_map(|new| {
-            let mut others = (0..groups.len()).filter(|old| *old != new);
-            others.find(|old| groups[new].succeeds(&groups[*old])).map(|old| (new, old))
-        })
-    };
-    while let Some((new, old)) = pair(groups) {
-        let mut previous = groups.swap_remove(old);
-        let new = if new == groups.len() { old } else { new };
-        groups[new].absorb(&mut previous);
-    }
+    (!members.is_empty()).then(|| ClusterCondition::Running(Cluster { id: "".into(), members }))
 }

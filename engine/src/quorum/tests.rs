@@ -1,12 +1,6 @@
 use std::collections::BTreeMap;
 
-use super::observed_cluster::{
-    ClusterCondition, ListedMember, MemberKey, MemberReport, MemberView, Membership,
-    ObservedMember, ProbeResult, group_into_clusters,
-};
-use super::{
-    ChangePhase, ChangeRef, Cluster, Member, MemberChange, MemberChangeKind, Rollout, UnsafeChange,
-};
+use super::*;
 use crate::addr::InstanceAddr;
 use crate::value::{Text, Value};
 use crate::world::{Ask, Reply};
@@ -178,8 +172,11 @@ fn view(own: &str, leader: &str, members: &str) -> Option<ProbeResult> {
 
 fn condition(reports: &[(&str, Option<ProbeResult>)]) -> ClusterCondition {
     let reports = reports.iter().map(|(name, probe)| MemberReport {
-        name: (*name).into(),
-        peer_url: (*name).into(),
+        identity: Identity {
+            name: (*name).into(),
+            stored_url: Some((*name).into()),
+            ..Identity::default()
+        },
         probe: probe.clone(),
     });
     ClusterCondition::of(&reports.collect::<Vec<_>>())
@@ -279,7 +276,7 @@ fn objects_with_a_common_peer_form_one_cluster() {
         let (stored, desired) = (attrs(name, stored), attrs(name, desired));
         (
             addr.parse::<InstanceAddr>().unwrap(),
-            ObservedMember { stored, desired, recorded: None, probe: None },
+            ObservedMember { stored, desired, ..ObservedMember::default() },
         )
     };
     let groups = |peers: Vec<(InstanceAddr, ObservedMember)>| {
@@ -318,4 +315,36 @@ fn peer_url_changes_only_after_quorum_is_regained() {
     assert_eq!(Rollout::of(cluster("a~ b-"), changes.clone()).map(names).unwrap(), ["b", "a"]);
     // Three of four members form a quorum, so restarting one of them loses it again.
     assert!(Rollout::of(cluster("a~ b- c~ d-"), changes).is_err());
+}
+
+/// Objects and entries are written as `ID/NAME/URL`. An object has `+` before a desired URL.
+#[test]
+fn objects_match_by_id_then_name_then_peer_url() {
+    let parts =
+        |text: &'static str| <[&str; 3]>::try_from(Vec::from_iter(text.split('/'))).unwrap();
+    let object = |text| {
+        let [id, name, urls] = parts(text);
+        let (stored, desired) = urls.split_once('+').unwrap_or((urls, ""));
+        let [id, stored_url, desired_url] =
+            [id, stored, desired].map(|text| (!text.is_empty()).then(|| Text::from(text)));
+        let id = id.map(|member_id| MemberId { cluster_id: "c".into(), member_id });
+        Identity { id, name: name.into(), stored_url, desired_url }
+    };
+    let entry = |text| {
+        let [id, name, peer_url] = parts(text);
+        ListEntry { id, name, peer_url }
+    };
+    for (case, cluster, objects, entries, expected) in [
+        ("another run swapped names", "c", "1/a/u 2/b/v", "1/b/v 2/a/u", [Some(0), Some(1)]),
+        ("IDs of another cluster", "d", "1/a/u 2/b/v", "1/b/v 2/a/u", [Some(1), Some(0)]),
+        ("lost state", "c", "/a/+u /b/+v", "1/b/w 2/a/x", [Some(1), Some(0)]),
+        ("interrupted join", "c", "1/a/u 2/b/v+w", "1/a/u 3//w", [Some(0), Some(1)]),
+        ("one entry per object", "c", "1/a/u+v", "1/a/u 2//v", [Some(0), None]),
+        ("a name outranks a URL", "c", "/a/u /b/v", "1/b/u 2/x/w", [Some(1), None]),
+        ("the state outranks a new object", "c", "/a/+v /a/u", "1/a/u 2/x/w", [Some(1), None]),
+    ] {
+        let objects: Vec<Identity> = objects.split(' ').map(object).collect();
+        let entries: Vec<ListEntry<'_>> = entries.split(' ').map(entry).collect();
+        assert_eq!(match_members(&objects, cluster, &entries), expected, "{case}");
+    }
 }

@@ -50,6 +50,7 @@ fn state(addrs: &[&str]) -> State {
         status: Status::Ready,
         depends_on: Default::default(),
         origin: Default::default(),
+        member: None,
     };
     let objects = addrs.iter().map(|addr| (addr.parse().unwrap(), stored.clone()));
     State { objects: objects.collect(), ..State::default() }

@@ -47,7 +47,7 @@ pub use store::FileStore;
 
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::digest::sha256_hex;
-use crate::quorum::RestoreRecord;
+use crate::quorum::{MemberId, RestoreRecord};
 use crate::resource::{Registry, Seen as Observation};
 use crate::schema::Schema;
 use crate::sensitive::is_derived;
@@ -120,6 +120,9 @@ pub struct Stored {
     /// Whether the object was created or imported.
     #[serde(default, skip_serializing_if = "Origin::is_made")]
     pub origin: Origin,
+    /// The cluster ID and the member ID, if the object is a member that a health check has seen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<MemberId>,
 }
 
 /// The origin of an object.

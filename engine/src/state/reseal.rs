@@ -98,6 +98,7 @@ mod tests {
             status: Status::Ready,
             depends_on: Default::default(),
             origin: Default::default(),
+            member: None,
         };
         let mut state = State { lineage: "l".into(), serial: 7, ..State::default() };
         state.objects.insert("terraform_data.a".parse().unwrap(), object);

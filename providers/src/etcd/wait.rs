@@ -413,15 +413,12 @@ fn service_status(replies: &[Reply]) -> ClusterCondition {
 
 fn member_report(pair: &[Reply]) -> MemberReport {
     let Ok(view) = view(pair.first(), pair.get(1)) else {
-        return MemberReport {
-            name: "".into(),
-            peer_url: "".into(),
-            probe: Some(ProbeResult::Down),
-        };
+        return MemberReport { identity: Default::default(), probe: Some(ProbeResult::Down) };
     };
     let own = view.members.iter().find(|member| member.id == view.member_id);
     let name = own.map_or_else(|| view.member_id.clone(), |own| own.name.clone());
-    MemberReport { name, peer_url: "".into(), probe: Some(ProbeResult::Responding(view)) }
+    let identity = quorate_engine::quorum::Identity { name, ..Default::default() };
+    MemberReport { identity, probe: Some(ProbeResult::Responding(view)) }
 }
 
 /// Describes differing member lists: `infra0 lists infra0, infra1; infra1 lists infra1`.

@@ -12,8 +12,8 @@ use crate::evaluation::InstanceAt;
 use crate::observed::Observed;
 use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 use crate::quorum::{
-    ChangePhase, ChangeRef, Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind,
-    MemberKey, MembershipOf, ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn,
+    ChangePhase, ChangeRef, Cluster, ClusterCondition, Identity, ListEntry, Member, MemberChange,
+    MemberChangeKind, MembershipOf, ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn,
     UnsafeChange, excluded_by, group_into_clusters, predates_restore,
 };
 use crate::resource::{Registry, Resource};
@@ -85,19 +85,20 @@ fn returning(
     registry: &Registry,
 ) -> BTreeMap<InstanceAddr, Text> {
     let all = || observed.members.iter().flatten();
-    let key = |addr, attrs: &Option<_>| registry.membership(addr)?.member_key(attrs.as_ref()?);
-    let stored: Vec<MemberKey> = all().filter_map(|(addr, peer)| key(addr, &peer.stored)).collect();
+    let identity = |addr, member| Identity::of(member, registry.membership(addr)?);
+    let known: Vec<Identity> = all().filter_map(|(addr, member)| identity(addr, member)).collect();
     let members = all().filter_map(|(addr, peer)| {
         let record = excluded_by(state, registry, addr, peer.desired.as_ref()?)?;
         let is_previous = match peer.probe.as_ref()? {
             ProbeResult::Responding(view) => {
-                let mut urls = view.members.iter().map(|listed| &listed.peer_url);
-                let is_related = urls.any(|url| stored.iter().any(|key| key.peer_url == *url));
+                let entries: Vec<ListEntry<'_>> = view.members.iter().map(Into::into).collect();
+                let is_related = known.iter().any(|own| own.is_in(&view.cluster_id, &entries));
                 view.cluster_id != record.service && (view.leader.is_none() || is_related)
             }
             other => matches!(other, ProbeResult::Down | ProbeResult::NoData),
         };
-        Some((addr.clone(), key(addr, &peer.desired).filter(|_| is_previous)?.name))
+        let key = registry.membership(addr)?.member_key(peer.desired.as_ref()?)?;
+        is_previous.then(|| (addr.clone(), key.name))
     });
     members.collect()
 }
@@ -176,17 +177,12 @@ impl Planner<'_> {
     /// Returns true if a member is down, or its cluster cannot report its health.
     fn is_unhealthy(&self, addr: &InstanceAddr) -> bool {
         let Some(cluster) = self.clusters.get(addr) else { return false };
-        let membership = self.inputs.registry.membership(addr);
-        let attrs = cluster.members.get(addr).and_then(ObservedMember::attrs);
-        let key =
-            membership.zip(attrs).and_then(|(membership, attrs)| membership.member_key(attrs));
+        let listed = cluster.members.get(addr).and_then(|member| member.listed.as_ref());
         match &cluster.condition {
             ClusterCondition::Down(_)
             | ClusterCondition::QueryFailed { .. }
             | ClusterCondition::Restoring(_) => true,
-            ClusterCondition::Running(running) => {
-                key.and_then(|key| running.find(&key.name)).is_some_and(|known| !known.healthy)
-            }
+            ClusterCondition::Running(_) => listed.is_some_and(|listed| !listed.healthy),
             _ => false,
         }
     }
@@ -310,7 +306,7 @@ impl Planner<'_> {
         let is_down = |member: &&Member| reason.down().contains(&member.name);
         let mut down = now.members.iter().filter(is_down);
         let next = reason.next_step(now);
-        match down.find(|member| next.is_none() && !self.is_known(cluster, member)) {
+        match down.find(|member| next.is_none() && !cluster.is_managed(member)) {
             Some(Member { id, name, peer_url, .. }) => {
                 let membership = self.inputs.registry.membership(addr);
                 let remove = membership.map(|of| of.remove_command(id)).unwrap_or_default();
@@ -326,31 +322,14 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns true if a listed member matches an object in the state or the configuration.
-    fn is_known(&self, cluster: &ObservedCluster, member: &Member) -> bool {
-        cluster.members.iter().any(|(addr, peer)| {
-            let membership = self.inputs.registry.membership(addr);
-            let objects = [&peer.stored, &peer.desired].into_iter().flatten();
-            let mut keys = objects.filter_map(|attrs| membership?.member_key(attrs));
-            keys.any(|key| key.name == member.name || key.peer_url == member.peer_url)
-        })
-    }
-
     /// Returns the `Leave` change for a destroyed member, unless it has already left its cluster.
     fn leaves(&self, object: &PlannedObject) -> Option<MemberChange> {
         let is_deleted = matches!(object.change, Change::Delete { .. });
         let leaves = || self.cluster_to_leave(&object.addr).is_ok_and(|cluster| cluster.is_some());
         let is_destroyed = object.change.has_two_phases() || is_deleted && leaves();
         let cluster = self.clusters.get(&object.addr).filter(|_| is_destroyed)?;
-        let membership = self.inputs.registry.membership(&object.addr)?;
-        let key = membership.member_key(object.change.before()?)?;
-        let others = cluster.members.iter().filter(|(addr, _)| **addr != object.addr);
-        let objects = others.flat_map(|(_, peer)| peer.stored.iter().chain(&peer.desired));
-        let others: Vec<MemberKey> =
-            objects.filter_map(|attrs| membership.member_key(attrs)).collect();
-        let member =
-            cluster.running()?.find_by_name_or_url(&key.name, &key.peer_url, &others)?.name.clone();
-        Some(MemberChange::new(MemberChangeKind::Leave, &member, &key.peer_url))
+        let Member { name, peer_url, .. } = cluster.members.get(&object.addr)?.listed.as_ref()?;
+        Some(MemberChange::new(MemberChangeKind::Leave, name, peer_url))
     }
 
     /// Returns the turns of all members that are part of a rollout.

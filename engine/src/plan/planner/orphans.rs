@@ -89,7 +89,8 @@ impl Planner<'_> {
         // A restore disregards the previous cluster's data, so that cluster may appear to be new.
         let is_bootstrapping =
             self.clusters.get(addr).is_some_and(|c| c.is_new() && !c.is_in_restore);
-        DestroyRequest { prior, leaves, turn, is_destroy, is_bootstrapping }
+        let listed = leaves.and_then(|cluster| cluster.members.get(addr)?.listed.as_ref());
+        DestroyRequest { prior, leaves, listed, turn, is_destroy, is_bootstrapping }
     }
 
     fn delete(&self, addr: &InstanceAddr, stored: &Stored) -> Result<PlannedObject, Diagnostic> {

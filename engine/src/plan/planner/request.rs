@@ -57,6 +57,7 @@ impl Request {
             renew: self.renew,
             now: self.now,
             cluster: self.cluster.as_deref(),
+            member: self.cluster.as_ref().and_then(|cluster| cluster.members.get(addr)),
             turn: self.turn.as_deref(),
         };
         let mut planned =

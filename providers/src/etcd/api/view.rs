@@ -1,6 +1,6 @@
 //! Parses a member's responses into its view of the cluster.
 
-use quorate_engine::quorum::{ListedMember, MemberView};
+use quorate_engine::quorum::{ListEntry, ListedMember, MemberView};
 use quorate_engine::value::Text;
 use quorate_engine::world::Reply;
 
@@ -30,6 +30,12 @@ pub(crate) fn view(status: Option<&Reply>, members: Option<&Reply>) -> Result<Me
         members: listed.collect(),
         revision: status.header.revision,
     })
+}
+
+impl<'a> From<&'a requests::ListedMember> for ListEntry<'a> {
+    fn from(member: &'a requests::ListedMember) -> Self {
+        ListEntry { id: &member.id, name: &member.name, peer_url: member.peer_url() }
+    }
 }
 
 /// Returns the cluster version, such as `3.5`, from the `etcd_cluster_version` series with value 1.

@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
+use quorate_engine::quorum::{Identity, ListEntry, MemberId, match_members};
+use quorate_engine::resource::Registry;
+use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
@@ -41,6 +44,8 @@ pub struct MemberHost {
     pub host: Host,
     /// The member's name, or the host's name if the member is not in the state.
     pub(crate) name: String,
+    /// What the state knows about the member's identity.
+    identity: Identity,
     /// The names of all configured members of its cluster, as of the last apply.
     pub(crate) peers: BTreeSet<String>,
     /// The member's client URL, or `None` if it must be discovered on the host.
@@ -84,6 +89,8 @@ pub struct MemberStatus {
     pub name: String,
     /// The member's client URL.
     pub client_url: String,
+    /// The member's host and data directory, if it is one of the queried members.
+    pub location: Option<(Host, String)>,
     /// True for a voting member, false for a learner.
     pub votes: bool,
     /// True if the member is the leader.
@@ -236,13 +243,25 @@ pub fn pick_snapshot_source(
 }
 
 impl MemberHost {
-    /// Returns the host of a member in the state.
+    /// Returns the hosts of all members in the state.
+    pub fn all(state: &State, registry: &Registry) -> Vec<MemberHost> {
+        let members = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
+        let hosts = members.filter_map(|(addr, stored)| {
+            let mut host = MemberHost::of(&stored.value(addr, registry)?)?;
+            host.identity.id.clone_from(&stored.member);
+            Some(host)
+        });
+        hosts.collect()
+    }
+
+    /// Returns the host of a member object.
     pub fn of(member: &Value) -> Option<MemberHost> {
         let (host, runner) = (attrs::host(member).ok()?, runner::of(member));
         let flags = runner.known_flags(member).unwrap_or_default();
         Some(MemberHost {
             name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
             host,
+            identity: probe::identity(member),
             peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
             endpoint: probe::client_url(member),
             credentials: probe::credentials(member),
@@ -272,6 +291,7 @@ impl MemberHost {
         MemberHost {
             host,
             name,
+            identity: Identity::default(),
             peers: BTreeSet::new(),
             endpoint: None,
             credentials,
@@ -308,9 +328,13 @@ impl MemberHost {
         }
     }
 
-    /// Returns true if the state places the member on this host.
+    /// Returns true if this is the host of the member.
     pub(crate) fn is_of(&self, member: &MemberStatus) -> bool {
-        self.endpoint.as_deref() == Some(&*member.client_url)
+        member.location == Some(self.location())
+    }
+
+    fn location(&self) -> (Host, String) {
+        (self.host.clone(), self.data_dir.clone())
     }
 
     /// Queries a member from this host.
@@ -359,6 +383,7 @@ impl HostReport {
         MemberStatus {
             name: self.member_host.name.clone(),
             client_url: self.member_host.endpoint.clone().unwrap_or_default(),
+            location: Some(self.member_host.location()),
             error: self.list.as_ref().err().cloned(),
             certificates: self.certificates.clone(),
             exit_log: self.exit_log.clone(),
@@ -367,16 +392,17 @@ impl HostReport {
         }
     }
 
-    fn runs(&self, member: &MemberStatus) -> bool {
-        self.list.as_ref().is_ok_and(|list| list.header.member_id == member.id)
-            || self.member_host.is_of(member)
-    }
-
-    /// Returns the cluster as seen from this host, with details from the reports in `all`.
-    fn cluster(&self, id: &str, all: &[HostReport]) -> ClusterStatus {
-        let mut members = self.members.clone();
-        for member in &mut members {
-            let Some(own) = all.iter().find(|report| report.runs(member)) else { continue };
+    /// Returns the cluster that this host lists, with details from the reports in `all`.
+    fn cluster(
+        &self,
+        list: &MemberList,
+        hosts: &[MemberHost],
+        all: &[HostReport],
+    ) -> ClusterStatus {
+        let (id, mut members) = (&list.header.cluster_id, self.members.clone());
+        for (member, host) in members.iter_mut().zip(hosts_of(list, hosts)) {
+            member.location = host.map(MemberHost::location);
+            let Some(own) = all.iter().find(|of| of.member_host.is_of(member)) else { continue };
             member.certificates.clone_from(&own.certificates);
             member.exit_log.clone_from(&own.exit_log);
             member.missing_mount.clone_from(&own.missing_mount);
@@ -387,16 +413,26 @@ impl HostReport {
     }
 }
 
+/// Returns the host of each listed member.
+fn hosts_of<'h>(list: &MemberList, hosts: &'h [MemberHost]) -> Vec<Option<&'h MemberHost>> {
+    let cluster_id = &*list.header.cluster_id;
+    let entries: Vec<ListEntry<'_>> = list.members.iter().map(Into::into).collect();
+    let own: Vec<_> =
+        hosts.iter().filter(|host| host.identity.is_in(cluster_id, &entries)).collect();
+    let owners = match_members(own.iter().map(|host| &host.identity), cluster_id, &entries);
+    owners.into_iter().map(|owner| owner.map(|at| own[at])).collect()
+}
+
 /// Queries all hosts, then all members of every cluster found on them.
 ///
 /// The second list holds the errors for unreachable hosts.
 pub async fn clusters(
     look: &dyn Look,
-    member_hosts: Vec<MemberHost>,
+    mut member_hosts: Vec<MemberHost>,
 ) -> (Vec<ClusterStatus>, Vec<WorldError>) {
     let mut reports = Vec::new();
     let mut failed = Vec::new();
-    for result in join_all(member_hosts.iter().map(|host| query_host(look, host.clone()))).await {
+    for result in join_all(member_hosts.iter_mut().map(|host| query_host(look, host))).await {
         match result {
             Ok(report) => reports.push(report),
             Err(error) => failed.push(error),
@@ -406,7 +442,7 @@ pub async fn clusters(
     for report in &reports {
         let Ok(list) = &report.list else { continue };
         let id = &list.header.cluster_id;
-        clusters.entry(id.clone()).or_insert_with(|| report.cluster(id, &reports));
+        clusters.entry(id.clone()).or_insert_with(|| report.cluster(list, &member_hosts, &reports));
     }
     for cluster in clusters.values_mut() {
         let metrics = cluster.scrape(look, &member_hosts).await;
@@ -422,7 +458,7 @@ pub async fn clusters(
     // An unreachable member still appears in the member list of its reachable peers.
     let is_listed = |member: &MemberStatus| {
         let mut listed = clusters.values().flat_map(|cluster| &cluster.members);
-        listed.any(|listed| listed.client_url == member.client_url)
+        listed.any(|listed| listed.location == member.location)
     };
     let unreachable =
         reports.iter().filter(|report| report.list.is_err()).map(HostReport::fallback_status);
@@ -456,7 +492,11 @@ pub fn split_brain(clusters: &[ClusterStatus]) -> Option<Finding> {
     Some(Finding { name: "split_brain", member: None, diagnostic })
 }
 
-async fn query_host(look: &dyn Look, member_host: MemberHost) -> Result<HostReport, WorldError> {
+/// Queries one host. A host that is not in the state gets the identity that it reports.
+async fn query_host(
+    look: &dyn Look,
+    member_host: &mut MemberHost,
+) -> Result<HostReport, WorldError> {
     let files = member_host.certificates.iter().map(|path| adopt::file(path));
     let endpoints = match &member_host.endpoint {
         Some(endpoint) => vec![endpoint.clone()],
@@ -472,6 +512,12 @@ async fn query_host(look: &dyn Look, member_host: MemberHost) -> Result<HostRepo
     let best = lists.max_by_key(|list| (list.is_ok(), list != &api::members(None)));
     let list = best.unwrap_or_else(|| api::members(None));
     let certificates = expiries(&member_host.certificates, files);
+    if let Some(list) = list.as_ref().ok().filter(|_| member_host.identity == Identity::default()) {
+        let (cluster_id, member_id) = (&*list.header.cluster_id, &*list.header.member_id);
+        member_host.identity.id =
+            Some(MemberId { cluster_id: cluster_id.into(), member_id: member_id.into() });
+    }
+    let member_host = member_host.clone();
     let (members, (exit_log, missing_mount)) = match &list {
         // Every host queries the members independently, so an unreachable host delays no others.
         Ok(list) => (query_members(look, &member_host, list).await?, (None, None)),

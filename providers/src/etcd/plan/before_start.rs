@@ -6,7 +6,6 @@ use quorate_engine::world::{Host, Op, Step, UnitVerb};
 use super::{membership, upgrade};
 use crate::attrs;
 use crate::etcd::runner::systemd;
-use crate::etcd::spec::member::Inputs;
 use crate::host::files;
 
 /// The binary of a distribution's package. Its version comes from the package manager.
@@ -16,8 +15,7 @@ const PACKAGED: &str = "/usr/bin/etcd";
 pub(super) fn add_steps(request: &PlanRequest<'_>, host: &Host, mut planned: Planned) -> Planned {
     let starts = |step: &Step| matches!(step.op, Op::Unit { verb: UnitVerb::Restart, .. });
     let Some(start) = planned.steps.iter().position(starts) else { return planned };
-    let name = Inputs::of(&planned.after).name().unwrap_or_default();
-    let own = request.cluster.and_then(|cluster| membership::configured_as(&name, cluster));
+    let own = request.member;
     // The keys were written for the user in the state or for the one in the unit.
     let known = [own.and_then(|own| own.recorded.as_ref()), request.prior, request.found];
     let mut known = known.into_iter().flatten().filter(|old| !files::is_moved(old, &planned.after));

@@ -136,7 +136,7 @@ pub(super) fn with_drop_in(
 /// lost its data, and would be rebuilt on the underlying file system.
 pub(super) fn check_mounted(request: &PlanRequest<'_>, host: &Host) -> Result<(), Refusal> {
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
-    let own = request.cluster.and_then(|cluster| membership::configured_as(&name, cluster));
+    let own = request.member;
     let Some((own, ProbeResult::Unmounted(path))) =
         own.and_then(|own| Some((own, own.probe.as_ref()?)))
     else {

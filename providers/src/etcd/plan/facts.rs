@@ -8,7 +8,6 @@ use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::etcd::plan::decision_table::{Cluster, Config, Facts, Host};
 use crate::etcd::plan::membership;
-use crate::etcd::spec::member::{Inputs, Lifecycle};
 use crate::host::files;
 
 impl<'r> MemberPlan<'r> {
@@ -21,7 +20,7 @@ impl<'r> MemberPlan<'r> {
     pub(super) fn facts(&self, prior: &Prior<'_>) -> Facts {
         let host = if files::is_simulated(prior.object) {
             Host::Directory
-        } else if self.listed(prior).is_some_and(|known| self.has_lost_its_data(known)) {
+        } else if self.listed().is_some_and(|known| self.has_lost_its_data(known)) {
             Host::Lost
         } else if prior.has_data() {
             Host::Data
@@ -35,7 +34,7 @@ impl<'r> MemberPlan<'r> {
             |own: &Member| !own.is_voter && *own.peer_url != *self.member.peer_url();
         let config = if self.relocation_reason(prior).is_some() {
             Config::Location
-        } else if self.listed(prior).is_some_and(is_learner_at_other_url) {
+        } else if self.listed().is_some_and(is_learner_at_other_url) {
             Config::Address
         } else if self.is_up_to_date(prior) {
             Config::Same
@@ -44,7 +43,7 @@ impl<'r> MemberPlan<'r> {
         } else {
             Config::Changed
         };
-        Facts { cluster: self.cluster(self.listed(prior)), host, config }
+        Facts { cluster: self.cluster(self.listed()), host, config }
     }
 
     /// Classifies the cluster and the member's entry in the member list.
@@ -78,52 +77,31 @@ impl<'r> MemberPlan<'r> {
         }
     }
 
-    /// Finds the member's entry in the member list by name, or by its current or planned URL. An
-    /// interrupted run may have changed either.
-    pub(super) fn listed(&self, prior: &Prior<'_>) -> Option<&'r Member> {
-        let cluster = self.request.cluster?.running()?;
-        let name = prior.name.as_deref().unwrap_or_default();
-        let urls = prior.lifecycle.peer_url.clone().into_iter().chain([self.member.peer_url()]);
-        urls.into_iter().find_map(|url| cluster.find_by_name_or_url(name, &url, &[]))
+    /// Returns the member's entry in the member list.
+    pub(super) fn listed(&self) -> Option<&'r Member> {
+        self.request.cluster?.running().and(self.request.member?.listed.as_ref())
     }
 
-    /// Finds the member list entry of a member whose host was wiped. The member's configured name
-    /// and address may have changed since.
+    /// Returns the entry of a member whose host was wiped.
     pub(super) fn listed_before(&self) -> Option<&'r Member> {
-        let service = self.request.cluster?;
-        let peer = membership::configured_as(&self.member.name, service)?;
-        let stored = peer.stored.as_ref().filter(|_| peer.probe == Some(ProbeResult::NoData))?;
-        let (name, url) = (Inputs::of(stored).name()?, Lifecycle::of(stored).peer_url()?);
-        let others = service.members.values().filter(|other| !std::ptr::eq(*other, peer));
-        let mut others = others.flat_map(membership::names_of);
-        let listed = service.running()?.find_by_name_or_url(&name, &url, &[])?;
-        others.all(|other| *other != *listed.name).then_some(listed)
+        let own = self.request.member?;
+        self.listed().filter(|_| own.stored.is_some() && own.probe == Some(ProbeResult::NoData))
     }
 
     /// Returns true if the host lacks the data that the cluster expects: it has none, or the member
     /// was added manually over a previous member's data. etcd refuses to start in both cases.
     fn has_lost_its_data(&self, known: &Member) -> bool {
-        let peers = self.request.cluster.into_iter().flat_map(|service| service.members.values());
-        // After an interrupted rename, the member already has its new name.
-        let is_called = |peer: &ObservedMember| membership::name_of(peer) == Some(&*known.name);
-        let has_its_name = peers.clone().any(is_called);
-        let is_own = |peer: &&ObservedMember| match has_its_name {
-            true => is_called(peer),
-            false => membership::names_of(peer).any(|name| *name == *known.name),
-        };
-        let mut own = peers.clone().filter(is_own);
-        let lists = peers.filter_map(|peer| match &peer.probe {
-            Some(ProbeResult::Responding(view)) => Some(&view.members),
-            _ => None,
-        });
-        let mut entries = lists.flatten().filter(|listed| listed.id == known.id);
+        let peers = self.request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
+        let mut entries = peers.filter_map(ObservedMember::view).flat_map(|view| &view.members);
         let has_run = known.is_voter || !known.client_url.is_empty();
         !known.healthy
-            && own.any(|peer| match peer.probe {
+            && match self.request.member.and_then(|own| own.probe.as_ref()) {
                 Some(ProbeResult::NoData) => has_run || self.joins_without_its_data(),
-                Some(ProbeResult::Down) => entries.any(|listed| listed.name.is_empty()),
+                Some(ProbeResult::Down) => {
+                    entries.any(|of| of.id == known.id && of.name.is_empty())
+                }
                 _ => false,
-            })
+            }
     }
 
     /// Warns if the member has lost its data and there is no quorum. Counting the members that have

@@ -25,6 +25,7 @@ pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> 
     let (prior, data) = (Inputs::of(object), Lifecycle::read(object).ok()?.data);
     let name = prior.name()?;
     let cluster = request.cluster.and_then(|service| service.running());
+    let listed = cluster.and(request.member).and_then(|own| own.listed.as_ref());
     let why = if data.is_some_and(|data| data != Data::Present) && !files::is_simulated(object) {
         "has an empty or missing data directory"
     } else if prior.address() != Inputs::of(request.proposed).address() {
@@ -33,12 +34,9 @@ pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> 
         attrs::text(object, state).is_some_and(|state| state != healthy)
     }) {
         "is not running properly"
-    } else if cluster.is_some_and(|cluster| cluster.find(&name).is_none()) {
+    } else if cluster.is_some() && listed.is_none() {
         "is no longer in the member list"
-    } else if cluster
-        .and_then(|cluster| cluster.find(&name))
-        .is_some_and(|own| !own.is_voter || own.client_url.is_empty())
-    {
+    } else if listed.is_some_and(|own| !own.is_voter || own.client_url.is_empty()) {
         "has not finished joining the cluster"
     } else if runner.startup_files(object).is_ok_and(|parts| {
         parts.iter().all(|part| files::known_sha256(object, &part.path).is_none())

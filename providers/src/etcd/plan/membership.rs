@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::{
-    Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind, MemberKey, MemberView,
-    ObservedCluster, ObservedMember, ProbeResult, Turn, UnsafeChange,
+    Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind, ObservedCluster,
+    ObservedMember, ProbeResult, Turn, UnsafeChange,
 };
-use quorate_engine::resource::Refusal;
+use quorate_engine::resource::{DestroyRequest, PlanRequest, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Step};
 
@@ -114,13 +114,13 @@ impl<'a> ClusterAtTurn<'a> {
     fn others(&self, except: &str) -> Option<Endpoints> {
         let (cluster, is_open) = (self.cluster, self.turn.is_none());
         let known = |peer: &ObservedMember| {
-            // An interrupted run may have renamed the member, so also match by URL.
-            let at_url = || {
-                let own = probe::member_key(peer.attrs()?)?;
-                let others = keys(self.service, |other| !std::ptr::eq(other, peer));
-                cluster.find_by_name_or_url(&own.name, &own.peer_url, &others)
-            };
-            names_of(peer).find_map(|name| cluster.find(name)).or_else(at_url)
+            let before = peer.listed.as_ref().and_then(|listed| cluster.find(&listed.name));
+            // A member that joins in this plan has no ID yet.
+            before.or_else(|| cluster.find(desired_name(peer)?).filter(|new| new.id.is_empty()))
+        };
+        let is_other = |peer: &&ObservedMember| {
+            let listed = peer.listed.as_ref().map(|listed| &*listed.name);
+            ![listed, desired_name(peer)].contains(&Some(except))
         };
         let is_new = |peer: &ObservedMember| known(peer).is_none_or(|known| known.id.is_empty());
         let is_serving = |peer: &&ObservedMember| match known(peer) {
@@ -128,8 +128,7 @@ impl<'a> ClusterAtTurn<'a> {
             None => is_open && peer.desired.is_some(),
         };
         let peers = self.service.members.values().filter(|_| !cluster.id.is_empty());
-        let others =
-            peers.filter(|peer| names_of(peer).all(|name| name != except)).filter(is_serving);
+        let others = peers.filter(is_other).filter(is_serving);
         let peer = others.min_by_key(|peer| (peer.desired.is_none(), is_new(peer)))?;
         let object = peer.desired.as_ref().filter(|_| is_new(peer)).or(peer.attrs())?;
         endpoints_from(self.service, object)
@@ -143,10 +142,9 @@ pub(crate) fn join_changes(
     cluster: &Cluster,
     lost: Option<&Member>,
 ) -> Vec<MemberChange> {
-    let is_lost = |known: &Member| lost.is_some_and(|lost| lost == known);
-    let is_it = |known: &&Member| {
-        *known.name == *member.name || *known.peer_url == *member.peer_url() || is_lost(known)
-    };
+    let is_lost = |known: &Member| lost.is_some_and(|lost| lost.id == known.id);
+    let is_it =
+        |known: &&Member| known.conflicts_with(&member.name, &member.peer_url()) || is_lost(known);
     let has_run = |known: &&Member| known.is_voter || !known.client_url.is_empty();
     let can_go = |known: &&Member| !known.healthy || !known.is_voter && is_lost(known);
     let stale = cluster.members.iter().filter(is_it).filter(can_go);
@@ -169,15 +167,15 @@ pub(crate) fn join(
     let Some(others) = at.others(&member.name) else {
         return Err(cannot_join(&member.name, at.cluster));
     };
-    if let Some(learner) = blocking_learner(at.service, at.cluster) {
-        return Err(learner_conflict(&member.name, learner));
-    }
     let peer_url = member.peer_url();
     let gone: Vec<&Member> = at.turn.into_iter().flat_map(Turn::leaving).collect();
-    let stays = |known: &&Member| {
-        *known.name != *member.name && *known.peer_url != *peer_url && !gone.contains(known)
-    };
+    let stays =
+        |known: &&Member| !known.conflicts_with(&member.name, &peer_url) && !gone.contains(known);
     let stay: Vec<&Member> = at.cluster.members.iter().filter(stays).collect();
+    let is_foreign = |known: &Member| !known.is_abandoned && !at.service.is_managed(known);
+    if let Some(learner) = stay.iter().find(|known| !known.is_voter && is_foreign(known)) {
+        return Err(learner_conflict(&member.name, learner));
+    }
     let learner = stay.iter().find(|known| !known.is_voter && !known.client_url.is_empty());
     let vote = learner.map(|learner| others.step(Change::promote(learner)));
     let urls = stay.iter().map(|known| known.peer_url.to_string()).collect();
@@ -209,30 +207,21 @@ pub(crate) fn as_listed(member: &EtcdMember, service: &ObservedCluster) -> First
     FirstStart { initial_cluster, state: ClusterState::Existing, ..bootstrap(member) }
 }
 
-/// Returns true if a process already responds at the address of a member to be created.
-pub(crate) fn is_responding(name: &str, service: &ObservedCluster) -> bool {
-    let mut own = service.members.values().filter(|peer| name_of(peer) == Some(name));
-    own.any(|peer| !matches!(peer.probe, None | Some(ProbeResult::NoData | ProbeResult::Down)))
-}
-
-/// The name of a member.
-pub(crate) fn name_of(peer: &ObservedMember) -> Option<&str> {
+/// Returns a member's name in the state, or else in the configuration.
+fn name_of(peer: &ObservedMember) -> Option<&str> {
     attrs::text(peer.attrs()?, Names::<Inputs>::name)
 }
 
-/// Returns the member that has this name in the configuration.
-pub(crate) fn configured_as<'s>(
-    name: &str,
-    service: &'s ObservedCluster,
-) -> Option<&'s ObservedMember> {
-    let wanted = |peer: &ObservedMember| Inputs::of(peer.desired.as_ref()?).name();
-    service.members.values().find(|peer| wanted(peer).as_deref() == Some(name))
+/// Returns a member's name in the configuration.
+pub(crate) fn desired_name(peer: &ObservedMember) -> Option<&str> {
+    attrs::text(peer.desired.as_ref()?, Names::<Inputs>::name)
 }
 
-/// Returns a member's names in the state and in the configuration.
-pub(crate) fn names_of(peer: &ObservedMember) -> impl Iterator<Item = &str> {
-    let both = [&peer.stored, &peer.desired].into_iter().flatten();
-    both.filter_map(|object| attrs::text(object, Names::<Inputs>::name))
+/// Returns the other member objects of the planned member's cluster.
+fn peers<'r>(request: &PlanRequest<'r>) -> impl Iterator<Item = &'r ObservedMember> {
+    let (own, all) = (request.member, request.cluster.into_iter());
+    let all = all.flat_map(|cluster| cluster.members.values());
+    all.filter(move |peer| own.is_none_or(|own| !std::ptr::eq(own, *peer)))
 }
 
 /// Returns the steps to run before a member restarts, including any peer URL update.
@@ -266,19 +255,11 @@ pub(crate) fn all_endpoints(on: &Probe, service: &ObservedCluster) -> Endpoints 
 }
 
 /// Returns the releases of the other reachable members, and the cluster version.
-pub(crate) fn peer_versions(member: &str, service: &ObservedCluster) -> PeerVersions {
-    let others = service.members.values().filter(|peer| name_of(peer) != Some(member));
-    PeerVersions::Running {
-        releases: others.filter_map(release_of).collect(),
-        cluster: cluster_version(service),
-    }
-}
-
-fn view(peer: &ObservedMember) -> Option<&MemberView> {
-    match &peer.probe {
-        Some(ProbeResult::Responding(view)) => Some(view),
-        _ => None,
-    }
+pub(crate) fn peer_versions(request: &PlanRequest<'_>) -> PeerVersions {
+    request.cluster.map_or(PeerVersions::NotQueried, |cluster| PeerVersions::Running {
+        releases: peers(request).filter_map(release_of).collect(),
+        cluster: cluster_version(cluster),
+    })
 }
 
 /// Returns the cluster version, or `None` if the plan removes a member, which may raise it. Uses
@@ -290,7 +271,7 @@ pub(crate) fn cluster_version(service: &ObservedCluster) -> Option<Minor> {
     if service.members.values().any(leaves) || service.running().is_some_and(is_left_over) {
         return None;
     }
-    let reported = service.members.values().filter_map(view).filter_map(|view| {
+    let reported = service.members.values().filter_map(ObservedMember::view).filter_map(|view| {
         let (major, minor) = view.cluster_version.split_once('.')?;
         Some((major.parse().ok()?, minor.parse().ok()?))
     });
@@ -301,25 +282,19 @@ pub(crate) fn cluster_version(service: &ObservedCluster) -> Option<Minor> {
 
 /// Returns the release that a member reports.
 pub(crate) fn release_of(peer: &ObservedMember) -> Option<EtcdRelease> {
-    Some(view(peer)?.version.parse::<EtcdVersion>().ok()?.release())
+    Some(peer.view()?.version.parse::<EtcdVersion>().ok()?.release())
 }
 
 /// Queries the other members for the cluster version.
-pub(crate) fn ask_for_version(member: &str, service: &ObservedCluster) -> Vec<Ask> {
-    let others = service.members.values().filter(|peer| name_of(peer) != Some(member));
-    let others = others.filter_map(|peer| peer.stored.as_ref());
-    others.filter_map(probe::ask_for_metrics).collect()
+pub(crate) fn ask_for_version(request: &PlanRequest<'_>) -> Vec<Ask> {
+    peers(request).filter_map(|peer| probe::ask_for_metrics(peer.stored.as_ref()?)).collect()
 }
 
-/// Returns the steps that remove a member from the cluster.
-pub(crate) fn leave(object: &Value, service: &ObservedCluster, turn: Option<&Turn>) -> Vec<Step> {
-    let Some(name) = attrs::text(object, Names::<Inputs>::name) else { return Vec::new() };
-    let Some(at) = ClusterAtTurn::of(service, turn) else { return Vec::new() };
-    let own = probe::member_key(object);
-    let others = keys(service, |peer| name_of(peer) != Some(name));
-    let known =
-        own.and_then(|own| at.cluster.find_by_name_or_url(&own.name, &own.peer_url, &others));
-    let Some(known) = known else { return Vec::new() };
+/// Returns the steps that remove a member from the cluster, unless it has left by its turn.
+pub(crate) fn leave(request: &DestroyRequest<'_>) -> Vec<Step> {
+    let at = request.leaves.and_then(|cluster| ClusterAtTurn::of(cluster, request.turn));
+    let Some((at, listed)) = at.zip(request.listed) else { return Vec::new() };
+    let Some(known) = at.cluster.find(&listed.name) else { return Vec::new() };
     let name = &*known.name;
     let Some(others) = at.others(name) else { return Vec::new() };
     let mut steps = at.remove(&others, name);
@@ -345,24 +320,6 @@ pub(crate) fn remove_unstarted_initial_members(
     all.map_or_else(Vec::new, |all| {
         left_over.map(|known| all.step(Change::remove(known))).collect()
     })
-}
-
-/// Returns the keys of the selected members, from both the state and the configuration.
-fn keys(service: &ObservedCluster, which: impl Fn(&ObservedMember) -> bool) -> Vec<MemberKey> {
-    let peers = service.members.values().filter(|peer| which(peer));
-    let objects = peers.flat_map(|peer| peer.stored.iter().chain(&peer.desired));
-    objects.filter_map(probe::member_key).collect()
-}
-
-/// Returns a started, unmanaged learner, which prevents etcd from accepting another one.
-fn blocking_learner<'c>(service: &ObservedCluster, cluster: &'c Cluster) -> Option<&'c Member> {
-    let keys = keys(service, |_| true);
-    let is_known = |known: &Member| {
-        keys.iter().any(|key| key.name == known.name || key.peer_url == known.peer_url)
-    };
-    let mut learners =
-        cluster.members.iter().filter(|known| !known.is_voter && !known.is_abandoned);
-    learners.find(|known| !is_known(known))
 }
 
 fn learner_conflict(name: &str, learner: &Member) -> Refusal {
@@ -524,6 +481,8 @@ impl From<&Member> for model::Peer {
 
 #[cfg(test)]
 mod tests {
+    use quorate_engine::quorum::MemberView;
+
     use super::*;
 
     /// The members run the given releases while the cluster still reports version 3.6.
@@ -541,10 +500,9 @@ mod tests {
             };
             let heard = runs.iter().map(|runs| Some(ProbeResult::Responding(view(runs))));
             let peer = |probe| ObservedMember {
-                stored: None,
-                recorded: None,
                 desired: Some(Value::NULL),
                 probe,
+                ..ObservedMember::default()
             };
             let addr = |at: usize| format!("etcd_service.m[{at}]").parse().unwrap();
             let members = heard.enumerate().map(|(at, heard)| (addr(at), peer(heard))).collect();

@@ -211,15 +211,14 @@ struct Prior<'r> {
     /// The raw object. Its settings are not parsed, because a changed secret is sealed in the
     /// state.
     object: &'r Value,
-    name: Option<String>,
     data_dir: String,
     lifecycle: Lifecycle,
 }
 
 impl Prior<'_> {
     fn read(object: &Value) -> Result<Prior<'_>, Refusal> {
-        let (name, data_dir) = (Inputs::of(object).name(), member::data_dir(object)?);
-        Ok(Prior { object, name, data_dir, lifecycle: Lifecycle::read(object)? })
+        let data_dir = member::data_dir(object)?;
+        Ok(Prior { object, data_dir, lifecycle: Lifecycle::read(object)? })
     }
 
     fn has_data(&self) -> bool {
@@ -305,13 +304,13 @@ impl MemberPlan<'_> {
         let mut first_start = match (case, self.request.cluster) {
             (Case::Join, Some(service)) => {
                 keep_existing_config::check_not_new(self.request, service)?;
-                self.may_join(service)?;
+                self.may_join()?;
                 let now = service.running();
                 let moves = now.map(|now| membership::join_changes(&self.member, now, lost));
                 self.join(service, moves.unwrap_or_default())?
             }
             (Case::StartAsListed, Some(service)) => {
-                self.may_join(service)?;
+                self.may_join()?;
                 membership::as_listed(&self.member, service)
             }
             (Case::RefuseBootstrap, _) => return Err(self.unknown_status("was not created")),
@@ -408,7 +407,7 @@ impl MemberPlan<'_> {
         let previous = self.set_aside(prior);
         let at =
             self.request.cluster.and_then(|service| ClusterAtTurn::of(service, self.request.turn));
-        let lost = self.listed(prior);
+        let lost = self.listed();
         let spared = at.zip(lost).and_then(|(at, lost)| at.wait_for_quorum_without(&lost.name));
         let mut steps: Vec<Step> = spared.into_iter().collect();
         steps.extend(runner::stop(self.runner, prior.object, self.host)?);
@@ -428,7 +427,7 @@ impl MemberPlan<'_> {
         configured: &EtcdMember,
     ) -> Result<Planned, Refusal> {
         let Some(service) = self.request.cluster else { return self.keep(prior) };
-        self.may_join(service)?;
+        self.may_join()?;
         let next =
             MemberChange::new(MemberChangeKind::Join, &configured.name, &configured.peer_url());
         let first_start =
@@ -499,8 +498,7 @@ impl MemberPlan<'_> {
         keep_existing_config::check_version_skew(self.request, before, after)?;
         let others = match self.request.cluster {
             _ if files::is_simulated(self.wanted) => PeerVersions::Directories,
-            None => PeerVersions::NotQueried,
-            Some(service) => membership::peer_versions(&self.member.name, service),
+            _ => membership::peer_versions(self.request),
         };
         if case == Case::Rejoin && others.all_have_minor_of(after) {
             // The member copies its data from the cluster, so its old version is irrelevant.
@@ -510,14 +508,10 @@ impl MemberPlan<'_> {
             .map_err(|refusal| Refusal { attr: Some(self.runner.version_attr()), ..refusal })
     }
 
-    fn may_join(&self, service: &ObservedCluster) -> Result<(), Refusal> {
+    fn may_join(&self) -> Result<(), Refusal> {
         let release = attrs::text(self.wanted, self.runner.version_attr()).unwrap_or_default();
-        upgrade::may_join(
-            self.runner.kind(),
-            release,
-            &membership::peer_versions(&self.member.name, service),
-        )
-        .map_err(|refusal| Refusal { attr: Some(self.runner.version_attr()), ..refusal })
+        upgrade::may_join(self.runner.kind(), release, &membership::peer_versions(self.request))
+            .map_err(|refusal| Refusal { attr: Some(self.runner.version_attr()), ..refusal })
     }
 
     /// Returns the etcd release before and after this plan, if both are known.
@@ -525,7 +519,7 @@ impl MemberPlan<'_> {
         let release = |object| attrs::text(object, self.runner.version_attr());
         // For an adopted systemd service, only the running process knows its version.
         let runs = match self.runner.kind() {
-            RunnerKind::Systemd => self.running_version(Inputs::of(prior).name().as_deref()),
+            RunnerKind::Systemd => self.running_version(),
             RunnerKind::Kubelet => None,
         };
         Some([runs.or(release(prior))?, release(self.wanted)?])
@@ -618,8 +612,7 @@ impl MemberPlan<'_> {
             steps.extend(self.runner.directories(self.wanted, self.host)?);
         }
         // After an interruption, the unit may already name the new user while the data does not.
-        let own =
-            self.request.cluster.and_then(|all| membership::configured_as(&self.member.name, all));
+        let own = self.request.member;
         let stored = own.and_then(|own| own.stored.as_ref()).filter(|_| self.request.in_flight);
         let changes_user =
             |object: &&Value| systemd::user_of(object) != systemd::user_of(self.wanted);
@@ -654,7 +647,7 @@ impl MemberPlan<'_> {
         let needs_query = self.request.cluster.is_none() && !is_intact;
         if (self.request.in_flight || needs_query) && !files::is_simulated(&planned.after) {
             planned.steps.push(self.probe(None)?.until_healthy());
-            planned.member_changes = vec![self.restart_change(self.listed(prior), true)];
+            planned.member_changes = vec![self.restart_change(self.listed(), true)];
         }
         Ok(planned)
     }

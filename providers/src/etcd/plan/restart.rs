@@ -1,7 +1,7 @@
 //! Restarts a member and checks that the process responding is the new one.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::quorum::{ClusterCondition, MemberView, ObservedCluster, ProbeResult};
+use quorate_engine::quorum::{ClusterCondition, MemberView, ObservedCluster};
 use quorate_engine::resource::{Planned, Refusal, Rollback};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op};
@@ -32,7 +32,7 @@ impl MemberPlan<'_> {
     pub(super) fn restart(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let service = self.request.cluster;
         let at = service.and_then(|service| ClusterAtTurn::of(service, self.request.turn));
-        let (Some(service), Some(at), Some(known)) = (service, at, self.listed(prior)) else {
+        let (Some(service), Some(at), Some(known)) = (service, at, self.listed()) else {
             return self.start_alone(prior);
         };
         if !known.healthy {
@@ -41,8 +41,7 @@ impl MemberPlan<'_> {
         let planned = self.run(prior)?;
         let (old, process) = self.next_process(prior, &planned.after)?;
         let releases = self.releases(prior.object);
-        let releases =
-            releases.filter(|_| known.healthy || !self.is_last_to_change(prior, service));
+        let releases = releases.filter(|_| known.healthy || !self.is_last_to_change(prior));
         let first = releases.map_or_else(Vec::new, |[before, after]| {
             let cluster = membership::cluster_version(service);
             upgrade::preparation(before, after, self.snapshot_count(service), cluster)
@@ -59,10 +58,10 @@ impl MemberPlan<'_> {
         let all = membership::all_endpoints(&process, service);
         // Without quorum, wait only for the process. Health is checked once enough have started.
         steps.push(match at.has_quorum_with(known) {
-            true => process.until_restarted(old, self.identity(prior)),
+            true => process.until_restarted(old, self.identity()),
             false => process.until_started(),
         });
-        let rollback_steps = self.rollback_steps(prior, known, service)?;
+        let rollback_steps = self.rollback_steps(prior, known)?;
         let rollback = rollback_steps.map(|rollback_steps| Rollback {
             covers: rollback_start..steps.len(),
             steps: rollback_steps,
@@ -104,7 +103,7 @@ impl MemberPlan<'_> {
         let [before, after] = self.releases(prior.object)?;
         // An image tag may not match the running version, and etcd is slow to exit while clients
         // have open watches.
-        let runs = self.running_version(prior.name.as_deref()).unwrap_or(before);
+        let runs = self.running_version().unwrap_or(before);
         upgrade::replaced_release(before, after)
             .and_then(|_| upgrade::replaced_release(runs, after))
     }
@@ -127,14 +126,13 @@ impl MemberPlan<'_> {
     }
 
     /// Returns the version that the member reports, if it is reachable.
-    pub(super) fn running_version(&self, name: Option<&str>) -> Option<&str> {
-        self.view(name?).map(|view| &*view.version)
+    pub(super) fn running_version(&self) -> Option<&str> {
+        Some(&self.request.member?.view()?.version)
     }
 
     /// Returns the member's IDs and current revision, if it is reachable.
-    pub(super) fn identity(&self, prior: &Prior<'_>) -> Option<Identity> {
-        let MemberView { cluster_id, member_id, revision, .. } =
-            self.view(prior.name.as_deref()?)?;
+    pub(super) fn identity(&self) -> Option<Identity> {
+        let MemberView { cluster_id, member_id, revision, .. } = self.request.member?.view()?;
         Some(Identity {
             cluster: cluster_id.to_string(),
             id: member_id.to_string(),
@@ -142,19 +140,10 @@ impl MemberPlan<'_> {
         })
     }
 
-    fn view(&self, name: &str) -> Option<&MemberView> {
-        let mut peers = self.request.cluster?.members.values();
-        let own = peers.find(|peer| membership::name_of(peer) == Some(name))?;
-        match &own.probe {
-            Some(ProbeResult::Responding(view)) => Some(view),
-            _ => None,
-        }
-    }
-
     /// Returns true if all other members already run the new minor version, as after a restore that
     /// this member missed. A member that is down then needs no preparation.
-    fn is_last_to_change(&self, prior: &Prior<'_>, service: &ObservedCluster) -> bool {
-        let others = membership::peer_versions(&self.member.name, service);
+    fn is_last_to_change(&self, prior: &Prior<'_>) -> bool {
+        let others = membership::peer_versions(self.request);
         self.releases(prior.object).is_some_and(|[_, after]| others.all_have_minor_of(after))
     }
 
@@ -167,7 +156,7 @@ impl MemberPlan<'_> {
         let answers =
             !matches!(service.condition, ClusterCondition::Down(_) | ClusterCondition::Running(_));
         let needed = upgrade::preparation(before, after, 0, membership::cluster_version(service));
-        if answers || needed.is_empty() || self.is_last_to_change(prior, service) {
+        if answers || needed.is_empty() || self.is_last_to_change(prior) {
             return Ok(());
         }
         let detail = format!(

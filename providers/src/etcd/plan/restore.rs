@@ -75,8 +75,7 @@ pub(crate) fn remove_staging_dir(host: &Host) -> Step {
 impl MemberPlan<'_> {
     /// Returns true for a new member whose host still has the member that a restore left out.
     pub(super) fn is_returning(&self) -> bool {
-        let own =
-            self.request.cluster.and_then(|all| membership::configured_as(&self.member.name, all));
+        let own = self.request.member;
         self.joins_without_its_data() && own.is_some_and(|own| own.stored.is_none())
     }
 
@@ -236,7 +235,8 @@ impl MemberPlan<'_> {
 /// Returns true if the host of the member with this configured name was reachable. The remaining
 /// members join once they are back.
 fn is_reached(service: &ObservedCluster, name: &str) -> bool {
-    membership::configured_as(name, service).is_some_and(|peer| peer.probe.is_some())
+    let mut reached = service.members.values().filter(|peer| peer.probe.is_some());
+    reached.any(|peer| membership::desired_name(peer) == Some(name))
 }
 
 /// Rejects a snapshot from a newer minor version, which etcd could not start from.

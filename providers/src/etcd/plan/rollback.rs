@@ -64,8 +64,7 @@ impl MemberPlan<'_> {
     /// inspected, and old data would make the member start a separate cluster or assume another
     /// identity. Its file system may not be mounted either.
     pub(super) fn set_aside_data_at_new_location(&self) -> Vec<Step> {
-        let own =
-            self.request.cluster.and_then(|all| membership::configured_as(&self.member.name, all));
+        let own = self.request.member;
         let is_elsewhere = |previous: &Value| {
             let previous_dir = member::data_dir(previous).ok();
             // With `keep_data`, replacing a member leaves its data where the new one starts.
@@ -121,11 +120,11 @@ impl MemberPlan<'_> {
     fn is_listed_or_responding(&self, service: &ObservedCluster) -> bool {
         let (name, url) = (&*self.member.name, self.member.peer_url());
         let is_it = |known: &Member| {
-            (*known.name == *name || *known.peer_url == *url)
-                && (known.healthy || !self.request.in_flight)
+            known.conflicts_with(name, &url) && (known.healthy || !self.request.in_flight)
         };
+        let probe = self.request.member.and_then(|own| own.probe.as_ref());
         service.running().is_some_and(|cluster| cluster.members.iter().any(is_it))
-            || membership::is_responding(name, service)
+            || !matches!(probe, None | Some(ProbeResult::NoData | ProbeResult::Down))
     }
 
     /// Pulls the new image on every host that needs it while the old processes still run. A pull
@@ -152,7 +151,6 @@ impl MemberPlan<'_> {
         &self,
         prior: &Prior<'_>,
         known: &Member,
-        service: &ObservedCluster,
     ) -> Result<Option<Vec<Step>>, Refusal> {
         let runs_as_before = known.healthy
             // The old CA bundle may no longer include the issuer of the peers' certificates.
@@ -161,7 +159,7 @@ impl MemberPlan<'_> {
         let Some(next) = self.previous_minor(prior).filter(|_| runs_as_before) else {
             return Ok(None);
         };
-        let others = membership::ask_for_version(&self.member.name, service);
+        let others = membership::ask_for_version(self.request);
         if next.is_some() && others.is_empty() {
             return Ok(None);
         }
@@ -195,7 +193,7 @@ impl MemberPlan<'_> {
     fn replaced_binary(&self, prior: &Prior<'_>) -> Option<(String, String)> {
         let binary = systemd::binary(self.wanted).filter(|_| prior.lifecycle.former.is_none())?;
         let [before, after] = self.releases(prior.object)?;
-        let copy = systemd::previous_binary(&binary, self.running_version(prior.name.as_deref())?);
+        let copy = systemd::previous_binary(&binary, self.running_version()?);
         let is_replaced =
             systemd::binary(prior.object)? == binary && !upgrade::is_same(before, after);
         // After a rollback, the unit runs the copy.
@@ -273,7 +271,7 @@ impl MemberPlan<'_> {
             *arguments = runner.arguments(object);
         }
         let probe = Probe { process, log: runner.log(object)?, ..self.probe(None)? };
-        Ok(probe.until_restarted(None, self.identity(prior)))
+        Ok(probe.until_restarted(None, self.identity()))
     }
 }
 

@@ -460,15 +460,10 @@ fn agreement(members: &[Member], replies: &[Reply]) -> Result<Agreement, String>
         return Err("the members belong to different clusters".to_owned());
     };
     for (name, (_, listed)) in &reported {
-        // Extra members are fine: they are removed only after all others have joined. With
-        // `keep_existing_config`, a member's name may differ from the configured one.
-        let is_listed = |member: &&Member| {
-            let is_it = |known: &ListedMember| {
-                known.name == *member.name || known.client_urls.contains(&member.client_url)
-            };
-            listed.members.iter().any(is_it)
-        };
-        if let Some(Member { name: missing, .. }) = members.iter().find(|m| !is_listed(m)) {
+        // Extra members are fine: they are removed only after all others have joined.
+        let is_listed =
+            |own: &Status| listed.members.iter().any(|of| of.id == own.header.member_id);
+        if let Some((missing, _)) = reported.iter().find(|(_, (own, _))| !is_listed(own)) {
             let known: BTreeSet<&str> = listed.members.iter().map(|known| &*known.name).collect();
             let known: Vec<&str> = known.into_iter().collect();
             return Err(format!("{name} does not list {missing}, only {}", known.join(", ")));

@@ -61,8 +61,7 @@ fn convert_to_schema(schema: &Schema, object: &Value) -> Value {
 fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step>, Refusal> {
     let prior = request.prior;
     let (host, name, path) = (attrs::host(prior)?, member::name(prior)?, member::data_dir(prior)?);
-    let mut steps =
-        request.leaves.map_or(Vec::new(), |s| membership::leave(prior, s, request.turn));
+    let mut steps = membership::leave(request);
     if request.is_bootstrapping && !request.is_destroy && !files::is_simulated(prior) {
         steps
             .extend(probe::ask_for_metrics(prior).map(|ask| wait::only_without_quorum(&name, ask)));

@@ -5,13 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Plan, Target};
-use quorate_engine::quorum::{ObservedMember, Restore, RestoreRecord, group_into_clusters};
+use quorate_engine::quorum::{
+    ListEntry, ObservedMember, Restore, RestoreRecord, group_into_clusters, match_members,
+};
 use quorate_engine::resource::Registry;
 use quorate_engine::state::State;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::Op;
 
 use super::{KnownMember, ObservedCluster, cluster_id};
+use crate::etcd::api::{ListedMember, MemberList};
 use crate::etcd::topology::probe;
 
 /// A cluster in the state.
@@ -35,6 +38,17 @@ impl Cluster {
         });
         let restored = state.restores.get(&*self.name.to_string());
         checked.chain(restored.map(|record| record.restore.revision)).max().unwrap_or_default()
+    }
+
+    /// Returns the listed members that are not in the state.
+    pub(super) fn unmanaged<'l>(
+        &self,
+        list: &'l MemberList,
+    ) -> impl Iterator<Item = &'l ListedMember> {
+        let entries: Vec<ListEntry<'_>> = list.members.iter().map(Into::into).collect();
+        let known = self.members.iter().map(|member| &member.identity);
+        let owners = match_members(known, &list.header.cluster_id, &entries);
+        list.members.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(entry, _)| entry)
     }
 
     /// Returns the members that a plan restores.
@@ -91,26 +105,42 @@ pub(super) fn restored_id(members: &[&Value], token: &str) -> Text {
 pub fn find(state: &State, registry: &Registry, targets: &[Target]) -> Result<Cluster, Diagnostic> {
     let stored = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
     let members = stored.map(|(addr, stored)| {
-        let stored = stored.value(addr, registry);
-        (addr.clone(), ObservedMember { stored, desired: None, recorded: None, probe: None })
+        let (id, stored) = (stored.member.clone(), stored.value(addr, registry));
+        (addr.clone(), ObservedMember { stored, id, ..ObservedMember::default() })
     });
     let members: BTreeMap<_, _> = members.collect();
     let mut clusters: BTreeMap<String, Vec<KnownMember>> = BTreeMap::new();
-    let mut wanted = BTreeSet::new();
-    for group in group_into_clusters(&members, &|addr| registry.membership(addr)) {
+    let (mut wanted, mut recorded) = (BTreeSet::new(), BTreeMap::<String, BTreeSet<usize>>::new());
+    let groups = group_into_clusters(&members, &|addr| registry.membership(addr));
+    for (number, group) in groups.iter().enumerate() {
         for (addr, member) in &group.members {
-            let others = members.keys().filter(|other| !group.members.contains_key(other));
-            let name = name(addr, others);
+            let name = name(addr, members.keys().filter(|of| !group.members.contains_key(of)));
             if targets.is_empty() || targets.iter().any(|target| target.contains(addr)) {
                 wanted.insert(name.clone());
             }
-            clusters
-                .entry(name)
-                .or_default()
-                .extend(member.stored.as_ref().and_then(KnownMember::of));
+            recorded.entry(name.clone()).or_default().extend(member.id.as_ref().map(|_| number));
+            clusters.entry(name).or_default().extend(known(member));
         }
     }
     clusters.retain(|name, _| wanted.contains(name));
+    if let Some(name) = wanted.iter().find(|name| recorded[*name].len() > 1) {
+        let detail = format!("{name} contains more than one cluster. Nothing was changed.");
+        let help = "Move the members of each cluster to a resource block of their own.";
+        return Err(Diagnostic::error("Multiple clusters", detail).help(help));
+    }
+    only_cluster(clusters, targets)
+}
+
+fn known(member: &ObservedMember) -> Option<KnownMember> {
+    let mut known = KnownMember::of(member.stored.as_ref()?)?;
+    known.identity.id.clone_from(&member.id);
+    Some(known)
+}
+
+fn only_cluster(
+    clusters: BTreeMap<String, Vec<KnownMember>>,
+    targets: &[Target],
+) -> Result<Cluster, Diagnostic> {
     let names: Vec<&String> = clusters.keys().collect();
     let list = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     let mut all = clusters.into_iter();

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{RestoreRecord, host_address};
+use quorate_engine::quorum::{Identity, RestoreRecord, host_address};
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, WantContent, WorldError};
@@ -73,6 +73,7 @@ pub struct KnownMember {
     pub host: Host,
     /// The member's client URL.
     pub client_url: String,
+    identity: Identity,
     /// The address of the member's host.
     address: Text,
     release: Option<EtcdRelease>,
@@ -88,6 +89,7 @@ impl KnownMember {
             survivor: Survivor::of(object),
             name: member::name(object).ok()?.into(),
             host: attrs::host(object).ok()?,
+            identity: probe::identity(object),
             address: host_address(object)?,
             release: attrs::text(object, runner::of(object).version_attr())
                 .and_then(upgrade::release),
@@ -121,7 +123,6 @@ impl KnownMember {
             Some(Reply::Listing { free, .. }) => Some(*free),
             _ => None,
         };
-        let listed = api::members(replies.get(4)).map(|list| list.members).unwrap_or_default();
         Ok(ObservedMember {
             name: self.name.clone(),
             host: self.host.clone(),
@@ -132,8 +133,7 @@ impl KnownMember {
                 revision: status.header.revision,
                 has_quorum: api::health(replies.get(3)).is_ok(),
             }),
-            listed,
-            id: api::status(replies.get(2)).ok().map(|status| status.header.member_id),
+            list: api::members(replies.get(4)).ok(),
             free: free(5),
             staging_free: free(6),
         })
@@ -162,9 +162,8 @@ pub struct ObservedMember {
     pub free: Option<u64>,
     /// The free bytes on the file system that receives the snapshot.
     staging_free: Option<u64>,
-    /// The member list and the member ID, if the member reports them.
-    listed: Vec<api::ListedMember>,
-    id: Option<String>,
+    /// The member list, if the member reports it.
+    list: Option<api::MemberList>,
     /// The marker of the restore that produced the member's data. Its first line is the token.
     marker: Option<Text>,
 }

@@ -35,11 +35,8 @@ pub(super) async fn check_no_split(
                     .any(|host| host.as_ref().is_some_and(|host| host.name == member.host.name)))
     };
     let restored: Vec<&KnownMember> = cluster.members.iter().filter(is_restored).collect();
-    let listed = observed.members.iter().flat_map(|member| &member.listed);
-    let unmanaged = listed.filter(|listed| {
-        observed.members.iter().all(|member| member.id.as_ref() != Some(&listed.id))
-            && cluster.members.iter().all(|member| *member.name != listed.name)
-    });
+    let lists = observed.members.iter().filter_map(|member| member.list.as_ref());
+    let unmanaged = lists.flat_map(|list| cluster.unmanaged(list));
     let unmanaged = unmanaged.filter_map(|listed| listed.client_urls.first());
     let all = cluster.members.iter().map(|member| &member.client_url).chain(unmanaged);
     let excluded: BTreeSet<&String> =

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::quorum::{MemberKey, MemberView, ProbeResult};
+use quorate_engine::quorum::{Identity, MemberKey, MemberView, ProbeResult};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Query, Reply, WantContent};
 
@@ -31,6 +31,15 @@ pub(crate) fn member_key(object: &Value) -> Option<MemberKey> {
     let peers = attrs::text_map(object, Names::<Inputs>::cluster).into_iter();
     let peers = peers.filter_map(|(name, at)| Some((name.into(), url(&at)?))).collect();
     Some(MemberKey { name: name.into(), peer_url: url(&address)?, peers })
+}
+
+/// Returns the identity of a member object in the state, without its recorded IDs.
+pub(crate) fn identity(object: &Value) -> Identity {
+    member_key(object).map_or_else(Identity::default, |key| Identity {
+        name: key.name,
+        stored_url: Some(key.peer_url),
+        ..Identity::default()
+    })
 }
 
 /// Queries the member's data directory and its API.

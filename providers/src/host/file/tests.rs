@@ -78,6 +78,7 @@ impl<R: Resource> Harness<R> {
             replaced: None,
             now: 0,
             cluster: None,
+            member: None,
             turn: None,
         };
         self.resource.plan(&request)

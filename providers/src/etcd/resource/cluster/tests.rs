@@ -181,7 +181,7 @@ fn recorded_revision_is_one_that_a_majority_has_reached() {
                 revision,
             };
             let probe = revision.map(|revision| ProbeResult::Responding(view(revision)));
-            let member = ObservedMember { stored: None, desired: None, recorded: None, probe };
+            let member = ObservedMember { probe, ..ObservedMember::default() };
             (format!("etcd_service.member[{n}]").parse().unwrap(), member)
         };
         let members = revisions.iter().enumerate().map(member).collect();

@@ -75,6 +75,8 @@ fn running(up: [bool; 3]) -> ObservedCluster {
             addr,
             Known {
                 recorded: None,
+                id: None,
+                listed: Some(member((index, up[index]))),
                 stored: Some(attrs.clone()),
                 desired: Some(attrs),
                 probe: Some(heard),

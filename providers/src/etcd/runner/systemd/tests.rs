@@ -190,7 +190,11 @@ fn running() -> ObservedCluster {
         is_abandoned: false,
     };
     let cluster = Cluster { id: "c".into(), members: (0..3).map(member).collect() };
-    ObservedCluster { condition: ClusterCondition::Running(cluster), ..ObservedCluster::default() }
+    let (stored, listed) = (Some(created(&config())), Some(member(0)));
+    let own = quorate_engine::quorum::ObservedMember { stored, listed, ..Default::default() };
+    let members = [("etcd_service.m".parse().unwrap(), own)].into();
+    let condition = ClusterCondition::Running(cluster);
+    ObservedCluster { members, condition, ..ObservedCluster::default() }
 }
 
 /// A packaged unit lives in another directory, and some hand-written units contain all flags.
