@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 
 use super::{Links, Targeting, matches_any, slot};
-use crate::addr::{InstanceAddr, Mode};
+use crate::addr::{InstanceAddr, Key, Mode, ModuleInstance};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::evaluation::{Inputs, NodeRef};
 use crate::plan::dependencies::Dependencies;
@@ -25,6 +25,8 @@ pub(super) struct Selector<'a> {
     state: &'a State,
     desired: &'a Desired,
     dependencies: Dependencies<'a>,
+    /// The module and the instance key of each configured cluster member.
+    members: BTreeSet<(&'a ModuleInstance, &'a Option<Key>)>,
     /// The hosts that are excluded or unreachable.
     skipped_hosts: BTreeMap<Host, Reason>,
     /// The skipped instances, and the blocks that contain them.
@@ -46,6 +48,7 @@ impl<'a> Selector<'a> {
         desired: &'a Desired,
         failed: &BTreeSet<Host>,
     ) -> Self {
+        let members = desired.objects.keys().filter(|of| inputs.registry.membership(of).is_some());
         let mut selector = Selector {
             options,
             inputs,
@@ -53,6 +56,7 @@ impl<'a> Selector<'a> {
             state,
             desired,
             dependencies: Dependencies::of(config_graph, &desired.tables),
+            members: members.map(|addr| (&addr.module, &addr.key)).collect(),
             skipped_hosts: BTreeMap::new(),
             skipped: HashMap::default(),
             unknown: HashMap::default(),
@@ -173,9 +177,9 @@ impl<'a> Selector<'a> {
     /// Returns the reason to skip an object because a dependency is skipped. An object can still be
     /// destroyed when its dependency is skipped.
     fn dependency_reason(&self, dep: NodeRef) -> Option<Reason> {
-        // A member does not depend on a block that has instances only for other members.
+        // The objects of a member do not depend on a block that has instances only for others.
         let addr = self.desired.places.get(&dep);
-        let is_member = addr.is_some_and(|addr| self.inputs.registry.membership(addr).is_some());
+        let is_member = addr.is_some_and(|addr| self.members.contains(&(&addr.module, &addr.key)));
         let needs = self.dependencies.of_object(dep).into_iter();
         let mut needs =
             needs.filter(|on| !is_member || !self.dependencies.is_for_siblings(dep, *on));

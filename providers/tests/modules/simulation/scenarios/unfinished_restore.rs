@@ -150,3 +150,22 @@ async fn runner_switch_finds_the_data_that_a_restore_moved() {
     })
     .await;
 }
+
+/// A member that keeps its existing configuration has no service user. Its certificate must not
+/// wait for the user of a member that is lost, or the restore would list it but leave it out.
+#[tokio::test(start_paused = true)]
+async fn restore_includes_a_member_with_existing_config_while_a_host_is_lost() {
+    let edit = |desired: &mut Desired| desired.is_systemd = true;
+    scenario_from(3, edit, |run| {
+        Box::pin(async move {
+            run.desired.keep_existing_config = ["m0".to_owned()].into();
+            run.converge().await?;
+            run.kill_host(2);
+            run.snapshots = 1;
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            assert_eq!(run.simulation.clusters().len(), 1, "{}", run.simulation.describe());
+            run.converge().await
+        })
+    })
+    .await;
+}
