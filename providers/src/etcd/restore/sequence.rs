@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::apply::{Halt, Maintenance, Outcome, Revalidated, Run, apply, revalidate};
-use quorate_engine::diag::{Diagnostic, Diagnostics};
+use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
 use quorate_engine::observe::ObserveContext;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Extent, PlanOptions, Planning, Schedule, schedule};
@@ -231,7 +231,13 @@ impl<O: Operator> Restoring<'_, O> {
         let context = ObserveContext { look: &**world, env: &**env, events: &**events };
         let state = self.state.state();
         let work = prepare(inputs, config_graph, state, &options, context, &mut self.diagnostics);
-        let (mut planning, observed) = self.operator.during(0, work).await?;
+        let prepared = self.operator.during(0, work).await;
+        // Advice to run this command would hide the warning that says how to unblock it.
+        let is_circular = |found: &Diagnostic| {
+            found.severity == Severity::Warning && found.next_step() == Some(&NextStep::Restore)
+        };
+        self.diagnostics.retain(|found| prepared.is_ok() || !is_circular(found));
+        let (mut planning, observed) = prepared?;
         // The restore resolves the members' existing problems, so drop those warnings.
         self.diagnostics.retain(|found| observed.remarks.iter().all(|(_, remark)| remark != found));
         // The operator must see the other warnings before the approval, and only gets the plan.
