@@ -10,9 +10,11 @@
 //! --test modules simulation::random_runs`. The build takes a few minutes, and each run about 1 s
 //! of CPU time. `QUORATE_SEEDS=17` runs one seed, and shrinks it if it fails. `QUORATE_SCRIPT=FILE`
 //! saves its actions for replay in the lab, and `QUORATE_NO_SHRINK=1` skips shrinking.
+//! `QUORATE_COVERAGE=1` prints how often each decision and each error was reached.
 
 mod adopted;
 mod apply;
+mod coverage;
 mod desired;
 mod events;
 mod invariants;
@@ -173,7 +175,10 @@ fn random_runs_hold_invariants() {
             None => SEEDS,
         };
     let is_one = seeds.end - seeds.start == 1 && std::env::var_os("QUORATE_NO_SHRINK").is_none();
+    let is_measured = std::env::var_os("QUORATE_COVERAGE").is_some();
+    is_measured.then(coverage::count_decisions);
     let failures = run_seeds(seeds);
+    is_measured.then(|| println!("{}", coverage::report()));
     let mut kinds = BTreeMap::new();
     for (seed, outcome) in &failures {
         kinds.entry(failure_kind(&outcome.0)).or_insert((*seed, outcome));

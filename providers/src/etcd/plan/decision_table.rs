@@ -1,8 +1,12 @@
 //! Decision table: cluster status, host state and configuration diff -> action for a member.
 //!
 //! [`Facts::case`] selects the case, and [`crate::etcd::plan`] has one function per case. The same
-//! table appears in `docs/reference/members.md`. Tests check that the two match for every
-//! combination of facts.
+//! table appears in `docs/reference/members.md`. Tests check that the two match, and that every
+//! combination of facts has a row.
+
+use self::Cluster::*;
+use self::Config::{Address, Changed, Location, Same};
+use self::Host::{Directory, Files, Lost, Nothing};
 
 /// Declares an enum whose variants appear in the docs table as their first doc comment line.
 macro_rules! in_words {
@@ -169,38 +173,51 @@ pub(crate) struct Facts {
     pub config: Config,
 }
 
+/// A row of the table. An empty column matches any value.
+type Row = (&'static [Cluster], &'static [Host], &'static [Config], Case);
+
+/// The table. The first matching row wins.
+const TABLE: [Row; 21] = [
+    (&[Restoring], &[], &[], Case::Restore),
+    (&[NotQueried, NotBootstrapped, Bootstrapping, Incomplete], &[Nothing], &[], Case::Bootstrap),
+    (&[Unreachable, Expired, Unknown], &[Nothing], &[], Case::RefuseBootstrap),
+    (&[Awaiting], &[Nothing], &[], Case::StartAsListed),
+    (&[], &[Nothing], &[], Case::Join),
+    (&[], &[], &[Location], Case::Relocate),
+    (&[], &[Directory], &[Same], Case::Keep),
+    (&[], &[Directory], &[], Case::Write),
+    (&[NotBootstrapped], &[], &[], Case::Start),
+    (&[Bootstrapping], &[Files], &[], Case::Start),
+    (&[Bootstrapping], &[], &[Changed, Address], Case::Rebootstrap),
+    (&[Removed], &[], &[], Case::RecreateAndJoin),
+    (&[Voter, Learner], &[Lost], &[], Case::Rejoin),
+    (&[Learner], &[], &[Address], Case::Rejoin),
+    (&[NoQuorum], &[Lost], &[Changed, Address], Case::RefuseRebootstrap),
+    (&[Learner], &[], &[], Case::ResumeJoin),
+    (&[], &[], &[Same], Case::Keep),
+    (&[Voter, NoQuorum, Awaiting], &[], &[], Case::Restart),
+    (&[Unreachable, Incomplete], &[], &[Address], Case::RefuseAddress),
+    (&[Unknown], &[], &[], Case::RefuseChange),
+    (&[NotQueried, Unreachable, Incomplete, Expired], &[], &[], Case::StartAlone),
+];
+
+fn fits<T: PartialEq>(column: &[T], fact: &T) -> bool {
+    column.is_empty() || column.contains(fact)
+}
+
 impl Facts {
-    /// Returns the case. The first matching row wins.
+    /// Returns the index of the first matching row. A test checks that there always is one.
+    fn row(self) -> Option<usize> {
+        TABLE.iter().position(|(clusters, hosts, configs, _)| {
+            fits(clusters, &self.cluster) && fits(hosts, &self.host) && fits(configs, &self.config)
+        })
+    }
+
+    /// Returns the case.
     pub fn case(self) -> Case {
-        use Cluster::*;
-        use Config::{Address, Changed, Location, Same};
-        use Host::{Directory, Files, Lost, Nothing};
-        match (self.cluster, self.host, self.config) {
-            (Restoring, _, _) => Case::Restore,
-            // A new member.
-            (NotQueried | NotBootstrapped | Bootstrapping | Incomplete, Nothing, _) => {
-                Case::Bootstrap
-            }
-            (Unreachable | Expired | Unknown, Nothing, _) => Case::RefuseBootstrap,
-            (Awaiting, Nothing, _) => Case::StartAsListed,
-            (Voter | NoQuorum | Learner | Removed, Nothing, _) => Case::Join,
-            // A member that is recreated or has not started yet.
-            (_, _, Location) => Case::Relocate,
-            (_, Directory, Same) => Case::Keep,
-            (_, Directory, _) => Case::Write,
-            (NotBootstrapped, _, _) | (Bootstrapping, Files, _) => Case::Start,
-            (Bootstrapping, _, Changed | Address) => Case::Rebootstrap,
-            (Removed, _, _) => Case::RecreateAndJoin,
-            (Voter | Learner, Lost, _) | (Learner, _, Address) => Case::Rejoin,
-            (NoQuorum, Lost, Changed | Address) => Case::RefuseRebootstrap,
-            (Learner, _, _) => Case::ResumeJoin,
-            // A member that keeps its identity.
-            (_, _, Same) => Case::Keep,
-            (Voter | NoQuorum | Awaiting, _, _) => Case::Restart,
-            (Unreachable | Incomplete, _, Address) => Case::RefuseAddress,
-            (Unknown, _, _) => Case::RefuseChange,
-            (NotQueried | Unreachable | Incomplete | Expired, _, _) => Case::StartAlone,
-        }
+        let Some(row) = self.row() else { return Case::RefuseChange };
+        tracing::trace!(target: "decision_table", "member row {:02}: {:?}", row + 1, TABLE[row].3);
+        TABLE[row].3
     }
 }
 
@@ -208,47 +225,7 @@ impl Facts {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::Cluster::*;
-    use super::Config::{Address, Changed, Location, Same};
-    use super::Host::{Directory, Files, Lost, Nothing};
     use super::*;
-
-    /// A row of the table. An empty column matches any value.
-    type Row = (&'static [Cluster], &'static [Host], &'static [Config], Case);
-
-    /// The table. The first matching row wins.
-    const TABLE: [Row; 21] = [
-        (&[Restoring], &[], &[], Case::Restore),
-        (
-            &[NotQueried, NotBootstrapped, Bootstrapping, Incomplete],
-            &[Nothing],
-            &[],
-            Case::Bootstrap,
-        ),
-        (&[Unreachable, Expired, Unknown], &[Nothing], &[], Case::RefuseBootstrap),
-        (&[Awaiting], &[Nothing], &[], Case::StartAsListed),
-        (&[], &[Nothing], &[], Case::Join),
-        (&[], &[], &[Location], Case::Relocate),
-        (&[], &[Directory], &[Same], Case::Keep),
-        (&[], &[Directory], &[], Case::Write),
-        (&[NotBootstrapped], &[], &[], Case::Start),
-        (&[Bootstrapping], &[Files], &[], Case::Start),
-        (&[Bootstrapping], &[], &[Changed, Address], Case::Rebootstrap),
-        (&[Removed], &[], &[], Case::RecreateAndJoin),
-        (&[Voter, Learner], &[Lost], &[], Case::Rejoin),
-        (&[Learner], &[], &[Address], Case::Rejoin),
-        (&[NoQuorum], &[Lost], &[Changed, Address], Case::RefuseRebootstrap),
-        (&[Learner], &[], &[], Case::ResumeJoin),
-        (&[], &[], &[Same], Case::Keep),
-        (&[Voter, NoQuorum, Awaiting], &[], &[], Case::Restart),
-        (&[Unreachable, Incomplete], &[], &[Address], Case::RefuseAddress),
-        (&[Unknown], &[], &[], Case::RefuseChange),
-        (&[NotQueried, Unreachable, Incomplete, Expired], &[], &[], Case::StartAlone),
-    ];
-
-    fn fits<T: PartialEq>(column: &[T], fact: &T) -> bool {
-        column.is_empty() || column.contains(fact)
-    }
 
     #[test]
     fn every_combination_of_facts_is_in_the_table() {
@@ -258,11 +235,7 @@ mod tests {
         for &cluster in Cluster::ALL {
             for &(host, config) in rest.iter().flatten() {
                 let facts = Facts { cluster, host, config };
-                let row = TABLE.iter().position(|(clusters, hosts, configs, _)| {
-                    fits(clusters, &cluster) && fits(hosts, &host) && fits(configs, &config)
-                });
-                assert_eq!(row.map(|row| TABLE[row].3), Some(facts.case()), "{facts:?}");
-                used.extend(row);
+                used.insert(facts.row().unwrap_or_else(|| panic!("no row for {facts:?}")));
             }
         }
         assert_eq!(used.len(), TABLE.len(), "every row is reachable");

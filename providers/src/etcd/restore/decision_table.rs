@@ -78,7 +78,9 @@ impl RestoreAction {
             _ => Serving::Other,
         };
         let has_begun = record.is_some_and(|record| before.has_begun(record));
-        decide(earlier, given, serves, has_begun)
+        let action = decide(earlier, given, serves, has_begun);
+        tracing::trace!(target: "decision_table", "restore: {action:?}");
+        action
     }
 }
 

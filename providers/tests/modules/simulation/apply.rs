@@ -139,7 +139,7 @@ impl Run {
         let (is_complete, mut diagnostics) = (outcome.is_complete(), planned.diagnostics);
         let failed = outcome.failed.into_iter().map(|(_, why)| why);
         failed.chain(outcome.unhealthy).for_each(|why| diagnostics.push(why));
-        if is_complete && *options == PlanOptions::default() {
+        if is_complete && !planned.has_skipped && *options == PlanOptions::default() {
             let mut placements = self.desired.members.values();
             if !placements.any(|(host, _)| self.is_unreachable(*host)) {
                 self.applied = Some(self.desired.clone());
@@ -156,6 +156,7 @@ impl Run {
         // Errors first, because they matter most.
         let is_error = |d: &&Diagnostic| d.severity == Severity::Error;
         let (errors, others): (Vec<_>, Vec<_>) = result.diagnostics.iter().partition(is_error);
+        errors.iter().for_each(|error| super::coverage::count(format!("error: {}", error.summary)));
         let mut all = Diagnostics::default();
         let others = others.into_iter().filter(|d| d.next.is_some());
         errors.into_iter().chain(others).for_each(|d| all.push(d.clone()));

@@ -190,3 +190,36 @@ async fn restore_is_advised_when_a_removed_member_hides_the_loss_of_quorum() {
     })
     .await;
 }
+
+/// The cluster never had quorum, so an initial member without data simply starts again.
+#[tokio::test(start_paused = true)]
+async fn initial_member_that_loses_its_data_during_bootstrap_starts_again() {
+    scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            let blocked = super::super::outages::Outage::PeerPortBlocked;
+            (0..3).for_each(|host| run.begin_outage(host, blocked));
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.lose_data(0);
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_ne!(result.status, ApplyStatus::Refused, "{}", text(&result.diagnostics));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// `etcdctl member add` without `--learner` costs a single-member cluster its quorum.
+#[tokio::test(start_paused = true)]
+async fn voter_that_was_added_manually_starts_as_listed() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            run.simulation.add_by_hand("https://10.0.0.11:2380", false);
+            run.desired.members.insert("m1".to_owned(), placement(1));
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            assert_eq!(run.simulation.voters(), ["m0", "m1"]);
+            Ok(())
+        })
+    })
+    .await;
+}

@@ -228,3 +228,16 @@ async fn missing_restore_tool_is_found_before_anything_stops() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn restore_without_a_snapshot_refuses_a_cluster_with_quorum() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            let result = run.restore_from(None, FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Refused);
+            assert!(text(&result.diagnostics).contains("The cluster has quorum"));
+            Ok(())
+        })
+    })
+    .await;
+}
