@@ -16,12 +16,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::addr::{BlockAddr, ConfigAddr, InstanceAddr, Mode};
+use crate::addr::{BlockAddr, InstanceAddr, Mode};
 use crate::diag::Diagnostic;
-use crate::quorum::{
-    ClusterCondition, Member, MemberChange, Membership, ObservedCluster, ObservedMember,
-    ProbeResult, Turn,
-};
+use crate::plan::Verifier;
+use crate::quorum::{Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn};
 use crate::schema::Schema;
 use crate::value::Value;
 use crate::world::{Ask, Reply, Step};
@@ -396,62 +394,10 @@ pub trait DataSource: Send + Sync {
     ) -> Result<Value, Refusal>;
 }
 
-/// The planned result for one object, as a [`Rule`] sees it.
-#[derive(Debug)]
-pub struct Outcome<'a> {
-    /// The address of the object.
-    pub addr: &'a InstanceAddr,
-    /// The current object, or `None` if it will be created.
-    pub before: Option<&'a Value>,
-    /// The planned object, or `None` if it will be removed.
-    pub after: Option<&'a Value>,
-    /// The steps of the object's change. Empty if the plan does not change it.
-    pub steps: Vec<&'a Step>,
-    /// The object's dependencies, as recorded in the state.
-    pub depends_on: &'a BTreeSet<ConfigAddr>,
-    /// The cluster that the object is a member of, if the members were probed.
-    pub cluster: Option<&'a ObservedCluster>,
-}
-
-impl Outcome<'_> {
-    /// Returns true if this plan restores the member, along with its cluster, from a snapshot.
-    pub fn is_restored(&self) -> bool {
-        let status = self.cluster.map(|cluster| &cluster.condition);
-        self.after.is_some() && matches!(status, Some(ClusterCondition::Restoring(_)))
-    }
-
-    /// Returns true if the object is a member whose probe shows that it has data, even on a disk
-    /// that is not mounted. Its attributes may be outdated, as with `-refresh=false`.
-    pub fn probe_found_data(&self) -> bool {
-        let probe = self.cluster.and_then(|all| all.members.get(self.addr)?.probe.as_ref());
-        probe.is_some_and(|probe| *probe != ProbeResult::NoData)
-    }
-
-    /// Returns true if the cluster is running without this member, and the plan leaves it down.
-    pub fn stays_down(&self) -> bool {
-        let cluster = self.cluster.filter(|cluster| cluster.running().is_some());
-        let member = cluster.and_then(|cluster| cluster.members.get(self.addr));
-        self.steps.is_empty()
-            && member.is_some_and(|member| {
-                matches!(member.probe, None | Some(ProbeResult::NoData | ProbeResult::Down))
-            })
-    }
-}
-
-/// An invariant across several objects, including those outside a plan's scope. It is checked on
-/// the finished plan, so no command-line option can bypass it.
-pub trait Rule: Send + Sync {
-    /// Returns the resource types that the rule covers. Without such objects, the rule is skipped.
-    fn kinds(&self) -> &'static [&'static str];
-
-    /// Returns the plan's violations of the rule. `now` is in Unix seconds.
-    fn check(&self, objects: &[Outcome<'_>], now: i64) -> Vec<Diagnostic>;
-}
-
 /// All types that configurations can use.
 #[derive(Clone, Default)]
 pub struct Registry {
-    rules: Vec<Arc<dyn Rule>>,
+    pub(crate) verifier: Option<Verifier>,
     resources: BTreeMap<&'static str, Arc<dyn Resource>>,
     data: BTreeMap<&'static str, Arc<dyn DataSource>>,
 }
@@ -469,15 +415,10 @@ impl Registry {
         self
     }
 
-    /// Adds a rule about several objects.
-    pub fn rule(&mut self, rule: Arc<dyn Rule>) -> &mut Self {
-        self.rules.push(rule);
+    /// Sets the check that every finished plan must pass.
+    pub fn verifier(&mut self, verifier: Verifier) -> &mut Self {
+        self.verifier = Some(verifier);
         self
-    }
-
-    /// Returns the rules that every plan must satisfy.
-    pub fn rules(&self) -> &[Arc<dyn Rule>] {
-        &self.rules
     }
 
     /// Finds a resource type by name.

@@ -104,8 +104,8 @@ impl Attr {
         Attr { is_internal: true, ..self }
     }
 
-    /// Marks a volatile value, such as the health of a member. The resource type and its rules can
-    /// read it, but a difference is not a change.
+    /// Marks a volatile value, such as the health of a member. The resource type and the
+    /// verifier can read it, but a difference is not a change.
     pub fn volatile(self) -> Attr {
         self.bookkeeping().same_when(|_, _| true)
     }

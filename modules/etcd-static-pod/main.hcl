@@ -162,6 +162,7 @@ resource "etcd_static_pod" "member" {
   image                = local.image
   certificates_dir     = local.certificates_dir
   trusted_cas          = var.certificate_authorities
+  ca_certificate_pem   = local.ca_certificates
   data_dir             = local.data_dir
   client_port          = var.client_port
   peer_port            = var.peer_port

@@ -5,13 +5,10 @@ use std::sync::Arc;
 use quorate_engine::resource::Registry;
 
 use crate::etcd::release::EtcdReleaseData;
-use crate::etcd::{
-    BootstrapOnce, DestroysAdoptedCluster, EtcdCluster, EtcdService, EtcdStaticPod,
-    ForgottenMembers, KeepClientEndpoints, PeerCertificates, TrustedCa,
-};
+use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, verify};
 use crate::host;
-use crate::kubeadm::{EtcdInUse, KubeadmConfig, KubeadmExternalEtcd, KubeadmInit, KubeadmJoin};
-use crate::kubelet::{KubeletDropin, KubeletInUse};
+use crate::kubeadm::{KubeadmConfig, KubeadmExternalEtcd, KubeadmInit, KubeadmJoin};
+use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate};
 
 /// Lists every resource type and data source type.
@@ -30,14 +27,7 @@ pub fn registry() -> Registry {
         .resource(Arc::new(KubeadmExternalEtcd))
         .resource(Arc::new(KubeadmInit))
         .resource(Arc::new(KubeadmJoin::default()))
-        .rule(Arc::new(BootstrapOnce))
-        .rule(Arc::new(TrustedCa))
-        .rule(Arc::new(KeepClientEndpoints))
-        .rule(Arc::new(PeerCertificates))
-        .rule(Arc::new(ForgottenMembers))
-        .rule(Arc::new(DestroysAdoptedCluster))
-        .rule(Arc::new(EtcdInUse))
-        .rule(Arc::new(KubeletInUse));
+        .verifier(verify);
     registry
 }
 

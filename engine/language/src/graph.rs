@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use std::iter::successors;
 
 use petgraph::Direction;
-use petgraph::algo::kosaraju_scc;
+use petgraph::algo::{has_path_connecting, kosaraju_scc};
 use petgraph::graph::{DiGraph, NodeIndex};
 
 /// Nodes, identified by index, and their dependencies.
@@ -71,6 +71,11 @@ impl<N> Graph<N> {
     pub fn dependencies(&self, node: usize) -> impl Iterator<Item = usize> {
         let node = NodeIndex::new(node);
         self.inner.neighbors_directed(node, Direction::Incoming).map(NodeIndex::index)
+    }
+
+    /// Returns true if `node` is `on`, or depends on it directly or through other nodes.
+    pub fn depends_on(&self, node: usize, on: usize) -> bool {
+        has_path_connecting(&self.inner, NodeIndex::new(on), NodeIndex::new(node), None)
     }
 
     /// Returns the nodes that depend on a node.

@@ -11,6 +11,7 @@ mod planner;
 pub mod saved;
 mod schedule;
 mod targeting;
+mod verify;
 mod waves;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ pub use options::{Extent, Goal, PlanOptions, Refresh, Target};
 pub use planner::{Planning, Reader, Request, Source, make};
 pub use schedule::{Job, Schedule, schedule};
 pub(crate) use targeting::Targeting;
+pub use verify::{ScheduledObject, ScheduledPlan, Verifier};
 pub use waves::Waves;
 
 use crate::addr::{InstanceAddr, Mode};

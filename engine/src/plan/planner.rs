@@ -11,6 +11,7 @@ mod orphans;
 mod refresh;
 mod renewal;
 mod request;
+mod safety;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,6 +40,7 @@ use crate::value::{Type, Value};
 use crate::world::{Host, WorldError};
 use change::create_before_destroy;
 use members::{ClustersByMember, Turns};
+use safety::Scope;
 
 /// A plan together with the data needed to apply it.
 pub struct Planning {
@@ -82,12 +84,12 @@ pub struct Source {
 pub fn make(
     inputs: &Inputs,
     config_graph: &ConfigGraph,
-    state: &State,
+    recorded: &State,
     observed: &Observed,
     options: &PlanOptions,
     diagnostics: &mut Diagnostics,
 ) -> Result<Planning, Reported> {
-    let prior = Prior::recorded(&inputs.config, state, diagnostics)?;
+    let prior = Prior::recorded(&inputs.config, recorded, diagnostics)?;
     let prior = prior.renamed(&observed.renamed, &inputs.registry);
     observed.remarks.iter().for_each(|(_, remark)| diagnostics.push(remark.clone()));
     let machines = observed.machines(&inputs.registry);
@@ -121,13 +123,13 @@ pub fn make(
     let mut first = planner();
     let tables = first.changes(&prior, &reconnected, diagnostics)?;
     if first.plan.rollouts.is_empty() {
-        return first.finish(tables, diagnostics);
+        return first.finish(tables, recorded, diagnostics);
     }
     // Plan again: a member's steps depend on the membership at its position in the rollout.
     *diagnostics = before;
     let mut second = Planner { turns: first.turns(), ..planner() };
     let tables = second.changes(&prior, &reconnected, diagnostics)?;
-    second.finish(tables, diagnostics)
+    second.finish(tables, recorded, diagnostics)
 }
 
 struct Planner<'a> {
@@ -181,7 +183,12 @@ impl<'a> Planner<'a> {
             state,
             stored: state.objects.iter().collect(),
             observed,
-            clusters: members::observed_clusters(observed, state, &inputs.registry, options),
+            clusters: members::observed_clusters(
+                observed,
+                state,
+                &inputs.registry,
+                (options, targeting),
+            ),
             turns: Turns::default(),
             options,
             targeting,
@@ -238,13 +245,14 @@ impl<'a> Planner<'a> {
     fn finish(
         mut self,
         tables: Tables,
+        recorded: &State,
         diagnostics: &mut Diagnostics,
     ) -> Result<Planning, Reported> {
         // If members must be probed first, these checks run on the second plan.
-        if self.observed.members.is_some() || self.unprobed().is_empty() {
+        let is_final = self.observed.members.is_some() || self.unprobed().is_empty();
+        if is_final {
             self.refuse_unprobed(diagnostics);
             self.check_clocks(diagnostics);
-            self.check_rules(diagnostics);
         }
         self.order_after_deposed();
         self.order_after_moved();
@@ -255,8 +263,15 @@ impl<'a> Planner<'a> {
         diagnostics.reported()?;
         let unprobed = self.unprobed();
         let (clusters, assumed) = self.affected_clusters();
-        let Planner { plan, sources, removed_before, .. } = self;
-        Ok(Planning { plan, tables, sources, unprobed, removed_before, clusters, assumed })
+        let Planner { plan, sources, removed_before, inputs, config_graph, state, .. } = self;
+        let planning =
+            Planning { plan, tables, sources, unprobed, removed_before, clusters, assumed };
+        if is_final {
+            let scope = Scope { inputs, config_graph, recorded, state, visited: &self.visited };
+            let findings = scope.verify(&planning, &self.clusters);
+            findings.into_iter().for_each(|finding| diagnostics.push(finding));
+        }
+        diagnostics.reported().map(|()| planning)
     }
 
     fn push(&mut self, object: PlannedObject, source: Source) {

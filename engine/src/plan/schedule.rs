@@ -20,7 +20,7 @@ use crate::state::State;
 use crate::value::Text;
 
 /// A job of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Job {
     /// Reevaluate a variable, local or output that was unknown, by node and module instance.
     Value(usize, usize),

@@ -29,7 +29,7 @@ pub(crate) use restore::{excluded_by, predates_restore};
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
 pub(crate) use topology::block_of;
 pub use topology::{
-    Identity, ListEntry, MemberId, MembershipOf, group_into_clusters, match_members,
+    ListEntry, MemberId, MemberIdentity, MembershipOf, group_into_clusters, match_members,
 };
 
 /// A running cluster, as reported by its members.

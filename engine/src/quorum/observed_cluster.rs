@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::topology::{Identity, ListEntry, MemberId, MembershipOf, match_members};
+use super::topology::{ListEntry, MemberId, MemberIdentity, MembershipOf, match_members};
 use super::{Cluster, Member, Restore};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
@@ -219,7 +219,7 @@ pub struct ObservedCluster {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberReport {
     /// The member that was probed.
-    pub identity: Identity,
+    pub identity: MemberIdentity,
     /// The probe result, or `None` if the host was unreachable.
     pub probe: Option<ProbeResult>,
 }
@@ -261,9 +261,9 @@ impl ObservedCluster {
         mut members: BTreeMap<InstanceAddr, ObservedMember>,
         membership: &MembershipOf<'_>,
     ) -> ObservedCluster {
-        let identified = members
-            .iter_mut()
-            .filter_map(|(addr, member)| Some((Identity::of(member, membership(addr)?)?, member)));
+        let identified = members.iter_mut().filter_map(|(addr, member)| {
+            Some((MemberIdentity::of(member, membership(addr)?)?, member))
+        });
         let mut identified: Vec<_> = identified.collect();
         // The cluster does not wait for a member that never started and is being removed.
         let awaited = identified.iter().filter(|(_, member)| {

@@ -172,10 +172,10 @@ fn view(own: &str, leader: &str, members: &str) -> Option<ProbeResult> {
 
 fn condition(reports: &[(&str, Option<ProbeResult>)]) -> ClusterCondition {
     let reports = reports.iter().map(|(name, probe)| MemberReport {
-        identity: Identity {
+        identity: MemberIdentity {
             name: (*name).into(),
             stored_url: Some((*name).into()),
-            ..Identity::default()
+            ..MemberIdentity::default()
         },
         probe: probe.clone(),
     });
@@ -328,7 +328,7 @@ fn objects_match_by_id_then_name_then_peer_url() {
         let [id, stored_url, desired_url] =
             [id, stored, desired].map(|text| (!text.is_empty()).then(|| Text::from(text)));
         let id = id.map(|member_id| MemberId { cluster_id: "c".into(), member_id });
-        Identity { id, name: name.into(), stored_url, desired_url }
+        MemberIdentity { id, name: name.into(), stored_url, desired_url }
     };
     let entry = |text| {
         let [id, name, peer_url] = parts(text);
@@ -343,7 +343,7 @@ fn objects_match_by_id_then_name_then_peer_url() {
         ("a name outranks a URL", "c", "/a/u /b/v", "1/b/u 2/x/w", [Some(1), None]),
         ("the state outranks a new object", "c", "/a/+v /a/u", "1/a/u 2/x/w", [Some(1), None]),
     ] {
-        let objects: Vec<Identity> = objects.split(' ').map(object).collect();
+        let objects: Vec<MemberIdentity> = objects.split(' ').map(object).collect();
         let entries: Vec<ListEntry<'_>> = entries.split(' ').map(entry).collect();
         assert_eq!(match_members(&objects, cluster, &entries), expected, "{case}");
     }

@@ -24,7 +24,7 @@ pub struct MemberId {
 
 /// What the state and the configuration know about which member an object is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Identity {
+pub struct MemberIdentity {
     /// The IDs in the state.
     pub id: Option<MemberId>,
     /// The name in the state, or else in the configuration. Empty if it is unknown.
@@ -68,14 +68,14 @@ enum Evidence {
     DesiredUrl,
 }
 
-impl Identity {
+impl MemberIdentity {
     /// Returns the identity of an object, or `None` if its name or address is not known yet.
-    pub fn of(member: &ObservedMember, membership: &dyn Membership) -> Option<Identity> {
+    pub fn of(member: &ObservedMember, membership: &dyn Membership) -> Option<MemberIdentity> {
         let [stored, desired] = [&member.stored, &member.desired]
             .map(|attrs| attrs.as_ref().and_then(|attrs| membership.member_key(attrs)));
         let name = if member.stored.is_some() { &stored } else { &desired }.as_ref()?.name.clone();
         let [stored_url, desired_url] = [stored, desired].map(|key| Some(key?.peer_url));
-        Some(Identity { id: member.id.clone(), name, stored_url, desired_url })
+        Some(MemberIdentity { id: member.id.clone(), name, stored_url, desired_url })
     }
 
     /// Returns true if the object belongs to this cluster, by its recorded ID or its peer URL.
@@ -101,7 +101,7 @@ impl Identity {
 /// Matches the objects of one cluster with the entries of its member list, one to one. Returns the
 /// index of each entry's object.
 pub fn match_members<'o>(
-    objects: impl IntoIterator<Item = &'o Identity>,
+    objects: impl IntoIterator<Item = &'o MemberIdentity>,
     cluster_id: &str,
     entries: &[ListEntry<'_>],
 ) -> Vec<Option<usize>> {

@@ -5,8 +5,8 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate_engine::quorum::{
-    Cluster, ClusterCondition, MemberChange, MemberChangeKind, MemberReport, ProbeResult,
-    UnsafeChange,
+    Cluster, ClusterCondition, MemberChange, MemberChangeKind, MemberIdentity, MemberReport,
+    ProbeResult, UnsafeChange,
 };
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::value::Text;
@@ -417,7 +417,7 @@ fn member_report(pair: &[Reply]) -> MemberReport {
     };
     let own = view.members.iter().find(|member| member.id == view.member_id);
     let name = own.map_or_else(|| view.member_id.clone(), |own| own.name.clone());
-    let identity = quorate_engine::quorum::Identity { name, ..Default::default() };
+    let identity = MemberIdentity { name, ..Default::default() };
     MemberReport { identity, probe: Some(ProbeResult::Responding(view)) }
 }
 

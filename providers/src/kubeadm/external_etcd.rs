@@ -42,7 +42,7 @@ const QUERIES_PER_NODE: usize = 5;
 
 record! {
     /// A host with an API server.
-    pub(super) struct ControlPlane {
+    pub(crate) struct ControlPlane {
         host: ManagedHost,
         address: Option<String>,
     }
@@ -50,7 +50,7 @@ record! {
 
 attributes! {
     /// The etcd used by a kubeadm cluster.
-    pub(super) struct UsedEtcd {
+    pub(crate) struct UsedEtcd {
         /// The control plane nodes by name. Each is an object with the node's `host` and its
         /// `address`, which may be null if the node never runs a member.
         required control_planes: BTreeMap<String, ControlPlane>,
@@ -371,7 +371,7 @@ impl UsedEtcd {
     }
 
     /// Returns true if any member runs on a control plane node.
-    pub(super) fn has_members(&self) -> bool {
+    pub(crate) fn has_members(&self) -> bool {
         self.control_planes.values().any(|node| self.has_member_on(node))
     }
 

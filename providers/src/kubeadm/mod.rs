@@ -4,7 +4,6 @@ mod api_client;
 pub mod api_servers;
 mod ca_key;
 mod config;
-mod etcd_in_use;
 mod external_etcd;
 mod init;
 mod join;
@@ -13,7 +12,8 @@ mod restart;
 
 pub use api_client::ApiServerCall;
 pub use config::KubeadmConfig;
-pub use etcd_in_use::EtcdInUse;
 pub use external_etcd::KubeadmExternalEtcd;
+pub(crate) use external_etcd::UsedEtcd;
 pub use init::KubeadmInit;
 pub use join::KubeadmJoin;
+pub(crate) use node::MANIFEST as API_SERVER_MANIFEST;

@@ -22,7 +22,7 @@ const KUBELET: &str = "kubelet.service";
 pub(super) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 pub(super) const API_SERVER: &str = "kube-apiserver";
 /// The path of the API server's manifest.
-pub(super) const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 /// Where `quorate restore` moves the manifest to stop the API server, which must then stay stopped.
 pub(super) const STOPPED: &str = "/etc/kubernetes/kube-apiserver.yaml.stopped";
 /// The control plane's static pod manifests.

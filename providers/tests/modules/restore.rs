@@ -201,10 +201,18 @@ async fn two_clusters_in_one_module_are_selected_by_block() {
     let (mut state, registry) = (bench.lock().state().clone(), registry());
     let stored = serde_json::to_string(&state.objects).unwrap();
     let events = stored.replace("etcd_static_pod.member", "etcd_static_pod.events");
-    let events: BTreeMap<_, _> =
-        serde_json::from_str(&events.replace("10.0.0.", "10.9.0.")).unwrap();
+    let events =
+        events.replace("10.0.0.", "10.9.0.").replace(r#""cluster_id":""#, r#""cluster_id":"e"#);
+    let siblings =
+        events.replace(r#"etcd_static_pod.events[\""#, r#"etcd_static_pod.member[\"events-"#);
+    let [events, siblings] =
+        [events, siblings].map(|all| serde_json::from_str::<BTreeMap<_, _>>(&all).unwrap());
     let find = |state: &_, target: &str| find_cluster(state, &registry, &[target.parse().unwrap()]);
     assert_eq!(find(&state, "module.etcd").unwrap().name.to_string(), "module.etcd");
+    let mut one_block = state.clone();
+    one_block.objects.extend(siblings);
+    let refused = find(&one_block, "module.etcd.etcd_static_pod.member").err().unwrap();
+    assert!(refused.detail.contains("contains more than one cluster"), "{}", refused.detail);
     state.objects.extend(events);
     assert_eq!(find(&state, "module.etcd").err().unwrap().summary, "Multiple clusters");
     let block = "module.etcd.etcd_static_pod.events";

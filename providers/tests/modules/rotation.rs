@@ -80,3 +80,22 @@ async fn expired_ca_is_rotated_in_one_step() {
     assert_eq!(simulation.voters(), NAMES);
     assert_eq!(bench.plan(&trusting("\"next\"")).await.changes, [""; 0]);
 }
+
+/// The members record the CAs that they have loaded, so they restart although no name changes.
+#[tokio::test(start_paused = true)]
+async fn expired_ca_is_replaced_under_its_own_name() {
+    let (fakes, simulation) = simulated();
+    ALL.iter().for_each(|(name, _)| drop(healthy_host(&fakes, name)));
+    let mut bench = Bench::with(Hosts::with_fakes(fakes));
+    let hcl = hcl(&ALL[..3], "");
+    bench.apply(&hcl).await;
+    bench.advance_clock(11 * 365 * 86_400);
+    simulation.set_time(bench.env.now);
+    let started = simulation.started();
+    let replace = ["module.etcd.pki_ca.this[\"etcd-ca\"]".parse().unwrap()].into();
+    let options = PlanOptions { replace, ..PlanOptions::default() };
+    let (_, outcome) = bench.attempt(&hcl, options, true).await.unwrap();
+    assert!(outcome.as_ref().unwrap().is_complete(), "{outcome:?}");
+    assert_eq!(simulation.started(), started + 3);
+    assert_eq!(bench.plan(&hcl).await.changes, [""; 0]);
+}

@@ -1,5 +1,5 @@
-//! Checks a plan as a whole: `moved` blocks, imports, provider rules, and addresses given on the
-//! command line.
+//! Checks a plan as a whole: `moved` blocks, imports, clocks, and addresses given on the command
+//! line.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -13,10 +13,8 @@ use crate::evaluation::Evaluator;
 use crate::plan::{Change, Extent, Goal, PlanOptions, PlannedObject, Target, import};
 use crate::quorum::ClusterCondition;
 use crate::refactor::{self, Prior};
-use crate::resource::{Outcome, Rule};
 use crate::state::State;
 use crate::suggest::did_you_mean;
-use crate::value::Value;
 
 /// The maximum number of instances to suggest.
 const MAX_SUGGESTIONS: usize = 5;
@@ -190,51 +188,6 @@ impl Planner<'_> {
         if let Some(refusal) = self.observed.clock_skew.refusal(|host| hosts.contains(host)) {
             diagnostics.push(refusal);
         }
-    }
-
-    /// Checks the provider rules. Objects outside the plan's scope are included as unchanged.
-    pub(super) fn check_rules(&self, diagnostics: &mut Diagnostics) {
-        let imported = self.plan.objects.iter().filter(|object| object.change.before().is_some());
-        let existing = self.state.objects.keys().chain(imported.map(|object| &object.addr));
-        let existing: BTreeSet<&str> = existing.map(|addr| &*addr.block.kind).collect();
-        for rule in self.inputs.registry.rules() {
-            if rule.kinds().iter().any(|kind| existing.contains(kind)) {
-                self.check_rule(&**rule, diagnostics);
-            }
-        }
-    }
-
-    fn check_rule(&self, rule: &dyn Rule, diagnostics: &mut Diagnostics) {
-        let none = BTreeSet::new();
-        let is_of = |addr: &InstanceAddr| rule.kinds().contains(&&*addr.block.kind);
-        let out_of_scope: Vec<(&InstanceAddr, Value)> = (self.state.objects.iter())
-            .filter(|(addr, _)| is_of(addr) && !self.visited.contains(*addr))
-            .filter_map(|(addr, stored)| Some((addr, stored.value(addr, &self.inputs.registry)?)))
-            .collect();
-        let depends_on =
-            |addr: &InstanceAddr| self.stored.get(addr).map_or(&none, |stored| &*stored.depends_on);
-        let cluster = |addr: &InstanceAddr| self.clusters.get(addr).map(|cluster| &**cluster);
-        // An object of any type may write a file and so break a rule.
-        let planned = self.plan.objects.iter().map(|object| Outcome {
-            addr: &object.addr,
-            before: object.change.before(),
-            after: object.change.after(),
-            steps: object.change.steps(),
-            depends_on: depends_on(&object.addr),
-            cluster: cluster(&object.addr),
-        });
-        let unchanged = out_of_scope.iter().map(|(addr, value)| Outcome {
-            addr,
-            before: Some(value),
-            after: Some(value),
-            steps: Vec::new(),
-            depends_on: depends_on(addr),
-            // A restore does not affect the members that it excludes.
-            cluster: cluster(addr).filter(|cluster| cluster.running().is_some()),
-        });
-        let outcomes: Vec<Outcome<'_>> = planned.chain(unchanged).collect();
-        let broken = rule.check(&outcomes, self.inputs.now);
-        broken.into_iter().for_each(|broken| diagnostics.push(broken));
     }
 }
 

@@ -10,11 +10,11 @@ use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
 use crate::observed::Observed;
-use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
+use crate::plan::{Change, Goal, PlanOptions, PlannedObject, Targeting};
 use crate::quorum::{
-    ChangePhase, ChangeRef, Cluster, ClusterCondition, Identity, ListEntry, Member, MemberChange,
-    MemberChangeKind, MembershipOf, ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn,
-    UnsafeChange, excluded_by, group_into_clusters, predates_restore,
+    ChangePhase, ChangeRef, Cluster, ClusterCondition, ListEntry, Member, MemberChange,
+    MemberChangeKind, MemberIdentity, MembershipOf, ObservedCluster, ObservedMember, ProbeResult,
+    Rollout, Turn, UnsafeChange, excluded_by, group_into_clusters, predates_restore,
 };
 use crate::resource::{Registry, Resource};
 use crate::state::State;
@@ -34,7 +34,7 @@ pub(super) fn observed_clusters(
     observed: &Observed,
     state: &State,
     registry: &Registry,
-    options: &PlanOptions,
+    (options, targeting): (&PlanOptions, &Targeting),
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
     let mut by_executable: BTreeMap<&str, BTreeMap<InstanceAddr, ObservedMember>> = BTreeMap::new();
@@ -62,6 +62,10 @@ pub(super) fn observed_clusters(
             let is_selected = cluster.members.keys().any(|addr| options.selects(addr));
             if let Some(restore) = options.restore.as_ref().filter(|_| is_selected) {
                 cluster.condition = ClusterCondition::Restoring(restore.clone());
+                // The restored cluster must not list a member that the plan skips.
+                let skipped =
+                    cluster.members.iter_mut().filter(|(addr, _)| !targeting.covers(addr));
+                skipped.for_each(|(_, member)| member.probe = None);
             }
             if is_selected {
                 cluster.rejoin = rejoining(&cluster, options, &membership);
@@ -85,8 +89,9 @@ fn returning(
     registry: &Registry,
 ) -> BTreeMap<InstanceAddr, Text> {
     let all = || observed.members.iter().flatten();
-    let identity = |addr, member| Identity::of(member, registry.membership(addr)?);
-    let known: Vec<Identity> = all().filter_map(|(addr, member)| identity(addr, member)).collect();
+    let identity = |addr, member| MemberIdentity::of(member, registry.membership(addr)?);
+    let known: Vec<MemberIdentity> =
+        all().filter_map(|(addr, member)| identity(addr, member)).collect();
     let members = all().filter_map(|(addr, peer)| {
         let record = excluded_by(state, registry, addr, peer.desired.as_ref()?)?;
         let is_previous = match peer.probe.as_ref()? {

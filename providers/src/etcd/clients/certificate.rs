@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::etcd::restore::Cluster;
 use crate::etcd::runner;
-use crate::etcd::safety::peer_certificates::PEER_NAME;
+use crate::etcd::safety::PEER_NAME;
 use crate::etcd::topology::probe;
 use crate::tls::bundle;
 use crate::{attrs, pki};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{Identity, ListEntry, MemberId, match_members};
+use quorate_engine::quorum::{ListEntry, MemberId, MemberIdentity, match_members};
 use quorate_engine::resource::Registry;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
@@ -45,7 +45,7 @@ pub struct MemberHost {
     /// The member's name, or the host's name if the member is not in the state.
     pub(crate) name: String,
     /// What the state knows about the member's identity.
-    identity: Identity,
+    identity: MemberIdentity,
     /// The names of all configured members of its cluster, as of the last apply.
     pub(crate) peers: BTreeSet<String>,
     /// The member's client URL, or `None` if it must be discovered on the host.
@@ -291,7 +291,7 @@ impl MemberHost {
         MemberHost {
             host,
             name,
-            identity: Identity::default(),
+            identity: MemberIdentity::default(),
             peers: BTreeSet::new(),
             endpoint: None,
             credentials,
@@ -512,7 +512,9 @@ async fn query_host(
     let best = lists.max_by_key(|list| (list.is_ok(), list != &api::members(None)));
     let list = best.unwrap_or_else(|| api::members(None));
     let certificates = expiries(&member_host.certificates, files);
-    if let Some(list) = list.as_ref().ok().filter(|_| member_host.identity == Identity::default()) {
+    if let Some(list) =
+        list.as_ref().ok().filter(|_| member_host.identity == MemberIdentity::default())
+    {
         let (cluster_id, member_id) = (&*list.header.cluster_id, &*list.header.member_id);
         member_host.identity.id =
             Some(MemberId { cluster_id: cluster_id.into(), member_id: member_id.into() });

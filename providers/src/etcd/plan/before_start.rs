@@ -3,7 +3,7 @@
 use quorate_engine::resource::{PlanRequest, Planned};
 use quorate_engine::world::{Host, Op, Step, UnitVerb};
 
-use super::{membership, upgrade};
+use super::upgrade;
 use crate::attrs;
 use crate::etcd::runner::systemd;
 use crate::host::files;

@@ -12,7 +12,7 @@ use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Expect, Host, Op, Query, Step};
 
-use super::{MemberPlan, Prior, membership, plain, wanted_files};
+use super::{MemberPlan, Prior, plain, wanted_files};
 use crate::attrs;
 use crate::etcd::runner::{self, Runner, RunnerKind, StartupFile, bootstrap_guard};
 use crate::etcd::spec::data_dir::Data;

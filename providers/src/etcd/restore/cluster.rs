@@ -123,7 +123,10 @@ pub fn find(state: &State, registry: &Registry, targets: &[Target]) -> Result<Cl
         }
     }
     clusters.retain(|name, _| wanted.contains(name));
-    if let Some(name) = wanted.iter().find(|name| recorded[*name].len() > 1) {
+    // A restore onto other hosts leaves the previous members in the state until it has finished.
+    let is_shared =
+        |name: &&String| recorded[*name].len() > 1 && !state.restores.contains_key(&***name);
+    if let Some(name) = wanted.iter().find(is_shared) {
         let detail = format!("{name} contains more than one cluster. Nothing was changed.");
         let help = "Move the members of each cluster to a resource block of their own.";
         return Err(Diagnostic::error("Multiple clusters", detail).help(help));

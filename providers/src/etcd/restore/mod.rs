@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{Identity, RestoreRecord, host_address};
+use quorate_engine::quorum::{MemberIdentity, RestoreRecord, host_address};
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, WantContent, WorldError};
@@ -73,7 +73,7 @@ pub struct KnownMember {
     pub host: Host,
     /// The member's client URL.
     pub client_url: String,
-    identity: Identity,
+    identity: MemberIdentity,
     /// The address of the member's host.
     address: Text,
     release: Option<EtcdRelease>,

@@ -15,7 +15,7 @@ use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::spec::flags::EtcdMember;
-use crate::etcd::spec::member::{Inputs, Lifecycle};
+use crate::etcd::spec::member::{Inputs, Lifecycle, LoadedCas};
 use crate::host::keep_existing::KeepExistingConfig;
 use crate::host::{files, steps};
 use crate::transport::connection::connection_type;
@@ -199,7 +199,8 @@ pub(crate) fn schema(
 ) -> Schema {
     let host = Attr::required("host", connection_type(), "The host, a `data.host`.");
     let inputs = Inputs::schema().into_iter().filter(|attr| !without.contains(&attr.name));
-    let attrs = [host].into_iter().chain(inputs).chain(own).chain(Lifecycle::schema());
+    let attrs = [host].into_iter().chain(inputs).chain(LoadedCas::schema()).chain(own);
+    let attrs = attrs.chain(Lifecycle::schema());
     let attrs = attrs.chain(KeepExistingConfig::schema());
     Schema::new(kind, version, doc, attrs.chain(files::file_attrs()).collect())
 }

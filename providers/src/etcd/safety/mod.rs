@@ -1,8 +1,47 @@
-//! Rules that check a whole plan and refuse unsafe changes.
+//! Verifies a finished plan against the invariants of a running cluster.
+//!
+//! [`Model::of`] reduces a plan to the processes of one cluster and the [`effect::Effect`]s on
+//! them. Each invariant requires only that the plan leaves the cluster no worse than before, so
+//! that a degraded cluster can be repaired. Version compatibility is checked while a member is
+//! planned (`plan/upgrade.rs`), because it also decides the member's steps.
 
-pub(super) mod bootstrap_once;
-pub(super) mod ca_rotation;
-pub(super) mod client_endpoints;
-pub(super) mod peer_certificates;
-pub(super) mod unmanaged;
-pub(super) mod untracked_members;
+mod data;
+mod effect;
+mod handshakes;
+mod in_use;
+mod model;
+mod one_cluster;
+mod process;
+mod quorum;
+mod refusals;
+#[cfg(test)]
+mod tests;
+mod warnings;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::ScheduledPlan;
+
+pub(crate) use self::handshakes::PEER_NAME;
+use self::model::Model;
+
+/// Returns the violation of an invariant, if there is one.
+type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
+
+/// The invariants. The first violation is reported, because it often causes the later ones.
+const INVARIANTS: [Invariant; 6] = [
+    one_cluster::check,
+    in_use::check_files,
+    handshakes::check,
+    in_use::check_endpoints,
+    data::check,
+    quorum::check,
+];
+
+/// Returns, for each cluster, the first violated invariant, or else the warnings about the plan.
+pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
+    let check = |model: &Model<'_>| match INVARIANTS.iter().find_map(|check| check(model)) {
+        Some(violation) => vec![violation],
+        None => warnings::all(model),
+    };
+    Model::of(plan, &model::Index::of(plan)).iter().flat_map(check).collect()
+}

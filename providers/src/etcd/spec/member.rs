@@ -12,13 +12,14 @@ use super::data_dir::Data;
 use super::flags::{Arg, EtcdImage, EtcdMember, POD_NAME, Peer, Ports};
 use super::lint;
 use crate::attrs;
-use crate::attrs::typed::{self, Names, attributes};
+use crate::attrs::typed::{self, Given, Names, attributes};
 use crate::host::facts::Facts;
 use crate::kube::kubelet::MANIFESTS_DIR;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kube::version::KubernetesVersion;
 use crate::lint::{Finding, about};
 use crate::rules::{no_lines, no_path, no_subdomain, no_variables};
+use crate::tls::bundle;
 
 attributes! {
     /// The attributes that describe a member.
@@ -57,6 +58,22 @@ attributes! {
         optional extra_envs: BTreeMap<String, String> [validated_by(no_variables).may_be_sensitive()] = [],
         /// The flags in `extra_args` that are allowed to override other attributes.
         optional override_flags: Vec<String> [unordered()] = [],
+    }
+}
+
+attributes! {
+    /// The CA bundle that a member loaded when it last started.
+    pub(crate) struct LoadedCas {
+        /// The content of the member's CA file. It records which CAs the process has loaded, so
+        /// that no certificate is issued by another. A change of the CAs restarts the member.
+        optional ca_certificate_pem: Given<Option<String>> [bookkeeping().same_when(has_same_cas)] = None,
+    }
+}
+
+impl LoadedCas {
+    /// Returns the bundle, if it is recorded and known.
+    pub fn text(object: &Value) -> Option<&str> {
+        attrs::text(object, Names::<LoadedCas>::ca_certificate_pem)
     }
 }
 
@@ -199,16 +216,28 @@ fn trusts_same(a: &Value, b: &Value) -> bool {
     a == b || (a.len() + b.len() == 1)
 }
 
+/// Returns true if two bundles have the same digest, which ignores the order of the CAs.
+fn has_same_cas(a: &Value, b: &Value) -> bool {
+    let [a, b] = [a, b].map(|pem| pem.as_str().and_then(bundle::digest));
+    a.is_some() && a == b
+}
+
 /// Returns the marker that makes the runner restart a member when its trusted CAs change. A member
 /// whose CAs never changed has no marker, so its manifest stays identical to kubeadm's.
 pub(crate) fn restarted_for(prior: &Value, wanted: &Value) -> Option<String> {
-    let [before, after] = [prior, wanted].map(|object| object.attr(Names::<Inputs>::trusted_cas));
-    if before.zip(after).is_none_or(|(before, after)| trusts_same(before, after)) {
-        return Lifecycle::of(prior).restarted_for();
-    }
     let mut names = Inputs::of(wanted).trusted_cas()?;
     names.sort_unstable();
-    Some(names.join(","))
+    let [before, after] = [prior, wanted].map(|object| object.attr(Names::<Inputs>::trusted_cas));
+    if before.zip(after).is_some_and(|(before, after)| !trusts_same(before, after)) {
+        return Some(names.join(","));
+    }
+    // A CA was replaced under its name. The new one is unknown if this plan creates it.
+    let pem = Names::<LoadedCas>::ca_certificate_pem;
+    let is_replaced = !attrs::is_empty(wanted, pem) && !attrs::same(prior, wanted, &[pem]);
+    match LoadedCas::text(prior).filter(|_| is_replaced).and_then(bundle::digest) {
+        Some(previous) => Some(format!("{},after-{previous:.8}", names.join(","))),
+        None => Lifecycle::of(prior).restarted_for(),
+    }
 }
 
 /// The name of the member's pod and, with `.yaml`, of its manifest.

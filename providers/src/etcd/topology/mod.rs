@@ -1,3 +1,4 @@
-//! Identifies a member and its cluster by probing the host.
+//! Finds what identifies a member and its clients. The engine's `quorum::topology` matches them.
 
+pub(super) mod clients;
 pub(super) mod probe;

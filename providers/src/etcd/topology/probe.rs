@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::quorum::{Identity, MemberKey, MemberView, ProbeResult};
+use quorate_engine::quorum::{MemberIdentity, MemberKey, MemberView, ProbeResult};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Query, Reply, WantContent};
 
@@ -34,11 +34,11 @@ pub(crate) fn member_key(object: &Value) -> Option<MemberKey> {
 }
 
 /// Returns the identity of a member object in the state, without its recorded IDs.
-pub(crate) fn identity(object: &Value) -> Identity {
-    member_key(object).map_or_else(Identity::default, |key| Identity {
+pub(crate) fn identity(object: &Value) -> MemberIdentity {
+    member_key(object).map_or_else(MemberIdentity::default, |key| MemberIdentity {
         name: key.name,
         stored_url: Some(key.peer_url),
-        ..Identity::default()
+        ..MemberIdentity::default()
     })
 }
 

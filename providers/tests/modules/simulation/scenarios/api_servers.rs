@@ -165,3 +165,23 @@ async fn destroying_a_member_does_not_drop_api_servers_from_state() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn cluster_is_not_destroyed_under_running_api_servers() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.add_control_planes(7..9).await?;
+            assert_refused(run, Goal::Destroy.into(), "run `kubeadm reset`").await?;
+            for host in 7..9 {
+                run.hosts[host]
+                    .world()
+                    .files
+                    .remove(quorate_providers::etcd::simulation::API_SERVER);
+            }
+            let destroyed = run.bench.attempt(&run.hcl(), Goal::Destroy.into(), true).await?;
+            assert!(destroyed.1.unwrap().is_complete());
+            Ok(())
+        })
+    })
+    .await;
+}

@@ -1,0 +1,89 @@
+//! Passes the finished plan to the provider's safety verifier.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::Planning;
+use super::members::ClustersByMember;
+use crate::addr::InstanceAddr;
+use crate::config_graph::ConfigGraph;
+use crate::diag::Diagnostic;
+use crate::evaluation::Inputs;
+use crate::plan::{Job, ScheduledObject, ScheduledPlan, schedule};
+use crate::quorum::{ObservedCluster, ObservedMember, group_into_clusters};
+use crate::resource::Registry;
+use crate::state::State;
+use crate::value::Value;
+
+/// What a plan was made from.
+pub(super) struct Scope<'a> {
+    pub inputs: &'a Inputs,
+    pub config_graph: &'a ConfigGraph,
+    /// The state as it was read.
+    pub recorded: &'a State,
+    /// The state after all moves and renames.
+    pub state: &'a State,
+    /// The objects that the plan covers.
+    pub visited: &'a FxHashSet<InstanceAddr>,
+}
+
+impl Scope<'_> {
+    /// Returns the verifier's errors and warnings.
+    pub fn verify(&self, planning: &Planning, clusters: &ClustersByMember) -> Vec<Diagnostic> {
+        let Scope { inputs, config_graph, recorded, state, visited } = self;
+        let registry = &inputs.registry;
+        let Some(verifier) = registry.verifier.filter(|_| !planning.plan.is_no_op()) else {
+            return Vec::new();
+        };
+        let skipped = state.objects.iter().filter(|(addr, _)| !visited.contains(*addr));
+        let skipped =
+            skipped.filter_map(|(addr, stored)| Some((addr, stored.value(addr, registry)?)));
+        let skipped: Vec<(&InstanceAddr, Value)> = skipped.collect();
+        let planned = planning.plan.objects.iter().enumerate();
+        let planned = planned.map(|(index, object)| ScheduledObject::planned(index, object));
+        let unchanged =
+            skipped.iter().map(|(addr, object)| ScheduledObject::unchanged(addr, object));
+        let mut objects: Vec<_> = planned.chain(unchanged).collect();
+        for object in &mut objects {
+            object
+                .depends_on
+                .extend(state.objects.get(object.addr).iter().flat_map(|of| &*of.depends_on));
+        }
+        let jobs = LazyCell::new(|| {
+            let graph = schedule(planning, config_graph, &inputs.config, recorded).ok()?.graph;
+            let nodes: FxHashMap<Job, usize> =
+                (0..graph.len()).map(|at| (*graph.get(at), at)).collect();
+            Some((graph, nodes))
+        });
+        // A plan that cannot be scheduled is never applied, and the caller reports why.
+        let precedes = |first, then| {
+            let Some((graph, nodes)) = &*jobs else { return true };
+            nodes
+                .get(&then)
+                .zip(nodes.get(&first))
+                .is_some_and(|(job, on)| graph.depends_on(*job, *on))
+        };
+        let clusters = all_clusters(&objects, clusters, registry);
+        verifier(&ScheduledPlan { objects, clusters, precedes: &precedes, now: inputs.now })
+    }
+}
+
+/// Returns the probed clusters, and those that the remaining member objects form.
+fn all_clusters(
+    objects: &[ScheduledObject<'_>],
+    probed: &ClustersByMember,
+    registry: &Registry,
+) -> Vec<Arc<ObservedCluster>> {
+    let members = objects.iter().filter(|object| registry.membership(object.addr).is_some());
+    let unprobed = members.filter(|object| !probed.contains_key(object.addr)).map(|object| {
+        let (stored, desired) = (object.before.cloned(), object.after.cloned());
+        (object.addr.clone(), ObservedMember { stored, desired, ..ObservedMember::default() })
+    });
+    let unprobed = group_into_clusters(&unprobed.collect(), &|addr| registry.membership(addr));
+    let probed: BTreeMap<_, _> =
+        probed.values().map(|one| (one.members.keys().next(), one)).collect();
+    probed.into_values().cloned().chain(unprobed.into_iter().map(Arc::new)).collect()
+}

@@ -1,0 +1,81 @@
+//! The finished plan and its schedule, as a provider's safety verifier sees them.
+
+use std::sync::Arc;
+
+use super::{Change, Job, PlannedObject};
+use crate::addr::{ConfigAddr, InstanceAddr};
+use crate::diag::Diagnostic;
+use crate::quorum::{MemberChange, ObservedCluster};
+use crate::value::Value;
+use crate::world::Step;
+
+/// Returns the errors and warnings about a plan as a whole.
+pub type Verifier = fn(&ScheduledPlan<'_>) -> Vec<Diagnostic>;
+
+/// Everything that a verifier may know. It does not include the command-line options, so none of
+/// them can bypass an invariant.
+pub struct ScheduledPlan<'a> {
+    /// All objects. Those outside the plan's scope are included as unchanged.
+    pub objects: Vec<ScheduledObject<'a>>,
+    /// The clusters that the member objects form, probed or not.
+    pub clusters: Vec<Arc<ObservedCluster>>,
+    /// Returns true if the first job has succeeded whenever the second one starts.
+    pub precedes: &'a dyn Fn(Job, Job) -> bool,
+    /// The time of the plan, in Unix seconds.
+    pub now: i64,
+}
+
+/// One object of a [`ScheduledPlan`].
+#[derive(Clone, Debug)]
+pub struct ScheduledObject<'a> {
+    /// The address of the object.
+    pub addr: &'a InstanceAddr,
+    /// The current object, or `None` if it will be created.
+    pub before: Option<&'a Value>,
+    /// The planned object, or `None` if it will be removed.
+    pub after: Option<&'a Value>,
+    /// The job that destroys the current object, if it has steps.
+    pub destroy: Option<(Job, &'a [Step])>,
+    /// The job that creates or updates the object, if it has steps.
+    pub apply: Option<(Job, &'a [Step])>,
+    /// The joins, restarts and removals that `apply` causes.
+    pub member_changes: &'a [MemberChange],
+    /// The object's dependencies, as recorded in the state.
+    pub depends_on: Vec<&'a ConfigAddr>,
+}
+
+impl<'a> ScheduledObject<'a> {
+    /// Returns an object that the plan does not change.
+    pub fn unchanged(addr: &'a InstanceAddr, object: &'a Value) -> Self {
+        let (before, after, depends_on) = (Some(object), Some(object), Vec::new());
+        let (destroy, apply, member_changes) = (None, None, &[][..]);
+        ScheduledObject { addr, before, after, destroy, apply, member_changes, depends_on }
+    }
+
+    pub(super) fn planned(
+        index: usize,
+        PlannedObject { addr, change, .. }: &'a PlannedObject,
+    ) -> Self {
+        let destroy = match change {
+            Change::Replace { destroy, .. } => Some((Job::Remove(index), &**destroy)),
+            Change::Delete { steps, .. } => Some((Job::Object(index), &**steps)),
+            _ => None,
+        };
+        let apply = change.planned().map(|planned| (Job::Object(index), &*planned.steps));
+        let [destroy, apply] = [destroy, apply].map(|job| job.filter(|job| !job.1.is_empty()));
+        let (before, after, depends_on) = (change.before(), change.after(), Vec::new());
+        let member_changes = change.member_changes();
+        ScheduledObject { addr, before, after, destroy, apply, member_changes, depends_on }
+    }
+
+    /// Returns the resource type.
+    pub fn kind(&self) -> &'a str {
+        &self.addr.block.kind
+    }
+
+    /// Returns all steps, each with its job.
+    pub fn steps(&self) -> impl Iterator<Item = (Job, &'a Step)> + use<'a> {
+        let jobs = self.destroy.into_iter().chain(self.apply);
+        jobs.flat_map(|(job, steps)| steps.iter().map(move |step| (job, step)))
+    }
+}

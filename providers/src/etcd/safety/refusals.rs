@@ -1,0 +1,186 @@
+//! The errors for violated invariants, with their next steps.
+
+pub(super) mod rotation;
+
+use std::collections::BTreeSet;
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::world::Host;
+
+use super::PEER_NAME;
+use super::process::Process;
+use crate::etcd::resource::cluster::Member;
+
+const IN_USE: &str = "Cannot remove what a running member depends on";
+
+fn refusal(summary: &'static str, detail: String, help: impl Into<String>) -> Diagnostic {
+    Diagnostic::error(summary, detail + " Nothing was changed.").help(help)
+}
+
+fn manage(member: &str) -> NextStep {
+    NextStep::RemoveValue { argument: "keep_existing_config", value: member.to_owned() }
+}
+
+pub(super) fn second_bootstrap(id: &str) -> Diagnostic {
+    let detail = format!(
+        "The state records the cluster {id}, but none of its members has data. This plan would \
+         bootstrap an empty cluster in its place."
+    );
+    let help = "Check that the hosts and `data_dir` are correct and that the data disks are \
+                mounted. If the data is lost, run `quorate restore FILE` with a snapshot. To start \
+                with an empty cluster, run `quorate destroy` first.";
+    refusal("The data of all members is missing", detail, help).next(NextStep::RestoreSnapshot)
+}
+
+pub(super) fn last_copy(member: &str) -> Diagnostic {
+    let detail =
+        format!("This plan sets aside the data of {member} while no other member has a copy.");
+    let help = "Add another member first. Change this one once both are healthy.";
+    refusal("The last copy of the data would be lost", detail, help).next(NextStep::AddMember)
+}
+
+pub(super) fn concurrent_stops(one: &str, other: &str) -> Diagnostic {
+    let detail = format!("{one} and {other} could stop at the same time. Nothing was changed.");
+    Diagnostic::bug("Members would stop together", detail)
+}
+
+pub(super) fn file_in_use(process: &Process<'_>, host: &Host, path: &str) -> Diagnostic {
+    if !process.is_member() {
+        return abandoned_api_server(&process.name);
+    }
+    let (name, detail) = (
+        &process.name,
+        format!("This plan would remove {path} from {host}, but the member there still needs it."),
+    );
+    if process.keeps_existing_config() {
+        let help = format!("Remove {name} from keep_existing_config and plan again.");
+        return refusal(IN_USE, detail, help).next(manage(name));
+    }
+    let help = "Run without -target and -exclude. A full plan removes such files only after the \
+                member stops using them.";
+    refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
+}
+
+pub(super) fn file_removed_early(member: &Process<'_>, path: &str) -> Diagnostic {
+    let detail =
+        format!("This plan could remove {path} before {} has stopped using it.", member.name);
+    let help = format!(
+        "Keep the object of that file in the configuration until the change of {} is applied.",
+        member.object.addr
+    );
+    refusal(IN_USE, detail, help)
+}
+
+pub(super) fn untracked_member(
+    Member { name, host, .. }: &Member,
+    removed: &[&InstanceAddr],
+) -> Diagnostic {
+    let rows: String = removed.iter().map(|addr| format!("\n  - {addr}")).collect();
+    let detail = format!(
+        "{name} is running on {host} but is no longer in the state. This plan would leave it \
+         running and remove these objects from its host:{rows}"
+    );
+    Diagnostic::error(IN_USE, detail).help(format!(
+        "To remove {name}, add it back to the configuration, run `quorate import`, then remove it \
+         from the configuration. To keep it running without Quorate, remove these objects from \
+         the state too, with `quorate state rm`."
+    ))
+}
+
+pub(super) fn kubelet_in_use(
+    kubelet: &InstanceAddr,
+    host: &Host,
+    pod: &InstanceAddr,
+) -> Diagnostic {
+    let detail =
+        format!("Removing {kubelet} would stop the kubelet on {host}, which still runs {pod}.");
+    let help = format!(
+        "Set `manage_kubelet = true` in the module whose pods remain. If something else configures \
+         the kubelet from now on, remove the resource from the state: quorate state rm '{kubelet}'"
+    );
+    refusal("An etcd pod still needs the kubelet", detail, help)
+}
+
+/// `left` is the number of members after the plan.
+pub(super) fn all_endpoints_removed(removed: &[String], left: usize) -> Diagnostic {
+    let detail = format!(
+        "This plan removes every endpoint that clients use to reach the cluster: {}. API servers \
+         outside this configuration would lose access to etcd.",
+        removed.join(", ")
+    );
+    let (help, next) = match (removed, left) {
+        ([_], 0 | 1) => (
+            "Add a second member and apply. Move or remove this member once all clients have the \
+             new endpoint (`--etcd-servers` for API servers).",
+            NextStep::AddMember,
+        ),
+        _ => (
+            "Keep one of these members at its current address and apply. Move or remove it once \
+             all clients have the new endpoints (`--etcd-servers` for API servers).",
+            NextStep::KeepMember { client_urls: removed.to_vec() },
+        ),
+    };
+    refusal("Clients would lose access to the cluster", detail, help).next(next)
+}
+
+pub(super) fn abandoned_api_server(name: &str) -> Diagnostic {
+    let detail = format!(
+        "The API server on {name} would lose its etcd certificates or would no longer be updated \
+         when members change."
+    );
+    let help = "Keep the host in `control_planes` until you have run `kubeadm reset` on it. To \
+                remove a member, delete it from `members` and apply instead of using `destroy \
+                -target`.";
+    refusal("Plan would abandon an API server", detail, help)
+}
+
+pub(super) fn new_api_server(name: &str) -> Diagnostic {
+    let detail = format!(
+        "{name} is new in `control_planes`, and its API server may use a member that this plan \
+         removes."
+    );
+    let help = "Add the control plane node and apply first. Change the members in a later plan.";
+    refusal("API server is not managed yet", detail, help)
+}
+
+pub(super) fn disconnected_api_server(name: &str, has_other_members: bool) -> Diagnostic {
+    let detail =
+        format!("The API server on {name} would keep running, but none of its etcd members would.");
+    let refused = |help| refusal("API server would lose access to etcd", detail.clone(), help);
+    match has_other_members {
+        true => refused(
+            "Plan without -target and -exclude, so that the API servers switch to the other \
+             members first.",
+        )
+        .next(NextStep::ApplyAll),
+        false => refused(
+            "To delete the Kubernetes cluster, run `kubeadm reset` on its control plane nodes \
+             first. To keep it running without Quorate, use `quorate state rm` instead.",
+        ),
+    }
+}
+
+pub(super) fn restacked(member: &InstanceAddr) -> Diagnostic {
+    let detail = format!(
+        "{member} would join on a control plane node, but kubeadm is configured for external etcd. \
+         kubeadm creates a stacked member only for a new control plane node in a cluster without \
+         external etcd, so `kubeadm upgrade` would not manage this member."
+    );
+    let help = "Keep the members on hosts that are not control plane nodes.";
+    refusal("Cannot convert external etcd to stacked etcd", detail, help)
+}
+
+pub(super) fn rejected_peers(certificates: &BTreeSet<(&Host, &String)>) -> Diagnostic {
+    let rows: String =
+        certificates.iter().map(|(host, path)| format!("\n  {host}: {path}")).collect();
+    let detail = format!(
+        "During this plan, some members accept only peer certificates with the name {PEER_NAME}. \
+         These certificates would not have it:{rows}"
+    );
+    Diagnostic::error("Members would reject each other", detail).help(format!(
+        "Change restrict_peers in an apply of its own, when all hosts are reachable, the CA key is \
+         available and keep_existing_config is empty. To turn it off, add \"{PEER_NAME}\" to sans \
+         until all members have restarted."
+    ))
+}

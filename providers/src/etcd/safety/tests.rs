@@ -1,0 +1,230 @@
+//! Plans that the planner does not produce, or only for handwritten configurations. The rest is
+//! tested through the modules, in `providers/tests/modules`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
+use quorate_engine::quorum::{
+    ListedMember, MemberChange, MemberChangeKind, MemberView, ObservedMember, ProbeResult,
+    group_into_clusters,
+};
+use quorate_engine::value::{Type, Value};
+use quorate_engine::world::{Op, Step, UnitVerb};
+
+use crate::attrs;
+use crate::host::{files, unit};
+use crate::registry::registry;
+use crate::testing::{host, host_value, list};
+
+const SERVER_CERTIFICATE: &str = "/etc/kubernetes/pki/etcd/server.crt";
+
+/// An object of a plan. Its job is its position in the plan.
+#[derive(Clone)]
+struct Object {
+    addr: InstanceAddr,
+    before: Option<Value>,
+    after: Option<Value>,
+    steps: Vec<Step>,
+    member_changes: Vec<MemberChange>,
+}
+
+fn unchanged(addr: &str, value: Value) -> Object {
+    let (addr, before, after) = (addr.parse().unwrap(), Some(value.clone()), Some(value));
+    Object { addr, before, after, steps: Vec::new(), member_changes: Vec::new() }
+}
+
+fn removed(object: Object, steps: Vec<Step>) -> Object {
+    Object { after: None, steps, ..object }
+}
+
+fn address(name: &str) -> String {
+    format!("10.0.0.{}", name.as_bytes()[0])
+}
+
+fn url(name: &str) -> String {
+    format!("https://{}:2379", address(name))
+}
+
+fn member(name: &str) -> Object {
+    let cluster = ["a", "b", "c", "d"].map(|name| (name, address(name).into()));
+    let value = Value::object([
+        ("host", host_value(name)),
+        ("name", name.into()),
+        ("address", address(name).into()),
+        ("cluster", Value::map(Type::String, cluster)),
+        ("client_url", url(name).into()),
+        ("kubernetes_version", "1.34.3".into()),
+    ]);
+    unchanged(&format!("etcd_static_pod.member[{name:?}]"), value)
+}
+
+fn changed(kind: MemberChangeKind, name: &str) -> Object {
+    let steps = vec![Step::on(&host(name), Op::DaemonReload)];
+    let before = member(name).before.filter(|_| kind != MemberChangeKind::Join);
+    Object {
+        before,
+        steps,
+        member_changes: vec![MemberChange::new(kind, name, "")],
+        ..member(name)
+    }
+}
+
+fn leaving(name: &str) -> Object {
+    let (path, what) = ("/var/lib/etcd/member".to_owned(), String::new());
+    removed(member(name), vec![Step::on(&host(name), Op::SetAside { path, what })])
+}
+
+fn removed_certificate(name: &str) -> Object {
+    let value = Value::object([("host", host_value(name))]);
+    removed(
+        unchanged("pki_certificate.a", value),
+        vec![files::remove(&host(name), SERVER_CERTIFICATE)],
+    )
+}
+
+/// Returns the probe result of a healthy member of a cluster with these members.
+fn healthy(own: &str, all: &[&str]) -> ProbeResult {
+    let listed = |name: &&str| ListedMember {
+        id: (*name).into(),
+        name: (*name).into(),
+        peer_url: format!("https://{}:2380", address(name)).into(),
+        client_url: url(name).into(),
+        is_voter: true,
+    };
+    ProbeResult::Responding(MemberView {
+        cluster_id: "c".into(),
+        member_id: own.into(),
+        version: "3.6.5".into(),
+        cluster_version: "3.6".into(),
+        leader: Some(all[0].into()),
+        members: all.iter().map(listed).collect(),
+        revision: 1,
+    })
+}
+
+/// Returns the summaries of the findings. The jobs run in order, or else all at once.
+fn verify(objects: &[Object], is_ordered: bool) -> Vec<&'static str> {
+    let registry = registry();
+    let members = objects.iter().filter(|object| registry.membership(&object.addr).is_some());
+    fn name(object: &Object) -> Option<&str> {
+        attrs::text(object.before.as_ref()?, "name")
+    }
+    let names: Vec<&str> = members.clone().filter_map(name).collect();
+    let members = members.map(|object| {
+        let probe = Some(name(object).map_or(ProbeResult::NoData, |own| healthy(own, &names)));
+        let (stored, desired) = (object.before.clone(), object.after.clone());
+        (object.addr.clone(), ObservedMember { stored, desired, probe, ..Default::default() })
+    });
+    let clusters =
+        group_into_clusters(&BTreeMap::from_iter(members), &|of| registry.membership(of));
+    let block = member("a").addr.config();
+    let scheduled = objects.iter().enumerate().map(|(index, object)| {
+        let job = Some((Job::Object(index), &*object.steps)).filter(|job| !job.1.is_empty());
+        ScheduledObject {
+            addr: &object.addr,
+            before: object.before.as_ref(),
+            after: object.after.as_ref(),
+            destroy: job.filter(|_| object.after.is_none()),
+            apply: job.filter(|_| object.after.is_some()),
+            member_changes: &object.member_changes,
+            depends_on: vec![&block],
+        }
+    });
+    let precedes = |a, b| is_ordered && matches!((a, b), (Job::Object(a), Job::Object(b)) if a < b);
+    let (objects, clusters) = (scheduled.collect(), clusters.into_iter().map(Arc::new).collect());
+    let found = super::verify(&ScheduledPlan { objects, clusters, precedes: &precedes, now: 0 });
+    found.iter().map(|found| found.summary).collect()
+}
+
+#[test]
+fn healthy_members_stop_one_at_a_time() {
+    let restart = |name| changed(MemberChangeKind::Restart, name);
+    let plan = [restart("a"), restart("b"), member("c")];
+    assert_eq!(verify(&plan, true), [""; 0]);
+    assert_eq!(verify(&plan, false), ["Members would stop together"]);
+    assert_eq!(verify(&[leaving("a"), leaving("b")], false), [""; 0], "destroy");
+}
+
+#[test]
+fn last_copy_is_dropped_only_after_a_promotion() {
+    let join = changed(MemberChangeKind::Join, "b");
+    assert_eq!(verify(&[join.clone(), leaving("a")], true), [""; 0]);
+    assert_eq!(verify(&[leaving("a"), join], true), ["The last copy of the data would be lost"]);
+}
+
+#[test]
+fn file_is_removed_only_after_its_member_has_stopped() {
+    let in_use = ["Cannot remove what a running member depends on"];
+    let [stays, leaves, certificate] = [member("b"), leaving("a"), removed_certificate("a")];
+    let revoked = ["Certificates of removed members stay valid"];
+    assert_eq!(verify(&[stays.clone(), leaves.clone(), certificate.clone()], true), revoked);
+    assert_eq!(verify(&[stays.clone(), certificate.clone(), leaves], true), in_use);
+    assert_eq!(verify(&[stays, member("a"), certificate], true), in_use);
+}
+
+#[test]
+fn member_that_left_the_state_keeps_its_files() {
+    let cluster = |health: &str| {
+        let members = Value::object([("a", member("a").before.unwrap())]);
+        let health = Value::map(Type::String, [("a", health.into())]);
+        unchanged("etcd_cluster.x", Value::object([("members", members), ("health", health)]))
+    };
+    let in_use = ["Cannot remove what a running member depends on"];
+    assert_eq!(verify(&[cluster("healthy"), removed_certificate("a")], true), in_use, "state rm");
+    let forgotten = removed(member("a"), Vec::new());
+    assert_eq!(verify(&[cluster("healthy"), forgotten, removed_certificate("a")], true), in_use);
+    assert_eq!(
+        verify(&[cluster("healthy"), leaving("a"), removed_certificate("a")], true),
+        [""; 0]
+    );
+    assert_eq!(verify(&[cluster("is unreachable"), removed_certificate("a")], true), [""; 0]);
+}
+
+#[test]
+fn pod_keeps_its_kubelet() {
+    let kubelet = unchanged("kubelet_dropin.this", Value::object([("host", host_value("a"))]));
+    let stop = vec![unit::unit(&host("a"), "kubelet.service", UnitVerb::Stop)];
+    let kubelet = removed(kubelet, stop);
+    assert_eq!(
+        verify(&[member("a"), kubelet.clone()], true),
+        ["An etcd pod still needs the kubelet"]
+    );
+    assert_eq!(verify(&[leaving("a"), kubelet.clone()], true), [""; 0]);
+    assert_eq!(verify(&[member("b"), kubelet], true), [""; 0]);
+}
+
+fn endpoints(addr: &str, before: &[String], after: &[String]) -> Object {
+    let value =
+        |urls: &[String]| Value::object([("endpoints", list(urls.iter().map(|url| &**url)))]);
+    Object { after: Some(value(after)), ..unchanged(addr, value(before)) }
+}
+
+#[test]
+fn clients_keep_a_known_endpoint_or_are_updated() {
+    let [known, new] = [["a", "b"], ["c", "d"]].map(|names| names.map(url));
+    let join = |name| changed(MemberChangeKind::Join, name);
+    let first = |b: Object, used: &[String]| {
+        let cluster = endpoints("etcd_cluster.x", &known, &new);
+        let servers = endpoints("module.k8s.kubeadm_external_etcd.x", &known, used);
+        verify(&[join("c"), join("d"), cluster, servers, leaving("a"), b], true).first().copied()
+    };
+    assert_eq!(first(member("b"), &known), Some("Clients need the new endpoints"));
+    assert_eq!(first(leaving("b"), &known), Some("Clients would lose access to the cluster"));
+    assert_eq!(first(leaving("b"), &[url("z")]), Some("Clients would lose access to the cluster"));
+    assert_eq!(first(leaving("b"), &new), None);
+}
+
+/// A member that was adopted under its DNS name starts to advertise its IP address instead.
+#[test]
+fn dns_name_and_its_address_are_one_endpoint() {
+    let name = ["https://etcd1.example.com:2379".to_owned()];
+    let before =
+        Some(attrs::with(&member("a").before.unwrap(), [("client_url", (&*name[0]).into())]));
+    let cluster = endpoints("etcd_cluster.x", &name, &name);
+    let stays = Object { before: before.clone(), ..member("a") };
+    assert_eq!(verify(&[cluster.clone(), stays], true), [""; 0]);
+    let moves = Object { before, after: member("b").after, ..member("a") };
+    assert_eq!(verify(&[cluster, moves], true), ["Clients would lose access to the cluster"]);
+}

@@ -1,0 +1,110 @@
+//! Warnings about plans that are safe, but that need action outside the configuration.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::world::Op;
+
+use super::handshakes::{Certificates, issuer};
+use super::in_use::{known_endpoints, removed_endpoints};
+use super::model::Model;
+use super::refusals::rotation::trust_change;
+use crate::tls::Certificate;
+
+pub(super) fn all(model: &Model<'_>) -> Vec<Diagnostic> {
+    let all = [ca_rotation, new_endpoints, not_revoked, destroys_adopted_cluster];
+    all.iter().filter_map(|warning| warning(model)).collect()
+}
+
+/// Names the step of a CA rotation that the plan performs.
+fn ca_rotation(model: &Model<'_>) -> Option<Diagnostic> {
+    let running = model.members().filter(|of| of.now.is_some() && of.next.is_some()).count();
+    let certificates = (running > 0).then(|| Certificates::of(model))?;
+    let reissued =
+        certificates.issued.iter().find(|new| new.is_replacement && new.holder.is_member());
+    if certificates.have_expired() && !certificates.issued.is_empty() {
+        return Some(expired_ca(running));
+    }
+    let Some([before, after]) = trust_change(model) else {
+        return Some(issuing_step(issuer(reissued?.object.after)?));
+    };
+    let [before, after] = [before, after].map(BTreeSet::from_iter);
+    let [new, old] = [after.difference(&before), before.difference(&after)]
+        .map(|names| Vec::from_iter(names.cloned()).join(", "));
+    if new.is_empty() {
+        let detail =
+            format!("The members restart one at a time and then reject certificates from {old}.");
+        return Some(Diagnostic::warning("CA rotation, step 3 of 3", detail));
+    }
+    let detail = format!("The members restart one at a time and then also trust {new}.");
+    Some(Diagnostic::warning("CA rotation, step 1 of 3", detail).help(format!(
+        "Before step 2, distribute the new ca.crt to every client outside this configuration. API \
+         servers read it only at startup. In step 2, move {new} to the front of \
+         certificate_authorities."
+    )))
+}
+
+fn issuing_step(issuer: &str) -> Diagnostic {
+    let name = Certificate::from_pem(issuer).ok().and_then(|ca| ca.info().ok());
+    let name = name.map_or_else(|| "the new CA".to_owned(), |info| info.subject);
+    let detail = format!("Certificates are reissued by {name}. No member restarts.");
+    Diagnostic::warning("CA rotation, step 2 of 3", detail).help(
+        "Before step 3, give every client outside this configuration a certificate from the new \
+         CA. In step 3, remove the old CA from certificate_authorities.",
+    )
+}
+
+fn expired_ca(members: usize) -> Diagnostic {
+    let detail = format!(
+        "The cluster's CA has expired, so neither clients nor peers can connect to the members. \
+         All {members} members restart at once with certificates from the new CA and are \
+         available again a few seconds later. Their data is kept."
+    );
+    Diagnostic::warning("Replacing an expired CA in one step", detail).help(
+        "Distribute the new ca.crt and certificates from the new CA to every client outside this \
+         configuration.",
+    )
+}
+
+fn new_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
+    let removed = removed_endpoints(model, &known_endpoints(model).concat());
+    let list = removed.join(", ");
+    let detail = format!("After this plan, no member serves {list}, which clients may still use.");
+    let help = "Update `--etcd-servers` on API servers outside this configuration. The `endpoints` \
+                output lists the URLs.";
+    (!removed.is_empty())
+        .then(|| Diagnostic::warning("Clients need the new endpoints", detail).help(help))
+}
+
+fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
+    model.members().find(|of| of.object.before.and(of.object.after).is_some())?;
+    let (remaining, removed): (Vec<_>, Vec<_>) = model.members().partition(|of| of.next.is_some());
+    let removed = removed.iter().filter(|old| remaining.iter().all(|new| new.name != old.name));
+    let names = Vec::from_iter(removed.map(|member| &*member.name)).join(", ");
+    let detail = format!(
+        "The certificates of {names} are not revoked. Until they expire, any copy of their keys \
+         can read and write all data."
+    );
+    let help = "If a host may be compromised, rotate the CA: see docs/certificates.md.";
+    let warning = Diagnostic::warning("Certificates of removed members stay valid", detail);
+    (!names.is_empty()).then(|| warning.help(help))
+}
+
+/// The operator of an adopted cluster may only want to stop managing it.
+fn destroys_adopted_cluster(model: &Model<'_>) -> Option<Diagnostic> {
+    let adopted = model.members().filter(|of| !model.remains() && of.keeps_existing_config());
+    let module = adopted.clone().next()?.object.addr.module.to_string();
+    let mut steps = adopted.flat_map(|member| member.object.steps());
+    let consequence = match steps.any(|(_, step)| matches!(step.op, Op::RemoveTree { .. })) {
+        true => "and deletes their data, certificates and settings",
+        false => "and sets aside the files that start them. Their data and certificates are kept",
+    };
+    let (place, how) = match &*module {
+        "" => ("this configuration", " with \"quorate state rm\".".to_owned()),
+        _ => (&*module, format!(" instead: quorate state rm '{module}'")),
+    };
+    let detail =
+        format!("The members of {place} were adopted. This plan stops them {consequence}.");
+    let help = format!("To keep them running without Quorate, remove them from the state{how}");
+    Some(Diagnostic::warning("This plan destroys an adopted cluster", detail).help(help))
+}
