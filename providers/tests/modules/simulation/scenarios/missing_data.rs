@@ -194,7 +194,7 @@ async fn restore_is_advised_when_a_removed_member_hides_the_loss_of_quorum() {
 /// The cluster never had quorum, so an initial member without data simply starts again.
 #[tokio::test(start_paused = true)]
 async fn initial_member_that_loses_its_data_during_bootstrap_starts_again() {
-    scenario_on_empty_hosts(3, true, |run| {
+    super::scenario_on_empty_hosts(3, true, |run| {
         Box::pin(async move {
             let blocked = super::super::outages::Outage::PeerPortBlocked;
             (0..3).for_each(|host| run.begin_outage(host, blocked));
@@ -214,7 +214,7 @@ async fn voter_that_was_added_manually_starts_as_listed() {
     scenario(1, |run| {
         Box::pin(async move {
             run.simulation.add_by_hand("https://10.0.0.11:2380", false);
-            run.desired.members.insert("m1".to_owned(), placement(1));
+            run.desired.members.insert("m1".to_owned(), super::placement(1));
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
             assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
             assert_eq!(run.simulation.voters(), ["m0", "m1"]);
