@@ -267,7 +267,8 @@ impl<'a> Planner<'a> {
         let planning =
             Planning { plan, tables, sources, unprobed, removed_before, clusters, assumed };
         if is_final {
-            let scope = Scope { inputs, config_graph, recorded, state, visited: &self.visited };
+            let (visited, targeting) = (&self.visited, self.targeting);
+            let scope = Scope { inputs, config_graph, recorded, state, visited, targeting };
             let findings = scope.verify(&planning, &self.clusters);
             findings.into_iter().for_each(|finding| diagnostics.push(finding));
         }

@@ -7,13 +7,13 @@ use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::diag::Diagnostic;
 use crate::quorum::{MemberChange, ObservedCluster};
 use crate::value::Value;
-use crate::world::Step;
+use crate::world::{Host, Step};
 
 /// Returns the errors and warnings about a plan as a whole.
 pub type Verifier = fn(&ScheduledPlan<'_>) -> Vec<Diagnostic>;
 
-/// Everything that a verifier may know. It does not include the command-line options, so none of
-/// them can bypass an invariant.
+/// Everything that a verifier may know. It shows which clusters are being restored, but includes no
+/// command-line options, so that none of them can bypass an invariant.
 pub struct ScheduledPlan<'a> {
     /// All objects. Those outside the plan's scope are included as unchanged.
     pub objects: Vec<ScheduledObject<'a>>,
@@ -21,6 +21,8 @@ pub struct ScheduledPlan<'a> {
     pub clusters: Vec<Arc<ObservedCluster>>,
     /// Returns true if the first job has succeeded whenever the second one starts.
     pub precedes: &'a dyn Fn(Job, Job) -> bool,
+    /// Returns true for a host that is unreachable and no longer in the configuration.
+    pub is_lost: &'a dyn Fn(&Host) -> bool,
     /// The time of the plan, in Unix seconds.
     pub now: i64,
 }

@@ -150,3 +150,12 @@ async fn interrupted_migration_resumes() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn running_api_server_keeps_the_files_that_its_manifest_names() {
+    let (bench, ..) = stacked().await;
+    let moved = hcl(&ALL[..2], 2)
+        .replace("key_algorithm", "certificates_dir = \"/srv/pki\"\n key_algorithm");
+    let refused = bench.attempt(&moved, PlanOptions::default(), false).await.err().unwrap();
+    assert!(refused.contains("Plan would abandon an API server"), "{refused}");
+}

@@ -12,11 +12,12 @@ use crate::addr::InstanceAddr;
 use crate::config_graph::ConfigGraph;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
-use crate::plan::{Job, ScheduledObject, ScheduledPlan, schedule};
+use crate::plan::{Job, ScheduledObject, ScheduledPlan, Targeting, schedule};
 use crate::quorum::{ObservedCluster, ObservedMember, group_into_clusters};
 use crate::resource::Registry;
 use crate::state::State;
 use crate::value::Value;
+use crate::world::Host;
 
 /// What a plan was made from.
 pub(super) struct Scope<'a> {
@@ -28,12 +29,13 @@ pub(super) struct Scope<'a> {
     pub state: &'a State,
     /// The objects that the plan covers.
     pub visited: &'a FxHashSet<InstanceAddr>,
+    pub targeting: &'a Targeting,
 }
 
 impl Scope<'_> {
     /// Returns the verifier's errors and warnings.
     pub fn verify(&self, planning: &Planning, clusters: &ClustersByMember) -> Vec<Diagnostic> {
-        let Scope { inputs, config_graph, recorded, state, visited } = self;
+        let Scope { inputs, config_graph, recorded, state, visited, targeting } = self;
         let registry = &inputs.registry;
         let Some(verifier) = registry.verifier.filter(|_| !planning.plan.is_no_op()) else {
             return Vec::new();
@@ -67,7 +69,14 @@ impl Scope<'_> {
                 .is_some_and(|(job, on)| graph.depends_on(*job, *on))
         };
         let clusters = all_clusters(&objects, clusters, registry);
-        verifier(&ScheduledPlan { objects, clusters, precedes: &precedes, now: inputs.now })
+        let is_lost = &|host: &Host| targeting.is_lost(host);
+        verifier(&ScheduledPlan {
+            objects,
+            clusters,
+            precedes: &precedes,
+            is_lost,
+            now: inputs.now,
+        })
     }
 }
 

@@ -315,6 +315,10 @@ impl MemberHost {
         let Some(process) = process else { return self };
         MemberHost {
             name: process.flag("name").map_or(self.name, str::to_owned),
+            identity: MemberIdentity {
+                stored_url: process.flag("initial-advertise-peer-urls").map(Into::into),
+                ..MemberIdentity::default()
+            },
             endpoint: process.client_url().map(str::to_owned),
             credentials: process.credentials(),
             heartbeat: heartbeat(process.flag(HEARTBEAT)),
@@ -512,9 +516,7 @@ async fn query_host(
     let best = lists.max_by_key(|list| (list.is_ok(), list != &api::members(None)));
     let list = best.unwrap_or_else(|| api::members(None));
     let certificates = expiries(&member_host.certificates, files);
-    if let Some(list) =
-        list.as_ref().ok().filter(|_| member_host.identity == MemberIdentity::default())
-    {
+    if let Some(list) = list.as_ref().ok().filter(|_| member_host.peers.is_empty()) {
         let (cluster_id, member_id) = (&*list.header.cluster_id, &*list.header.member_id);
         member_host.identity.id =
             Some(MemberId { cluster_id: cluster_id.into(), member_id: member_id.into() });

@@ -79,7 +79,10 @@ impl<'m, 'p> Certificates<'m, 'p> {
                 let is_replacement = [object.before, object.after].map(is_used) == [Some(true); 2];
                 let job = holder.job(Effect::Start).filter(|_| !is_replacement).unwrap_or(*job);
                 let new = Issued { holder, object, job, is_replacement };
-                (!is_replacement || is_reissued(object)).then_some(new)
+                // A new certificate of another client in the same directory may have any CA.
+                let path = attrs::text(object.after?, "cert_path")?;
+                let is_own = holder.next.as_ref().is_some_and(|next| next.files.contains(path));
+                if is_replacement { is_reissued(object) } else { is_own }.then_some(new)
             }));
         }
         in_use.sort_by_key(|object| object.addr);
@@ -157,6 +160,10 @@ impl<'m, 'p> Certificates<'m, 'p> {
     /// Rejects a plan that replaces the `pki_ca` of certificates that stay in use, as with
     /// `-target`. The next plan would reissue them, and the key of their CA would be lost.
     fn lost_authority(&self) -> Option<Diagnostic> {
+        self.model
+            .authorities()
+            .iter()
+            .find(|ca| ca.before.is_some() && pem(ca.before) != pem(ca.after))?;
         let has_lost_ca = |object: &&Object<'_>| {
             let own = issuer_digest(object.before);
             let cas = self.model.authorities().iter();

@@ -151,7 +151,10 @@ fn unmanaged_api_server(model: &Model<'_>, server: &Affected<'_>) -> Option<Diag
     let lists = |of: Option<&Value>| of?.attr("control_planes")?.attr(&server.name).map(drop);
     if server.object.before.and(lists(server.object.after)).is_some() {
         let leaves = model.members().any(|member| member.object.after.is_none());
-        let is_new = lists(server.object.before).is_none();
+        // A node that this plan joins gets the updated endpoints.
+        let joins =
+            model.on(host).iter().any(|of| of.kind() == "kubeadm_join" && of.before.is_none());
+        let is_new = lists(server.object.before).is_none() && !joins;
         return (is_new && leaves).then(|| refusals::new_api_server(&server.name));
     }
     let now = server.now.as_ref().filter(|_| lists(server.object.after).is_none())?;

@@ -103,13 +103,13 @@ impl<'p> Model<'p> {
     pub fn of(plan: &'p ScheduledPlan<'p>, index: &'p Index<'p>) -> Vec<Model<'p>> {
         let all = plan.objects.iter().filter(|of| matches!(of.kind(), CLUSTER | EXTERNAL_ETCD));
         let clusters = plan.clusters.iter().cloned().chain([Arc::default()]);
+        let is_gone = |host: &Host| index.is_reset(host) || (plan.is_lost)(host);
         let model = |(observed, clients): (Arc<ObservedCluster>, Vec<Object<'p>>)| {
             let members = observed.members.keys().filter_map(|addr| index.by_addr.get(addr));
             let members = members.filter_map(|object| Process::member(object, &observed));
             let (stay, leave): (Vec<_>, Vec<_>) = members.partition(|of| of.object.after.is_some());
             let servers = clients.iter().filter(|client| client.kind() == EXTERNAL_ETCD);
-            let servers = servers
-                .flat_map(|of| Process::api_servers(of, &observed, |host| index.is_reset(host)));
+            let servers = servers.flat_map(|of| Process::api_servers(of, &observed, is_gone));
             let processes = stay.into_iter().chain(leave).chain(servers);
             let processes = processes.map(|process| Affected::of(process, index)).collect();
             Model { plan, observed, processes, clients, index }

@@ -22,8 +22,8 @@ pub(super) struct Process<'p> {
     pub name: String,
     /// The member's object, or the `kubeadm_external_etcd` that lists the API server.
     pub object: &'p ScheduledObject<'p>,
-    /// How the process runs until the plan stops it. `None` if it has nothing to lose: it is new,
-    /// has lost its data, is down and will not start again, or takes part in a restore.
+    /// How the process runs until the plan stops it. `None` if the process is new, has lost its
+    /// data, is down and will not start again, or takes part in a restore.
     pub now: Option<Setup<'p>>,
     /// How the process runs after the plan. `None` if it is removed.
     pub next: Option<Setup<'p>>,
@@ -78,8 +78,10 @@ impl<'p> Setup<'p> {
     /// Returns true if the process or a client on its host presents a `pki_certificate`.
     pub fn uses(&self, certificate: &Value) -> bool {
         let Some(path) = attrs::text(certificate, "cert_path") else { return false };
-        let below = self.certificates_dir.as_ref().and_then(|dir| path.strip_prefix(&**dir));
-        (self.files.contains(path) || below.is_some_and(|rest| rest.starts_with('/')))
+        // Other subdirectories belong to other clusters on the host.
+        let below =
+            self.certificates_dir.as_ref().and_then(|dir| parent(path).strip_prefix(&**dir));
+        (self.files.contains(path) || matches!(below, Some("" | "/etcd")))
             && attrs::host(certificate).is_ok_and(|host| host == self.host)
     }
 }
@@ -115,11 +117,11 @@ impl<'p> Process<'p> {
     }
 
     /// Returns the API servers of a `kubeadm_external_etcd`. One that is dropped from the resource
-    /// keeps running as it is, unless its node `is_reset`.
+    /// keeps running as it is, unless its node `is_gone`.
     pub fn api_servers(
         object: &'p ScheduledObject<'p>,
         cluster: &ObservedCluster,
-        is_reset: impl Fn(&Host) -> bool,
+        is_gone: impl Fn(&Host) -> bool,
     ) -> Vec<Self> {
         let nodes = [object.before, object.after].into_iter().flatten();
         let nodes = nodes.filter_map(|of| of.attr("control_planes")?.entries()).flatten();
@@ -128,7 +130,13 @@ impl<'p> Process<'p> {
             let [now, next] =
                 [object.before, object.after].map(|of| Setup::of_api_server(of?, name));
             let is_running = running.as_ref().is_some_and(|all| all.contains_key(name));
-            let next = next.or_else(|| now.clone().filter(|of| is_running && !is_reset(&of.host)));
+            let next = match (next, now.clone().filter(|_| is_running)) {
+                // Quorate does not change the paths in the manifest of a running API server.
+                (Some(next), Some(now)) if next.host == now.host => {
+                    Some(Setup { ca_file: now.ca_file, files: now.files, ..next })
+                }
+                (next, now) => next.or(now.filter(|now| !is_gone(&now.host))),
+            };
             // A restore stops the API servers first.
             let is_stopped = matches!(cluster.condition, ClusterCondition::Restoring(_));
             let now = now.filter(|_| !is_stopped && next.is_some());

@@ -36,7 +36,7 @@ pub(super) fn second_bootstrap(id: &str) -> Diagnostic {
 pub(super) fn last_copy(member: &str) -> Diagnostic {
     let detail =
         format!("This plan sets aside the data of {member} while no other member has a copy.");
-    let help = "Add another member first. Change this one once both are healthy.";
+    let help = format!("Add another member first. Change {member} once both are healthy.");
     refusal("The last copy of the data would be lost", detail, help).next(NextStep::AddMember)
 }
 
@@ -145,8 +145,10 @@ pub(super) fn new_api_server(name: &str) -> Diagnostic {
 }
 
 pub(super) fn disconnected_api_server(name: &str, has_other_members: bool) -> Diagnostic {
-    let detail =
-        format!("The API server on {name} would keep running, but none of its etcd members would.");
+    let detail = format!(
+        "The API server on {name} would keep running, but this plan removes or moves every etcd \
+         member that it uses."
+    );
     let refused = |help| refusal("API server would lose access to etcd", detail.clone(), help);
     match has_other_members {
         true => refused(

@@ -134,7 +134,13 @@ fn verify(objects: &[Object], is_ordered: bool) -> Vec<&'static str> {
     });
     let precedes = |a, b| is_ordered && matches!((a, b), (Job::Object(a), Job::Object(b)) if a < b);
     let (objects, clusters) = (scheduled.collect(), clusters.into_iter().map(Arc::new).collect());
-    let found = super::verify(&ScheduledPlan { objects, clusters, precedes: &precedes, now: 0 });
+    let found = super::verify(&ScheduledPlan {
+        objects,
+        clusters,
+        precedes: &precedes,
+        is_lost: &|_| false,
+        now: 0,
+    });
     found.iter().map(|found| found.summary).collect()
 }
 
