@@ -29,8 +29,14 @@ pub struct LocalShell {
 #[async_trait::async_trait]
 impl Shell for LocalShell {
     async fn run(&self, request: Request) -> Result<Answer, WorldError> {
-        let mut command = Command::from(super::child_process("sh"));
-        command.args(arguments(self.sudo)).kill_on_drop(true);
+        // Scripts run some commands as other users, who must get neither the operator's environment
+        // nor the terminal. sudo isolates both itself, and keeps its credentials per terminal.
+        let is_detached = !self.sudo && cfg!(target_os = "linux");
+        let mut command = Command::new(if is_detached { "setsid" } else { "sh" });
+        command
+            .env_clear()
+            .envs(std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "HOME"));
+        command.args(is_detached.then_some("sh")).args(arguments(self.sudo)).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|e| {
             let detail = format!("{}: cannot start /bin/sh: {e}.", self.scripts.name);

@@ -552,3 +552,16 @@ async fn this_machine_has_facts_and_processes() {
     }
     assert_eq!(hosts.round_trips(&host), 1);
 }
+
+#[tokio::test]
+async fn local_script_gets_neither_the_environment_nor_the_terminal() {
+    assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some(), "cargo sets this variable");
+    let root = tempfile::tempdir().unwrap();
+    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let own = std::fs::read_to_string("/proc/self/stat").unwrap();
+    let session = own.rsplit_once(") ").unwrap().1.split(' ').nth(3).unwrap();
+    let script = r#"[ -z "$CARGO_MANIFEST_DIR" ] && [ "$(cut -d' ' -f6 /proc/$$/stat)" != "$0" ]"#;
+    let argv = ["sh", "-c", script, session].map(String::from).into();
+    let run = Op::Run { argv, limit: std::time::Duration::from_secs(10) };
+    assert!(hosts.act(&host, vec![run]).await.failed.is_none());
+}
