@@ -449,6 +449,13 @@ pub enum Op {
         /// The absolute path of the copy. Missing parent directories are created.
         copy: String,
     },
+    /// Makes a hard link to a file, and replaces any file at that name. Follows no symbolic link.
+    Link {
+        /// The absolute path of the file.
+        path: String,
+        /// The absolute path of the link, in the same directory.
+        link: String,
+    },
     /// Runs an executable to check that it works on the host. If a later step of the same batch
     /// writes the executable, the new file is run before it replaces anything.
     Validate {
@@ -566,6 +573,7 @@ impl fmt::Display for Op {
             Op::PullImage { image } => write!(f, "pull {image} if not present"),
             Op::DaemonReload => f.write_str("systemctl daemon-reload"),
             Op::KeepCopy { path, copy } => write!(f, "keep {path} as {copy} for a rollback"),
+            Op::Link { path, link } => write!(f, "link {path} as {link}"),
             Op::Validate { path, args, prints } => {
                 let outcome =
                     prints.as_ref().map_or("succeeds".into(), |line| format!("prints {line:?}"));

@@ -528,6 +528,9 @@ impl World {
                 let file = self.files.get(path).filter(|_| !self.files.contains_key(copy));
                 file.cloned().into_iter().for_each(|file| self.put(copy, file));
             }
+            Op::Link { path, link } => {
+                self.files.get(path).cloned().into_iter().for_each(|file| self.put(link, file));
+            }
             // Checked before the step, because it may run a file that is not in place yet.
             Op::Validate { .. } => {}
             Op::DaemonReload => self.reload(),

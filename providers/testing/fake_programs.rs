@@ -61,9 +61,7 @@ impl World {
             ["sh", "-c", script, name] if script.contains("useradd") => {
                 self.users.insert((*name).to_owned());
             }
-            ["cp", "--preserve", .., from, to] | ["ln", "-fPT", from, to] => {
-                drop(self.copy(from, to))
-            }
+            ["cp", "--preserve", .., from, to] => drop(self.copy(from, to)),
             ["mv", from, to] => {
                 self.copy(from, to);
                 self.files.remove(*from);

@@ -49,6 +49,7 @@ pub(crate) fn check_step(host: &str, op: &Op) -> Result<(), WorldError> {
         | Op::RemoveDir { path }
         | Op::MeasureSyncs { path, .. }
         | Op::KeepCopy { copy: path, .. }
+        | Op::Link { link: path, .. }
         | Op::Validate { path, .. } => (path, objection(path)),
         _ => return Ok(()),
     };

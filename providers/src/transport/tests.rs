@@ -565,3 +565,21 @@ async fn local_script_gets_neither_the_environment_nor_the_terminal() {
     let run = Op::Run { argv, limit: std::time::Duration::from_secs(10) };
     assert!(hosts.act(&host, vec![run]).await.failed.is_none());
 }
+
+#[tokio::test]
+async fn hard_link_follows_no_directory_link_that_another_user_can_replace() {
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+    let root = tempfile::tempdir().unwrap();
+    let [private, shared] = ["private", "shared"].map(|name| root.path().join(name));
+    [&private, &shared].iter().for_each(|dir| std::fs::create_dir(dir).unwrap());
+    std::fs::set_permissions(&shared, std::fs::Permissions::from_mode(0o777)).unwrap();
+    std::fs::write(private.join("key"), "secret").unwrap();
+    symlink(&private, shared.join("pki")).unwrap();
+    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let link = |dir| vec![Op::Link { path: format!("{dir}/key"), link: format!("{dir}/copy") }];
+    // Only root needs the protection.
+    let is_root = std::os::unix::fs::MetadataExt::uid(&private.metadata().unwrap()) == 0;
+    assert_eq!(hosts.act(&host, link("/shared/pki")).await.failed.is_some(), is_root);
+    assert!(hosts.act(&host, link("/private")).await.failed.is_none());
+    assert_eq!(std::fs::read_to_string(private.join("copy")).unwrap(), "secret");
+}

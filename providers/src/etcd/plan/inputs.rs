@@ -4,8 +4,6 @@
 //! etcd reads its certificates and keys at every TLS handshake, so a new pair takes effect at once.
 //! It is verified against the live cluster, and the previous pair stays on the host until then.
 
-use std::time::Duration;
-
 use quorate_engine::quorum::{ClusterCondition, ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{Planned, Rollback, Seen};
 use quorate_engine::value::Value;
@@ -17,9 +15,7 @@ use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::{Inputs, Lifecycle};
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
-use crate::host::{files, steps};
-
-const COPY_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::host::files;
 
 /// An existing member, with the runner that runs it now.
 pub(crate) struct Reader<'a> {
@@ -157,18 +153,20 @@ impl<'a> Reader<'a> {
         let paths = replaced.filter_map(|step| written(&step.op));
         let paths = paths.filter(|path| self.is_certificate_or_key(path));
         let pairs: Vec<[String; 2]> = paths.map(|path| [path.clone(), previous(path)]).collect();
-        let run = |argv: &[&str]| steps::run(&self.host, argv, COPY_TIMEOUT);
+        let link = |path: &String, link: &String| {
+            Step::on(&self.host, Op::Link { path: path.clone(), link: link.clone() })
+        };
         let first = planned.steps.iter().take_while(|step| step.host.is_none()).count();
-        // The member's user may own the directory. `ln` follows no link and, unlike `cp -p`, does
-        // not chown a name that this user could rename another file to.
-        let backups = pairs.iter().map(|[path, copy]| run(&["ln", "-fPT", path, copy]));
+        // The member's user may own the directory. A hard link, unlike `cp -p`, does not chown a
+        // name that this user could rename another file to.
+        let backups = pairs.iter().map(|[path, copy]| link(path, copy));
         planned.steps.splice(first..first, backups);
         planned.steps.push(self.until_accepted(self.connections(cluster)));
         let covers = first + pairs.len()..planned.steps.len();
         let removals = pairs.iter().map(|[_, copy]| files::remove(&self.host, copy));
         planned.steps.extend(removals.clone());
         // `mv` would fail for a file that has not been replaced yet.
-        let restore = pairs.iter().map(|[path, copy]| run(&["ln", "-fPT", copy, path]));
+        let restore = pairs.iter().map(|[path, copy]| link(copy, path));
         let restore = restore.chain(removals);
         let serves = self.until_accepted(vec![self.status(&self.client)]);
         planned.rollback = Some(Rollback { covers, steps: restore.chain([serves]).collect() });

@@ -155,6 +155,9 @@ impl<'a> Writer<'a> {
                 let paths = [path, &temp_path(copy), copy].map(|path| self.path(path));
                 format!("keep_copy {}", paths.join(" "))
             }
+            Op::Link { path, link } => {
+                format!("try at {} hard_link {}", self.path(link), self.path(path))
+            }
             Op::Validate { path, args, prints } => {
                 let path = if validates_new_file(ops, at) { &temp_path(path) } else { path };
                 let line = sh::quote(prints.as_deref().unwrap_or_default());

@@ -58,6 +58,8 @@ at() {
 }
 # Renames the file that has $1's name in $2's directory to $2.
 rename() { mv -fT -- "${2%/*}/${1##*/}" "$2"; }
+# Like rename, but makes a hard link.
+hard_link() { ln -fPT -- "${2%/*}/${1##*/}" "$2"; }
 # Copies $1 bytes of input to a new file with mode $2, owner $3 and group $4, and moves it to the
 # name $5 in the parent of directory $6. No other user can open or replace the file in that private
 # directory. `install` drops inherited ACL entries. A default ACL would override the umask.
