@@ -364,6 +364,9 @@ async fn staging_directory_is_reused_only_if_it_is_private() {
         let staging = root.path().join(".key.quorate.d");
         std::fs::create_dir(&staging).unwrap();
         std::fs::write(staging.join(".key.quorate"), "left behind").unwrap();
+        if !is_private {
+            std::fs::write(staging.join("keeps the directory from being removed"), "").unwrap();
+        }
         std::fs::set_permissions(&staging, std::fs::Permissions::from_mode(mode)).unwrap();
         let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
         let acted = hosts.act(&host, vec![write("/key", 0o600, b"new", Expect::Anything)]).await;

@@ -8,10 +8,13 @@ if [ -w /run ] && command -v flock >/dev/null; then
     flock -s 8
 fi
 printf '\n@quorate act\n'
+# Removes the private directory in which temporary file $1 is written.
+discard() { if [ -d "$1.d" ]; then rm -f -- "$1.d/${1##*/}" && rmdir -- "$1.d"; fi 2>/dev/null; }
 clean() {
     if [ "$N" != 0 ]; then
         IFS=$NL; set -f
         rm -f -- $T
+        for p in $T; do discard "$p"; done
         set +f; unset IFS
     fi
     T= N=0
@@ -80,21 +83,26 @@ parents() {
         [ -n "$p" ] || p=/
     done
     [ -n "$q" ] || return 0
+    umask 022
     IFS=$NL; set -f
     set -- "$2" $q
     set +f; unset IFS
     i=$1
     shift
     for p in "$@"; do
-        try at "$p" mkdir -m 755 -- || return 1
+        # -m overrides a default ACL, but also changes a directory that is renamed into place.
+        m=
+        if [ "$u" != 0 ] || resolve "${p%/*}" >/dev/null; then m=-m755; fi
+        try at "$p" mkdir $m -- || return 1
         printf 'm %s %s\n' "$i" "$p"
     done
 }
 # For step $1, writes $4 bytes of input to the temporary path $3 in directory $2, with mode $5,
-# owner $6 and group $7. Reuses the private directory that a killed script left behind.
+# owner $6 and group $7. A killed script may have left the private directory behind.
 stage() {
     S=$1
     parents "$2" "$1" || return 1
+    discard "$3"
     [ -d "$3.d" ] || try at "$3.d" mkdir -m 700 -- || return 1
     T=$T$NL$3 N=$((N + 1))
     e=$(pinned "$3.d" /. receive "$4" "$5" "$6" "$7" "${3##*/}" 2>&1)

@@ -120,7 +120,8 @@ program() {
 # user can name a process, so it must be root's, the path's owner's, or in a unit named after $4.
 # A link to a setuid program has the name of the link, so check the executable too.
 is_member() {
-    a=$(readlink "$1/exe" 2>/dev/null)
+    # Without root, the executables of other users' processes are hidden.
+    a=$(readlink "$1/exe" 2>/dev/null) || a=$4
     case ${a##*/} in *"$4"*) ;; *) return 1 ;; esac
     [ "$2" = 0 ] || [ "$2" = "$(id -u)" ] || [ "$2" = "$(stat -L -c %u -- "$3" 2>/dev/null)" ] ||
         grep -qE "^[^:]*:[^:]*:/system\.slice/([^/]*\.slice/)?[^/]*$4[^/]*\.service$" "$1/cgroup"
