@@ -87,7 +87,9 @@ fn pinned(backend: &dyn Backend) -> Result<Signing, Diagnostic> {
 pub fn resume(context: &mut Context, backend: &dyn Backend) -> Result<Signing, Stop> {
     if backend.is_remote()
         && let Ok(Some(file)) = KeyFile::read_from(PENDING)
-        && peek(backend, &Signing::Verify(file.public_key.clone())).is_ok()
+        && let Ok(state) = peek(backend, &Signing::Verify(file.public_key.clone()))
+        // A missing state reads as an empty one, with any key.
+        && !state.lineage.is_empty()
     {
         file.save(context)?;
     }
