@@ -17,6 +17,7 @@ mod replacement;
 mod revalidate;
 mod stored;
 mod task;
+mod wait;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,8 +27,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 pub use maintenance::{Halt, Maintenance};
-pub use revalidate::{Rejection, Revalidated, revalidate};
+pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
 pub use stored::import_entry;
+pub use wait::Progress;
 
 use crate::addr::{BlockAddr, DeposedKey, InstanceAddr, Mode};
 use crate::config_graph::ConfigGraph;

@@ -3,10 +3,16 @@
 
 use tokio::sync::watch;
 
+use super::wait::{Progress, Wait, WaitError};
 use super::{Stop, stopped};
+use crate::resource::WaitStatus;
+use crate::sensitive::Secrets;
 use crate::state::{Entry, LockedState, StepProgress, StoreError};
 use crate::value::Text;
-use crate::world::{Act, Step, WorldError};
+use crate::world::{Act, Op, Reply, Step, WorldError};
+
+/// Evaluates the condition of an [`Op::Await`] step against the replies to its queries.
+type Evaluate = fn(&Step, &[Reply]) -> WaitStatus;
 
 /// The inputs and dependencies of a maintenance operation.
 pub struct Maintenance<'a> {
@@ -46,7 +52,21 @@ impl Maintenance<'_> {
     /// # Errors
     /// Fails unless all steps completed. The state keeps the progress until the operation succeeds.
     pub async fn run(&mut self, steps: &[Step], on_start: impl FnMut(&Step)) -> Result<(), Halt> {
-        self.run_until(steps, Stop::Finish, on_start).await
+        self.run_until(steps, Stop::Finish, no_waits, starts(on_start)).await
+    }
+
+    /// Like [`Maintenance::run`], for steps that include waits, which `evaluate` decides. During a
+    /// wait, a host may be unreachable until the timeout.
+    ///
+    /// # Errors
+    /// See [`Maintenance::run`].
+    pub async fn run_with_waits(
+        &mut self,
+        steps: &[Step],
+        evaluate: Evaluate,
+        report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        self.run_until(steps, Stop::Finish, evaluate, report).await
     }
 
     /// Runs cleanup steps. They run even after an interrupt, unless the operation was aborted.
@@ -58,14 +78,15 @@ impl Maintenance<'_> {
         steps: &[Step],
         on_start: impl FnMut(&Step),
     ) -> Result<(), Halt> {
-        self.run_until(steps, Stop::Abort, on_start).await
+        self.run_until(steps, Stop::Abort, no_waits, starts(on_start)).await
     }
 
     async fn run_until(
         &mut self,
         steps: &[Step],
         until: Stop,
-        mut on_start: impl FnMut(&Step),
+        evaluate: Evaluate,
+        mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
         let mut work = StepProgress::begin(steps, 0, self.now);
         for (index, step) in steps.iter().enumerate() {
@@ -74,8 +95,18 @@ impl Maintenance<'_> {
             }
             work.begun = index + 1;
             self.journal(Some(&work))?;
-            on_start(step);
-            self.act(step).await?;
+            report(Progress::Started(step));
+            if let Op::Await { asks, limit, .. } = &step.op {
+                let (look, stop, secrets) = (self.world, self.stop.clone(), Secrets::default());
+                let (status, report) = (|replies: &[Reply]| evaluate(step, replies), &mut report);
+                let wait = Wait { step, look, stop, secrets, allows_reboot: true, status, report };
+                wait.run(asks, *limit).await.map_err(|error| match error {
+                    WaitError::Interrupted => Halt::Interrupted,
+                    WaitError::Failed { error, .. } => Halt::World(error),
+                })?;
+            } else {
+                self.act(step).await?;
+            }
             work.done = index + 1;
         }
         self.journal(None)?;
@@ -95,6 +126,18 @@ impl Maintenance<'_> {
             }
             // A step that has already started on the host still runs to completion.
             () = stopped(&mut self.stop, Stop::Abort) => Err(Halt::Interrupted),
+        }
+    }
+}
+
+fn no_waits(_: &Step, _: &[Reply]) -> WaitStatus {
+    WaitStatus::Failed("this operation cannot evaluate conditions".to_owned())
+}
+
+fn starts(mut on_start: impl FnMut(&Step)) -> impl FnMut(Progress<'_>) {
+    move |progress| {
+        if let Progress::Started(step) = progress {
+            on_start(step);
         }
     }
 }

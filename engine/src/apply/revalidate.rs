@@ -123,16 +123,26 @@ async fn check_assumptions(
         return Ok(());
     }
     let addrs = assumed.keys().cloned().collect();
+    let (inputs, graph) = (run.inputs, run.config_graph);
+    let probe = || async {
+        probe_members(inputs, graph, state, options, &addrs, context, observed).await.0
+    };
+    check_unchanged(assumed, probe).await.map_err(Rejection::Stale)
+}
+
+/// Calls `probe` until the members are as a plan `assumed`.
+///
+/// # Errors
+/// Fails if a difference outlasts a leader election.
+pub async fn check_unchanged<F: Future<Output = Members>>(
+    assumed: &Members,
+    probe: impl Fn() -> F,
+) -> Result<(), Box<Diagnostic>> {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
-        let (now, _) =
-            probe_members(run.inputs, run.config_graph, state, options, &addrs, context, observed)
-                .await;
-        match stale(assumed, &now) {
+        match stale(assumed, &probe().await) {
             None => return Ok(()),
-            Some(error) if Instant::now() >= deadline => {
-                return Err(Rejection::Stale(error.into()));
-            }
+            Some(error) if Instant::now() >= deadline => return Err(error.into()),
             Some(_) => sleep(PROBE_INTERVAL).await,
         }
     }

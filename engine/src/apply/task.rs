@@ -1,12 +1,12 @@
 //! Runs the steps of one object's change in order.
 
-mod wait;
-
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::Stop;
+use super::wait::{Progress, Wait, WaitError, title};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
@@ -14,8 +14,9 @@ use crate::event::{Event, Events};
 use crate::observe::join_all;
 use crate::plan::Reader;
 use crate::resource::{DataSource, Env, RealizeRequest, Realized, Resource, Rollback};
+use crate::sensitive::Secrets;
 use crate::value::Value;
-use crate::world::{Act, Ask, FailureEffect, Host, Op, Reply, Step, WorldError};
+use crate::world::{Act, Ask, FailureEffect, Host, Look, Op, Reply, Step, WorldError};
 
 /// A request to the coordinator to journal the next steps before they run.
 pub(super) struct Intent {
@@ -204,7 +205,7 @@ impl Task {
         let clock = || self.env.now().saturating_mul(1000);
         let asks = data.look(&configured.typed).into_iter();
         let begun = clock();
-        let replies = join_all(asks.map(|query| ask(self.world.clone(), query))).await;
+        let replies = join_all(asks.map(|query| ask(&*self.world, query))).await;
         let replies: Result<Vec<Reply>, WorldError> = replies.into_iter().collect();
         let replies = replies.map_err(|error| error.diagnostic())?;
         let result = data.read(&configured.typed, &replies, &(begun..=clock()));
@@ -253,6 +254,38 @@ impl Task {
             }
         }
         Ok(replies)
+    }
+
+    /// Polls the hosts until the resource type reports that the condition is met.
+    async fn wait(
+        &mut self,
+        resource: &dyn Resource,
+        after: &Value,
+        step: &Step,
+        asks: &[Ask],
+        limit: Duration,
+    ) -> Result<Vec<Reply>, Diagnostic> {
+        let status = |replies: &[Reply]| {
+            let check = self.reader.as_ref().and_then(|reader| reader.check_status(step, replies));
+            check.unwrap_or_else(|| resource.wait_status(after, step, replies))
+        };
+        let addr = || self.addr.clone();
+        let report = |progress: Progress<'_>| match progress {
+            Progress::Started(_) => {}
+            Progress::Failing(why) => self.events.emit(Event::Ailing { addr: addr(), why }),
+            Progress::Waiting(why, elapsed) => {
+                self.events.emit(Event::Waiting { addr: addr(), why, elapsed });
+            }
+        };
+        let (look, stop, secrets) = (&*self.world, self.stop.clone(), Secrets::of(after));
+        let wait = Wait { step, look, stop, secrets, allows_reboot: false, status, report };
+        wait.run(asks, limit).await.map_err(|error| match error {
+            WaitError::Interrupted => was_interrupted(step),
+            WaitError::Failed { error, is_refused } => {
+                self.is_refused = is_refused;
+                error.diagnostic()
+            }
+        })
     }
 
     /// Waits until the journal records the next steps as started.
@@ -320,10 +353,16 @@ impl Task {
     }
 }
 
-/// Sends one query. Takes owned arguments so that several queries can run concurrently.
-async fn ask(world: Arc<dyn Act>, ask: Ask) -> Result<Reply, WorldError> {
+/// Sends one query.
+pub(super) async fn ask(world: &dyn Look, ask: Ask) -> Result<Reply, WorldError> {
     let replies = world.ask(&ask.host, vec![ask.query]).await?;
     Ok(replies.into_iter().next().unwrap_or(Reply::Absent))
+}
+
+fn was_interrupted(step: &Step) -> Diagnostic {
+    let detail = format!("{} was canceled because the run was interrupted.", title(step));
+    let help = "Run `quorate apply` again to resume from the current state of the hosts.";
+    Diagnostic::external("Wait interrupted", detail).help(help)
 }
 
 fn require_known(addr: &InstanceAddr, value: Value) -> Result<Value, Diagnostic> {
