@@ -20,6 +20,11 @@ use crate::view::status::write_cluster;
 /// Arguments of `defrag`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct DefragArgs {
+    /// Skip a member that would free less than this percentage of its quota, unless the database
+    /// is full.
+    #[arg(long, value_name = "PERCENT", default_value_t = 10)]
+    #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
+    pub threshold: u8,
     /// Skip interactive approval.
     #[arg(long)]
     pub auto_approve: bool,
@@ -35,7 +40,15 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
     let vantages = member_hosts(locked.state())?;
     let now = now();
     with_hosts(locked.lease(), async |hosts, interrupts| {
-        let steps = plan(context, hosts, &vantages).await?;
+        let steps = plan(context, hosts, &vantages, args.threshold).await?;
+        if steps.is_empty() {
+            context.ui.line(format_args!(
+                "No member would free {}% of its quota, so nothing was defragmented.\n\
+                 To defragment anyway, pass -threshold=0.",
+                args.threshold
+            ))?;
+            return Ok(Exit::Success);
+        }
         if !args.auto_approve && !context.ui.approve(&DEFRAG, true)? {
             context.ui.line("\nDefrag cancelled.")?;
             return Err(Stop::Cancelled);
@@ -62,6 +75,7 @@ async fn plan(
     context: &mut Context,
     hosts: &Hosts,
     vantages: &[MemberHost],
+    threshold: u8,
 ) -> Result<Vec<Step>, Stop> {
     let (found, unreachable) = clusters(hosts, vantages.to_vec()).await;
     if let Some(error) = unreachable.first() {
@@ -70,7 +84,7 @@ async fn plan(
     print_status(context, &found)?;
     let mut steps = Vec::new();
     for cluster in &found {
-        steps.extend(defrag::steps(hosts, vantages, cluster).await?);
+        steps.extend(defrag::steps(hosts, vantages, cluster, threshold).await?);
     }
     steps.iter().try_for_each(|step| context.ui.line(format_args!("  - {}", step.op)))?;
     Ok(steps)

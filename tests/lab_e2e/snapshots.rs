@@ -261,7 +261,10 @@ fn defrag_recovers_a_full_database() {
     client.wait_until_healthy();
     workspace.run(&["status"]).expect_exit(0);
     // Without an alarm, defrag does not compact.
-    let again = workspace.run(&["defrag", "-auto-approve"]).expect_exit(0);
+    let idle = workspace.run(&["defrag"]).expect_exit(0);
+    assert_prints(&idle, "nothing was defragmented");
+    let again = workspace.run(&["defrag", "-auto-approve", "-threshold=0"]).expect_exit(0);
+    assert_prints(&again, "defragment the database of");
     assert!(!again.out.contains("compact the key history"), "{}", again.out);
     if !lab::is_step_selected("high peer latency") {
         return;

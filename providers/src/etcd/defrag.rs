@@ -10,7 +10,8 @@ use super::api::membership::Change;
 use super::health::status::{ClusterStatus, MemberHost, MemberStatus};
 
 /// Returns the steps that defragment a cluster. The leader goes last and transfers leadership
-/// first, so that writes continue.
+/// first, so that writes continue. Unless the database is full, the history is kept, and a member
+/// is skipped if it would free less than `threshold` percent of its quota.
 ///
 /// # Errors
 /// A member is unhealthy, or its disk has no space for a copy of the database.
@@ -18,23 +19,37 @@ pub async fn steps(
     look: &dyn Look,
     vantages: &[MemberHost],
     cluster: &ClusterStatus,
+    threshold: u8,
 ) -> Result<Vec<Step>, Box<Diagnostic>> {
     if let Some(why) = cluster.members.iter().find_map(not_ready_reason) {
         return Err(refused(&why, "Fix that first. Run `quorate status` to check all members."));
     }
     let quota = cluster.members.iter().filter_map(|member| member.quota).min().unwrap_or(u64::MAX);
-    for member in &cluster.members {
+    for member in due(cluster, threshold) {
         check_free_space(look, vantages, member).await?;
     }
     let endpoints = vantages.iter().find_map(|vantage| endpoints(vantage, cluster));
-    let changes = changes(cluster, quota);
+    let changes = changes(cluster, quota, threshold);
     Ok(endpoints.map_or_else(Vec::new, |all| changes.map(|change| all.step(change)).collect()))
 }
 
-fn changes(cluster: &ClusterStatus, quota: u64) -> impl Iterator<Item = Change> {
+/// etcd's default `--quota-backend-bytes`.
+const DEFAULT_QUOTA: u64 = 2 << 30;
+
+/// Returns the members that are worth defragmenting.
+fn due(cluster: &ClusterStatus, threshold: u8) -> impl Iterator<Item = &MemberStatus> {
+    let is_full = cluster.alarms().contains(&Alarm::NoSpace);
+    cluster.members.iter().filter(move |member| {
+        let unused = member.db_size.saturating_sub(member.db_size_in_use);
+        let percent = unused.saturating_mul(100) / member.quota.unwrap_or(DEFAULT_QUOTA).max(1);
+        is_full || percent >= threshold.into()
+    })
+}
+
+fn changes(cluster: &ClusterStatus, quota: u64, threshold: u8) -> impl Iterator<Item = Change> {
     let is_full = cluster.alarms().contains(&Alarm::NoSpace);
     let defragment = |member: &MemberStatus| Change::Defragment { member: member.name.clone() };
-    let of = |leads: bool| cluster.members.iter().filter(move |member| member.is_leader == leads);
+    let of = |leads: bool| due(cluster, threshold).filter(move |member| member.is_leader == leads);
     let moved = of(true).map(|leader| Change::MoveLeader { member: leader.name.clone() });
     let before = is_full.then_some(Change::Compact).into_iter();
     let all = before.chain(of(false).map(defragment)).chain(moved).chain(of(true).map(defragment));
@@ -97,6 +112,7 @@ fn refused(why: &str, help: &str) -> Box<Diagnostic> {
 mod tests {
     use serde_json::json;
 
+    use super::{Alarm, ClusterStatus, MemberStatus, changes};
     use crate::etcd::api::membership::{Next, clear_alarm, defragment};
     use crate::etcd::api::{self, ListedMember, Status};
 
@@ -115,6 +131,30 @@ mod tests {
             "errors": ["memberID:18446744073709551615 alarm:NOSPACE "],
         });
         api::status(Some(&api::json_reply(&body))).unwrap()
+    }
+
+    #[test]
+    fn threshold_skips_members_and_history_is_kept_unless_the_database_is_full() {
+        let member = |name: &str, db_size_in_use| MemberStatus {
+            name: name.to_owned(),
+            is_leader: name == "a",
+            db_size: 500,
+            db_size_in_use,
+            quota: Some(1000),
+            ..MemberStatus::default()
+        };
+        let members = vec![member("a", 401), member("b", 400)];
+        let mut cluster = ClusterStatus { members, ..ClusterStatus::default() };
+        let verbs = |cluster: &ClusterStatus, threshold| -> Vec<String> {
+            let all = changes(cluster, 1000, threshold).map(|change| change.to_string());
+            all.map(|line| line.split(' ').next().unwrap().to_owned()).collect()
+        };
+        assert_eq!(verbs(&cluster, 11), [""; 0]);
+        assert_eq!(verbs(&cluster, 10), ["defragment"]);
+        assert_eq!(verbs(&cluster, 0), ["defragment", "transfer", "defragment"]);
+        cluster.members[0].alarms.insert(Alarm::NoSpace);
+        let all = ["compact", "defragment", "transfer", "defragment", "disarm"];
+        assert_eq!(verbs(&cluster, 100), all);
     }
 
     #[test]
