@@ -1,4 +1,4 @@
-# Runs ./pipeline to plan merge requests, apply merged changes and renew certificates weekly.
+# Runs ./pipeline to plan merge requests, apply merged changes and maintain the clusters weekly.
 #
 # README.md lists the variables for the environment "clusters" (main branch). Merge requests run in
 # "plans", and are only validated unless you add variables there: a plan has root on the hosts.
@@ -58,13 +58,13 @@ apply:
   script:
     - ./pipeline apply
 
-renew:
+maintain:
   environment: clusters
   resource_group: clusters # one job at a time
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule"
   script:
-    - ./pipeline renew
+    - ./pipeline maintain
 
 # "Run pipeline" with COMMAND, such as "apply prod" or "unlock prod ID".
 by-hand:

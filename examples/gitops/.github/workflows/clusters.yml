@@ -1,4 +1,4 @@
-# Runs ./pipeline to plan pull requests, apply merged changes and renew certificates weekly.
+# Runs ./pipeline to plan pull requests, apply merged changes and maintain the clusters weekly.
 #
 # Secrets are in the environment "clusters" (main branch). Pull requests run in "plans", and are
 # only validated unless you add secrets there. A plan has root on the hosts: see README.md.
@@ -78,9 +78,9 @@ jobs:
       - name: Apply
         if: github.event_name == 'push'
         run: exec ./pipeline apply
-      - name: Renew
+      - name: Maintain
         if: github.event_name == 'schedule'
-        run: exec ./pipeline renew
+        run: exec ./pipeline maintain
       - name: Run by hand
         if: github.event_name == 'workflow_dispatch'
         env:
