@@ -25,6 +25,7 @@ mod plan_file;
 mod providers;
 mod reporter;
 mod reseal;
+mod restart;
 mod restore;
 mod resume_hint;
 mod show;
@@ -128,6 +129,14 @@ pub enum Command {
     /// Defragment etcd; if the NOSPACE alarm is active, also compact and clear the alarm.
     #[command(after_help = "Example:\n  quorate defrag")]
     Defrag(defrag::DefragArgs),
+    /// Restart the members one at a time, the leader last.
+    #[command(after_help = "Example:\n  quorate restart infra0 infra1")]
+    Restart(restart::RestartArgs),
+    /// Reboot the members' hosts one at a time, for example to patch them.
+    #[command(
+        after_help = "Example:\n  quorate reboot infra0\n  quorate reboot -before='apt-get -y upgrade'"
+    )]
+    Reboot(restart::RebootArgs),
     /// Run etcdctl with the cluster's endpoints and credentials, on a member's host.
     #[command(after_help = "Example:\n  quorate etcdctl endpoint status -w table")]
     Etcdctl(etcdctl::EtcdctlArgs),
@@ -228,6 +237,8 @@ pub fn run(context: &mut Context, args: &Args) -> Exit {
         Command::Status(args) => status::run(context, args),
         Command::Snapshot(command) => snapshot::run(context, command),
         Command::Defrag(args) => defrag::run(context, args),
+        Command::Restart(args) => restart::restart(context, args),
+        Command::Reboot(args) => restart::reboot(context, args),
         Command::Etcdctl(args) => etcdctl::run(context, args),
         Command::Cert(command) => cert::run(context, command),
         Command::State(command) => state::run(context, command),

@@ -241,6 +241,14 @@ pub const DEFRAG: Question = Question {
     unattended: "Run the command again with -auto-approve, or in a terminal.",
 };
 
+/// The prompt for `restart` and `reboot`.
+pub const RESTART: Question = Question {
+    title: APPLY.title,
+    explanation: "Each member must be healthy again before the next one stops.\n\
+                  Only 'yes' will be accepted to approve.",
+    unattended: DEFRAG.unattended,
+};
+
 /// The prompt for `restore`.
 pub const RESTORE: Question = Question {
     title: "Do you want to replace the data of this cluster?",

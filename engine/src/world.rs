@@ -102,6 +102,14 @@ pub enum Query {
         /// `etcd-server`
         name: String,
     },
+    /// Whether dpkg holds a package at its version. [`Reply::Done`] if it does, otherwise `Absent`.
+    PackageHold {
+        /// `etcd-server`
+        name: String,
+    },
+    /// The address from which the SSH connection reaches the host, which is a bastion's if there is
+    /// one. [`Reply::Value`] with the address as text, or `Absent` without SSH.
+    SshClient,
     /// A user and the group of the same name. [`Reply::Value`] with the name if both exist, or
     /// `Absent`.
     User {
@@ -479,6 +487,13 @@ pub enum Op {
         /// The names, with or without a version, such as `etcd-server=3.4.23-4`.
         packages: Vec<String>,
     },
+    /// Holds packages at their versions, or lifts the hold. Does nothing on a host without apt.
+    HoldPackages {
+        /// The names of the packages.
+        packages: Vec<String>,
+        /// False to lift the hold.
+        is_held: bool,
+    },
     /// Removes packages without purging them, because purging can delete data.
     RemovePackages {
         /// The names of the packages.
@@ -582,6 +597,10 @@ impl fmt::Display for Op {
             Op::Unit { name, verb } => write!(f, "systemctl {} {name}", verb.as_str()),
             Op::InstallPackages { packages } => {
                 write!(f, "install {} without starting services", packages.join(", "))
+            }
+            Op::HoldPackages { packages, is_held } => {
+                let verb = if *is_held { "hold" } else { "unhold" };
+                write!(f, "apt-mark {verb} {}", packages.join(" "))
             }
             Op::RemovePackages { packages } => write!(f, "uninstall {}", packages.join(", ")),
             Op::Run { argv, .. } => {

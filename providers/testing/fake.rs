@@ -26,6 +26,8 @@ use quorate_engine::digest::sha256_hex;
 pub trait ServiceSimulator: Send + Sync {
     /// Called after a step ran on a host. `removed` lists the files that the step deleted.
     fn after_step(&self, host: &str, world: &mut World, removed: &[String]);
+    /// Called after a command ran on a host, before [`ServiceSimulator::after_step`].
+    fn after_command(&self, host: &str, world: &mut World, argv: &[String]);
     /// Called before a host is queried.
     fn before_query(&self, host: &str, world: &mut World);
     /// Answers [`Query::Http`] or [`Query::Api`]. Returns `None` to use the test's stub.
@@ -119,6 +121,14 @@ pub struct World {
     pub starts: BTreeMap<String, u32>,
     /// Versions of the installed packages by name.
     pub packages: BTreeMap<String, String>,
+    /// The packages that are held.
+    pub held: BTreeSet<String>,
+    /// The number of reboots that steps have started.
+    pub reboots: u32,
+    /// Whether the host stays off when it is rebooted.
+    pub fails_to_boot: bool,
+    /// The address that SSH connections come from.
+    pub ssh_client: Option<String>,
     /// The system users that were created.
     pub users: BTreeSet<String>,
     /// Images that the host does not have and cannot pull.
@@ -236,6 +246,12 @@ impl Fake {
                 Ok(version.map_or(Reply::Absent, |version| Reply::Value(version.as_str().into())))
             }
             Query::PackageCandidate { .. } => Ok(Reply::Absent),
+            Query::PackageHold { name } => {
+                Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
+            }
+            Query::SshClient => {
+                Ok(world.ssh_client.as_deref().map_or(Reply::Absent, |at| Reply::Value(at.into())))
+            }
             Query::User { name } => Ok(world
                 .users
                 .get(name)
@@ -345,6 +361,9 @@ impl Fake {
         };
         if let Some(simulator) = &self.simulator {
             removed.retain(|path| !world.files.contains_key(path));
+            if let Op::Run { argv, .. } = op {
+                simulator.after_command(&self.name, world, argv);
+            }
             simulator.after_step(&self.name, world, &removed);
         }
         world.done.push(op.clone());
@@ -535,6 +554,13 @@ impl World {
             Op::Validate { .. } => {}
             Op::DaemonReload => self.reload(),
             Op::Unit { name, verb } => return self.change_unit(name, *verb),
+            Op::InstallPackages { packages } | Op::RemovePackages { packages }
+                if packages.iter().any(|package| self.held.contains(&version(package).0)) =>
+            {
+                return Err(StepError::Failed("Held packages were changed".to_owned()));
+            }
+            Op::HoldPackages { packages, is_held: true } => self.held.extend(packages.clone()),
+            Op::HoldPackages { packages, .. } => self.held.retain(|name| !packages.contains(name)),
             Op::InstallPackages { packages } => {
                 self.packages.extend(packages.iter().map(|package| version(package)));
                 self.sync_packaged_binary();

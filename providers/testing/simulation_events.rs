@@ -172,6 +172,10 @@ impl Simulation {
 
     /// Boots a host again.
     pub fn revive(&self, host: &str) {
-        self.inner().dead.remove(host);
+        let mut inner = self.inner();
+        if inner.dead.remove(host) {
+            inner.shutting_down.remove(host);
+            *inner.boots.entry(host.to_owned()).or_default() += 1;
+        }
     }
 }

@@ -7,6 +7,7 @@ use quorate_engine::world::{FileReply, Query, Reply};
 
 use super::simulation_files::pod;
 use super::{Inner, Process, Simulation, UNITS, flags_and_version};
+use crate::etcd::rolling::BOOT_ID;
 use crate::transport::fake::World;
 
 /// The mount table of a host with one disk.
@@ -60,6 +61,10 @@ impl Inner {
             }),
             Query::Locked { path } => {
                 pids(&|process| *path == format!("{}/member/snap/db", process.data_dir))
+            }
+            Query::File { path, .. } if path == BOOT_ID => {
+                let boots = self.boots.get(host).copied().unwrap_or_default();
+                Some(reply(format!("{host}-{boots}\n").into_bytes()))
             }
             Query::File { path, .. } => {
                 let (pid, name) = path.strip_prefix("/proc/")?.split_once('/')?;

@@ -17,13 +17,13 @@ const TERRAFORM_ONLY: [(&str, &str); 7] = [
 ];
 
 /// Commands that etcd operators may guess, each with the way to perform that task.
-const ETCD_TASKS: [(&[&str], &str); 14] = [
+const ETCD_TASKS: [(&[&str], &str); 15] = [
     (&["backup", "save"], "run \"quorate snapshot save\"; see docs/backup-and-restore.md"),
     (&["snapshot restore"], "run \"quorate restore FILE\"; see docs/backup-and-restore.md"),
     (&["snapshot status", "verify"], "to check a snapshot, run \"quorate snapshot verify FILE\""),
     (&["recover", "repair"], "start with \"quorate status\"; see docs/disaster-recovery.md"),
     (
-        &["upgrade", "update", "downgrade", "rollback", "restart"],
+        &["upgrade", "update", "downgrade", "rollback"],
         "change the version or settings and run \"quorate apply\"; see docs/upgrade.md",
     ),
     (
@@ -46,6 +46,7 @@ const ETCD_TASKS: [(&[&str], &str); 14] = [
         &["create", "deploy", "install", "bootstrap"],
         "run \"quorate init\", then \"quorate apply\"; see docs/quick-start.md",
     ),
+    (&["patch", "drain"], "run \"quorate reboot\"; see docs/restart-and-reboot.md"),
     (&["diff", "drift"], "run \"quorate plan\"; see docs/drift.md"),
     (&["unlock"], "run \"quorate force-unlock ID\"; see docs/troubleshooting.md"),
     (

@@ -40,7 +40,8 @@ impl Maintenance<'_> {
         self.journaled().clean_up(steps, |step| print_step(context, step)).await
     }
 
-    fn journaled(&mut self) -> Journalled<'_> {
+    /// Returns the engine's runner for these hosts and this state.
+    pub fn journaled(&mut self) -> Journalled<'_> {
         Journalled {
             operation: self.locked.holder().operation.as_str().into(),
             world: self.hosts,

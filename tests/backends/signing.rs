@@ -57,6 +57,7 @@ fn no_command_uses_or_signs_a_forged_state() {
             "import host_file.a /managed",
             "restore -confirm=x",
             "defrag -auto-approve",
+            "reboot -auto-approve",
             "snapshot save",
             "status",
             "etcdctl version",

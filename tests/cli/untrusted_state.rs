@@ -119,7 +119,9 @@ fn ssh_configuration_from_the_state_runs_only_with_consent() {
     let host = json!({ "name": "x", "transport": "ssh", "root": null, "address": "127.0.0.1",
         "port": 1, "config_file": "planted" });
     add_orphan(&workspace, "/x", &host);
-    for command in ["plan", "status", "snapshot save", "snapshot list", "defrag -auto-approve"] {
+    for command in
+        ["plan", "status", "snapshot save", "snapshot list", "defrag -auto-approve", "reboot"]
+    {
         let why = refused(&workspace, &format!("PATH=/usr/bin:/bin quorate {command}"), 3);
         assert!(why.contains("config_file=planted is in the state"), "{command}: {why}");
         assert!(!path(&workspace, "marker").exists(), "{command}");

@@ -257,5 +257,7 @@ fn stacked_cluster_stays_usable_for_kubeadm() {
     lab::on("h1", "kubeadm certs renew all");
     let renewed = workspace.run(&APPLY).expect_exit(0).out;
     assert!(!renewed.contains("generate RSA"), "{renewed}");
+    workspace.run(&["reboot", "-auto-approve"]).expect_exit(0);
+    lab::on("h1", "kubectl --kubeconfig=/etc/kubernetes/admin.conf get --raw=/readyz");
     workspace.run(&PLAN).expect_exit(0);
 }

@@ -18,7 +18,7 @@ const MOUNT: &str = "mkdir -p /srv/disk /var/lib/etcd && \
     systemctl daemon-reload && mount /var/lib/etcd";
 
 /// Returns the configuration of three members that systemd runs from Debian's package.
-fn packaged() -> Workspace {
+pub fn packaged() -> Workspace {
     lab::reset();
     let workspace = Workspace::new();
     workspace.edit("etcd-static-pod", "etcd-systemd");
@@ -26,7 +26,7 @@ fn packaged() -> Workspace {
     workspace
 }
 
-fn client() -> Client {
+pub fn client() -> Client {
     let paths = ["ca.crt", "member.crt", "member.key"].map(|name| format!("/etc/etcd/{name}"));
     Client::with(HOSTS[0].0, paths)
 }

@@ -32,6 +32,7 @@ mod patroni;
 mod release;
 mod restore;
 mod rollback;
+mod rolling;
 mod safety;
 mod secrets;
 mod security;

@@ -1,9 +1,11 @@
 //! Records the progress of a change, so that the next run can recover from a crash.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::value::Text;
 use crate::world::Step;
 
 /// The steps of a change and how far they got.
@@ -27,6 +29,17 @@ pub struct StepRecord {
     pub host: Option<String>,
     /// The description, such as `write /etc/hosts (0644 root:root)`.
     pub what: String,
+}
+
+/// The progress of an unfinished rolling restart or reboot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestartRecord {
+    /// The start time, in Unix seconds.
+    pub since: i64,
+    /// A digest of the command's arguments. Only a command with the same ones resumes.
+    pub arguments: String,
+    /// For each member whose restart has begun, the boot ID or process ID that it had before.
+    pub previous: BTreeMap<Text, Text>,
 }
 
 impl StepProgress {

@@ -34,7 +34,7 @@ pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, Holder, StoreError};
 pub use file_format::{parse, render};
-pub use in_progress::{StepProgress, StepRecord, rfc3339};
+pub use in_progress::{RestartRecord, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
 pub use load::peek;
 pub use locked::{LockRequest, LockedState, Overwrite, Resumed};
@@ -80,6 +80,9 @@ pub struct State {
     /// The last snapshot restore of each cluster, by the module or block of its members.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restores: BTreeMap<Text, RestoreRecord>,
+    /// The unfinished rolling restarts and reboots, by command and cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub restarts: BTreeMap<Text, RestartRecord>,
 }
 
 /// The run that is modifying a remote state.
@@ -262,6 +265,10 @@ impl State {
             Entry::Maintenance { operation, work } => {
                 self.maintenance.remove(operation);
                 self.maintenance.extend(work.clone().map(|work| (operation.clone(), work)));
+            }
+            Entry::Restart { of, record } => {
+                self.restarts.remove(of);
+                self.restarts.extend(record.clone().map(|record| (of.clone(), record)));
             }
             Entry::Restore { of, record } => {
                 self.restores.remove(of);

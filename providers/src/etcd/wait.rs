@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_engine::quorum::{
     Cluster, ClusterCondition, MemberChange, MemberChangeKind, MemberIdentity, MemberReport,
-    ProbeResult, UnsafeChange,
+    MemberView, ProbeResult, UnsafeChange,
 };
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::value::Text;
@@ -438,6 +438,12 @@ fn wrong_data_dir(member: &str, data_dir: &str) -> String {
 }
 
 impl Identity {
+    /// Returns the identity that a member reports.
+    pub fn of(view: &MemberView) -> Identity {
+        let (cluster, id) = (view.cluster_id.to_string(), view.member_id.to_string());
+        Identity { cluster, id, revision: view.revision }
+    }
+
     /// Describes how a restarted member's identity or data changed. Health alone does not show
     /// this.
     fn mismatch(&self, replies: &[Reply]) -> Option<String> {

@@ -43,6 +43,11 @@ attributes! {
         required names: Vec<String> [unordered()],
         /// The required versions by package, such as `3.4.*`. By default, any version is accepted.
         optional versions: BTreeMap<String, String> = [],
+        /// If true, the packages are held with `apt-mark hold`, so that only this resource changes
+        /// their versions.
+        optional hold: Option<bool> = None,
+        /// The packages that are held. Null unless `hold` is true.
+        computed held: Option<Vec<String>> [unordered()],
         /// The installed versions by package.
         computed installed: Option<BTreeMap<String, Given<Option<String>>>>,
         /// The packages that this resource installed, and removes when it is destroyed.
@@ -92,7 +97,9 @@ impl Resource for HostPackage {
         let new = packages.names.iter().filter(|_| packages.added.is_none());
         let ask = |name: &String| Query::PackageCandidate { name: name.clone() };
         let candidates = new.map(|name| steps::ask(&packages.host, ask(name)));
-        packages.asks().into_iter().chain(candidates).collect()
+        let hold = |name: &String| Query::PackageHold { name: name.clone() };
+        let holds = packages.to_hold().iter().map(|name| steps::ask(&packages.host, hold(name)));
+        packages.asks().into_iter().chain(holds).chain(candidates).collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
@@ -101,22 +108,27 @@ impl Resource for HostPackage {
             return Seen::Present(attrs.clone());
         }
         let installed = packages.found(replies);
-        let available = packages.found(replies.get(packages.names.len()..).unwrap_or_default());
+        let rest = replies.get(packages.names.len()..).unwrap_or_default();
+        let holds = packages.to_hold().iter().zip(rest);
+        let held = holds.filter(|(_, reply)| **reply == Reply::Done).map(|(name, _)| name.clone());
+        let held = packages.held_attr(held.collect());
+        let available = packages.found(rest.get(packages.to_hold().len()..).unwrap_or_default());
         if installed.is_empty() && available.is_empty() {
             return Seen::Absent;
         }
         let available = (!available.is_empty()).then(|| (AVAILABLE, available.write()));
-        let seen = [Packages::installed(installed)].into_iter().chain(available);
+        let seen = [Packages::installed(installed), held].into_iter().chain(available);
         Seen::Present(attrs::with(attrs, seen))
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let wanted = Packages::read(request.proposed)?;
         if wanted.host.is_dir() {
+            let held = wanted.held_attr(Vec::new());
             let none = wanted.names.into_iter().map(|name| (name, Given::from(None::<String>)));
             let installed = Packages::installed(none.collect::<BTreeMap<_, _>>());
             let added = Packages::added(Vec::<String>::new());
-            let after = attrs::with(request.proposed, [installed, added]);
+            let after = attrs::with(request.proposed, [installed, added, held]);
             return Ok(Planned::new(after, Vec::new()));
         }
         let seen = request.prior.or(request.found).map(Packages::recorded).transpose()?;
@@ -142,11 +154,13 @@ impl Resource for HostPackage {
         });
         let installed = Packages::installed(installed.collect::<BTreeMap<_, _>>());
         let added = Packages::added(Vec::from_iter(added));
-        let after = attrs::with(request.proposed, [installed, added]);
-        let mut steps = uninstall(&wanted.host, dropped);
-        if !missing.is_empty() {
-            steps.extend(wanted.install(&missing));
-        }
+        let held = wanted.held_attr(wanted.to_hold().to_vec());
+        let after = attrs::with(request.proposed, [installed, added, held]);
+        // Holds are observed only once `hold` is in the state, so any package may have one before.
+        let unobserved = || wanted.to_hold().iter().filter(|name| present.contains_key(*name));
+        let unobserved = || (!missing.is_empty()).then(|| unobserved().cloned().collect());
+        let steps =
+            wanted.steps(seen.and_then(|seen| seen.held).or_else(unobserved), dropped, &missing);
         let replace = place::moved(request.prior, &after);
         let unpinned = missing.into_iter().filter(|name| !wanted.versions.contains_key(*name));
         let planned = Planned { replace, ..Planned::new(after, steps) };
@@ -155,7 +169,8 @@ impl Resource for HostPackage {
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         let Ok(packages) = Packages::recorded(request.prior) else { return Vec::new() };
-        uninstall(&packages.host, packages.added.unwrap_or_default())
+        let lift = set_hold(&packages.host, packages.held.unwrap_or_default(), false);
+        [lift, uninstall(&packages.host, packages.added.unwrap_or_default())].concat()
     }
 
     fn wait_status(&self, after: &Value, _step: &Step, replies: &[Reply]) -> WaitStatus {
@@ -209,18 +224,45 @@ impl Packages {
         version.is_some_and(|version| pin.is_none_or(|pin| matches_pin(pin, version)))
     }
 
+    /// Returns the packages that should be held.
+    fn to_hold(&self) -> &[String] {
+        if self.hold == Some(true) { &self.names } else { &[] }
+    }
+
+    fn held_attr(&self, mut held: Vec<String>) -> (&'static str, Value) {
+        held.sort();
+        Packages::held((self.hold == Some(true)).then_some(held))
+    }
+
+    /// Returns the steps that remove and install packages. apt changes no held package, so their
+    /// holds are lifted in the meantime.
+    fn steps(
+        &self,
+        held: Option<Vec<String>>,
+        dropped: Vec<String>,
+        missing: &[&String],
+    ) -> Vec<Step> {
+        let stays = |name: &String| missing.is_empty() && self.to_hold().contains(name);
+        let (kept, lifted): (Vec<_>, Vec<_>) = held.into_iter().flatten().partition(stays);
+        let unheld = self.to_hold().iter().filter(|name| !kept.contains(name)).cloned();
+        let (install, wait) = (!missing.is_empty()).then(|| self.install(missing)).unzip();
+        let steps = set_hold(&self.host, lifted, false).into_iter();
+        let steps = steps.chain(uninstall(&self.host, dropped)).chain(install);
+        steps.chain(set_hold(&self.host, unheld.collect(), true)).chain(wait).collect()
+    }
+
     /// Returns the steps that install packages and then read their versions from the host.
-    fn install(&self, missing: &[&String]) -> [Step; 2] {
+    fn install(&self, missing: &[&String]) -> (Step, Step) {
         let spelled = |name: &&String| match self.versions.get(*name) {
             Some(pin) => format!("{name}={pin}"),
             None => (*name).clone(),
         };
         let packages = missing.iter().map(spelled).collect();
         let what = format!("dpkg lists {}", self.names.join(", "));
-        [
+        (
             Step::on(&self.host, Op::InstallPackages { packages }),
             steps::wait(&self.host, &what, self.asks(), Duration::from_secs(10)),
-        ]
+        )
     }
 }
 
@@ -242,6 +284,11 @@ fn with_available_versions<'n>(
 /// True if an installed version matches a pin.
 fn matches_pin(pin: &str, version: &str) -> bool {
     pin.strip_suffix('*').map_or(pin == version, |start| version.starts_with(start))
+}
+
+fn set_hold(host: &Host, packages: Vec<String>, is_held: bool) -> Vec<Step> {
+    let step = |packages| Step::on(host, Op::HoldPackages { packages, is_held });
+    Some(packages).filter(|packages| !packages.is_empty()).map(step).into_iter().collect()
 }
 
 fn uninstall(host: &Host, packages: Vec<String>) -> Vec<Step> {
@@ -322,6 +369,36 @@ mod tests {
             assert_eq!((planned.warnings.len(), planned.steps.len()), (warnings, 2));
             assert_eq!(HostPackage.look(&planned.after).len(), 2);
         }
+    }
+
+    #[test]
+    fn hold_is_repaired_and_lifted_for_changes_and_removal() {
+        let config = but(&config(), [("hold", true.into())]);
+        let planned = plan(&HostPackage, &config, None).unwrap();
+        assert_eq!(lines(&planned.steps)[1], "apt-mark hold etcd-server etcd-client");
+        let observed = |holds: [Reply; 2]| {
+            let versions = ["3.4.23-4"; 2].map(|version| Reply::Value(version.into()));
+            let seen = HostPackage.seen(&planned.after, &[versions, holds].concat());
+            let Seen::Present(object) = seen else { panic!("expected the packages") };
+            object
+        };
+        let steps = |config: &Value, prior: &Value| {
+            lines(&plan(&HostPackage, config, Some(prior)).unwrap().steps)
+        };
+        let held = observed([Reply::Done, Reply::Done]);
+        assert_eq!(steps(&config, &held), [""; 0]);
+        let lifted = observed([Reply::Absent, Reply::Done]);
+        assert_eq!(steps(&config, &lifted), ["apt-mark hold etcd-server"]);
+
+        let lift = "apt-mark unhold etcd-client etcd-server";
+        let pin = ("versions", Value::object([("etcd-server", "3.5.16-4".into())]));
+        let upgrade = steps(&but(&config, [pin.clone()]), &held);
+        assert_eq!([&*upgrade[0], &upgrade[2]], [lift, "apt-mark hold etcd-server etcd-client"]);
+        let adopted = but(&held, ["hold", "held"].map(|name| (name, Value::NULL)));
+        let upgrade = steps(&but(&config, [pin]), &adopted);
+        assert_eq!(upgrade[0], "apt-mark unhold etcd-server etcd-client");
+        assert_eq!(steps(&but(&config, [("hold", false.into())]), &held), [lift]);
+        assert_eq!(lines(&HostPackage.destroy(&DestroyRequest::of(&held)))[0], lift);
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod external_etcd;
 mod init;
 mod join;
 mod node;
-mod restart;
+pub(crate) mod restart;
 
 pub use api_client::ApiServerCall;
 pub use config::KubeadmConfig;

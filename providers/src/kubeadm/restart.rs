@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::resource::WaitStatus;
-use quorate_engine::world::{Host, Op, Reply, Step};
+use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 
 use super::api_client::readiness;
 use super::node::{self, API_SERVER, MANIFEST};
@@ -16,17 +16,12 @@ const ANNOTATION: &str = "quorate/restart";
 const LIMIT: Duration = Duration::from_secs(300);
 /// The condition of the wait before a restart.
 const ANOTHER_SERVES: &str = "another serves";
+/// The condition of the wait after a restart.
+const READY: &str = "ready";
 
 /// Returns the steps that set `--etcd-servers` on `host`, one of `all` control plane nodes, and
 /// wait for the new process. `mark` must differ from that of the previous restart.
 pub(super) fn steps(host: &Host, all: &[&Host], servers: &str, mark: &str) -> Vec<Step> {
-    let wait = |condition: &str, what: &str, asks| {
-        let (condition, what) = (condition.into(), what.to_owned());
-        Step::on(host, Op::Await { condition, what, asks, limit: LIMIT })
-    };
-    let others = all.iter().copied().filter(|other| *other != host);
-    let asks = [host].into_iter().chain(others).map(readiness).collect();
-    let gate = (all.len() > 1).then(|| wait(ANOTHER_SERVES, "another API server is ready", asks));
     let flag = format!("--etcd-servers={servers}");
     let edit = format!(
         "\\#{ANNOTATION}:#d; s#^  annotations:#&\\n    {ANNOTATION}: r{mark}#; \
@@ -37,9 +32,34 @@ pub(super) fn steps(host: &Host, all: &[&Host], servers: &str, mark: &str) -> Ve
         node::command(host, &["cp", "--preserve", MANIFEST, TEMP_MANIFEST]),
         node::command(host, &["sed", "--in-place", &edit, TEMP_MANIFEST]),
         node::command(host, &["mv", TEMP_MANIFEST, MANIFEST]),
-        wait("ready", "the new API server is ready", vec![process, readiness(host)]),
+        wait(host, READY, "the new API server is ready", vec![process, readiness(host)]),
     ];
-    gate.into_iter().chain(restart).collect()
+    until_another_is_ready(host, all).into_iter().chain(restart).collect()
+}
+
+/// Waits until the API server on `host` is not the only ready one. Returns `None` if `all` has no
+/// other control plane node.
+pub(crate) fn until_another_is_ready(host: &Host, all: &[&Host]) -> Option<Step> {
+    let others = all.iter().copied().filter(|other| *other != host);
+    let asks = [host].into_iter().chain(others).map(readiness).collect();
+    (all.len() > 1).then(|| wait(host, ANOTHER_SERVES, "another API server is ready", asks))
+}
+
+/// Waits until the API server on `host` is ready.
+pub(crate) fn until_ready(host: &Host) -> Step {
+    let asks = vec![node::process(host, &[API_SERVER]), readiness(host)];
+    wait(host, READY, "the API server is ready", asks)
+}
+
+fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
+    let (condition, what) = (condition.into(), what.to_owned());
+    Step::on(host, Op::Await { condition, what, asks, limit: LIMIT })
+}
+
+/// Returns true if a step is one of this module's waits.
+pub(crate) fn is_wait(step: &Step) -> bool {
+    let Op::Await { condition, .. } = &step.op else { return false };
+    condition == READY || condition == ANOTHER_SERVES
 }
 
 fn serves(readiness: &Reply) -> bool {
@@ -52,7 +72,7 @@ pub(super) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
 }
 
 /// Evaluates one of the waits in [`steps`].
-pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
+pub(crate) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let is_gate = matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES);
     let why = match replies {
         // Restarting an API server that does not serve takes nothing away.

@@ -110,6 +110,8 @@ impl Directory {
             | Query::Unit { .. }
             | Query::Package { .. }
             | Query::PackageCandidate { .. }
+            | Query::PackageHold { .. }
+            | Query::SshClient
             | Query::User { .. }
             | Query::MissingMount { .. }
             | Query::RaftLog { .. }

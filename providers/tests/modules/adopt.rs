@@ -176,7 +176,8 @@ async fn members_keep_existing_config() {
     let other = Bench::with(Hosts::with_fakes(fakes.clone()));
     let foreign = "restrict_peers = false\n extra_args = { snapshot-count = \"5000\" }";
     other.apply(&with(&ALL[..3], foreign)).await;
-    let all = objects(&other);
+    let mut all = objects(&other);
+    all.retain(|addr, _| &*addr.block.name != "needrestart");
     let (_, ca) = all.iter().find(|(addr, _)| &*addr.block.kind == "pki_ca").unwrap();
     let ca = ca.record.attributes();
     let key = other.env.unseal(ca["sealed_key"].as_str().unwrap()).unwrap();

@@ -21,6 +21,7 @@ mod invariants;
 mod kubernetes;
 mod outages;
 mod restore;
+mod rolling;
 mod run;
 mod scenarios;
 mod script;
@@ -97,6 +98,8 @@ async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), S
     let mut run = bootstrap(seed, trace).await?;
     for event in events {
         run.event(&mut Rng(*event)).await?;
+        // A separate stream, so that these draws do not change the other events of a seed.
+        run.maybe_restart(&mut Rng(!*event)).await?;
     }
     run.converge().await?;
     run.adopt_and_converge().await

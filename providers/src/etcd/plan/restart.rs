@@ -1,7 +1,7 @@
 //! Restarts a member and checks that the process responding is the new one.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::quorum::{ClusterCondition, MemberView, ObservedCluster};
+use quorate_engine::quorum::{ClusterCondition, ObservedCluster};
 use quorate_engine::resource::{Planned, Refusal, Rollback};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op};
@@ -132,12 +132,7 @@ impl MemberPlan<'_> {
 
     /// Returns the member's IDs and current revision, if it is reachable.
     pub(super) fn identity(&self) -> Option<Identity> {
-        let MemberView { cluster_id, member_id, revision, .. } = self.request.member?.view()?;
-        Some(Identity {
-            cluster: cluster_id.to_string(),
-            id: member_id.to_string(),
-            revision: *revision,
-        })
+        self.request.member?.view().map(Identity::of)
     }
 
     /// Returns true if all other members already run the new minor version, as after a restore that

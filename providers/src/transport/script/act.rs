@@ -46,6 +46,7 @@ fn extra_timeout(op: &Op) -> u64 {
         Op::InstallPackages { .. } | Op::RemovePackages { .. } => {
             3 * (PACKAGES_LIMIT + PACKAGES_LOCKED)
         }
+        Op::HoldPackages { .. } => PACKAGES_LIMIT + PACKAGES_LOCKED,
         Op::PullImage { .. } => IMAGE_LIMIT + 10,
         Op::Run { limit, .. } => limit.as_secs() + 10,
         // Assumes a slow link of 100 kB/s.
@@ -198,6 +199,10 @@ impl<'a> Writer<'a> {
             }
             Op::InstallPackages { packages } => {
                 format!("install {PACKAGES_LIMIT} {}", sh::join(packages))
+            }
+            Op::HoldPackages { packages, is_held } => {
+                let verb = if *is_held { "hold" } else { "unhold" };
+                format!("hold {PACKAGES_LIMIT} {verb} -- {}", sh::join(packages))
             }
             Op::RemovePackages { packages } => {
                 format!("uninstall {PACKAGES_LIMIT} {}", sh::join(packages))

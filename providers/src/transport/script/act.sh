@@ -282,21 +282,31 @@ unit() {
     esac
     run "$1" systemctl "$2" -- "$3"
 }
-# SYSTEMD_OFFLINE keeps package scripts from starting, stopping or restarting services; other steps
-# do that. Existing configuration files are kept. A freshly booted host may be updating its package
-# lists, and apt's DPkg::Lock::Timeout does not cover that lock, hence the retries.
-apt() {
-    l=$1 tries=150
-    shift
-    until attempt "$l" env SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get -qy \
-        -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"; do
-        case $e in *'Could not get lock'*) tries=$((tries - 1)) ;; *) tries=0 ;; esac
+# Runs a command of apt. A freshly booted host may be updating its package lists, and apt's
+# DPkg::Lock::Timeout does not cover that lock, hence the retries.
+retry_while_locked() {
+    tries=150
+    until attempt "$@"; do
+        case $e in *'Could not get lock'* | *'lock was locked'* | *' is locked'*) tries=$((tries - 1)) ;; *) tries=0 ;; esac
         if [ "$tries" = 0 ]; then
             fail x "$e"
             return 1
         fi
         sleep 2
     done
+}
+# SYSTEMD_OFFLINE keeps package scripts from starting, stopping or restarting services; other steps
+# do that. Existing configuration files are kept.
+apt() {
+    l=$1
+    shift
+    retry_while_locked "$l" env SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get -qy \
+        -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
+}
+hold() {
+    l=$1
+    shift
+    ! command -v apt-mark >/dev/null || retry_while_locked "$l" apt-mark "$@"
 }
 dnf_or_yum() {
     l=$1

@@ -35,6 +35,10 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::PackageCandidate { name } => {
                 commands.push(format!("candidate {index} {}", sh::quote(name)));
             }
+            Query::PackageHold { name } => {
+                commands.push(format!("held {index} {}", sh::quote(name)));
+            }
+            Query::SshClient => commands.push(format!("ssh_client {index}")),
             Query::User { name } => commands.push(format!("user {index} {}", sh::quote(name))),
             Query::Listing { path } => commands.push(format!("listing {index} {}", word(path))),
             Query::MissingMount { path } => {
@@ -284,12 +288,12 @@ impl<'a> ScriptOutput<'a> {
                 false => Ok(Reply::Absent),
             },
             Query::Log { .. } => Ok(self.log(index)),
-            Query::MissingMount { .. } | Query::PackageCandidate { .. } => {
+            Query::MissingMount { .. } | Query::PackageCandidate { .. } | Query::SshClient => {
                 let path = self.values.get(&index).and_then(|path| decode(path));
                 let text = |path: Vec<u8>| Reply::Value((&*String::from_utf8_lossy(&path)).into());
                 Ok(path.map_or(Reply::Absent, text))
             }
-            Query::RaftLog { .. } => {
+            Query::RaftLog { .. } | Query::PackageHold { .. } => {
                 Ok(self.values.get(&index).map_or(Reply::Absent, |_| Reply::Done))
             }
             Query::Listing { .. } => Ok(self.listing(index)),

@@ -76,6 +76,18 @@ candidate() {
     a=$(LC_ALL=C apt-cache policy -- "$2" 2>/dev/null | sed -n 's/^ *Candidate: \([0-9].*\)/\1/p')
     [ -z "$a" ] || printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
 }
+held() {
+    case $(dpkg-query -W -f '${db:Status-Want}' -- "$2" 2>/dev/null) in hold) printf 'v %s =\n' "$1" ;; esac
+}
+# Prints the SSH client's address. sudo removes it from the environment, so search the ancestors.
+ssh_client() {
+    p=$$ a=
+    while [ -z "$a" ] && [ "${p:-0}" -gt 1 ]; do
+        a=$(cat "/proc/$p/environ" 2>/dev/null | tr '\000' '\n' | sed -n 's/^SSH_CONNECTION=\([^ ]*\).*/\1/p')
+        p=$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$p/status" 2>/dev/null)
+    done
+    [ -z "$a" ] || printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
+}
 user() {
     if { getent passwd -- "$2" && getent group -- "$2"; } >/dev/null; then printf 'u %s\n' "$1"; fi
 }

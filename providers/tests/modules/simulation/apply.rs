@@ -106,7 +106,7 @@ impl Run {
         self.check_invariants(&before, &options, result.status).map(|()| result)
     }
 
-    fn check_invariants(
+    pub fn check_invariants(
         &self,
         before: &Before,
         options: &PlanOptions,

@@ -44,7 +44,7 @@ impl Run {
     }
 
     /// Triggers an event that Quorate does not cause.
-    async fn external_event(&mut self, rng: &mut Rng) {
+    pub async fn external_event(&mut self, rng: &mut Rng) {
         let host = self.any_host(rng);
         let name = format!("h{host}");
         let votes = self.simulation.running().contains_key(&name);
@@ -303,7 +303,7 @@ impl Run {
 }
 
 /// Returns a random time limit after which the apply is killed, and its description.
-fn time_limit(rng: &mut Rng) -> (Duration, String) {
+pub(super) fn time_limit(rng: &mut Rng) -> (Duration, String) {
     let Some(max_ms) = [10_000, 40_000, 40_000, 200_000].get(rng.below(8)) else {
         return (FOREVER, String::new());
     };

@@ -39,7 +39,7 @@ struct Scripted<'a> {
 }
 
 /// The errors of a run, unless they are already among its diagnostics.
-struct Failure(Option<Diagnostic>);
+pub(super) struct Failure(pub Option<Diagnostic>);
 
 impl From<Diagnostic> for Failure {
     fn from(error: Diagnostic) -> Failure {

@@ -198,6 +198,7 @@ impl Run {
         world.directories.clear();
         world.units.clear();
         world.packages.clear();
+        world.held.clear();
         world.users.clear();
         drop(world);
         healthy_host(&self.fakes, &name);

@@ -10,6 +10,7 @@ mod missing_data;
 mod outdated_state;
 mod restore_safety;
 mod restores;
+mod rolling;
 mod stale_plans;
 mod time;
 mod unfinished_restore;

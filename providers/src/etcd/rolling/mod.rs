@@ -1,0 +1,133 @@
+//! Restarts the members of a cluster, or reboots their hosts, one at a time. The CLI and the
+//! simulator share this sequence.
+//!
+//! Before a member stops, the state records its *incarnation*: the boot ID of its host, or the ID
+//! of its process. Another incarnation proves the restart, also to a run that resumes this one.
+
+mod plan;
+mod preflight;
+mod turn;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_engine::apply::{Halt, Maintenance, Progress, check_unchanged};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::resource::Registry;
+use quorate_engine::state::{Entry, RestartRecord};
+use quorate_engine::value::Text;
+use quorate_engine::world::{FailureEffect, Host, WorldError};
+
+pub use plan::{Plan, plan};
+pub use turn::{BOOT_ID, Turn};
+
+use crate::transport::error;
+use turn::evaluate;
+
+/// The arguments of `quorate restart` or `quorate reboot`.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// The names of the members. Empty for all of them.
+    pub members: BTreeSet<Text>,
+    /// `None` to restart only the members' processes.
+    pub reboot: Option<Reboot>,
+}
+
+/// How to reboot the hosts.
+#[derive(Clone, Debug)]
+pub struct Reboot {
+    /// A shell command that runs as root on each host before its reboot.
+    pub before: Option<String>,
+    /// How long a host may take to come back.
+    pub timeout: Duration,
+    /// The boot ID of the machine that runs Quorate, if it has one.
+    pub local_boot_id: Option<Text>,
+}
+
+impl Request {
+    /// Returns the name of the command.
+    pub fn command(&self) -> &'static str {
+        if self.reboot.is_some() { "reboot" } else { "restart" }
+    }
+}
+
+impl Plan {
+    /// Locks the hosts, checks that the plan is not stale, and runs its turns in order.
+    ///
+    /// # Errors
+    /// Stops at the first failure. The same request then resumes with the remaining members.
+    pub async fn run<E: From<Diagnostic> + From<Halt>>(
+        mut self,
+        mut maintenance: Maintenance<'_>,
+        registry: &Registry,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), E> {
+        let (world, state) = (maintenance.world, maintenance.state.state());
+        // A reboot clears the lock in /run. The transport takes it again when it reconnects.
+        let hosts: Vec<Host> = Vec::from_iter(BTreeSet::from_iter(state.hosts(registry)));
+        world.lock(&hosts, maintenance.state.holder()).await.map_err(Halt::World)?;
+        let probe = || plan::probe_members(world, state, registry);
+        check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
+        for turn in std::mem::take(&mut self.turns) {
+            let result = self.take_turn(&turn, &mut maintenance, &mut report).await;
+            result.map_err(|halt| self.stopped_at(&turn, halt))?;
+        }
+        maintenance.run_with_waits(&self.health_check, evaluate, report).await?;
+        Ok(self.save(None, &mut maintenance)?)
+    }
+
+    async fn take_turn(
+        &mut self,
+        turn: &Turn,
+        maintenance: &mut Maintenance<'_>,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        if turn.is_done {
+            return maintenance.run_with_waits(&turn.verify, evaluate, report).await;
+        }
+        maintenance.run_with_waits(&turn.prepare, evaluate, &mut report).await?;
+        // An incarnation from the plan could have ended since, which would pass for the restart.
+        let previous = turn.method.incarnation(maintenance.world, &turn.host).await;
+        let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
+        let previous = previous.map_err(Halt::World)?;
+        self.record.previous.insert(turn.member.clone(), previous.clone());
+        self.save(Some(self.record.clone()), maintenance)?;
+        let [restart, proof] = turn.method.steps(&turn.host, &previous);
+        match maintenance.run_with_waits(&[restart], evaluate, &mut report).await {
+            // A reboot may close the connection before the result arrives.
+            Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {}
+            result => result?,
+        }
+        match maintenance.run_with_waits(&[proof], evaluate, &mut report).await {
+            Err(Halt::World(error)) if self.request.reboot.is_some() => {
+                return Err(Halt::World(WorldError { summary: "Host did not come back", ..error }));
+            }
+            result => result?,
+        }
+        maintenance.run_with_waits(&turn.verify, evaluate, report).await
+    }
+
+    fn save(&self, record: Option<RestartRecord>, on: &mut Maintenance<'_>) -> Result<(), Halt> {
+        on.state.record(&[Entry::Restart { of: self.key.clone(), record }])?;
+        Ok(on.state.fold()?)
+    }
+
+    /// Adds the member and the next step to the error of a turn.
+    fn stopped_at(&self, Turn { member, host, .. }: &Turn, halt: Halt) -> Halt {
+        let Halt::World(error) = halt else { return halt };
+        let detail = format!(
+            "{}\nThe rolling {} stopped at {member}. The members after it were not changed.",
+            error.detail,
+            self.request.command()
+        );
+        let help = format!(
+            "Check the host {host} and `quorate status`. Then run the same command again: it \
+             continues with the members that are not done."
+        );
+        Halt::World(WorldError { detail, help: Some(help), ..error })
+    }
+}
+
+fn exited(turn: &Turn) -> WorldError {
+    error::world("Member is down", format!("{} has exited.", turn.member), "")
+}

@@ -1,0 +1,235 @@
+//! Probes the clusters in the state, and plans a rolling restart or reboot of one of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::digest::sha256_hex;
+use quorate_engine::observe::join_all;
+use quorate_engine::quorum::{
+    ChangePhase, ChangeRef, ObservedCluster, ObservedMember, Rollout, group_into_clusters,
+};
+use quorate_engine::resource::{Refusal, Registry};
+use quorate_engine::state::{RestartRecord, State};
+use quorate_engine::value::Text;
+use quorate_engine::world::{Host, Look, Step};
+
+use super::turn::{ListedObject, Method, Turn, before_command};
+use super::{Request, preflight};
+use crate::attrs;
+use crate::etcd::plan::membership::unknown_status;
+use crate::etcd::restore::{Cluster, KnownMember};
+use crate::kubeadm::{api_servers, restart};
+
+/// How long an unfinished run can be resumed, in seconds. A later run starts over, so that the next
+/// month's patches skip no host.
+const RESUMABLE_FOR: i64 = 7 * 86_400;
+
+/// The turns of a rolling restart or reboot.
+#[derive(Debug)]
+pub struct Plan {
+    /// The members in order, and the cluster before each restart.
+    pub rollout: Rollout,
+    /// The turns in order.
+    pub turns: Vec<Turn>,
+    /// The final steps, which check that no other member has failed in the meantime.
+    pub health_check: Vec<Step>,
+    pub(super) request: Request,
+    /// The key of `record` in the state.
+    pub(super) key: Text,
+    pub(super) record: RestartRecord,
+    pub(super) assumed: Members,
+}
+
+type Members = BTreeMap<InstanceAddr, ObservedMember>;
+
+/// Probes all members in the state.
+pub(super) async fn probe_members(look: &dyn Look, state: &State, registry: &Registry) -> Members {
+    let probes = state.objects.iter().map(async |(addr, stored)| {
+        let (membership, object) = (registry.membership(addr)?, stored.value(addr, registry)?);
+        let queries = membership.look(&object).into_iter().map(|ask| ask.query).collect();
+        let replies = look.ask(&attrs::host(&object).ok()?, queries).await;
+        let probe = replies.ok().map(|replies| membership.probe_result(&object, &replies));
+        let (id, stored, desired) = (stored.member.clone(), Some(object.clone()), Some(object));
+        Some((addr.clone(), ObservedMember { stored, desired, probe, id, ..<_>::default() }))
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+/// A member in the state, as it is now.
+pub(super) struct Candidate<'a> {
+    pub addr: &'a InstanceAddr,
+    pub known: KnownMember,
+    pub observed: &'a ObservedMember,
+    pub cluster: &'a ObservedCluster,
+    /// `None` if the host is unreachable or, for a restart, the member has no process.
+    pub incarnation: Option<Text>,
+}
+
+/// Plans a rolling restart or reboot of `cluster` at the Unix time `now`. Resumes an unfinished run
+/// with the same arguments.
+///
+/// # Errors
+/// A member is unknown or down, a host must not be rebooted, or a cluster would lose quorum.
+pub async fn plan(
+    look: &dyn Look,
+    (state, registry): (&State, &Registry),
+    cluster: &Cluster,
+    request: Request,
+    now: i64,
+) -> Result<Plan, Refusal> {
+    preflight::check_state(state, registry, cluster, &request)?;
+    let key: Text = format!("{} {}", request.command(), cluster.name).into();
+    let record = record(state.restarts.get(&key), &request, now);
+    let assumed = probe_members(look, state, registry).await;
+    let clusters = group_into_clusters(&assumed, &|addr| registry.membership(addr));
+    let all = candidates(look, &clusters, &request).await;
+    let own = || all.iter().filter(|member| cluster.name.contains(member.addr));
+    let is_named = |name: &Text| request.members.is_empty() || request.members.contains(name);
+    let selected: Vec<_> = own().filter(|member| is_named(&member.known.name)).collect();
+    let hosts = Vec::from_iter(BTreeSet::from_iter(state.hosts(registry)));
+    let pending: Vec<_> = selected.iter().copied().filter(|one| !one.is_done(&record)).collect();
+    preflight::check_members(look, &hosts, &pending, &request).await?;
+
+    let used = all.iter().map(|one| (one.known.host.clone(), one.known.client_url.clone()));
+    let servers = api_servers::find(look, &hosts, &used.collect::<Vec<_>>()).await;
+    let control_planes = servers.iter().filter(|server| !server.is_stopped).map(|s| &s.host);
+    let planner =
+        Planner { all: &all, control_planes: control_planes.collect(), request: &request, record };
+    let rollout = rollout(&selected)?;
+    let turns = rollout.stages.iter().map(|stage| planner.turn(selected[stage.owner.object]));
+    let mut turns = turns.collect::<Result<Vec<_>, _>>()?;
+    // A member whose restart has begun may go down at any moment, so no other one precedes it.
+    let record = planner.record;
+    turns.sort_by_key(|turn| (!turn.is_done, !record.previous.contains_key(&turn.member)));
+    let is_last = |name: &Text| turns.last().is_some_and(|turn| turn.member == *name);
+    let others = own().filter(|one| !is_last(&one.known.name)).flat_map(Candidate::listed);
+    let health_check = others.filter(|one| one.listed.is_serving()).map(|one| one.until_healthy());
+    let health_check = health_check.collect::<Result<Vec<_>, _>>()?;
+    Ok(Plan { rollout, turns, health_check, request, key, record, assumed })
+}
+
+/// Returns the record of an earlier run if this one resumes it, or else a new record.
+fn record(earlier: Option<&RestartRecord>, request: &Request, now: i64) -> RestartRecord {
+    let before = request.reboot.as_ref().and_then(|reboot| reboot.before.as_ref());
+    let arguments = sha256_hex(serde_json::json!([request.members, before]).to_string().as_bytes());
+    let resumes = |earlier: &&RestartRecord| {
+        earlier.arguments == arguments && now.saturating_sub(earlier.since) < RESUMABLE_FOR
+    };
+    let earlier = earlier.filter(resumes).cloned();
+    earlier.unwrap_or(RestartRecord { since: now, arguments, previous: BTreeMap::new() })
+}
+
+async fn candidates<'a>(
+    look: &dyn Look,
+    clusters: &'a [ObservedCluster],
+    request: &Request,
+) -> Vec<Candidate<'a>> {
+    let members = clusters.iter().flat_map(|of| of.members.iter().map(move |member| (of, member)));
+    let candidates = members.map(async |(cluster, (addr, observed))| {
+        let known = KnownMember::of(observed.stored.as_ref()?)?;
+        let method = Method::of(&known.object, request.reboot.as_ref()).ok()?;
+        let incarnation = match observed.probe {
+            Some(_) => method.incarnation(look, &known.host).await.ok().flatten(),
+            None => None,
+        };
+        Some(Candidate { addr, known, observed, cluster, incarnation })
+    });
+    join_all(candidates).await.into_iter().flatten().collect()
+}
+
+impl Candidate<'_> {
+    fn is_done(&self, record: &RestartRecord) -> bool {
+        let both = record.previous.get(&self.known.name).zip(self.incarnation.as_ref());
+        both.is_some_and(|(previous, now)| previous != now)
+    }
+
+    fn listed(&self) -> Result<ListedObject<'_>, Refusal> {
+        let (cluster, object, name) = (self.cluster, &self.known.object, &self.known.name);
+        let unknown = || unknown_status(&format!("{name} cannot be restarted"), cluster);
+        cluster.running().ok_or_else(unknown)?;
+        let not_listed = || preflight::not_running(name, "not in the member list");
+        let listed = self.observed.listed.as_ref().ok_or_else(not_listed)?;
+        Ok(ListedObject { object, probe: self.observed.probe.as_ref(), listed, cluster })
+    }
+}
+
+/// Orders the restarts of one cluster's members, and checks that each keeps quorum.
+fn rollout(members: &[&Candidate<'_>]) -> Result<Rollout, Refusal> {
+    let change = |(object, member): (usize, &&Candidate<'_>)| {
+        Ok((ChangeRef { object, phase: ChangePhase::CreateOrUpdate }, member.listed()?.change()))
+    };
+    let changes = members.iter().enumerate().map(change).collect::<Result<_, Refusal>>()?;
+    let mut before =
+        members.first().and_then(|one| one.cluster.running()).cloned().unwrap_or_default();
+    // Unlike an apply, a restart does not remove members that never started.
+    before.members.iter_mut().for_each(|member| member.is_abandoned = false);
+    Rollout::of(before.clone(), changes).map_err(|(object, why)| {
+        let detail = format!("{} cannot stop: {why}. Nothing was changed.", members[object].addr);
+        Diagnostic::error("The quorum would be lost", detail).help(why.remediation(&before)).into()
+    })
+}
+
+struct Planner<'a> {
+    all: &'a [Candidate<'a>],
+    control_planes: Vec<&'a Host>,
+    request: &'a Request,
+    record: RestartRecord,
+}
+
+impl Planner<'_> {
+    fn turn(&self, member: &Candidate<'_>) -> Result<Turn, Refusal> {
+        let (host, reboot) = (&member.known.host, self.request.reboot.as_ref());
+        let is_done = member.is_done(&self.record);
+        let (mut gates, mut data_checks, mut verify) = (Vec::new(), Vec::new(), Vec::new());
+        let control_plane = self.control_planes.iter().find(|other| other.name == host.name);
+        let all = &self.control_planes;
+        // This wait is the longest, so it precedes the quorum checks.
+        gates.extend(control_plane.and_then(|own| restart::until_another_is_ready(own, all)));
+        for affected in self.affected(member, is_done)? {
+            gates.extend(affected.gate()?);
+            data_checks.push(affected.verify_data_dir()?);
+            verify.push(affected.until_healthy()?);
+        }
+        verify.extend(control_plane.map(|own| restart::until_ready(own)));
+        let mut prepare = [gates.clone(), data_checks].concat();
+        if let Some(command) = reboot.and_then(|reboot| reboot.before.as_ref()) {
+            prepare.extend([before_command(host, command)].into_iter().chain(gates));
+        }
+        let method = Method::of(&member.known.object, reboot)?;
+        Ok(Turn {
+            member: member.known.name.clone(),
+            host: host.clone(),
+            is_done,
+            prepare,
+            method,
+            verify,
+        })
+    }
+
+    /// Returns the members that a turn stops. A reboot also stops those of other clusters.
+    fn affected<'m>(
+        &'m self,
+        member: &'m Candidate<'m>,
+        is_done: bool,
+    ) -> Result<Vec<ListedObject<'m>>, Refusal> {
+        let shares_host = |other: &&Candidate<'_>| {
+            self.request.reboot.is_some()
+                && other.addr != member.addr
+                && (other.known.host.name == member.known.host.name
+                    || other.incarnation == member.incarnation)
+        };
+        let mut affected = vec![member.listed()?];
+        for other in self.all.iter().filter(shares_host) {
+            if other.cluster.members.contains_key(member.addr) {
+                return Err(preflight::shared_host(member, other));
+            }
+            if !is_done {
+                preflight::check_running(other)?;
+                rollout(&[other])?;
+            }
+            affected.push(other.listed()?);
+        }
+        Ok(affected)
+    }
+}

@@ -1,0 +1,188 @@
+//! The steps that restart one member, or reboot its host.
+
+use std::time::Duration;
+
+use quorate_engine::quorum::{
+    Member, MemberChange, MemberChangeKind, ObservedCluster, ProbeResult,
+};
+use quorate_engine::resource::{Refusal, WaitStatus};
+use quorate_engine::value::{Text, Value};
+use quorate_engine::world::{
+    Host, Look, Op, Query, Reply, Step, UnitVerb, WantContent, WorldError,
+};
+use serde_json::json;
+
+use super::Reboot;
+use crate::attrs;
+use crate::etcd::api::Call;
+use crate::etcd::plan::membership::{ClusterAtTurn, before_restart};
+use crate::etcd::runner::{self, systemd};
+use crate::etcd::spec::data_dir;
+use crate::etcd::spec::member::{self, Lifecycle};
+use crate::etcd::topology::probe;
+use crate::etcd::wait::{self, Identity, Probe};
+use crate::host::{steps, unit};
+use crate::kubeadm;
+
+/// The file with the ID that Linux generates at every boot. (random(4))
+pub const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The key of the condition that a member no longer has an incarnation.
+const ENDED: &str = "ended";
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of `-before`.
+const BEFORE_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The timeout for a new process. The kubelet delays repeated restarts by up to five minutes.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(330);
+
+/// One member's part of a rolling restart or reboot.
+#[derive(Debug)]
+pub struct Turn {
+    /// The name of the member.
+    pub member: Text,
+    /// The member's host.
+    pub host: Host,
+    /// True if an interrupted run has restarted the member, so that it is only verified.
+    pub is_done: bool,
+    pub(super) prepare: Vec<Step>,
+    pub(super) method: Method,
+    pub(super) verify: Vec<Step>,
+}
+
+impl Turn {
+    /// Returns the steps for approval. `PID` stands for the process ID at the time of the turn.
+    pub fn steps(&self) -> Vec<Step> {
+        let restart = self.prepare.iter().cloned().chain(self.method.steps(&self.host, "PID"));
+        restart.filter(|_| !self.is_done).chain(self.verify.clone()).collect()
+    }
+}
+
+/// How a member is restarted.
+#[derive(Debug)]
+pub(super) enum Method {
+    /// Its host reboots within this time.
+    Reboot(Duration),
+    /// systemd restarts this unit. Without a unit, the process is terminated and the kubelet starts
+    /// it again: unlike moving the manifest, this leaves nothing to undo after an interruption.
+    Process { unit: Option<String>, data_dir: String },
+}
+
+impl Method {
+    pub fn of(object: &Value, reboot: Option<&Reboot>) -> Result<Method, Refusal> {
+        let (unit, data_dir) = (systemd::unit_of(object), member::data_dir(object)?);
+        let process = Method::Process { unit: unit.map(str::to_owned), data_dir };
+        Ok(reboot.map_or(process, |reboot| Method::Reboot(reboot.timeout)))
+    }
+
+    fn query(&self) -> Query {
+        match self {
+            Method::Reboot(_) => Query::File { path: BOOT_ID.into(), content: WantContent::Always },
+            Method::Process { data_dir, .. } => data_dir::lock(data_dir),
+        }
+    }
+
+    /// Reads the boot ID or the process ID. Returns `None` if there is none.
+    pub async fn incarnation(
+        &self,
+        look: &dyn Look,
+        host: &Host,
+    ) -> Result<Option<Text>, WorldError> {
+        Ok(incarnation(&look.ask(host, vec![self.query()]).await?))
+    }
+
+    /// Returns the step that ends the `previous` incarnation, and the wait for the next one.
+    pub fn steps(&self, host: &Host, previous: &str) -> [Step; 2] {
+        let run = |words: &[&str]| steps::run(host, words, COMMAND_TIMEOUT);
+        let restart = match self {
+            Method::Reboot(_) => run(&["systemctl", "reboot"]),
+            Method::Process { unit: Some(name), .. } => unit::unit(host, name, UnitVerb::Restart),
+            Method::Process { .. } => run(&["sh", "-c", &format!("kill {previous}")]),
+        };
+        let (what, limit) = match self {
+            Method::Reboot(limit) => (format!("{host} is back with a new boot ID"), *limit),
+            Method::Process { .. } => ("a new etcd process runs".to_owned(), PROCESS_TIMEOUT),
+        };
+        let (condition, asks) = (json!({ ENDED: previous }), vec![steps::ask(host, self.query())]);
+        [restart, Step::on(host, Op::Await { condition, what, asks, limit })]
+    }
+}
+
+fn incarnation(replies: &[Reply]) -> Option<Text> {
+    match replies.first()? {
+        Reply::File(file) => Some(str::from_utf8(file.content.as_deref()?).ok()?.trim().into()),
+        Reply::Processes(pids) => Some(pids.first()?.to_string().into()),
+        _ => None,
+    }
+}
+
+/// Evaluates any wait of a turn.
+pub(super) fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    match (condition[ENDED].as_str(), incarnation(replies)) {
+        (None, _) if kubeadm::restart::is_wait(step) => kubeadm::restart::awaited(step, replies),
+        (None, _) => wait::awaited(step, replies),
+        (Some(previous), Some(now)) if *now != *previous => WaitStatus::Met,
+        (Some(_), Some(now)) => WaitStatus::Pending(format!("its ID is still {now}")),
+        (Some(_), None) => WaitStatus::Pending("it has not started".to_owned()),
+    }
+}
+
+/// Returns the step that runs the command of `-before`.
+pub(super) fn before_command(host: &Host, command: &str) -> Step {
+    let words = ["env", "DEBIAN_FRONTEND=noninteractive", "sh", "-c", command];
+    steps::run(host, &words, BEFORE_TIMEOUT)
+}
+
+/// A member in the state, with its entry in the member list of its running cluster.
+pub(super) struct ListedObject<'a> {
+    pub object: &'a Value,
+    pub probe: Option<&'a ProbeResult>,
+    pub listed: &'a Member,
+    pub cluster: &'a ObservedCluster,
+}
+
+impl ListedObject<'_> {
+    pub fn change(&self) -> MemberChange {
+        let Member { name, peer_url, .. } = self.listed;
+        MemberChange::new(MemberChangeKind::Restart, name, peer_url)
+    }
+
+    /// Returns the quorum check and the leadership transfer.
+    pub fn gate(&self) -> Result<Vec<Step>, Refusal> {
+        let (on, at) = (self.queries()?, ClusterAtTurn::of(self.cluster, None));
+        let steps = at.map(|at| before_restart(&self.change(), self.listed, &on, &at, Vec::new()));
+        Ok(steps.unwrap_or_default())
+    }
+
+    pub fn verify_data_dir(&self) -> Result<Step, Refusal> {
+        Ok(self.queries()?.verify_data_dir(&member::data_dir(self.object)?))
+    }
+
+    /// Waits until the member is healthy, with the IDs and at least the revision that it had.
+    pub fn until_healthy(&self) -> Result<Step, Refusal> {
+        let was = match self.probe {
+            // A learner serves no linearizable reads.
+            _ if !self.listed.is_voter => return Ok(self.queries()?.until_responding()),
+            Some(ProbeResult::Responding(view)) => Some(Identity::of(view)),
+            _ => None,
+        };
+        Ok(self.queries()?.until_restarted(None, was))
+    }
+
+    /// Builds the health queries without the member's settings, which may be sealed in the state.
+    fn queries(&self) -> Result<Probe, Refusal> {
+        let (object, host) = (self.object, attrs::host(self.object)?);
+        let (credentials, client_url) =
+            (probe::credentials(object), probe::client_url(object).unwrap_or_default());
+        let as_peer = match probe::peer_credentials(object) {
+            Some(peer) => peer.ask(&host, Call::PeerProbe, &self.listed.peer_url),
+            None => credentials.ask(&host, Call::Status, &client_url),
+        };
+        let process = match systemd::unit_of(object) {
+            Some(name) => Query::Unit { name: name.to_owned() },
+            None => data_dir::lock(&member::data_dir(object)?),
+        };
+        let (name, log) = (self.listed.name.to_string(), runner::of(object).log(object)?);
+        let health_url = Lifecycle::of(object).health_url();
+        Ok(Probe { name, client_url, host, credentials, process, log, health_url, as_peer })
+    }
+}
