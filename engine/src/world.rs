@@ -172,8 +172,8 @@ pub enum Query {
         /// `http://127.0.0.1:2381/health`
         url: String,
     },
-    /// A read-only request to a cluster's API, sent from the host. Returns [`Reply::Http`],
-    /// `Absent` if nothing listens, or [`Reply::Failed`].
+    /// A read-only request to a cluster's API, sent from the host. Returns the HTTP or gRPC
+    /// response, `Absent` if nothing listens, or [`Reply::Failed`].
     Api {
         /// The request, which is opaque to the engine and interpreted by the API client.
         request: Json,
@@ -256,6 +256,15 @@ pub enum Reply {
         status: u16,
         /// The body, truncated to 1 MiB.
         body: Arc<[u8]>,
+    },
+    /// The encoded response of a gRPC call.
+    Message(Arc<[u8]>),
+    /// The error status of a gRPC call.
+    Rejected {
+        /// The gRPC status code.
+        code: i32,
+        /// The server's message.
+        message: String,
     },
     /// The server is listening but the request failed, for example on a rejected certificate.
     Failed(String),

@@ -119,9 +119,7 @@ fn healthy_clusters_have_no_findings() {
         let client = Client::new();
         let traffic = is_busy.then(|| Traffic::begin(&client, &HOSTS.map(|(_, _, at)| at)));
         assert_eq!(findings(&workspace, &[], 0), [""; 0]);
-        // Before etcd 3.5, the hashes are only available through `etcdctl`.
-        let options = if version == "1.20.2" { 1 } else { 2 };
-        assert_eq!(findings(&workspace, &["-for=10s", "-hashkv"][..options], 0), [""; 0]);
+        assert_eq!(findings(&workspace, &["-for=10s", "-hashkv"], 0), [""; 0]);
         traffic.into_iter().for_each(|traffic| traffic.end(&client).assert_no_disruption());
     }
 }

@@ -9,6 +9,7 @@
 mod adopt;
 mod advice;
 mod changes;
+mod client_port;
 mod clients;
 mod cluster;
 mod demo;

@@ -110,11 +110,9 @@ fn refused(why: &str, help: &str) -> Box<Diagnostic> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::{Alarm, ClusterStatus, MemberStatus, changes};
     use crate::etcd::api::membership::{Next, clear_alarm, defragment};
-    use crate::etcd::api::{self, ListedMember, Status};
+    use crate::etcd::api::{Header, ListedMember, Rpc, Status, etcdserverpb as pb};
 
     fn listed(id: &str, is_learner: bool) -> ListedMember {
         let urls = |port: u16| vec![format!("https://{id}:{port}")];
@@ -124,13 +122,8 @@ mod tests {
 
     /// Returns a member status with a NOSPACE alarm, in the format of etcd 3.4.
     fn status(db_size: u64) -> Status {
-        let body = json!({
-            "header": { "cluster_id": "1", "member_id": "10", "revision": "7" },
-            "leader": "10",
-            "dbSize": db_size.to_string(),
-            "errors": ["memberID:18446744073709551615 alarm:NOSPACE "],
-        });
-        api::status(Some(&api::json_reply(&body))).unwrap()
+        let errors = vec!["memberID:18446744073709551615 alarm:NOSPACE ".to_owned()];
+        Status { db_size, errors, ..Status::new(Header::new("1", "a", 7), Some("a"), "3.4.23") }
     }
 
     #[test]
@@ -174,11 +167,9 @@ mod tests {
     fn the_alarm_is_cleared_below_the_quota() {
         let members = [listed("a", false)];
         let next = clear_alarm(100, &members, &[status(99)]);
-        let Next::Finish { bodies, .. } = next else { panic!("{next:?}") };
-        let body = json!({
-            "action": "DEACTIVATE", "memberID": "18446744073709551615", "alarm": "NOSPACE"
-        });
-        assert_eq!(bodies, [body]);
+        let Next::Finish { rpcs, .. } = next else { panic!("{next:?}") };
+        let disarm = pb::AlarmRequest { action: 2, member_id: u64::MAX, alarm: 1 };
+        assert_eq!(rpcs, [Rpc::Alarm(disarm)]);
         assert!(matches!(clear_alarm(100, &members, &[status(100)]), Next::Refused(_)));
     }
 }

@@ -507,26 +507,25 @@ mod tests {
         let host = crate::testing::host("a");
         let asks = vec![Ask { host: host.clone(), query: Query::Facts }; 5];
         let step = condition.step(&host, asks, RESTART_TIMEOUT);
-        let back = |cluster: &str, member: &str, revision: &str, as_peer: Reply| {
-            let header =
-                json!({ "cluster_id": cluster, "member_id": member, "revision": revision });
-            let reply = api::json_reply(&json!({ "header": header, "leader": "10" }));
+        let back = |cluster: &str, member: &str, revision: u64, as_peer: Reply| {
+            let header = api::Header::new(cluster, member, revision);
+            let reply = Status::new(header, Some("a"), "3.6.5").reply();
             let log = Reply::Log { unit: Vec::new(), pod: Vec::new() };
             awaited(&step, &[Reply::Processes(vec![1]), reply.clone(), reply, log, as_peer])
         };
         let ok = || Reply::Http { status: 200, body: b"".as_slice().into() };
-        assert_eq!(back("12", "10", "20", ok()), WaitStatus::Met);
+        assert_eq!(back("c", "a", 20, ok()), WaitStatus::Met);
         for (outcome, why) in [
-            (back("13", "10", "20", ok()), "cluster ID changed from c to d"),
-            (back("12", "11", "20", ok()), "member ID changed from a to b"),
-            (back("12", "10", "19", ok()), "revision dropped from 20 to 19"),
+            (back("d", "a", 20, ok()), "cluster ID changed from c to d"),
+            (back("c", "b", 20, ok()), "member ID changed from a to b"),
+            (back("c", "a", 19, ok()), "revision dropped from 20 to 19"),
         ] {
             assert!(
                 matches!(&outcome, WaitStatus::Failed(said) if said.contains(why)),
                 "{outcome:?}"
             );
         }
-        let refused = back("12", "10", "20", Reply::Failed("bad certificate".to_owned()));
+        let refused = back("c", "a", 20, Reply::Failed("bad certificate".to_owned()));
         assert!(matches!(&refused, WaitStatus::Pending(why) if why.contains("bad certificate")));
     }
 

@@ -6,21 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::{Bytes, Incoming};
+use hyper::Method;
+use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::{Method, Response};
 use hyper_util::rt::TokioIo;
 use quorate_engine::world::Reply;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use super::error::chain;
 use super::machine::Stream;
-use super::services::LIMIT;
 
-/// The maximum size of a response body, except for downloads.
+/// The maximum size of a response body.
 const BODY_LIMIT: usize = 1 << 20;
 
 /// The address of a service.
@@ -51,7 +51,7 @@ impl Endpoint {
         Some(Endpoint { tls, host, port, path })
     }
 
-    fn authority(&self) -> String {
+    pub(super) fn authority(&self) -> String {
         let brackets = self.host.contains(':');
         let host = if brackets { format!("[{}]", self.host) } else { self.host.clone() };
         format!("{host}:{}", self.port)
@@ -65,6 +65,27 @@ pub enum HttpError {
     Absent,
     /// The service listens, but the connection fails, for example on a TLS or protocol error.
     Failed(String),
+}
+
+impl HttpError {
+    /// Reinterprets an error that follows a TLS handshake, which has shown that a service listens.
+    pub(super) fn after_handshake(self) -> HttpError {
+        let closed =
+            "the server closed the connection, possibly because it rejected the client certificate";
+        match self {
+            HttpError::Absent => HttpError::Failed(closed.to_owned()),
+            failure => failure,
+        }
+    }
+}
+
+impl From<HttpError> for Reply {
+    fn from(error: HttpError) -> Reply {
+        match error {
+            HttpError::Absent => Reply::Absent,
+            HttpError::Failed(reason) => Reply::Failed(reason),
+        }
+    }
 }
 
 /// A connection to a service. It is closed on drop, including when the caller is canceled.
@@ -88,11 +109,7 @@ impl Connection {
         client: Option<Arc<ClientConfig>>,
     ) -> Result<Connection, HttpError> {
         if let Some(client) = client {
-            let host = &endpoint.host;
-            let name = ServerName::try_from(host.clone());
-            let no_name = |_| HttpError::Failed(format!("`{host}` is not a valid server name"));
-            let secured = TlsConnector::from(client).connect(name.map_err(no_name)?, stream).await;
-            stream = Box::new(secured.map_err(|error| from_io_error(&error))?);
+            stream = Box::new(secure(stream, endpoint, client).await?);
         }
         let handshake = http1::handshake(TokioIo::new(stream)).await;
         let (sender, connection) = handshake.map_err(|error| from_hyper_error(&error))?;
@@ -100,8 +117,16 @@ impl Connection {
     }
 
     /// Sends a method and a body, and returns the complete response as a [`Reply::Http`].
-    pub async fn request(&mut self, message: (Method, String)) -> Result<Reply, HttpError> {
-        let response = self.send(message).await?;
+    pub async fn request(&mut self, (method, body): (Method, String)) -> Result<Reply, HttpError> {
+        let request = hyper::Request::builder()
+            .method(method)
+            .uri(&self.endpoint.path)
+            .header("host", self.endpoint.authority())
+            .header("content-type", "application/json")
+            .body(Full::new(Bytes::from(body)))
+            .map_err(|error| HttpError::Failed(error.to_string()))?;
+        let response = self.sender.send_request(request).await;
+        let response = response.map_err(|error| from_hyper_error(&error))?;
         let status = response.status().as_u16();
         let mut body = Vec::new();
         let mut rest = Limited::new(response.into_body(), BODY_LIMIT);
@@ -111,68 +136,18 @@ impl Connection {
         }
         Ok(Reply::Http { status, body: body.into() })
     }
-
-    /// Posts the same body `times` times. Each request must return 200 within the timeout.
-    pub async fn repeat(&mut self, body: &str, times: usize) -> Result<(), HttpError> {
-        for _ in 0..times {
-            let one = async {
-                self.sender.ready().await.map_err(|error| from_hyper_error(&error))?;
-                self.request((Method::POST, body.to_owned())).await
-            };
-            let answer = tokio::time::timeout(LIMIT, one).await.map_err(|_| timed_out(LIMIT))??;
-            if let Reply::Http { status, .. } = answer
-                && status != 200
-            {
-                return Err(HttpError::Failed(format!("unexpected HTTP status {status}")));
-            }
-        }
-        Ok(())
-    }
-
-    /// Posts a body and waits for the response headers, whatever the status.
-    pub async fn download(mut self, body: String) -> Result<Download, HttpError> {
-        let response = self.send((Method::POST, body)).await?;
-        Ok(Download { body: response.into_body(), _connection: self })
-    }
-
-    async fn send(
-        &mut self,
-        (method, body): (Method, String),
-    ) -> Result<Response<Incoming>, HttpError> {
-        let request = hyper::Request::builder()
-            .method(method)
-            .uri(&self.endpoint.path)
-            .header("host", self.endpoint.authority())
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body)))
-            .map_err(|error| HttpError::Failed(error.to_string()))?;
-        self.sender.send_request(request).await.map_err(|error| from_hyper_error(&error))
-    }
 }
 
-/// A streamed response that is too large to buffer.
-pub struct Download {
-    body: Incoming,
-    _connection: Connection,
-}
-
-impl Download {
-    /// Returns the next chunk, or `None` at the end. Fails if a chunk takes longer than `limit`.
-    pub async fn next(&mut self, limit: Duration) -> Result<Option<Bytes>, HttpError> {
-        loop {
-            let frame = tokio::time::timeout(limit, self.body.frame()).await;
-            match frame.map_err(|_| timed_out(limit))? {
-                None => return Ok(None),
-                Some(Err(error)) => return Err(from_hyper_error(&error)),
-                // A frame without data is a trailer.
-                Some(Ok(frame)) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        return Ok(Some(bytes));
-                    }
-                }
-            }
-        }
-    }
+/// Performs the TLS handshake.
+pub(super) async fn secure(
+    stream: Box<dyn Stream>,
+    Endpoint { host, .. }: &Endpoint,
+    client: Arc<ClientConfig>,
+) -> Result<TlsStream<Box<dyn Stream>>, HttpError> {
+    let name = ServerName::try_from(host.clone());
+    let name =
+        name.map_err(|_| HttpError::Failed(format!("`{host}` is not a valid server name")))?;
+    TlsConnector::from(client).connect(name, stream).await.map_err(|error| from_io_error(&error))
 }
 
 /// Returns the error for a request that timed out.
@@ -181,7 +156,7 @@ pub fn timed_out(limit: Duration) -> HttpError {
 }
 
 /// Classifies a hyper error. In TLS 1.3, a certificate alert arrives only with the first response.
-fn from_hyper_error(error: &hyper::Error) -> HttpError {
+pub(super) fn from_hyper_error(error: &hyper::Error) -> HttpError {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
     match cause {
         Some(cause) => from_io_error(cause),
@@ -193,7 +168,7 @@ fn from_hyper_error(error: &hyper::Error) -> HttpError {
 }
 
 /// Classifies a stream error. ssh closes a forwarded stream if nothing listens on the port.
-fn from_io_error(error: &io::Error) -> HttpError {
+pub(super) fn from_io_error(error: &io::Error) -> HttpError {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(rustls) => HttpError::Failed(tls_text(rustls)),
         None => match error.kind() {

@@ -8,6 +8,7 @@ pub mod error;
 #[cfg(any(test, feature = "testing"))]
 #[path = "../../testing/fake.rs"]
 pub mod fake;
+pub mod grpc;
 mod host_lock;
 pub mod http;
 pub mod local;

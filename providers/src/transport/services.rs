@@ -6,25 +6,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::Method;
-use quorate_engine::observe::join_all;
 use quorate_engine::world::{Host, Op, Query, Reply, WantContent, WorldError};
 use rustls::ClientConfig;
 use serde_json::Value as Json;
 
 use super::batching::HostBatcher;
-use super::http::{self, Connection, Download, Endpoint, HttpError};
+use super::grpc::Channel;
+use super::http::{self, Connection, Endpoint, HttpError};
 use super::machine::Stream;
 use super::{error, tls_client};
 
-/// The error for a connection that closes after the handshake without delivering a TLS alert.
-const CLOSED_BY_SERVER: &str =
-    "the server closed the connection, possibly because it rejected the client certificate";
-
 /// The response timeout, which is longer than etcd's own wait for quorum.
 pub const LIMIT: Duration = Duration::from_secs(10);
-
-/// The number of parallel connections for repeated posts. etcd batches concurrent disk writes.
-const CONNECTIONS: usize = 16;
 
 /// The paths of a client's TLS files on a host: CA, certificate, key.
 pub type Files = [String; 3];
@@ -114,78 +107,50 @@ impl Caller {
         error::world("Unsupported call", format!("{}: {what}", self.host), "")
     }
 
-    /// Sends a method and a body to a service. For TLS, the client is built from `files`.
+    /// Sends `GET` to a service. For TLS, the client is built from `files`.
     ///
     /// # Errors
     /// Fails only if the host is unreachable. A service that does not respond yields
     /// [`Reply::Absent`] or [`Reply::Failed`].
-    pub async fn send(
-        &self,
-        url: &str,
-        files: &Files,
-        message: (Method, String),
-        limit: Duration,
-    ) -> Result<Reply, WorldError> {
+    pub async fn get(&self, url: &str, files: &Files) -> Result<Reply, WorldError> {
         let (endpoint, client) = match self.target(url, files).await? {
             Ok(target) => target,
             Err(reason) => return Ok(Reply::Failed(reason)),
         };
-        let reply = self.reply(&endpoint, client, message, limit).await?;
-        if matches!(reply, Reply::Failed(_)) {
-            // Evict the cached client: its certificate may have been renewed since it was built.
-            self.clients.lock().remove(&(self.host.clone(), files.clone()));
-        }
-        Ok(reply)
+        let reply = self.reply(&endpoint, client, (Method::GET, String::new()), LIMIT).await?;
+        Ok(self.evict_on_failure(files, reply))
     }
 
-    /// Posts to a service like [`Caller::send`], but streams the response.
+    /// Connects to a gRPC service. For TLS, the client is built from `files`.
     ///
     /// # Errors
-    /// Fails if the host is unreachable. The inner error comes from the service.
-    pub async fn download(
+    /// Fails if the host is unreachable. The inner error is [`Reply::Absent`] or [`Reply::Failed`].
+    pub async fn channel(
         &self,
         url: &str,
         files: &Files,
-        body: String,
-    ) -> Result<Result<Download, HttpError>, WorldError> {
+    ) -> Result<Result<Channel, Reply>, WorldError> {
         let (endpoint, client) = match self.target(url, files).await? {
             Ok(target) => target,
-            Err(reason) => return Ok(Err(HttpError::Failed(reason))),
+            Err(reason) => return Ok(Err(Reply::Failed(reason))),
         };
-        let begin = async {
-            let stream = self.dial(&endpoint).await?;
-            Connection::open(stream, &endpoint, client).await?.download(body).await
+        let open = async {
+            let open = Channel::open(self.dial(&endpoint).await?, &endpoint, client);
+            tokio::time::timeout(LIMIT, open).await.map_err(|_| http::timed_out(LIMIT))?
         };
-        let started = tokio::time::timeout(LIMIT, begin).await;
-        Ok(started.unwrap_or_else(|_| Err(http::timed_out(LIMIT))))
+        Ok(match open.await {
+            Ok(channel) => Ok(channel),
+            Err(HttpError::Absent) => Err(self.absent(&endpoint).await?),
+            Err(failure) => Err(self.evict_on_failure(files, failure.into())),
+        })
     }
 
-    /// Posts a body `times` times over several connections, and returns the first failure if any.
-    ///
-    /// # Errors
-    /// Fails only if the host is unreachable, like [`Caller::send`].
-    pub async fn repeat(
-        &self,
-        url: &str,
-        files: &Files,
-        body: &str,
-        times: usize,
-    ) -> Result<Reply, WorldError> {
-        // Probe with a single request first.
-        let first = self.send(url, files, (Method::POST, body.to_owned()), LIMIT).await?;
-        let Reply::Http { status: 200, .. } = first else { return Ok(first) };
-        let Ok((endpoint, client)) = self.target(url, files).await? else { return Ok(first) };
-        let part = async || {
-            let stream = self.dial(&endpoint).await?;
-            let mut connection = Connection::open(stream, &endpoint, client.clone()).await?;
-            connection.repeat(body, times.div_ceil(CONNECTIONS)).await
-        };
-        let parts = join_all((0..CONNECTIONS).map(|_| part())).await;
-        Ok(match parts.into_iter().collect() {
-            Ok(()) => first,
-            Err(HttpError::Absent) => Reply::Absent,
-            Err(HttpError::Failed(reason)) => Reply::Failed(reason),
-        })
+    /// Evicts the cached client after a failure: its certificate may have been renewed since.
+    fn evict_on_failure(&self, files: &Files, reply: Reply) -> Reply {
+        if matches!(reply, Reply::Failed(_)) {
+            self.clients.lock().remove(&(self.host.clone(), files.clone()));
+        }
+        reply
     }
 
     /// Returns the content of each file on the host, or `None` if it is missing.
@@ -202,7 +167,7 @@ impl Caller {
         self.batcher.clone().ask(queries).await?.into_iter().map(content).collect()
     }
 
-    /// Like [`Caller::send`], with a given TLS client.
+    /// Like [`Caller::get`], with a given method, body and TLS client.
     pub(crate) async fn reply(
         &self,
         endpoint: &Endpoint,
@@ -250,10 +215,8 @@ impl Caller {
         let call = async {
             let speaks_tls = client.is_some();
             let mut connection = Connection::open(stream, endpoint, client).await?;
-            connection.request(message).await.map_err(|failure| match failure {
-                HttpError::Absent if speaks_tls => HttpError::Failed(CLOSED_BY_SERVER.to_owned()),
-                failure => failure,
-            })
+            let reply = connection.request(message).await;
+            reply.map_err(|failure| if speaks_tls { failure.after_handshake() } else { failure })
         };
         tokio::time::timeout(limit, call).await.map_err(|_| http::timed_out(limit))?
     }

@@ -22,7 +22,7 @@ use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError};
 pub use self::generate_config::Imports;
 pub use self::member::RunningMember;
 use self::process::{Process, Supervisor};
-use super::api::{self, Call, ListedMember, MemberList, Status};
+use super::api::{self, Call, ListedMember, MemberList, Rejection, Status};
 use super::spec::flags::host_of;
 use crate::advice::Advice;
 
@@ -222,7 +222,9 @@ async fn probe_host(
             Ok(Probe { host, reached_at, process, status, list })
         }
         // A learner reports its status but rejects member list requests.
-        (Ok(status), Err(why)) if why.contains("learner") => Err(learner(status.header.member_id)),
+        (Ok(status), _) if replies.get(1).and_then(Rejection::of) == Some(Rejection::Learner) => {
+            Err(learner(status.header.member_id))
+        }
         (Err(why), _) | (_, Err(why)) => {
             let detail = format!("The member on {reached_at} {why}.");
             let help = "Check the member with `etcdctl member list`, and retry once it responds.";

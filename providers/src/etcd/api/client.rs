@@ -2,20 +2,24 @@
 
 use std::time::{Duration, Instant};
 
-use hyper::Method;
+use quorate_engine::observe::join_all;
 use quorate_engine::world::{Reply, WorldError};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::membership::{Change, ChangeRequest, Next};
 use super::requests::{self, Call, Credentials, Request};
+use super::{Rejection, Rpc};
 use crate::transport::error;
+use crate::transport::grpc::Responses;
 use crate::transport::services::{Caller, Files, LIMIT, ServiceApi};
 
 /// The polling interval while a change is incomplete.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The number of concurrent calls of a repeated request. etcd batches concurrent disk writes.
+const CONCURRENCY: usize = 16;
 
-/// A client for the JSON gateway that every member serves on its client port.
+/// A client for the gRPC API that every member serves on its client port.
 #[derive(Debug)]
 pub struct EtcdClient;
 
@@ -31,29 +35,25 @@ impl ServiceApi for EtcdClient {
         let session = Session { caller, credentials: &credentials };
         let started = Instant::now();
         loop {
-            let (answer, is_last) = match session.next(&change, &endpoints).await? {
+            let (reply, is_last) = match session.next(&change, &endpoints).await? {
                 Next::Done => return Ok(Reply::Done),
                 Next::Refused(why) => return Err(refused(caller, &change, &why)),
-                Next::NotYet(why) => (Err(why), false),
+                Next::NotYet(why) => (Reply::Failed(why), false),
                 // The next iteration checks the member list to see whether the change took effect.
-                Next::Post { endpoint, path, body } => {
-                    (session.post(&endpoint, path, &[body], LIMIT).await?, false)
+                Next::Send { endpoint, rpc } => {
+                    (session.call(&endpoint, &rpc, LIMIT).await?, false)
                 }
-                Next::Finish { endpoint, path, bodies } => {
-                    let limit = change.request_timeout();
-                    (session.post(&endpoint, path, &bodies, limit).await?, true)
+                Next::Finish { endpoint, rpcs } => {
+                    (session.call_each(&endpoint, &rpcs, change.request_timeout()).await?, true)
                 }
-                Next::Repeat { endpoint, path, body, times } => {
-                    let (url, body) = (format!("{endpoint}{path}"), body.to_string());
-                    let reply = caller.repeat(&url, &credentials.files(), &body, times).await?;
-                    (requests::success_body(&reply).map(|_| ()), true)
+                Next::Repeat { endpoint, rpc, times } => {
+                    (session.repeat(&endpoint, &rpc, times).await?, true)
                 }
             };
-            let why = match answer {
-                Ok(()) if is_last => return Ok(Reply::Done),
-                Ok(()) => continue,
-                Err(why) if change.is_done(&why) => return Ok(Reply::Done),
-                Err(why) => why,
+            let why = match (requests::success_body(&reply), Rejection::of(&reply)) {
+                (Ok(_), _) if !is_last => continue,
+                (Ok(_), _) | (_, Some(Rejection::Compacted)) => return Ok(Reply::Done),
+                (Err(why), _) => why,
             };
             if started.elapsed() >= change.retry_timeout() {
                 return Err(refused(caller, &change, &why));
@@ -74,37 +74,81 @@ impl Credentials {
     }
 }
 
-/// Sends requests to members from one host.
-struct Session<'c> {
-    caller: &'c Caller,
-    credentials: &'c Credentials,
+/// Sends requests to members from one host. Each call opens a new connection, so it also shows that
+/// the current certificates work.
+pub(crate) struct Session<'c> {
+    pub caller: &'c Caller,
+    pub credentials: &'c Credentials,
 }
 
 impl Session<'_> {
     async fn ask(&self, call: Call, endpoint: &str) -> Result<Reply, WorldError> {
-        let (path, body) = call.request();
-        let url = format!("{endpoint}{path}");
-        let (files, message) = (self.credentials.files(), (Method::POST, body));
-        self.caller.send(&url, &files, message, call.timeout()).await
-    }
-
-    /// Posts the bodies in order. Stops if etcd rejects a request, returning the inner error.
-    async fn post(
-        &self,
-        endpoint: &str,
-        path: &str,
-        bodies: &[Json],
-        limit: Duration,
-    ) -> Result<Result<(), String>, WorldError> {
-        let url = format!("{endpoint}{path}");
-        for body in bodies {
-            let (files, message) = (self.credentials.files(), (Method::POST, body.to_string()));
-            let reply = self.caller.send(&url, &files, message, limit).await?;
-            if let Err(why) = requests::success_body(&reply) {
-                return Ok(Err(why));
+        match call.rpc() {
+            Ok(rpc) => self.call(endpoint, &rpc, call.timeout()).await,
+            Err(path) => {
+                self.caller.get(&format!("{endpoint}{path}"), &self.credentials.files()).await
             }
         }
-        Ok(Ok(()))
+    }
+
+    async fn call(&self, endpoint: &str, rpc: &Rpc, limit: Duration) -> Result<Reply, WorldError> {
+        let (method, message) = rpc.encode();
+        Ok(match self.caller.channel(endpoint, &self.credentials.files()).await? {
+            Ok(channel) => channel.unary(method, tonic::Request::new(message), limit).await,
+            Err(failure) => failure,
+        })
+    }
+
+    /// Sends requests in order. Returns the first failure, if any.
+    async fn call_each(
+        &self,
+        endpoint: &str,
+        rpcs: &[Rpc],
+        limit: Duration,
+    ) -> Result<Reply, WorldError> {
+        for rpc in rpcs {
+            match self.call(endpoint, rpc, limit).await? {
+                Reply::Message(_) => {}
+                failure => return Ok(failure),
+            }
+        }
+        Ok(Reply::Message([].into()))
+    }
+
+    /// Sends a request at least `times` times. Returns the first failure, if any.
+    async fn repeat(&self, endpoint: &str, rpc: &Rpc, times: usize) -> Result<Reply, WorldError> {
+        let channel = match self.caller.channel(endpoint, &self.credentials.files()).await? {
+            Ok(channel) => channel,
+            Err(failure) => return Ok(failure),
+        };
+        let part = async || {
+            for _ in 0..times.div_ceil(CONCURRENCY) {
+                let (method, message) = rpc.encode();
+                match channel.unary(method, tonic::Request::new(message), LIMIT).await {
+                    Reply::Message(_) => {}
+                    failure => return Some(failure),
+                }
+            }
+            None
+        };
+        let failures = join_all((0..CONCURRENCY).map(|_| part())).await;
+        Ok(failures.into_iter().flatten().next().unwrap_or(Reply::Message([].into())))
+    }
+
+    /// Requests a snapshot. `limit` is the maximum wait for each chunk.
+    ///
+    /// # Errors
+    /// Fails if the host is unreachable. The inner error comes from the member.
+    pub async fn snapshot(
+        &self,
+        endpoint: &str,
+        limit: Duration,
+    ) -> Result<Result<Responses, Reply>, WorldError> {
+        let (method, message) = Rpc::Snapshot.encode();
+        Ok(match self.caller.channel(endpoint, &self.credentials.files()).await? {
+            Ok(channel) => channel.stream(method, tonic::Request::new(message), limit).await,
+            Err(failure) => Err(failure),
+        })
     }
 
     /// Reads the member list and leader from the first reachable member and picks the next action.

@@ -1,7 +1,5 @@
 //! Membership and maintenance changes. Every change is idempotent, so rerunning completes an
 //! interrupted run, and changes already made with `etcdctl` count as done.
-//!
-//! For paths and bodies, see the `Cluster` and `Maintenance` services in etcd's `rpc.proto`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,10 +8,12 @@ use std::time::Duration;
 use quorate_engine::quorum::Member;
 use quorate_engine::world::{Op, Step};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
-use super::alarm::Alarm;
-use super::requests::{Credentials, Endpoints, ListedMember, Status, decimal};
+use super::etcdserverpb::alarm_request::AlarmAction;
+use super::etcdserverpb::downgrade_request::DowngradeAction;
+use super::requests::{Credentials, Endpoints, ListedMember, Status, numeric_id};
+use super::{Rpc, etcdserverpb as pb};
 use crate::transport::services::LIMIT;
 
 /// A change to the cluster.
@@ -73,12 +73,12 @@ impl Endpoints {
 pub(crate) enum Next {
     /// The change is complete.
     Done,
-    /// Post this to a member, then check again.
-    Post { endpoint: String, path: &'static str, body: Json },
-    /// Post these to a member; then the change is complete.
-    Finish { endpoint: String, path: &'static str, bodies: Vec<Json> },
-    /// Post this to a member `times` times; then the change is complete.
-    Repeat { endpoint: String, path: &'static str, body: Json, times: usize },
+    /// Send this to a member, then check again.
+    Send { endpoint: String, rpc: Rpc },
+    /// Send these to a member; then the change is complete.
+    Finish { endpoint: String, rpcs: Vec<Rpc> },
+    /// Send this to a member `times` times; then the change is complete.
+    Repeat { endpoint: String, rpc: Rpc, times: usize },
     /// The change is not possible yet; retry.
     NotYet(String),
     /// The change must not be made.
@@ -178,11 +178,6 @@ impl Change {
         }
     }
 
-    /// Returns true if this etcd error means that the change has already been made.
-    pub(crate) fn is_done(&self, why: &str) -> bool {
-        *self == Change::Compact && why.contains("has been compacted")
-    }
-
     /// Returns the next action for the current membership. The first status is from the member that
     /// returned the list.
     pub(crate) fn next(&self, members: &[ListedMember], all: &[Status]) -> Next {
@@ -198,7 +193,10 @@ impl Change {
             Change::AddLearner { peer_url, others, .. } => add(peer_url, others, members, status),
             Change::Promote { member, peer_url } => match at(members, peer_url) {
                 Some(found) if !found.is_learner => Next::Done,
-                Some(found) => post(members, status, "/v3/cluster/member/promote", found, &[]),
+                Some(found) => {
+                    let id = numeric_id(&found.id);
+                    send(members, status, Rpc::MemberPromote(pb::MemberPromoteRequest { id }))
+                }
                 None => Next::Refused(format!("{member} at {peer_url} is not in the member list")),
             },
             Change::Remove { member, id, peer_url } => {
@@ -212,7 +210,7 @@ impl Change {
                             && (found.name == *member || found.name.is_empty())
                 };
                 found.map_or(Next::Done, |found| match is_approved(found) {
-                    true => post(members, status, "/v3/cluster/member/remove", found, &[]),
+                    true => send(members, status, removal(found)),
                     false => Next::Refused(format!(
                         "the ID {} belongs to {} at {}, not to {member} at {peer_url}",
                         found.id,
@@ -224,9 +222,7 @@ impl Change {
             Change::RemoveUnstarted { id, peer_url } => {
                 match members.iter().find(|found| found.id == *id) {
                     None => Next::Done,
-                    Some(found) if found.name.is_empty() => {
-                        post(members, status, "/v3/cluster/member/remove", found, &[])
-                    }
+                    Some(found) if found.name.is_empty() => send(members, status, removal(found)),
                     Some(found) => Next::Refused(format!(
                         "{id} at {peer_url} has started as {} since the plan was created",
                         found.name
@@ -235,10 +231,7 @@ impl Change {
             }
             Change::SetPeerUrl { member, peer_url } => match named(members, member) {
                 Some(found) if found.peer_url() == peer_url => Next::Done,
-                Some(found) => {
-                    let urls = [("peerURLs", json!([peer_url]))];
-                    post(members, status, "/v3/cluster/member/update", found, &urls)
-                }
+                Some(found) => send(members, status, update(found, vec![peer_url.clone()])),
                 None => Next::Refused(format!("{member} is not in the member list")),
             },
         }
@@ -270,17 +263,22 @@ pub(crate) fn at_leader(
     }
 }
 
-/// Posts a request about one member to the leader.
-fn post(
-    members: &[ListedMember],
-    status: &Status,
-    path: &'static str,
-    of: &ListedMember,
-    more: &[(&str, Json)],
-) -> Next {
-    let mut body = json!({ "ID": decimal(&of.id) });
-    more.iter().for_each(|(key, value)| body[*key] = value.clone());
-    at_leader(members, status, |_, endpoint| Next::Post { endpoint, path, body })
+/// Sends a request to the leader.
+fn send(members: &[ListedMember], status: &Status, rpc: Rpc) -> Next {
+    at_leader(members, status, |_, endpoint| Next::Send { endpoint, rpc })
+}
+
+/// Sends the last requests of a change to the leader.
+fn finish(members: &[ListedMember], status: &Status, rpcs: Vec<Rpc>) -> Next {
+    at_leader(members, status, |_, endpoint| Next::Finish { endpoint, rpcs })
+}
+
+fn removal(member: &ListedMember) -> Rpc {
+    Rpc::MemberRemove(pb::MemberRemoveRequest { id: numeric_id(&member.id) })
+}
+
+fn update(member: &ListedMember, peer_ur_ls: Vec<String>) -> Rpc {
+    Rpc::MemberUpdate(pb::MemberUpdateRequest { id: numeric_id(&member.id), peer_ur_ls })
 }
 
 /// Transfers leadership to a healthy follower. etcd accepts no writes while it waits for a
@@ -294,8 +292,8 @@ fn move_leader(member: &str, members: &[ListedMember], all: &[Status]) -> Next {
             |other: &&ListedMember| other.id != leader.id && !other.is_learner && follows(other);
         match members.iter().find(can_lead) {
             Some(successor) if leader.name == member => {
-                let body = json!({ "targetID": decimal(&successor.id) });
-                Next::Post { endpoint, path: "/v3/maintenance/transfer-leadership", body }
+                let request = pb::MoveLeaderRequest { target_id: numeric_id(&successor.id) };
+                Next::Send { endpoint, rpc: Rpc::MoveLeader(request) }
             }
             // Another member is the leader, or no member can take over.
             _ => Next::Done,
@@ -323,25 +321,15 @@ fn enable_downgrade(to: &str, members: &[ListedMember], all: &[Status]) -> Next 
         (true, false) => return not_yet("the cluster is still being upgraded"),
         (false, false) => {}
     }
-    let body = json!({ "action": "ENABLE", "version": format!("{to}.0") });
-    at_leader(members, &all[0], |_, endpoint| Next::Post {
-        endpoint,
-        path: "/v3/maintenance/downgrade",
-        body,
-    })
+    let (action, version) = (DowngradeAction::Enable.into(), format!("{to}.0"));
+    send(members, &all[0], Rpc::Downgrade(pb::DowngradeRequest { action, version }))
 }
 
 /// Sends a no-op update for each voter. Learners are skipped, because an update can promote them
 /// (etcd issue 21694).
 fn persist_voters(members: &[ListedMember], status: &Status) -> Next {
-    let update =
-        |member: &ListedMember| json!({ "ID": decimal(&member.id), "peerURLs": member.peer_urls });
-    let bodies = members.iter().filter(|member| !member.is_learner).map(update).collect();
-    at_leader(members, status, |_, endpoint| Next::Finish {
-        endpoint,
-        path: "/v3/cluster/member/update",
-        bodies,
-    })
+    let voters = members.iter().filter(|member| !member.is_learner);
+    finish(members, status, voters.map(|voter| update(voter, voter.peer_urls.clone())).collect())
 }
 
 /// Forces a Raft snapshot on every member. Does nothing unless all members run etcd 3.5.
@@ -352,12 +340,9 @@ fn write_snapshots(entries: usize, members: &[ListedMember], all: &[Status]) -> 
     if all.len() < members.len() {
         return not_yet("not all members are reachable");
     }
-    at_leader(members, &all[0], |_, endpoint| Next::Repeat {
-        endpoint,
-        path: "/v3/maintenance/alarm",
-        body: json!({ "action": "GET" }),
-        times: entries + 1,
-    })
+    let list = pb::AlarmRequest { action: AlarmAction::Get.into(), ..Default::default() };
+    let (rpc, times) = (Rpc::Alarm(list), entries + 1);
+    at_leader(members, &all[0], |_, endpoint| Next::Repeat { endpoint, rpc, times })
 }
 
 fn add(
@@ -378,22 +363,14 @@ fn add(
     if at(members, peer_url).is_some() {
         return Next::Done;
     }
-    let body = json!({ "peerURLs": [peer_url], "isLearner": true });
-    at_leader(members, status, |_, endpoint| Next::Post {
-        endpoint,
-        path: "/v3/cluster/member/add",
-        body,
-    })
+    let learner = pb::MemberAddRequest { peer_ur_ls: vec![peer_url.to_owned()], is_learner: true };
+    send(members, status, Rpc::MemberAdd(learner))
 }
 
 /// Compacts the history up to the revision in `status`.
 pub(crate) fn compact(members: &[ListedMember], status: &Status) -> Next {
-    let body = json!({ "revision": status.header.revision.to_string(), "physical": true });
-    at_leader(members, status, |_, endpoint| Next::Finish {
-        endpoint,
-        path: "/v3/kv/compaction",
-        bodies: vec![body],
-    })
+    let revision = status.header.revision.cast_signed();
+    finish(members, status, vec![Rpc::Compact(pb::CompactionRequest { revision, physical: true })])
 }
 
 /// Defragments a member, but only while all members are healthy.
@@ -405,11 +382,9 @@ pub(crate) fn defragment(member: &str, members: &[ListedMember], all: &[Status])
         return not_yet("a learner is still catching up");
     }
     match named(members, member) {
-        Some(found) => Next::Finish {
-            endpoint: found.client_url().to_owned(),
-            path: "/v3/maintenance/defragment",
-            bodies: vec![json!({})],
-        },
+        Some(found) => {
+            Next::Finish { endpoint: found.client_url().to_owned(), rpcs: vec![Rpc::Defragment] }
+        }
         None => Next::Refused(format!("{member} is not in the member list")),
     }
 }
@@ -428,20 +403,16 @@ pub(crate) fn clear_alarm(quota: u64, members: &[ListedMember], all: &[Status]) 
     let raised = complaints.filter(|complaint| complaint.contains("alarm:NOSPACE"));
     let ids =
         raised.filter_map(|raised| raised.split_whitespace().next()?.strip_prefix("memberID:"));
-    let raised: BTreeSet<&str> = ids.collect();
-    let clear = |id: &&str| json!({ "action": "DEACTIVATE", "memberID": id, "alarm": Alarm::NoSpace.name() });
-    let bodies = raised.iter().map(clear).collect();
-    at_leader(members, &all[0], |_, endpoint| Next::Finish {
-        endpoint,
-        path: "/v3/maintenance/alarm",
-        bodies,
-    })
+    let raised: BTreeSet<u64> = ids.filter_map(|id| id.parse().ok()).collect();
+    let (action, alarm) = (AlarmAction::Deactivate.into(), pb::AlarmType::Nospace.into());
+    let clear = |member_id| Rpc::Alarm(pb::AlarmRequest { action, member_id, alarm });
+    finish(members, &all[0], raised.into_iter().map(clear).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::api::requests::{Downgrade, Header};
+    use crate::etcd::api::requests::Header;
 
     fn listed(id: &str, name: &str, is_learner: bool) -> ListedMember {
         let port = |port: u16| format!("https://{name}:{port}");
@@ -455,24 +426,14 @@ mod tests {
     }
 
     fn status(leader: &str) -> Status {
-        Status {
-            header: Header { cluster_id: "c".into(), member_id: "a".into(), revision: 7 },
-            leader: Some(leader.into()),
-            version: "3.5.36".into(),
-            storage_version: String::new(),
-            downgrade_info: Downgrade::default(),
-            db_size: 0,
-            db_size_in_use: 0,
-            errors: Vec::new(),
-        }
+        Status::new(Header::new("c", "a", 7), Some(leader), "3.5.36")
     }
 
     fn path(next: &Next) -> &str {
         match next {
             Next::Done => "done",
-            Next::Post { path, .. } | Next::Finish { path, .. } | Next::Repeat { path, .. } => {
-                path.rsplit('/').next().unwrap_or_default()
-            }
+            Next::Send { rpc, .. } => rpc.encode().0.rsplit('/').next().unwrap(),
+            Next::Finish { .. } | Next::Repeat { .. } => "finish",
             Next::NotYet(_) => "not yet",
             Next::Refused(_) => "refused",
         }
@@ -491,10 +452,13 @@ mod tests {
         };
         let table = [
             (Change::MoveLeader { member: "infra1".into() }, "done"),
-            (Change::MoveLeader { member: "infra0".into() }, "transfer-leadership"),
+            (Change::MoveLeader { member: "infra0".into() }, "MoveLeader"),
             (add(&["infra0", "infra1"]), "done"),
             (add(&["infra0"]), "refused"),
-            (Change::Promote { member: member.clone(), peer_url: peer_url.clone() }, "promote"),
+            (
+                Change::Promote { member: member.clone(), peer_url: peer_url.clone() },
+                "MemberPromote",
+            ),
             (
                 Change::Promote { member: "x".into(), peer_url: "https://infra1:2380".into() },
                 "done",
@@ -502,7 +466,7 @@ mod tests {
             (Change::Promote { member: "x".into(), peer_url: "https://x:2380".into() }, "refused"),
             (
                 Change::Remove { member: "infra1".into(), id: None, peer_url: String::new() },
-                "remove",
+                "MemberRemove",
             ),
             (Change::Remove { member: "x".into(), id: None, peer_url: String::new() }, "done"),
             // The member has since rejoined with a new ID.
@@ -528,7 +492,7 @@ mod tests {
             ),
             (
                 Change::SetPeerUrl { member: "infra1".into(), peer_url: "https://y:2380".into() },
-                "update",
+                "MemberUpdate",
             ),
         ];
         for (change, expected) in table {
@@ -544,12 +508,12 @@ mod tests {
         let at = |version: &str, storage: &str, to: &str| Status {
             version: version.into(),
             storage_version: storage.into(),
-            downgrade_info: Downgrade { target_version: to.into() },
+            downgrade_info: pb::DowngradeInfo { target_version: to.into() },
             ..status("a")
         };
         let change = Change::EnableDowngrade { to: "3.6".into() };
         for (all, expected) in [
-            (vec![at("3.7.4", "3.7.0", ""), at("3.7.4", "3.7.0", "")], "downgrade"),
+            (vec![at("3.7.4", "3.7.0", ""), at("3.7.4", "3.7.0", "")], "Downgrade"),
             (vec![at("3.7.4", "3.7.0", "3.6.0"), at("3.7.4", "3.6.0", "3.6.0")], "not yet"),
             (vec![at("3.7.4", "3.6.0", "3.6.0"), at("3.7.4", "3.6.0", "3.6.0")], "done"),
             // The members have just been upgraded.
@@ -576,19 +540,19 @@ mod tests {
     fn persisting_voters_skips_learners() {
         let members = [listed("a", "infra0", false), listed("1f", "infra1", true)];
         let next = Change::PersistVoters.next(&members, &[status("a")]);
-        let urls = ["https://infra0:2380", "https://infra0:2390"];
-        let bodies = vec![json!({ "ID": "10", "peerURLs": urls })];
-        let (endpoint, path) = ("https://infra0:2379".to_owned(), "/v3/cluster/member/update");
-        assert_eq!(next, Next::Finish { endpoint, path, bodies });
+        let peer_ur_ls = members[0].peer_urls.clone();
+        let rpcs = vec![Rpc::MemberUpdate(pb::MemberUpdateRequest { id: 10, peer_ur_ls })];
+        assert_eq!(next, Next::Finish { endpoint: "https://infra0:2379".to_owned(), rpcs });
     }
 
     #[test]
-    fn ids_are_posted_in_decimal_to_the_leader() {
+    fn a_removal_is_sent_to_the_leader() {
         let members = [listed("1f", "infra0", false), listed("2a", "infra1", false)];
         let change = Change::Remove { member: "infra0".into(), id: None, peer_url: String::new() };
-        let Next::Post { endpoint, body, .. } = change.next(&members, &[status("2a")]) else {
+        let Next::Send { endpoint, rpc } = change.next(&members, &[status("2a")]) else {
             panic!("expected a request")
         };
-        assert_eq!((&*endpoint, body), ("https://infra1:2379", json!({ "ID": "31" })));
+        assert_eq!(endpoint, "https://infra1:2379");
+        assert_eq!(rpc, Rpc::MemberRemove(pb::MemberRemoveRequest { id: 31 }));
     }
 }

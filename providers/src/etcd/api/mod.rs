@@ -2,10 +2,19 @@
 
 pub mod alarm;
 pub(super) mod client;
+#[allow(clippy::all, reason = "generated from rpc.proto")]
+pub(super) mod etcdserverpb;
 pub(super) mod membership;
 pub(super) mod metrics;
+mod rejection;
+#[cfg(any(test, feature = "testing"))]
+#[path = "../../../testing/etcd_replies.rs"]
+pub(super) mod replies;
 mod requests;
+mod rpc;
 pub(super) mod view;
 
+pub(crate) use self::rejection::Rejection;
 pub use self::requests::Credentials;
 pub(crate) use self::requests::*;
+pub(crate) use self::rpc::Rpc;

@@ -1,20 +1,21 @@
 //! Requests and responses of the etcd API: status, member list and health.
 //!
-//! Requests go to the JSON gateway on each member's client port, which encodes 64-bit integers as
-//! decimal strings. IDs are converted to hex, to match `etcdctl` and etcd's logs.
+//! IDs are converted to hex, to match `etcdctl` and etcd's logs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use prost::Message;
 use quorate_engine::world::{Ask, Host, Query, Reply};
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Value as Json, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
+use super::{Rejection, Rpc, etcdserverpb as pb};
 use crate::transport::services::LIMIT;
 
 /// The timeout for hashing a database, which etcd recommends keeping below 8 GB.
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
+const NOT_ETCD: &str = "cannot be queried: the response is not from etcd";
 
 /// Paths of the TLS files on a host that are used to connect to etcd.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +49,7 @@ pub enum Call {
     LocalMembers,
     /// The probe that members send to each other's peer URLs.
     PeerProbe,
-    /// Prometheus metrics. The member treats this POST like a GET.
+    /// Prometheus metrics.
     Metrics,
     /// The hash of all keys up to a revision. The member reads its whole database to compute it.
     HashKv {
@@ -66,95 +67,60 @@ pub(crate) struct Request {
 }
 
 /// The header of every response.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    #[serde(deserialize_with = "identity")]
     pub cluster_id: String,
-    #[serde(default, deserialize_with = "identity")]
     pub member_id: String,
     /// The current revision of the key-value store.
-    #[serde(default, deserialize_with = "number")]
     pub revision: u64,
 }
 
 /// The response to [`Call::Status`].
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     pub header: Header,
     /// The ID of the leader, or `None` if the member has no leader.
-    #[serde(default, deserialize_with = "leader")]
     pub leader: Option<String>,
-    #[serde(default)]
     pub version: String,
     /// The storage version, such as `3.6.0`. Empty before etcd 3.6.
-    #[serde(default)]
     pub storage_version: String,
-    /// The downgrade in progress, if any.
-    #[serde(default)]
-    pub downgrade_info: Downgrade,
+    /// The target version of the downgrade in progress, which is empty if there is none.
+    pub downgrade_info: pb::DowngradeInfo,
     /// The size of the database on disk, in bytes.
-    #[serde(default, deserialize_with = "number")]
     pub db_size: u64,
     /// The size of the database that is in use, in bytes.
-    #[serde(default, deserialize_with = "number")]
     pub db_size_in_use: u64,
     /// Errors, including alarms such as `memberID:1 alarm:NOSPACE `.
-    #[serde(default)]
     pub errors: Vec<String>,
 }
 
-/// The state of a cluster downgrade.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Downgrade {
-    /// The target version. Empty if no downgrade is in progress.
-    #[serde(default)]
-    pub target_version: String,
-}
-
 /// The response to [`Call::Members`] and [`Call::LocalMembers`].
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberList {
     pub header: Header,
     /// The members, sorted by ID.
-    #[serde(default)]
     pub members: Vec<ListedMember>,
 }
 
 /// The response to [`Call::HashKv`].
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataHash {
-    #[serde(default)]
     pub hash: u32,
     /// The last compacted revision. Hashes are comparable only if this is equal.
-    #[serde(default)]
-    pub compact_revision: String,
-}
-
-/// A response of which only the header is needed.
-#[derive(Deserialize)]
-struct HeaderOnly {
-    header: Header,
+    pub compact_revision: i64,
 }
 
 /// An entry in the member list.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListedMember {
-    #[serde(rename = "ID", deserialize_with = "identity")]
     pub id: String,
     /// The member's name. Empty until its first start.
-    #[serde(default)]
     pub name: String,
     /// The peer URLs. Only manually configured members have more than one.
-    #[serde(default, rename = "peerURLs")]
     pub peer_urls: Vec<String>,
     /// The client URLs. Empty until the member's first start.
-    #[serde(default, rename = "clientURLs")]
     pub client_urls: Vec<String>,
     /// True if the member is a non-voting learner.
-    #[serde(default)]
     pub is_learner: bool,
 }
 
@@ -190,22 +156,20 @@ impl Credentials {
 }
 
 impl Call {
-    /// The path and the body of the request.
-    pub(crate) fn request(self) -> (&'static str, String) {
-        let (path, body) = match self {
-            Call::Status => ("/v3/maintenance/status", "{}"),
-            // The key that `etcdctl endpoint health` reads: `health`.
-            Call::Health => ("/v3/kv/range", r#"{"key":"aGVhbHRo"}"#),
-            Call::Members => ("/v3/cluster/member/list", r#"{"linearizable":true}"#),
-            Call::LocalMembers => ("/v3/cluster/member/list", r#"{"linearizable":false}"#),
-            Call::PeerProbe => ("/raft/probing", ""),
-            Call::Metrics => ("/metrics", ""),
+    /// Returns the gRPC request, or as the error the path of a call that uses plain HTTP.
+    pub(crate) fn rpc(self) -> Result<Rpc, &'static str> {
+        Ok(match self {
+            Call::Status => Rpc::Status,
+            // The key that `etcdctl endpoint health` reads.
+            Call::Health => Rpc::Range(pb::RangeRequest { key: b"health".into() }),
+            Call::Members => Rpc::MemberList(pb::MemberListRequest { linearizable: true }),
+            Call::LocalMembers => Rpc::MemberList(pb::MemberListRequest { linearizable: false }),
             Call::HashKv { revision } => {
-                let body = json!({ "revision": revision.to_string() });
-                return ("/v3/maintenance/hashkv", body.to_string());
+                Rpc::HashKv(pb::HashKvRequest { revision: revision.cast_signed() })
             }
-        };
-        (path, body.to_owned())
+            Call::PeerProbe => return Err("/raft/probing"),
+            Call::Metrics => return Err("/metrics"),
+        })
     }
 
     /// Returns the response timeout.
@@ -222,7 +186,17 @@ impl Call {
 /// # Errors
 /// The request failed. In all these parsers, the error is worded to follow the member's name.
 pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
-    read(reply)
+    let status: pb::StatusResponse = read(reply)?;
+    Ok(Status {
+        header: Header::of(status.header)?,
+        leader: (status.leader != 0).then(|| hex(status.leader)),
+        version: status.version,
+        storage_version: status.storage_version,
+        downgrade_info: status.downgrade_info.unwrap_or_default(),
+        db_size: unsigned(status.db_size),
+        db_size_in_use: unsigned(status.db_size_in_use),
+        errors: status.errors,
+    })
 }
 
 /// Parses the response to [`Call::HashKv`].
@@ -230,7 +204,8 @@ pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
 /// # Errors
 /// The request failed.
 pub fn data_hash(reply: Option<&Reply>) -> Result<DataHash, String> {
-    read(reply)
+    let pb::HashKvResponse { header, hash, compact_revision } = read(reply)?;
+    Header::of(header).map(|_| DataHash { hash, compact_revision })
 }
 
 /// Parses the response to [`Call::Members`] or [`Call::LocalMembers`].
@@ -238,25 +213,34 @@ pub fn data_hash(reply: Option<&Reply>) -> Result<DataHash, String> {
 /// # Errors
 /// The request failed.
 pub fn members(reply: Option<&Reply>) -> Result<MemberList, String> {
-    let mut list: MemberList = read(reply)?;
-    list.members.sort();
-    Ok(list)
+    let list: pb::MemberListResponse = read(reply)?;
+    let listed = |member: pb::Member| ListedMember {
+        id: hex(member.id),
+        name: member.name,
+        peer_urls: member.peer_ur_ls,
+        client_urls: member.client_ur_ls,
+        is_learner: member.is_learner,
+    };
+    let mut members: Vec<ListedMember> = list.members.into_iter().map(listed).collect();
+    members.sort();
+    Ok(MemberList { header: Header::of(list.header)?, members })
 }
 
-/// Parses the response to [`Call::Health`]. An auth error implies quorum, so it counts as healthy.
+/// Parses the response to [`Call::Health`]. etcd checks the permission to read only after it has
+/// confirmed quorum, so a denial counts as healthy.
 ///
 /// # Errors
 /// The read failed.
 pub fn health(reply: Option<&Reply>) -> Result<(), String> {
-    match (read::<HeaderOnly>(reply), reply) {
-        (Err(why), Some(Reply::Http { .. })) if is_auth_error(&why) => Ok(()),
-        (answer, _) => answer.map(|_| ()),
+    match reply.and_then(Rejection::of) {
+        Some(Rejection::Denied) => Ok(()),
+        _ => Header::of(read::<pb::RangeResponse>(reply)?.header).map(|_| ()),
     }
 }
 
-/// Returns the header of a successful response.
+/// Returns the header of a successful response, which is the first field of every response.
 pub(crate) fn header(reply: Option<&Reply>) -> Option<Header> {
-    read::<HeaderOnly>(reply).ok().map(|answer| answer.header)
+    Header::of(read::<pb::RangeResponse>(reply).ok()?.header).ok()
 }
 
 /// Returns true if etcd rejected a request because authentication is enabled. etcd 3.4 and 3.5
@@ -276,101 +260,70 @@ pub(crate) fn is_certificate_error(why: &str) -> bool {
 /// The request failed. The error is etcd's own message, if there is one.
 pub(crate) fn success_body(reply: &Reply) -> Result<&[u8], String> {
     match reply {
-        Reply::Http { status: 200, body } => Ok(body),
-        Reply::Http { status, body } => {
-            let json: Json =
-                serde_json::from_slice(body).map_err(|_| unexpected_response(*status))?;
-            let message = ["error", "message"].iter().find_map(|key| json[key].as_str());
-            Err(message.unwrap_or("error without a message").to_owned())
-        }
-        Reply::Failed(why) => Err(why.clone()),
+        Reply::Message(body) | Reply::Http { status: 200, body } => Ok(body),
+        Reply::Http { status, .. } => Err(format!("unexpected HTTP status {status}")),
+        Reply::Rejected { message: why, .. } | Reply::Failed(why) => Err(why.clone()),
         _ => Err("no response".to_owned()),
     }
 }
 
-fn read<T: DeserializeOwned>(reply: Option<&Reply>) -> Result<T, String> {
+fn read<T: Message + Default>(reply: Option<&Reply>) -> Result<T, String> {
     let Some(reply) = reply.filter(|reply| **reply != Reply::Absent) else {
         return Err("is unreachable".to_owned());
     };
-    let body = success_body(reply);
-    let read =
-        body.and_then(|body| serde_json::from_slice(body).map_err(|_| unexpected_response(200)));
-    read.map_err(|why| match is_auth_error(&why) {
-        true => format!("requires authentication (`etcdctl auth enable`): {why}"),
-        false => format!("cannot be queried: {why}"),
-    })
+    let body = success_body(reply).map_err(|why| match Rejection::of(reply) {
+        Some(Rejection::Denied) => {
+            format!("requires authentication (`etcdctl auth enable`): {why}")
+        }
+        _ => format!("cannot be queried: {why}"),
+    })?;
+    T::decode(body).map_err(|_| NOT_ETCD.to_owned())
 }
 
-fn unexpected_response(status: u16) -> String {
-    format!("the response is not from etcd (HTTP status {status})")
+impl Header {
+    fn of(header: Option<pb::ResponseHeader>) -> Result<Header, String> {
+        let pb::ResponseHeader { cluster_id, member_id, revision } = header.ok_or(NOT_ETCD)?;
+        let (cluster_id, member_id) = (hex(cluster_id), hex(member_id));
+        Ok(Header { cluster_id, member_id, revision: unsigned(revision) })
+    }
 }
 
-/// Converts a hex ID to the decimal string that the gateway expects.
-pub(crate) fn decimal(id: &str) -> String {
-    u64::from_str_radix(id, 16).unwrap_or_default().to_string()
+/// Converts a hex ID to the number that etcd's API expects.
+pub(crate) fn numeric_id(id: &str) -> u64 {
+    u64::from_str_radix(id, 16).unwrap_or_default()
 }
 
-fn identity<'de, D: Deserializer<'de>>(json: D) -> Result<String, D::Error> {
-    let text = String::deserialize(json)?;
-    Ok(text.parse::<u64>().map(|id| format!("{id:x}")).unwrap_or(text))
+fn hex(id: u64) -> String {
+    format!("{id:x}")
 }
 
-fn leader<'de, D: Deserializer<'de>>(json: D) -> Result<Option<String>, D::Error> {
-    Ok(Some(identity(json)?).filter(|id| !id.trim_matches('0').is_empty()))
-}
-
-fn number<'de, D: Deserializer<'de>>(json: D) -> Result<u64, D::Error> {
-    String::deserialize(json)?.parse().map_err(D::Error::custom)
-}
-
-/// Returns a successful response with this body.
-#[cfg(any(test, feature = "testing"))]
-pub(crate) fn json_reply(body: &Json) -> Reply {
-    Reply::Http { status: 200, body: body.to_string().into_bytes().into() }
+fn unsigned(number: i64) -> u64 {
+    number.try_into().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use tonic::Code;
+
+    use super::super::replies::rejected;
     use super::*;
 
-    fn reply(status: u16, body: &[u8]) -> Reply {
-        Reply::Http { status, body: body.into() }
-    }
-
     #[test]
-    fn parses_status_of_etcd_3_4() {
-        let body = br#"{"header":{"cluster_id":"14841639068965178418","member_id":
-            "10276657743932975437","revision":"1","raft_term":"2"},"version":"3.4.23",
-            "dbSize":"20480","leader":"10276657743932975437","raftIndex":"4","raftTerm":"2",
-            "errors":["memberID:1 alarm:NOSPACE "]}"#;
-        let found = status(Some(&reply(200, body))).unwrap();
-        assert_eq!(found.header.cluster_id, "cdf818194e3a8c32");
-        assert_eq!(found.leader.as_ref(), Some(&found.header.member_id));
-        assert_eq!((found.db_size, found.db_size_in_use), (20480, 0));
-        assert_eq!(found.errors.len(), 1);
-        let alone = reply(200, br#"{"header":{"cluster_id":"1"},"leader":"0"}"#);
-        assert!(status(Some(&alone)).unwrap().leader.is_none());
-    }
-
-    #[test]
-    fn a_member_that_has_not_started_has_no_name() {
-        let body =
-            br#"{"header":{"cluster_id":"1"},"members":[{"ID":"7","peerURLs":["https://a:2380"],
-            "isLearner":true}]}"#;
-        let member = &members(Some(&reply(200, body))).unwrap().members[0];
-        assert_eq!((&*member.id, &*member.name, member.client_url()), ("7", "", ""));
-        assert!(member.is_learner);
+    fn a_member_without_a_leader_reports_leader_0() {
+        let alone = Status::new(Header::new("c", "a", 1), None, "3.4.23");
+        assert_eq!(status(Some(&alone.clone().reply())), Ok(alone));
     }
 
     #[test]
     fn health_reports_errors() {
-        let health = |status, body: &[u8]| health(Some(&reply(status, body)));
-        let late = br#"{"error":"etcdserver: request timed out","code":14}"#;
-        assert!(health(503, late).unwrap_err().ends_with("etcdserver: request timed out"));
-        assert!(health(400, br#"{"message":"etcdserver: permission denied"}"#).is_ok());
-        assert!(health(200, b"<html>").is_err());
+        let health = |reply: Reply| health(Some(&reply));
+        let late = rejected(Code::Unavailable, "etcdserver: request timed out");
+        assert!(health(late).unwrap_err().ends_with("etcdserver: request timed out"));
+        assert!(health(rejected(Code::PermissionDenied, "etcdserver: permission denied")).is_ok());
+        for body in [&b"<html>"[..], b""] {
+            assert_eq!(health(Reply::Message(body.into())).unwrap_err(), NOT_ETCD);
+        }
         // This error comes from the transport, not from etcd.
-        let failed = Reply::Failed("permission denied".to_owned());
-        assert!(super::health(Some(&failed)).is_err());
+        assert!(health(Reply::Failed("permission denied".to_owned())).is_err());
     }
 }

@@ -5,23 +5,19 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use prost::Message as _;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::world::Host;
-use serde::Deserialize;
-use serde_json::Value as Json;
+use quorate_engine::world::{Host, Reply};
 use tempfile::NamedTempFile;
 
 use super::snapshot_file::Snapshot;
-use crate::etcd::api::Credentials;
+use crate::etcd::api::client::Session;
+use crate::etcd::api::etcdserverpb::SnapshotResponse;
+use crate::etcd::api::{self, Credentials};
 use crate::transport::Hosts;
-use crate::transport::http::HttpError;
 
 /// The maximum wait between two chunks.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
-/// The maximum length of a response line. etcd sends 32 KiB of the database per line.
-const MAX_LINE_LEN: usize = 1 << 20;
 
 /// The member to take a snapshot of.
 #[derive(Clone, Debug)]
@@ -32,22 +28,6 @@ pub struct Source {
     pub endpoint: String,
     /// The client TLS files on that host.
     pub credentials: Credentials,
-}
-
-/// One line of the response (etcd: `SnapshotResponse` in `rpc.proto`).
-#[derive(Deserialize)]
-struct Line {
-    result: Option<Chunk>,
-    #[serde(default)]
-    error: Json,
-    #[serde(default)]
-    message: Json,
-}
-
-#[derive(Deserialize)]
-struct Chunk {
-    #[serde(default)]
-    blob: String,
 }
 
 /// Saves a snapshot to a temporary file, and renames it to `path` once it is verified.
@@ -92,47 +72,20 @@ async fn receive(
     path: &Path,
 ) -> Result<(), Box<Diagnostic>> {
     let caller = hosts.connect(&source.host).map_err(|error| Box::new(error.diagnostic()))?;
-    let url = format!("{}/v3/maintenance/snapshot", source.endpoint);
-    let response = caller.download(&url, &source.credentials.files(), "{}".to_owned()).await;
-    let response = response.map_err(|error| Box::new(error.diagnostic()))?;
-    let request_error = |silence| match silence {
-        HttpError::Absent => save_error(source, "the member is unreachable"),
-        HttpError::Failed(why) => save_error(source, &why),
+    let session = Session { caller: &caller, credentials: &source.credentials };
+    let chunks = session.snapshot(&source.endpoint, CHUNK_TIMEOUT).await;
+    let request_error = |failure: Reply| match api::success_body(&failure) {
+        Err(why) if failure != Reply::Absent => save_error(source, &why),
+        _ => save_error(source, "the member is unreachable"),
     };
-    let mut response = response.map_err(request_error)?;
-    let mut rest = Vec::new();
-    while let Some(bytes) = response.next(CHUNK_TIMEOUT).await.map_err(request_error)? {
-        rest.extend_from_slice(&bytes);
-        while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-            let blob = blob(&rest[..end]).map_err(|why| save_error(source, &why))?;
-            part.write_all(&blob).map_err(|error| write_error(path, &error))?;
-            rest.drain(..=end);
-        }
-        if rest.len() > MAX_LINE_LEN {
-            break;
-        }
+    let mut chunks =
+        chunks.map_err(|error| Box::new(error.diagnostic()))?.map_err(request_error)?;
+    while let Some(chunk) = chunks.next().await.map_err(request_error)? {
+        let chunk = SnapshotResponse::decode(chunk);
+        let chunk = chunk.map_err(|_| save_error(source, "the response is not from etcd"))?;
+        part.write_all(&chunk.blob).map_err(|error| write_error(path, &error))?;
     }
-    match &rest[..] {
-        [] => Ok(()),
-        line => Err(save_error(source, &blob(line).err().unwrap_or_else(unexpected_response))),
-    }
-}
-
-/// Decodes the database chunk in a response line.
-fn blob(line: &[u8]) -> Result<Vec<u8>, String> {
-    let line: Line = serde_json::from_slice(line).map_err(|_| unexpected_response())?;
-    match line.result {
-        Some(chunk) => BASE64_STANDARD.decode(chunk.blob).map_err(|_| unexpected_response()),
-        None => {
-            let texts = [&line.error["message"], &line.message, &line.error];
-            let text = texts.into_iter().find_map(Json::as_str);
-            Err(text.map_or_else(unexpected_response, str::to_owned))
-        }
-    }
-}
-
-fn unexpected_response() -> String {
-    "the response did not come from etcd".to_owned()
+    Ok(())
 }
 
 fn save_error(source: &Source, why: &str) -> Box<Diagnostic> {

@@ -104,8 +104,7 @@ fn mismatch(hashes: &Hashes, revision: u64) -> Option<Finding> {
 
 fn not_compared(why: &str) -> Finding {
     let detail = format!("Cannot compare the data of the members: {why}.");
-    let help = "Run `etcdctl endpoint hashkv --cluster` instead. Before etcd 3.5, hashes are \
-                available only through `etcdctl`.";
+    let help = "Run `quorate status -hashkv` again once all members are healthy.";
     let diagnostic = Diagnostic::warning("Data not compared", detail).help(help);
     Finding { name: "hash_unavailable", member: None, diagnostic }
 }
@@ -118,7 +117,7 @@ mod tests {
     fn member_that_differs_from_majority_is_reported() {
         let report = |hashes: &[u32]| {
             let names = ["a", "b", "c"].map(str::to_owned).into_iter();
-            let hash = |hash: &u32| DataHash { hash: *hash, compact_revision: "-1".to_owned() };
+            let hash = |hash: &u32| DataHash { hash: *hash, compact_revision: -1 };
             let found = mismatch(&names.zip(hashes.iter().map(hash)).collect(), 7)?;
             Some((found.member, found.diagnostic.detail))
         };

@@ -27,7 +27,7 @@ use crate::etcd::backup::snapshot_file::is_complete;
 use crate::etcd::runner::RunnerKind;
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::data_dir;
-use crate::etcd::spec::flags::{POD_NAME, Ports, https};
+use crate::etcd::spec::flags::{POD_NAME, Ports, host_of, https};
 use crate::etcd::spec::member::{self, Inputs};
 use crate::etcd::topology::probe;
 use crate::etcd::{adopt, runner};
@@ -51,6 +51,8 @@ pub struct MemberHost {
     /// The member's client URL, or `None` if it must be discovered on the host.
     endpoint: Option<String>,
     pub(crate) credentials: Credentials,
+    /// The query for the member's metrics, if it also serves them apart from its client URL.
+    metrics: Option<Query>,
     /// The member's data directory.
     pub(crate) data_dir: String,
     /// The certificate files whose expiry is reported.
@@ -210,7 +212,12 @@ impl ClusterStatus {
         member_hosts: &[MemberHost],
     ) -> BTreeMap<String, Metrics> {
         let scrape = async |member: &MemberStatus| {
-            let reply = self.member_host(member_hosts)?.ask(look, Call::Metrics, member).await;
+            let mut reply = self.member_host(member_hosts)?.ask(look, Call::Metrics, member).await;
+            // With `--listen-client-http-urls`, the client URL serves only gRPC.
+            if !matches!(reply, Some(Reply::Http { .. })) {
+                let own = member_hosts.iter().find(|own| own.is_of(member))?;
+                reply = look.ask(&own.host, vec![own.metrics.clone()?]).await.ok()?.pop();
+            }
             Some((member.id.clone(), Metrics::read(reply.as_ref())?))
         };
         let up = self.members.iter().filter(|member| !member.version.is_empty());
@@ -258,13 +265,16 @@ impl MemberHost {
     pub fn of(member: &Value) -> Option<MemberHost> {
         let (host, runner) = (attrs::host(member).ok()?, runner::of(member));
         let flags = runner.known_flags(member).unwrap_or_default();
+        let (credentials, flag) =
+            (probe::credentials(member), |name: &str| flags.get(name).cloned());
         Some(MemberHost {
+            metrics: metrics_query(&host, &credentials, flag),
             name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
             host,
             identity: probe::identity(member),
             peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
             endpoint: probe::client_url(member),
-            credentials: probe::credentials(member),
+            credentials,
             data_dir: member::data_dir(member).ok()?,
             certificates: match Certificates::read(member) {
                 Ok(Certificates { ca_file, cert_file, peer_cert_file, .. }) => {
@@ -294,6 +304,7 @@ impl MemberHost {
             identity: MemberIdentity::default(),
             peers: BTreeSet::new(),
             endpoint: None,
+            metrics: None,
             credentials,
             data_dir,
             certificates,
@@ -313,7 +324,9 @@ impl MemberHost {
             Some(_) => None,
         };
         let Some(process) = process else { return self };
+        let flag = |name: &str| process.flag(name).map(str::to_owned);
         MemberHost {
+            metrics: metrics_query(&self.host, &process.credentials(), flag),
             name: process.flag("name").map_or(self.name, str::to_owned),
             identity: MemberIdentity {
                 stored_url: process.flag("initial-advertise-peer-urls").map(Into::into),
@@ -362,6 +375,19 @@ impl MemberHost {
 /// Detects the members that run on hosts that are not in the state.
 pub async fn detect_members(look: &dyn Look, member_hosts: Vec<MemberHost>) -> Vec<MemberHost> {
     join_all(member_hosts.into_iter().map(|member_host| member_host.detect(look))).await
+}
+
+/// Returns the query for the metrics of a member whose client URL serves no HTTP.
+fn metrics_query(
+    host: &Host,
+    credentials: &Credentials,
+    flag: impl Fn(&str) -> Option<String>,
+) -> Option<Query> {
+    let urls = flag("listen-metrics-urls").or_else(|| flag("listen-client-http-urls"))?;
+    // The certificate is valid for the advertised address, but not for the wildcard address.
+    let own = flag("advertise-client-urls")?;
+    let url = urls.split(',').next()?.replace("//0.0.0.0:", &format!("//{}:", host_of(&own)));
+    Some(credentials.ask(host, Call::Metrics, &url).query)
 }
 
 /// Parses `--heartbeat-interval`, in milliseconds. etcd's default is 100.

@@ -73,7 +73,7 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     let replies = join_all(from.iter().map(ask)).await.into_iter().flatten();
     let running = replies.filter(|reply| match reply {
         Reply::Failed(why) => is_certificate_error(why) || why.contains("the server's certificate"),
-        other => matches!(other, Reply::Http { .. }),
+        other => matches!(other, Reply::Message(_) | Reply::Rejected { .. }),
     });
     running.max_by_key(|reply| api::members(Some(reply)).is_ok())
 }

@@ -123,11 +123,11 @@ pub(crate) fn probe_result(
     }
 }
 
-/// Returns true if a running member rejects queries: with an HTTP error, a TLS alert or an expired
+/// Returns true if a running member rejects queries: with a gRPC error, a TLS alert or an expired
 /// certificate. A member that is waiting for quorum after startup does none of these.
 fn rejects_queries(status: Option<&Reply>) -> bool {
     match status {
-        Some(Reply::Http { status, .. }) => *status != 200,
+        Some(Reply::Rejected { .. }) => true,
         Some(Reply::Failed(why)) => is_certificate_error(why),
         _ => false,
     }
@@ -173,8 +173,7 @@ fn trusted_until(ca_file: Option<&Reply>) -> i64 {
 }
 
 /// Returns the TLS files used to query etcd from the member's host. Without a health check
-/// certificate, this is the server certificate, which must allow client authentication anyway
-/// because etcd's gateway presents it to etcd.
+/// certificate, this is the server certificate, which must allow client authentication.
 pub(crate) fn credentials(object: &Value) -> Credentials {
     if let Some(former) = runner::previous(object) {
         return credentials(former);

@@ -1,7 +1,5 @@
-use serde_json::json;
-
 use super::*;
-use crate::etcd::api::json_reply;
+use crate::etcd::api::Header;
 use crate::testing::{directory_host_value, host_value, lines, make, plan};
 
 fn config(host: fn(&str) -> Value) -> Value {
@@ -19,19 +17,21 @@ fn config(host: fn(&str) -> Value) -> Value {
 }
 
 fn status(cluster: &str, member: &str, version: &str) -> Reply {
-    let header = json!({ "cluster_id": cluster, "member_id": member });
-    json_reply(&json!({ "header": header, "leader": "a", "version": version }))
+    Status::new(Header::new(cluster, member, 0), Some("a"), version).reply()
+}
+
+fn list(members: Vec<ListedMember>) -> Reply {
+    MemberList { header: Header::new("c", "a", 0), members }.reply()
 }
 
 fn listed(names: &[&str]) -> Reply {
-    let member = |name: &&str| json!({ "ID": format!("id-{name}"), "name": name });
-    let members: Vec<_> = names.iter().map(member).collect();
-    json_reply(&json!({ "header": { "cluster_id": "c" }, "members": members }))
+    let member = |name: &&str| ListedMember { name: name.to_string(), ..ListedMember::default() };
+    list(names.iter().map(member).collect())
 }
 
 fn agreeing_replies() -> [Reply; 4] {
     let both = ["infra0", "infra1"];
-    [status("c", "m0", "3.5.9"), listed(&both), status("c", "m1", "3.5.10"), listed(&both)]
+    [status("c", "a0", "3.5.9"), listed(&both), status("c", "a1", "3.5.10"), listed(&both)]
 }
 
 fn finished() -> Value {
@@ -75,9 +75,9 @@ fn waits_for_same_cluster_id_and_member_list() {
     assert_eq!(awaited(0, agreeing_replies()[0].clone()), "Met");
     assert_eq!(awaited(2, Reply::Absent), "infra1 is unreachable");
     assert_eq!(awaited(2, Reply::Failed("tls: x".to_owned())), "infra1 cannot be queried: tls: x");
-    assert_eq!(awaited(2, status("d", "m1", "3")), "the members belong to different clusters");
+    assert_eq!(awaited(2, status("d", "a1", "3")), "the members belong to different clusters");
     assert_eq!(awaited(3, listed(&["infra1"])), "infra1 does not list infra0, only infra1");
-    let alone = json_reply(&json!({ "header": { "cluster_id": "c", "member_id": "m" } }));
+    let alone = Status::new(Header::new("c", "a0", 0), None, "3.5.9").reply();
     assert_eq!(awaited(0, alone), "infra0 has no leader");
 }
 
@@ -133,11 +133,10 @@ fn simulated_hosts_are_not_queried() {
 
 #[test]
 fn unstarted_member_is_reported() {
-    let members = json!([
-        { "ID": "10", "name": "infra0", "clientURLs": ["https://10.0.0.6:2379"] },
-        { "ID": "31", "peerURLs": ["https://10.77.0.99:2380"], "isLearner": true },
-    ]);
-    let list = json_reply(&json!({ "header": { "cluster_id": "c" }, "members": members }));
+    let started = ListedMember { id: "a".into(), name: "infra0".into(), ..Default::default() };
+    let peer_urls = vec!["https://10.77.0.99:2380".to_owned()];
+    let added = ListedMember { id: "1f".into(), peer_urls, is_learner: true, ..Default::default() };
+    let list = list(vec![started, added]);
     let remarks = EtcdCluster::default().remarks(&Value::NULL, &[list]);
     let [remark] = &remarks[..] else { panic!("{remarks:?}") };
     assert!(remark.detail.starts_with("Member 1f at https://10.77.0.99:2380"));
@@ -147,8 +146,8 @@ fn unstarted_member_is_reported() {
 #[test]
 fn alarm_is_reported_with_remediation() {
     let status = |errors: &[&str]| {
-        let header = json!({ "cluster_id": "c", "member_id": "1" });
-        json_reply(&json!({ "header": header, "errors": errors }))
+        let errors = errors.iter().map(|error| error.to_string()).collect();
+        Status { errors, ..Status::new(Header::new("c", "1", 0), None, "3.5.9") }.reply()
     };
     let full = "memberID:1 alarm:NOSPACE ";
     // Alarms are reported once each, even while a member is down.

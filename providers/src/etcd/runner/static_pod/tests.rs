@@ -9,12 +9,11 @@ use quorate_engine::quorum::{
 };
 use quorate_engine::resource::{DestroyRequest, Planned, Resource as _, Seen, WaitStatus};
 use quorate_engine::value::{Text, Type};
-use serde_json::json;
 
 use super::*;
 use crate::attrs;
 use crate::etcd::EtcdStaticPod;
-use crate::etcd::api::json_reply;
+use crate::etcd::api::{self, Header, MemberList};
 use crate::testing::{
     PlanCase, but, directory_host_value, file_reply, host_value, lines, make, moves, plan, propose,
 };
@@ -390,14 +389,23 @@ fn plans_member_with_unknown_version() {
     assert!(plan(&resource, &open, Some(&created())).is_err());
 }
 
+/// Returns the ID of a member: `a1` for `infra1`.
+fn id_of(name: &str) -> String {
+    name.replace("infra", "a").replace("old", "f")
+}
+
 fn status(own: &str, leader: &str, version: &str, cluster: &str) -> Reply {
-    let header = json!({ "cluster_id": cluster, "member_id": own });
-    json_reply(&json!({ "header": header, "leader": leader, "version": version }))
+    api::Status::new(Header::new(cluster, &id_of(own), 0), Some(&id_of(leader)), version).reply()
 }
 
 fn listing(names: &[&str]) -> Reply {
-    let members: Vec<_> = names.iter().map(|name| json!({ "ID": name, "name": name })).collect();
-    json_reply(&json!({ "header": { "cluster_id": "c" }, "members": members }))
+    let member = |name: &&str| api::ListedMember {
+        id: id_of(name),
+        name: name.to_string(),
+        ..Default::default()
+    };
+    MemberList { header: Header::new("c", "0", 0), members: names.iter().map(member).collect() }
+        .reply()
 }
 
 #[test]
@@ -439,7 +447,7 @@ fn restart_requires_quorum_among_remaining_members() {
     else {
         panic!("the member lists differ")
     };
-    assert!(why.contains("infra2 (infra2 at ), old ("), "{why}");
+    assert!(why.contains("infra2 (a2 at ), old ("), "{why}");
 }
 
 #[test]
@@ -455,7 +463,7 @@ fn member_is_healthy_once_the_new_process_follows_a_leader() {
     let runs = || Reply::Processes(vec![42]);
     let status = |leader: &str, version: &str| status("infra0", leader, version, "c");
     let reads = |succeeds: bool| match succeeds {
-        true => json_reply(&json!({ "header": { "cluster_id": "c" } })),
+        true => Header::new("c", "a0", 0).reply(),
         false => Reply::Failed("etcdserver: request timed out".to_owned()),
     };
     assert_eq!(gate(&[runs(), status("2", "3.5.24"), reads(true)]), WaitStatus::Met);

@@ -1,0 +1,168 @@
+//! Makes gRPC calls over an open stream. Callers encode and decode the messages.
+
+use std::error::Error as _;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use hyper::body::{Buf as _, Bytes, Incoming};
+use hyper::client::conn::http2;
+use hyper::http::uri::PathAndQuery;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::bytes::BufMut as _;
+use quorate_engine::world::Reply;
+use rustls::ClientConfig;
+use tokio::io::AsyncBufReadExt as _;
+use tonic::body::Body;
+use tonic::client::{Grpc, GrpcService};
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::{Request, Status, Streaming};
+
+use super::error::chain;
+use super::http::{self, Endpoint, HttpError};
+use super::machine::Stream;
+
+/// An HTTP/2 connection to a gRPC server. It closes when it and its calls are dropped.
+///
+/// The error of a call is [`Reply::Rejected`] with the server's status, or [`Reply::Failed`].
+pub struct Channel(Grpc<Sender>);
+
+impl Channel {
+    /// Starts HTTP/2 over a stream, with TLS if `client` is given.
+    pub async fn open(
+        mut stream: Box<dyn Stream>,
+        endpoint: &Endpoint,
+        client: Option<Arc<ClientConfig>>,
+    ) -> Result<Channel, HttpError> {
+        if let Some(mut client) = client {
+            Arc::make_mut(&mut client).alpn_protocols = vec![b"h2".to_vec()];
+            let mut secured = http::secure(stream, endpoint, client).await?;
+            // In TLS 1.3, a certificate alert follows the handshake, and the HTTP/2 client would
+            // report only a closed connection. Go servers send their settings first, so read those.
+            match secured.fill_buf().await {
+                Ok([]) => return Err(HttpError::Absent.after_handshake()),
+                Ok(_) => stream = Box::new(secured),
+                Err(error) => return Err(http::from_io_error(&error).after_handshake()),
+            }
+        }
+        let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
+        let (sender, connection) = handshake.map_err(|error| http::from_hyper_error(&error))?;
+        tokio::spawn(connection);
+        let scheme = if endpoint.tls { "https" } else { "http" };
+        let origin = format!("{scheme}://{}", endpoint.authority()).parse();
+        let origin = origin.map_err(|error| HttpError::Failed(format!("{error}")))?;
+        Ok(Channel(Grpc::with_origin(Sender(sender), origin)))
+    }
+
+    /// Calls a method that has one response, and returns it as [`Reply::Message`].
+    pub async fn unary(
+        &self,
+        method: &'static str,
+        request: Request<Vec<u8>>,
+        limit: Duration,
+    ) -> Reply {
+        let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(method));
+        match within(limit, grpc.unary(request, path, Encoded)).await {
+            Ok(response) => Reply::Message(response.get_ref()[..].into()),
+            Err(failure) => failure,
+        }
+    }
+
+    /// Calls a method that has a stream of responses. `limit` applies to each of them.
+    pub async fn stream(
+        self,
+        method: &'static str,
+        request: Request<Vec<u8>>,
+        limit: Duration,
+    ) -> Result<Responses, Reply> {
+        let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(method));
+        let response = within(limit, grpc.server_streaming(request, path, Encoded)).await?;
+        Ok(Responses { messages: response.into_inner(), limit, _channel: self })
+    }
+}
+
+/// The responses of a streaming call. HTTP/2 flow control bounds how many are buffered.
+pub struct Responses {
+    messages: Streaming<Bytes>,
+    limit: Duration,
+    _channel: Channel,
+}
+
+impl Responses {
+    /// Returns the next message, or `None` once the server has reported success.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Reply> {
+        within(self.limit, self.messages.message()).await
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Reply> {
+    let result = tokio::time::timeout(limit, call).await;
+    result.map_err(|_| Reply::from(http::timed_out(limit)))?.map_err(|status| {
+        // tonic also reports connection errors as a status, and only those have a source.
+        match status.source() {
+            Some(cause) => Reply::Failed(chain(cause)),
+            None => {
+                Reply::Rejected { code: status.code().into(), message: status.message().into() }
+            }
+        }
+    })
+}
+
+/// Adapts hyper's client to tonic, whose own transport would add many crates to the build.
+#[derive(Clone)]
+struct Sender(http2::SendRequest<Body>);
+
+impl GrpcService<Body> for Sender {
+    type ResponseBody = Incoming;
+    type Error = hyper::Error;
+    type Future = Pin<Box<dyn Future<Output = hyper::Result<hyper::Response<Incoming>>> + Send>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: hyper::Request<Body>) -> Self::Future {
+        Box::pin(self.0.send_request(request))
+    }
+}
+
+/// A codec that passes encoded messages through.
+struct Encoded;
+
+impl Codec for Encoded {
+    type Encode = Vec<u8>;
+    type Decode = Bytes;
+    type Encoder = Encoded;
+    type Decoder = Encoded;
+
+    fn encoder(&mut self) -> Encoded {
+        Encoded
+    }
+
+    fn decoder(&mut self) -> Encoded {
+        Encoded
+    }
+}
+
+impl Encoder for Encoded {
+    type Item = Vec<u8>;
+    type Error = Status;
+
+    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+}
+
+impl Decoder for Encoded {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
