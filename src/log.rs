@@ -10,8 +10,10 @@ use std::sync::Arc;
 use quorate_engine::event::{Event, Events};
 use quorate_engine::readable::clean;
 use tracing::{debug, error, info, warn};
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::environment::Environment;
 
@@ -48,10 +50,13 @@ where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     let builder = tracing_subscriber::fmt().with_max_level(level).with_writer(out).with_ansi(false);
+    // The HTTP/2 libraries log every frame, and could log a token.
+    let libraries = [("h2", LevelFilter::OFF), ("tonic", LevelFilter::OFF)];
+    let targets = Targets::new().with_default(level).with_targets(libraries);
     // This fails only if a subscriber is already installed, which then stays in use.
     let _ = match is_json {
-        true => builder.json().flatten_event(true).try_init(),
-        false => builder.try_init(),
+        true => builder.json().flatten_event(true).finish().with(targets).try_init(),
+        false => builder.finish().with(targets).try_init(),
     };
 }
 

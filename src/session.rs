@@ -28,6 +28,7 @@ use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::etcd::restore;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_providers::transport::Hosts;
+use quorate_providers::transport::login::Login;
 use quorate_providers::transport::ssh::SshPersistence;
 use tokio::sync::watch;
 
@@ -84,7 +85,15 @@ fn hosts() -> Hosts {
     let versions = Path::new(WORKING_DIR).join("versions.json");
     let no_persist = std::env::var_os("QUORATE_SSH_PERSIST").is_some_and(|value| value == "0");
     let logins = if no_persist { SshPersistence::PerCommand } else { SshPersistence::Persist };
-    Hosts::new(&versions, Arc::new(ServiceClients), logins)
+    Hosts::new(&versions, Arc::new(ServiceClients), logins).with_login(etcd_login())
+}
+
+/// Returns the etcd user and password from the environment, if either is set.
+fn etcd_login() -> Option<Login> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let (user, password) = (variable("QUORATE_ETCD_USER"), variable("QUORATE_ETCD_PASSWORD"));
+    (user.is_some() || password.is_some())
+        .then(|| Login::new(user.unwrap_or("root".to_owned()), password.unwrap_or_default()))
 }
 
 /// Runs `work` with host connections and closes them afterwards, even on failure.

@@ -265,6 +265,8 @@ pub enum Reply {
         code: i32,
         /// The server's message.
         message: String,
+        /// The user that the client authenticated as, if the server denied access. Otherwise empty.
+        user: String,
     },
     /// The server is listening but the request failed, for example on a rejected certificate.
     Failed(String),

@@ -8,8 +8,19 @@ locals {
 
   # Inputs enter the script only as single-quoted shell words.
   quoted = { for name, value in {
-    directory = var.directory, binaries_dir = local.binaries_dir, url = var.client_url, ca = var.ca_file, cert = var.cert_file, key = var.key_file
+    directory = var.directory, binaries_dir = local.binaries_dir, url = var.client_url, ca = var.ca_file, cert = var.cert_file, key = var.key_file, user = var.user == null ? "" : var.user
   } : name => "'${replace(value, "'", "'\\''")}'" }
+
+  login = join("", [for file in host_file.password : "ETCDCTL_USER=${local.quoted.user} ETCDCTL_PASSWORD=$(< ${file.path}) "])
+}
+
+resource "host_file" "password" {
+  count = var.user == null ? 0 : 1
+
+  host    = var.host
+  path    = "/etc/${local.unit}.password"
+  mode    = "0600"
+  content = var.password
 }
 
 # `etcdctl snapshot status` accepts corrupt files, so verify the checksum in the last 32 bytes.
@@ -54,7 +65,7 @@ resource "host_file" "script" {
     # Proxy settings apply only to the copy command.
     etcdctl() {
       NO_PROXY='*' no_proxy='*' ETCDCTL_ENDPOINTS=${local.quoted.url} ETCDCTL_CACERT=${local.quoted.ca} \
-        ETCDCTL_CERT=${local.quoted.cert} ETCDCTL_KEY=${local.quoted.key} "$binary" "$@"
+        ETCDCTL_CERT=${local.quoted.cert} ETCDCTL_KEY=${local.quoted.key} ${local.login}"$binary" "$@"
     }
     db_size=$(etcdctl endpoint status -w json | grep -o '"dbSize":[0-9]*' | cut -d : -f 2)
     available=$(df -B 1 --output=avail . | tail -n 1)
@@ -134,7 +145,7 @@ resource "systemd_service" "job" {
   host       = var.host
   name       = "${local.unit}.service"
   oneshot    = true
-  restart_on = { script = host_file.script.sha256, unit = host_file.service.sha256 }
+  restart_on = merge({ script = host_file.script.sha256, unit = host_file.service.sha256 }, { for file in host_file.password : "password" => file.content })
 
   # `quorate status` expects a snapshot that is newer than the timer's stamp file.
   depends_on = [systemd_service.timer]

@@ -23,6 +23,24 @@ variable "key_file" {
   description = "The path of the client certificate's private key on the host."
 }
 
+variable "user" {
+  type        = string
+  default     = null
+  description = "An etcd user with the role root, if authentication is enabled and the certificate's common name lacks that role."
+}
+
+variable "password" {
+  type        = string
+  default     = null
+  sensitive   = true
+  description = "The password of `user`. It is stored on the host, in a file that only root can read."
+
+  validation {
+    condition     = (var.password == null) == (var.user == null)
+    error_message = "The user and the password for snapshots must be set together."
+  }
+}
+
 variable "binaries_dir" {
   type        = string
   default     = "/usr/bin"

@@ -224,6 +224,8 @@ module "snapshots" {
   keep       = each.value.keep
   directory  = each.value.directory
   copy       = each.value.copy
+  user       = each.value.user
+  password   = var.snapshot_password
   image      = etcd_static_pod.member[each.key].image
 
   depends_on = [etcd_cluster.this]

@@ -354,9 +354,22 @@ variable "snapshots" {
     keep      = optional(number, 7)
     directory = optional(string)
     copy      = optional(string)
+    user      = optional(string)
   })
   default     = null
-  description = "Scheduled snapshots on every member's host: `schedule` (a systemd OnCalendar expression), `keep` (how many to retain), `directory`, and `copy` (a command that copies each snapshot off the host). Destroying the cluster does not delete the snapshots."
+  description = "Scheduled snapshots on every member's host: `schedule` (a systemd OnCalendar expression), `keep` (how many to retain), `directory`, `copy` (a command that copies each snapshot off the host), and `user` (an etcd user, with `snapshot_password`). Destroying the cluster does not delete the snapshots."
+}
+
+variable "snapshot_password" {
+  type        = string
+  default     = null
+  sensitive   = true
+  description = "The password of `snapshots.user`, for a cluster with authentication in which the client certificate lacks the role root."
+
+  validation {
+    condition     = (var.snapshot_password == null) == (try(var.snapshots.user, null) == null)
+    error_message = "snapshot_password and snapshots.user must be set together."
+  }
 }
 
 variable "clients" {

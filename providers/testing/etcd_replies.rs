@@ -13,7 +13,7 @@ fn reply(message: &impl Message) -> Reply {
 
 /// Returns an error status.
 pub(crate) fn rejected(code: Code, message: &str) -> Reply {
-    Reply::Rejected { code: code.into(), message: message.to_owned() }
+    Reply::Rejected { code: code.into(), message: message.to_owned(), user: String::new() }
 }
 
 impl Header {

@@ -33,7 +33,7 @@ pub trait ServiceSimulator: Send + Sync {
     /// Answers [`Query::Http`] or [`Query::Api`]. Returns `None` to use the test's stub.
     fn answer(&self, host: &str, world: &World, query: &Query) -> Option<Reply>;
     /// Executes [`Op::Call`].
-    fn change(&self, request: &Json) -> Result<(), String>;
+    fn change(&self, world: &World, request: &Json) -> Result<(), String>;
 }
 
 /// All fake hosts of a test, by name.
@@ -354,7 +354,7 @@ impl Fake {
         let mut removed: Vec<String> = world.files.keys().cloned().collect();
         let reply = match (&self.simulator, op) {
             (Some(simulator), Op::Call { request, .. }) => {
-                let changed = simulator.change(request).map(|()| Reply::Done);
+                let changed = simulator.change(world, request).map(|()| Reply::Done);
                 changed.map_err(|why| error::step_failed(&self.name, &op.to_string(), &why))?
             }
             _ => world.apply(op).map_err(|why| self.failure(op, why))?,

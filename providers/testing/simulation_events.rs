@@ -86,9 +86,9 @@ impl Simulation {
         self.inner().clusters.values_mut().for_each(|etcd| etcd.is_full = true);
     }
 
-    /// Simulates `etcdctl auth enable` or `etcdctl auth disable`.
-    pub fn set_auth_enabled(&self, enabled: bool) {
-        self.inner().clusters.values_mut().for_each(|etcd| etcd.auth_enabled = enabled);
+    /// Makes all members reject every query with a gRPC error, or answer again.
+    pub fn set_rejecting(&self, is_rejecting: bool) {
+        self.inner().clusters.values_mut().for_each(|etcd| etcd.is_rejecting = is_rejecting);
     }
 
     /// Starts a manually added member on a machine that Quorate does not know.

@@ -1,5 +1,7 @@
 //! `quorate etcdctl`: runs etcdctl on a member's host, connected to the local standard streams.
 
+use std::io::{self, PipeReader, Write as _};
+
 use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
@@ -7,6 +9,7 @@ use quorate_engine::world::{Look as _, Query};
 use quorate_providers::etcd::clients::etcdctl_script;
 use quorate_providers::etcd::restore::{KnownMember, find_cluster};
 use quorate_providers::transport::Hosts;
+use zeroize::Zeroizing;
 
 use super::snapshot;
 use crate::context::{Context, Stop};
@@ -43,17 +46,30 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
     with_hosts(None, async |hosts, interrupts| {
         let member = first_reachable(context, hosts, &members).await?;
         context.ui.report(&context.diagnostics.split_off(0), &context.sources);
-        let script = etcdctl_script(&cluster, member, &args.args);
+        let (script, password) = etcdctl_script(&cluster, member, &args.args, hosts.login());
         let mut command = hosts.command(&member.host, &script).await?;
+        let failed = |error| Diagnostic::external("Cannot run etcdctl", format!("{error}."));
+        if let Some(line) = password {
+            command.stdin(stdin_after(line).map_err(failed)?);
+        }
         interrupts.begin_changes();
         let status = tokio::select! {
             status = command.kill_on_drop(true).status() => status,
             () = interrupts.stopped() => return Err(Stop::Interrupted),
         };
-        let failed = |error| Diagnostic::external("Cannot run etcdctl", format!("{error}."));
         let code = status.map_err(failed)?.code().and_then(|code| u8::try_from(code).ok());
         code.map(Exit::Etcdctl).ok_or(Stop::Interrupted)
     })
+}
+
+/// Returns a pipe that delivers `line` and then the standard input.
+fn stdin_after(line: Zeroizing<String>) -> io::Result<PipeReader> {
+    let (reader, mut writer) = io::pipe()?;
+    // The thread is not joined, because etcdctl may exit without reading its input.
+    std::thread::spawn(move || {
+        writer.write_all(line.as_bytes()).and_then(|()| io::copy(&mut io::stdin(), &mut writer))
+    });
+    Ok(reader)
 }
 
 /// Returns the file of `snapshot save FILE`. Refuses other snapshot commands, which would read and

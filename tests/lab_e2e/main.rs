@@ -8,6 +8,7 @@
 
 mod adopt;
 mod advice;
+mod authentication;
 mod changes;
 mod client_port;
 mod clients;

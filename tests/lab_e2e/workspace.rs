@@ -88,6 +88,7 @@ pub struct Killed {
 pub struct Workspace {
     dir: tempfile::TempDir,
     printed: RefCell<Vec<String>>,
+    variables: Vec<(&'static str, &'static str)>,
 }
 
 impl Workspace {
@@ -99,7 +100,7 @@ impl Workspace {
         fs::create_dir_all(dir.path().join("work")).unwrap();
         let text = CONFIGURATION.replace("SSH_CONFIG", &lab::env("LAB_SSH_CONFIG"));
         fs::write(dir.path().join("work/main.hcl"), text).unwrap();
-        let workspace = Workspace { dir, printed: RefCell::default() };
+        let workspace = Workspace { dir, printed: RefCell::default(), variables: Vec::new() };
         workspace.run(&["init"]).expect_exit(0);
         workspace
     }
@@ -220,7 +221,13 @@ impl Workspace {
         command.env_clear().env("PATH", search_path).env("HOME", self.path().join("home"));
         // All labs use the same addresses, so they must not share SSH connections.
         command.env("XDG_RUNTIME_DIR", lab::env("LAB_DIR"));
+        command.envs(self.variables.iter().copied());
         command
+    }
+
+    /// Sets an environment variable for all later commands.
+    pub fn set_env(&mut self, name: &'static str, value: &'static str) {
+        self.variables.push((name, value));
     }
 
     /// Adds an etcd flag to all members.

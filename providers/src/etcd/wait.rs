@@ -282,6 +282,8 @@ pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     let Op::Await { condition, .. } = &step.op else { return None };
     let Ok(Condition::Accepted { member }) = Condition::deserialize(condition) else { return None };
     let as_client = api::status(replies.first()).err().map(|why| format!("{member} {why}"));
+    // A denial comes after a successful handshake.
+    let as_client = as_client.filter(|_| replies.first().and_then(api::Denial::of).is_none());
     // A peer that has gone down since the plan says nothing about the certificate.
     let peers = replies.iter().skip(1).filter(|reply| **reply != Reply::Absent);
     let mut rejections = peers.filter_map(|reply| api::success_body(reply).err());

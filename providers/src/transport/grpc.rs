@@ -17,7 +17,7 @@ use tokio::io::AsyncBufReadExt as _;
 use tonic::body::Body;
 use tonic::client::{Grpc, GrpcService};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::{Request, Status, Streaming};
+use tonic::{IntoRequest, Request, Status, Streaming};
 
 use super::error::chain;
 use super::http::{self, Endpoint, HttpError};
@@ -59,11 +59,11 @@ impl Channel {
     pub async fn unary(
         &self,
         method: &'static str,
-        request: Request<Vec<u8>>,
+        request: impl IntoRequest<Vec<u8>>,
         limit: Duration,
     ) -> Reply {
         let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(method));
-        match within(limit, grpc.unary(request, path, Encoded)).await {
+        match within(limit, grpc.unary(request.into_request(), path, Encoded)).await {
             Ok(response) => Reply::Message(response.get_ref()[..].into()),
             Err(failure) => failure,
         }
@@ -105,9 +105,11 @@ async fn within<T>(
         // tonic also reports connection errors as a status, and only those have a source.
         match status.source() {
             Some(cause) => Reply::Failed(chain(cause)),
-            None => {
-                Reply::Rejected { code: status.code().into(), message: status.message().into() }
-            }
+            None => Reply::Rejected {
+                code: status.code().into(),
+                message: status.message().into(),
+                user: String::new(),
+            },
         }
     })
 }

@@ -12,6 +12,7 @@ pub mod grpc;
 mod host_lock;
 pub mod http;
 pub mod local;
+pub mod login;
 pub mod machine;
 pub mod path;
 pub mod script;
@@ -34,6 +35,7 @@ use self::batching::HostBatcher;
 use self::connection::{Connection, Transport, is_ssh_word};
 use self::directory::Directory;
 use self::local::LocalShell;
+use self::login::Login;
 use self::machine::{LockHolder, Machine};
 use self::services::{Caller, Clients, ServiceApi, is_service_query};
 use self::shell::Scripts;
@@ -66,6 +68,7 @@ pub struct Hosts {
     locked: tokio::sync::Mutex<Vec<Host>>,
     versions: Arc<Versions>,
     api: Option<Arc<dyn ServiceApi>>,
+    login: Option<Arc<Login>>,
     persistence: SshPersistence,
     permit: Option<Box<Permit>>,
     #[cfg(any(test, feature = "testing"))]
@@ -78,6 +81,16 @@ impl Hosts {
     pub fn new(versions: &Path, api: Arc<dyn ServiceApi>, persistence: SshPersistence) -> Hosts {
         let versions = Arc::new(Versions::load(versions));
         Hosts { versions, api: Some(api), persistence, ..Hosts::default() }
+    }
+
+    /// Uses a password for the services that deny access to the client certificate.
+    pub fn with_login(self, login: Option<Login>) -> Hosts {
+        Hosts { login: login.map(Arc::new), ..self }
+    }
+
+    /// Returns the login of [`Hosts::with_login`].
+    pub fn login(&self) -> Option<&Login> {
+        self.login.as_deref()
     }
 
     /// Opens only the connections that `permit` accepts.
@@ -140,8 +153,8 @@ impl Hosts {
     /// # Errors
     /// Fails if the host's connection settings are invalid.
     pub fn connect(&self, host: &Host) -> Result<Caller, WorldError> {
-        let (clients, api) = (self.clients.clone(), self.api.clone());
-        Ok(Caller { host: host.clone(), batcher: self.batcher_for(host)?, clients, api })
+        let (clients, api, login) = (self.clients.clone(), self.api.clone(), self.login.clone());
+        Ok(Caller { host: host.clone(), batcher: self.batcher_for(host)?, clients, api, login })
     }
 
     /// Returns a local command that runs `script` on a host with the command's standard streams.

@@ -13,6 +13,7 @@ use serde_json::Value as Json;
 use super::batching::HostBatcher;
 use super::grpc::Channel;
 use super::http::{self, Connection, Endpoint, HttpError};
+use super::login::Login;
 use super::machine::Stream;
 use super::{error, tls_client};
 
@@ -68,6 +69,8 @@ pub struct Caller {
     pub clients: Arc<Clients>,
     /// The service that can be called.
     pub api: Option<Arc<dyn ServiceApi>>,
+    /// The user and password for the service, if the operator has given any.
+    pub login: Option<Arc<Login>>,
 }
 
 /// True if a query goes to a port rather than to a script.
@@ -287,6 +290,7 @@ mod tests {
                 batcher: Arc::new(HostBatcher::new(Arc::new(Slow { answers }))),
                 clients: Arc::default(),
                 api: None,
+                login: None,
             };
             caller.answer(&Query::Http { url: "http://127.0.0.1:2381/health".to_owned() }).await
         };

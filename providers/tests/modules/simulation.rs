@@ -96,6 +96,9 @@ async fn bootstrap(seed: u64, trace: SharedTrace) -> Result<Run, String> {
 
 async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), String> {
     let mut run = bootstrap(seed, trace).await?;
+    // A separate stream keeps the seed's other events unchanged. The lab does not replay it.
+    run.enables_auth = Rng(seed.rotate_left(32) ^ 0xa07).below(3) == 0
+        && std::env::var_os("QUORATE_SCRIPT").is_none();
     for event in events {
         run.event(&mut Rng(*event)).await?;
         // A separate stream, so that these draws do not change the other events of a seed.

@@ -13,7 +13,7 @@ use crate::hosts::{member_hosts, three_members};
 use crate::latency::{Latency, Slow};
 use crate::{Bench, NOW};
 
-async fn status(bench: &Bench, look: &dyn Look) -> Report {
+pub(crate) async fn status(bench: &Bench, look: &dyn Look) -> Report {
     report(look, Request { hosts: member_hosts(bench), now: NOW, ..Request::default() }).await
 }
 

@@ -214,6 +214,9 @@ async fn probe_host(
     let calls = [Call::Status, Call::LocalMembers];
     let calls = calls.map(|call| credentials.ask(&host, call, url).query);
     let replies = ask(look, &host, calls.into()).await?;
+    if let Some(finding) = api::Denial::finding(&replies) {
+        return Err(refused(finding.summary, finding.detail, finding.help.unwrap_or_default()));
+    }
     let answer = (api::status(replies.first()), api::members(replies.get(1)));
     match answer {
         (Ok(status), Ok(list)) => {

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::membership::{Change, ChangeRequest, Next};
 use super::requests::{self, Call, Credentials, Request};
-use super::{Rejection, Rpc};
+use super::{Denial, Rejection, Rpc};
 use crate::transport::error;
 use crate::transport::grpc::Responses;
 use crate::transport::services::{Caller, Files, LIMIT, ServiceApi};
@@ -18,6 +18,7 @@ use crate::transport::services::{Caller, Files, LIMIT, ServiceApi};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of concurrent calls of a repeated request. etcd batches concurrent disk writes.
 const CONCURRENCY: usize = 16;
+const PLAN_AGAIN: &str = "Run `quorate plan` again to read the current member list.";
 
 /// A client for the gRPC API that every member serves on its client port.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ impl ServiceApi for EtcdClient {
         loop {
             let (reply, is_last) = match session.next(&change, &endpoints).await? {
                 Next::Done => return Ok(Reply::Done),
-                Next::Refused(why) => return Err(refused(caller, &change, &why)),
+                Next::Refused(why) => return Err(refused(caller, &change, &why, PLAN_AGAIN)),
                 Next::NotYet(why) => (Reply::Failed(why), false),
                 // The next iteration checks the member list to see whether the change took effect.
                 Next::Send { endpoint, rpc } => {
@@ -50,13 +51,21 @@ impl ServiceApi for EtcdClient {
                     (session.repeat(&endpoint, &rpc, times).await?, true)
                 }
             };
+            if let Some(denial) = Denial::of(&reply) {
+                return Err(refused(
+                    caller,
+                    &change,
+                    &denial.to_string(),
+                    &Denial::help([&denial]),
+                ));
+            }
             let why = match (requests::success_body(&reply), Rejection::of(&reply)) {
                 (Ok(_), _) if !is_last => continue,
                 (Ok(_), _) | (_, Some(Rejection::Compacted)) => return Ok(Reply::Done),
                 (Err(why), _) => why,
             };
             if started.elapsed() >= change.retry_timeout() {
-                return Err(refused(caller, &change, &why));
+                return Err(refused(caller, &change, &why, PLAN_AGAIN));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -92,11 +101,10 @@ impl Session<'_> {
     }
 
     async fn call(&self, endpoint: &str, rpc: &Rpc, limit: Duration) -> Result<Reply, WorldError> {
-        let (method, message) = rpc.encode();
-        Ok(match self.caller.channel(endpoint, &self.credentials.files()).await? {
-            Ok(channel) => channel.unary(method, tonic::Request::new(message), limit).await,
-            Err(failure) => failure,
-        })
+        Ok(self
+            .open(endpoint, rpc, limit)
+            .await?
+            .map_or_else(|failure| failure, |(_, reply)| reply))
     }
 
     /// Sends requests in order. Returns the first failure, if any.
@@ -117,14 +125,13 @@ impl Session<'_> {
 
     /// Sends a request at least `times` times. Returns the first failure, if any.
     async fn repeat(&self, endpoint: &str, rpc: &Rpc, times: usize) -> Result<Reply, WorldError> {
-        let channel = match self.caller.channel(endpoint, &self.credentials.files()).await? {
-            Ok(channel) => channel,
-            Err(failure) => return Ok(failure),
+        let connection = match self.open(endpoint, rpc, LIMIT).await? {
+            Ok((connection, Reply::Message(_))) => connection,
+            Ok((_, failure)) | Err(failure) => return Ok(failure),
         };
         let part = async || {
             for _ in 0..times.div_ceil(CONCURRENCY) {
-                let (method, message) = rpc.encode();
-                match channel.unary(method, tonic::Request::new(message), LIMIT).await {
+                match connection.call(rpc, LIMIT).await {
                     Reply::Message(_) => {}
                     failure => return Some(failure),
                 }
@@ -144,9 +151,9 @@ impl Session<'_> {
         endpoint: &str,
         limit: Duration,
     ) -> Result<Result<Responses, Reply>, WorldError> {
-        let (method, message) = Rpc::Snapshot.encode();
-        Ok(match self.caller.channel(endpoint, &self.credentials.files()).await? {
-            Ok(channel) => channel.stream(method, tonic::Request::new(message), limit).await,
+        // A stream reports a denial only with its first message, so authenticate beforehand.
+        Ok(match self.open(endpoint, &Rpc::PERMISSIONS, LIMIT).await? {
+            Ok((connection, _)) => connection.stream(&Rpc::Snapshot, limit).await,
             Err(failure) => Err(failure),
         })
     }
@@ -181,16 +188,7 @@ impl Session<'_> {
     }
 }
 
-fn refused(caller: &Caller, change: &Change, why: &str) -> WorldError {
+fn refused(caller: &Caller, change: &Change, why: &str, help: &str) -> WorldError {
     let detail = format!("Cannot {change} (request sent from {}): {why}.", caller.host);
-    let help = match requests::is_auth_error(why) {
-        true => {
-            "No later steps were started. etcd has authentication enabled: run `etcdctl \
-             --user=root auth disable`, apply again, then run `etcdctl auth enable`."
-        }
-        false => {
-            "No later steps were started. Run `quorate plan` again to read the current member list."
-        }
-    };
-    error::world("Cluster change failed", detail, help)
+    error::world("Cluster change failed", detail, &format!("No later steps were started. {help}"))
 }

@@ -2,6 +2,8 @@
 
 pub mod alarm;
 pub(super) mod client;
+pub(super) mod connection;
+pub(super) mod denial;
 #[allow(clippy::all, reason = "generated from rpc.proto")]
 pub(super) mod etcdserverpb;
 pub(super) mod membership;
@@ -14,6 +16,7 @@ mod requests;
 mod rpc;
 pub(super) mod view;
 
+pub(crate) use self::denial::Denial;
 pub(crate) use self::rejection::Rejection;
 pub use self::requests::Credentials;
 pub(crate) use self::requests::*;

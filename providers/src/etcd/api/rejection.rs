@@ -4,6 +4,8 @@
 use quorate_engine::world::Reply;
 use tonic::Code;
 
+use super::denial::Reason;
+
 /// The reasons for rejecting a request that Quorate acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
@@ -11,23 +13,31 @@ pub(crate) enum Rejection {
     Compacted,
     /// The member is a learner, which serves only its status and serializable reads.
     Learner,
-    /// Authentication is enabled, and the client has no user, or one that lacks the right.
-    Denied,
+    /// Authentication is enabled, and the client may not send the request.
+    Denied(Reason),
 }
 
 impl Rejection {
     /// Returns `None` for other errors and for a success.
     pub fn of(reply: &Reply) -> Option<Rejection> {
-        let Reply::Rejected { code, message } = reply else { return None };
+        let Reply::Rejected { code, message, .. } = reply else { return None };
         // Older releases pass some errors on untranslated, as `auth: ...` with the code `Unknown`.
-        match (Code::from(*code), message.rsplit(": ").next()?) {
-            (Code::OutOfRange, "required revision has been compacted") => Some(Self::Compacted),
-            (_, "rpc not supported for learner") => Some(Self::Learner),
-            (Code::PermissionDenied, _)
-            | (Code::InvalidArgument | Code::Unknown, "user name is empty")
-            | (Code::FailedPrecondition, "user name not found")
-            | (Code::Unknown, "permission denied" | "user not found") => Some(Self::Denied),
-            _ => None,
-        }
+        let reason = match (Code::from(*code), message.rsplit(": ").next()?) {
+            (Code::OutOfRange, "required revision has been compacted") => {
+                return Some(Rejection::Compacted);
+            }
+            (_, "rpc not supported for learner") => return Some(Rejection::Learner),
+            (Code::PermissionDenied, _) | (Code::Unknown, "permission denied") => Reason::NotRoot,
+            (Code::InvalidArgument | Code::Unknown, "user name is empty") => Reason::NoUser,
+            (Code::FailedPrecondition, "user name not found")
+            | (Code::Unknown, "user not found") => Reason::UnknownUser,
+            (Code::InvalidArgument | Code::Unknown, text)
+                if text.starts_with("authentication failed") =>
+            {
+                Reason::WrongPassword
+            }
+            _ => return None,
+        };
+        Some(Rejection::Denied(reason))
     }
 }

@@ -10,11 +10,12 @@ use quorate_engine::world::{Ask, Host, Query, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Rejection, Rpc, etcdserverpb as pb};
+use super::{Denial, Rpc, etcdserverpb as pb};
 use crate::transport::services::LIMIT;
 
 /// The timeout for hashing a database, which etcd recommends keeping below 8 GB.
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
+const DENIES_ACCESS: &str = "denies access";
 const NOT_ETCD: &str = "cannot be queried: the response is not from etcd";
 
 /// Paths of the TLS files on a host that are used to connect to etcd.
@@ -47,6 +48,8 @@ pub enum Call {
     Members,
     /// The member's local copy of the member list, which may be stale.
     LocalMembers,
+    /// A request that is denied unless the client has the role `root` or authentication is off.
+    Permissions,
     /// The probe that members send to each other's peer URLs.
     PeerProbe,
     /// Prometheus metrics.
@@ -167,6 +170,7 @@ impl Call {
             Call::HashKv { revision } => {
                 Rpc::HashKv(pb::HashKvRequest { revision: revision.cast_signed() })
             }
+            Call::Permissions => Rpc::PERMISSIONS,
             Call::PeerProbe => return Err("/raft/probing"),
             Call::Metrics => return Err("/metrics"),
         })
@@ -232,9 +236,9 @@ pub fn members(reply: Option<&Reply>) -> Result<MemberList, String> {
 /// # Errors
 /// The read failed.
 pub fn health(reply: Option<&Reply>) -> Result<(), String> {
-    match reply.and_then(Rejection::of) {
-        Some(Rejection::Denied) => Ok(()),
-        _ => Header::of(read::<pb::RangeResponse>(reply)?.header).map(|_| ()),
+    match reply.and_then(Denial::of) {
+        Some(_) => Ok(()),
+        None => Header::of(read::<pb::RangeResponse>(reply)?.header).map(|_| ()),
     }
 }
 
@@ -243,10 +247,9 @@ pub(crate) fn header(reply: Option<&Reply>) -> Option<Header> {
     Header::of(read::<pb::RangeResponse>(reply).ok()?.header).ok()
 }
 
-/// Returns true if etcd rejected a request because authentication is enabled. etcd 3.4 and 3.5
-/// still serve the member list then; later versions require a user.
+/// Returns true if the error of a parser in this module is a [`Denial`].
 pub(crate) fn is_auth_error(why: &str) -> bool {
-    why.contains("permission denied") || why.contains("user name is empty")
+    why.contains(DENIES_ACCESS)
 }
 
 /// Returns true if either side rejected the other's certificate.
@@ -271,12 +274,10 @@ fn read<T: Message + Default>(reply: Option<&Reply>) -> Result<T, String> {
     let Some(reply) = reply.filter(|reply| **reply != Reply::Absent) else {
         return Err("is unreachable".to_owned());
     };
-    let body = success_body(reply).map_err(|why| match Rejection::of(reply) {
-        Some(Rejection::Denied) => {
-            format!("requires authentication (`etcdctl auth enable`): {why}")
-        }
-        _ => format!("cannot be queried: {why}"),
-    })?;
+    if let Some(denial) = Denial::of(reply) {
+        return Err(format!("{DENIES_ACCESS}: {denial}"));
+    }
+    let body = success_body(reply).map_err(|why| format!("cannot be queried: {why}"))?;
     T::decode(body).map_err(|_| NOT_ETCD.to_owned())
 }
 

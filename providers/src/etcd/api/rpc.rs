@@ -24,6 +24,10 @@ pub(crate) enum Rpc {
 }
 
 impl Rpc {
+    /// Tests for the role `root`. etcd checks it first, and then rejects the future revision
+    /// without reading any data. The request needs no quorum.
+    pub const PERMISSIONS: Rpc = Rpc::HashKv(pb::HashKvRequest { revision: i64::MAX });
+
     /// Returns the path of the method and the encoded request.
     pub fn encode(&self) -> (&'static str, Vec<u8>) {
         match self {

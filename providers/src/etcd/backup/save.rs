@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 use super::snapshot_file::Snapshot;
 use crate::etcd::api::client::Session;
 use crate::etcd::api::etcdserverpb::SnapshotResponse;
-use crate::etcd::api::{self, Credentials};
+use crate::etcd::api::{self, Credentials, Denial};
 use crate::transport::Hosts;
 
 /// The maximum wait between two chunks.
@@ -74,10 +74,7 @@ async fn receive(
     let caller = hosts.connect(&source.host).map_err(|error| Box::new(error.diagnostic()))?;
     let session = Session { caller: &caller, credentials: &source.credentials };
     let chunks = session.snapshot(&source.endpoint, CHUNK_TIMEOUT).await;
-    let request_error = |failure: Reply| match api::success_body(&failure) {
-        Err(why) if failure != Reply::Absent => save_error(source, &why),
-        _ => save_error(source, "the member is unreachable"),
-    };
+    let request_error = |failure| request_error(source, &failure);
     let mut chunks =
         chunks.map_err(|error| Box::new(error.diagnostic()))?.map_err(request_error)?;
     while let Some(chunk) = chunks.next().await.map_err(request_error)? {
@@ -86,6 +83,17 @@ async fn receive(
         part.write_all(&chunk.blob).map_err(|error| write_error(path, &error))?;
     }
     Ok(())
+}
+
+fn request_error(source: &Source, failure: &Reply) -> Box<Diagnostic> {
+    match (Denial::of(failure), api::success_body(failure)) {
+        (Some(denial), _) => {
+            let help = format!("No file was saved. {}", Denial::help([&denial]));
+            Box::new(save_error(source, &denial.to_string()).help(help))
+        }
+        (_, Err(why)) if *failure != Reply::Absent => save_error(source, &why),
+        _ => save_error(source, "the member is unreachable"),
+    }
 }
 
 fn save_error(source: &Source, why: &str) -> Box<Diagnostic> {

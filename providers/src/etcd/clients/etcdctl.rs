@@ -1,33 +1,52 @@
 //! Runs `etcdctl` on a member's host, with the client certificate that is already there.
 
+use zeroize::Zeroizing;
+
 use crate::attrs;
 use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::topology::probe;
+use crate::transport::login::Login;
 use crate::transport::path::parent;
 use crate::transport::script::PATHS;
 use crate::transport::sh;
 
-/// Returns the script that runs `etcdctl` with `args` on the host of `member`. The script runs the
-/// member's binary or image as root, so the caller must check that these are trusted.
-pub fn etcdctl_script(cluster: &Cluster, member: &KnownMember, args: &[String]) -> String {
+/// Moves the password from the first line of the input to the environment. Any user of the host
+/// could read it in the script, or in the arguments of `env`.
+const READ_PASSWORD: &str =
+    r#"IFS= read -r line; export ETCDCTL_PASSWORD="$(printf %b "$line")"; exec "$0" "$@""#;
+
+/// Returns the script that runs `etcdctl` with `args` on the host of `member`, and with a login,
+/// the line that must precede its standard input. The script runs the member's binary or image as
+/// root, so the caller must check that these are trusted.
+pub fn etcdctl_script(
+    cluster: &Cluster,
+    member: &KnownMember,
+    args: &[String],
+    login: Option<&Login>,
+) -> (String, Option<Zeroizing<String>>) {
     let [ca, cert, key] = probe::credentials(&member.object).files();
     let defaults =
         [("endpoints", super::endpoints(cluster)), ("cacert", ca), ("cert", cert), ("key", key)];
     // etcdctl exits if a setting is both a flag and a variable (etcd: `pkg/flags/flag.go`).
     let flags = || args.iter().take_while(|arg| *arg != "--").flat_map(|arg| arg.split('=').next());
-    let defaults =
-        defaults.iter().filter(|(name, _)| flags().all(|arg| arg != format!("--{name}")));
+    let is_unset = |name: &str| flags().all(|arg| arg != format!("--{name}"));
+    let login = login.filter(|_| is_unset("user") && is_unset("password"));
+    let defaults = defaults.into_iter().chain(login.map(|login| ("user", login.user.clone())));
+    let defaults = defaults.filter(|(name, _)| is_unset(name));
     // The values come from the state, and etcdctl prints them unescaped.
     let variables = defaults.map(|(name, value)| {
         format!("ETCDCTL_{}={}", name.to_uppercase(), value.replace(char::is_control, "?"))
     });
     let text = |name| attrs::text(&member.object, name);
-    format!(
+    let wrapper = login.iter().flat_map(|_| ["/bin/sh", "-c", READ_PASSWORD].map(str::to_owned));
+    let script = format!(
         "directory={} image={}\nrun() {{ exec env -i {} \"$1\" {}; }}\n{PATHS}{}",
         sh::quote(text("binary").map_or("/usr/local/bin", parent)),
         sh::quote(text("image").unwrap_or_default()),
-        sh::join(variables),
+        sh::join(variables.chain(wrapper)),
         sh::join(args),
         include_str!("etcdctl.sh"),
-    )
+    );
+    let line = |login: &Login| login.password.replace('\\', r"\\").replace('\n', r"\n") + "\n";
+    (script, login.map(line).map(Zeroizing::new))
 }

@@ -42,7 +42,10 @@ impl<'l> WithDeadline<'l> {
     /// Runs the queries that need a script. Only the first script on a host has the deadline: a
     /// host that is known to be up may take its time to read a large log.
     async fn run_script(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
-        if queries.is_empty() || self.contacted().contains_key(host) {
+        if queries.is_empty() {
+            return Ok(Vec::new());
+        }
+        if self.contacted().contains_key(host) {
             return self.look.ask(host, queries).await;
         }
         let replies = tokio::select! {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look, WorldError};
 
@@ -11,6 +12,7 @@ use super::diagnosis::diagnose;
 use super::hashkv::compare_data;
 use super::recommendations;
 use super::status::{ClusterStatus, Finding, MemberHost, clusters, detect_members, split_brain};
+use crate::etcd::api::{Call, Denial};
 use crate::etcd::backup::list::SnapshotLocation;
 use crate::etcd::resource::cluster::{Cluster, revision_warning};
 
@@ -46,14 +48,15 @@ pub struct Report {
 pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let look = &WithDeadline::new(patient);
     let hosts = detect_members(look, request.hosts).await;
-    let (mut clusters, failed) = clusters(look, hosts.clone()).await;
+    let ((mut clusters, failed), denied) =
+        tokio::join!(clusters(look, hosts.clone()), missing_permissions(look, &hosts));
     for location in request.recorded.iter().filter_map(SnapshotLocation::of) {
         let id = Some(&location.cluster_id);
         if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.id.as_ref() == id) {
             cluster.snapshots = location.look(look).await.into_iter().flatten().collect();
         }
     }
-    let mut findings = Vec::from_iter(split_brain(&clusters));
+    let mut findings = Vec::from_iter(split_brain(&clusters).into_iter().chain(denied));
     for cluster in &clusters {
         findings.extend(missing_members(cluster, &hosts));
         findings.extend(cluster.findings());
@@ -68,6 +71,16 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let recommended = |cluster| recommendations::of(cluster, &hosts, &request.recorded);
     let recommendations = clusters.iter().flat_map(recommended).collect();
     Report { clusters, failed, findings, recommendations }
+}
+
+/// Reports the users that lack the role `root`. Each host may have its own client certificate.
+async fn missing_permissions(look: &dyn Look, hosts: &[MemberHost]) -> Option<Finding> {
+    let ask = async |own: &MemberHost| {
+        let ask = own.credentials.ask(&own.host, Call::Permissions, own.endpoint.as_ref()?);
+        look.ask(&own.host, vec![ask.query]).await.ok()?.pop()
+    };
+    let diagnostic = Denial::finding(join_all(hosts.iter().map(ask)).await.iter().flatten())?;
+    Some(Finding { name: "permissions_missing", member: None, diagnostic })
 }
 
 /// Reports a revision below the recorded one. The cluster is matched by its endpoints, because a

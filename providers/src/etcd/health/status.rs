@@ -49,7 +49,7 @@ pub struct MemberHost {
     /// The names of all configured members of its cluster, as of the last apply.
     pub(crate) peers: BTreeSet<String>,
     /// The member's client URL, or `None` if it must be discovered on the host.
-    endpoint: Option<String>,
+    pub(super) endpoint: Option<String>,
     pub(crate) credentials: Credentials,
     /// The query for the member's metrics, if it also serves them apart from its client URL.
     metrics: Option<Query>,
@@ -159,7 +159,7 @@ impl ClusterStatus {
     /// Returns the unreachable voting members. A member that merely has no leader is not down.
     pub fn down(&self) -> Vec<&str> {
         let down = self.members.iter().filter(|member| member.votes && member.version.is_empty());
-        down.map(|member| &*member.name).collect()
+        down.filter(|member| !member.is_healthy).map(|member| &*member.name).collect()
     }
 
     /// Returns true if any member has a certificate that is expired at the Unix time `now`.
@@ -629,7 +629,12 @@ fn member(listed: &ListedMember, cluster: &str, replies: &[Reply]) -> MemberStat
         Err(_) if listed.name.is_empty() => {
             return MemberStatus { error: Some("has not started yet".to_owned()), ..known };
         }
-        Err(why) => return MemberStatus { error: Some(why), ..known },
+        Err(why) => {
+            // Some releases deny status requests. That must not be mistaken for a loss of quorum.
+            let is_denied = replies.first().and_then(api::Denial::of).is_some();
+            let is_healthy = is_denied && api::health(replies.get(1)).is_ok();
+            return MemberStatus { error: Some(why), is_healthy, ..known };
+        }
         Ok(status) if status.header.cluster_id != cluster => {
             let error = format!("now belongs to cluster {}", status.header.cluster_id);
             return MemberStatus { error: Some(error), ..known };

@@ -397,12 +397,7 @@ pub(crate) fn cannot_update_peer_url(member: &EtcdMember, known: &Lifecycle) -> 
 /// Returns help and a next step for a running member that does not return the member list.
 fn member_list_help(why: &str) -> (&'static str, Option<NextStep>) {
     if api::is_auth_error(why) {
-        return (
-            "etcd has authentication enabled (`etcdctl auth enable`). Clients and certificate \
-             renewal are not affected. To change members, run `etcdctl --user=root auth disable`, \
-             apply, then run `etcdctl auth enable` again.",
-            None,
-        );
+        return ("Run `quorate status` for the commands that grant Quorate access to etcd.", None);
     }
     if api::is_certificate_error(why) {
         return (

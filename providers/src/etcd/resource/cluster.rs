@@ -140,7 +140,8 @@ impl Resource for EtcdCluster {
         let members: Vec<Member> =
             members(attrs).into_iter().filter(Member::is_queryable).collect();
         let list = members.first().map(|member| (Call::LocalMembers, member));
-        let calls = members.iter().map(|member| (Call::Status, member)).chain(list);
+        let to_each = |call| members.iter().map(move |member| (call, member));
+        let calls = to_each(Call::Status).chain(to_each(Call::Permissions)).chain(list);
         let asks: Vec<Ask> = credentials(attrs).map_or_else(
             |_| Vec::new(),
             |files| calls.map(|(call, m)| files.of(m).ask(&m.host, call, &m.client_url)).collect(),
@@ -162,6 +163,7 @@ impl Resource for EtcdCluster {
             .into_iter()
             .chain(rollback)
             .chain(alarms)
+            .chain(api::Denial::finding(replies))
             .chain(unstarted)
             .collect()
     }

@@ -316,10 +316,7 @@ impl<R: Runner> Membership for MemberType<R> {
     }
 
     fn rejection_advice(&self) -> Option<&'static str> {
-        Some(
-            "If etcd authentication is enabled, run `etcdctl --user=root auth disable` for the \
-             duration of the change.",
-        )
+        Some("If etcd denies access, run `quorate status` for the commands that grant it.")
     }
 
     fn member_key(&self, attrs: &Value) -> Option<MemberKey> {

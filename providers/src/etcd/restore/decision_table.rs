@@ -140,6 +140,7 @@ mod tests {
             endpoint_status: Some(status).filter(|_| !cluster.is_empty()),
             free: None,
             staging_free: None,
+            denial: None,
             list: None,
             marker: Some(marker.into()).filter(|_| !marker.is_empty()),
         }

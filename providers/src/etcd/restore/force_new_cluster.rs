@@ -12,7 +12,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, WorldError};
 
 use crate::attrs;
-use crate::etcd::api::{self, Call, Credentials};
+use crate::etcd::api::{self, Call, Credentials, Denial};
 use crate::etcd::backup::save::Source;
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, systemd};
@@ -39,6 +39,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// The bytes that etcd needs for its WAL, in addition to the copy.
 const WAL_BYTES: u64 = 200_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const PASSWORD_HELP: &str = "Neither the member nor its data was changed. Roles cannot be granted \
+    without quorum, so set QUORATE_ETCD_USER and QUORATE_ETCD_PASSWORD to a user that has the role \
+    root, and run the command again.";
 
 /// The cluster and revision that a survivor's data belongs to.
 #[derive(Clone, Debug)]
@@ -150,12 +153,18 @@ impl Survivor {
     /// Waits until the temporary etcd responds, and returns its status.
     ///
     /// # Errors
-    /// etcd does not respond before the timeout, or the host is unreachable.
+    /// etcd denies access or does not respond before the timeout, or the host is unreachable.
     pub async fn wait_for_status(&self, look: &dyn Look) -> Result<SurvivorStatus, WorldError> {
-        let ask = self.credentials.ask(&self.host, Call::Status, CLIENT_URL).query;
+        let asks = [Call::Status, Call::Permissions]
+            .map(|call| self.credentials.ask(&self.host, call, CLIENT_URL).query);
         let mut why = String::new();
         for _ in 0..START_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
-            match api::status(look.ask(&self.host, vec![ask.clone()]).await?.first()) {
+            let replies = look.ask(&self.host, asks.to_vec()).await?;
+            if let Some(denial) = replies.iter().find_map(Denial::of) {
+                let detail = format!("The data of {} is protected, and {denial}.", self.name);
+                return Err(error::world("Cannot read the member's data", detail, PASSWORD_HELP));
+            }
+            match api::status(replies.first()) {
                 Ok(status) if status.leader.is_some() => {
                     let (cluster, revision) = (status.header.cluster_id, status.header.revision);
                     return Ok(SurvivorStatus { cluster, revision });

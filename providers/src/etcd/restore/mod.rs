@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::{MemberIdentity, RestoreRecord, host_address};
 use quorate_engine::resource::Refusal;
@@ -136,6 +137,7 @@ impl KnownMember {
             list: api::members(replies.get(4)).ok(),
             free: free(5),
             staging_free: free(6),
+            denial: api::Denial::finding(replies.get(2)),
         })
     }
 
@@ -162,6 +164,8 @@ pub struct ObservedMember {
     pub free: Option<u64>,
     /// The free bytes on the file system that receives the snapshot.
     staging_free: Option<u64>,
+    /// The finding if the member denies access to its status.
+    denial: Option<Diagnostic>,
     /// The member list, if the member reports it.
     list: Option<api::MemberList>,
     /// The marker of the restore that produced the member's data. Its first line is the token.

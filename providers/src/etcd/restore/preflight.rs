@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::apply::Halt;
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::observe::join_all;
 use quorate_engine::plan::Plan;
 use quorate_engine::quorum::Restore;
@@ -17,6 +17,12 @@ use crate::etcd::plan::restore::RestoreTool;
 const ETCDUTL_HELP: &str = "Run the command again with -etcdutl=FILE, where FILE is the etcdutl of \
                             etcd 3.5.10 or later, built for the hosts. It is part of every etcd \
                             release archive.";
+
+/// Fails if a member denies access to its status, because it would appear to be down.
+pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic> {
+    let denial = observed.members.iter().find_map(|member| member.denial.clone());
+    denial.map_or(Ok(()), |finding| Err(Diagnostic { severity: Severity::Error, ..finding }))
+}
 
 /// Fails if the members that the restore leaves out could keep a quorum of their own. They are
 /// queried from the other hosts, because a member can be healthy while its host rejects SSH.

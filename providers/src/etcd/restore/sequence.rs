@@ -61,6 +61,7 @@ impl<O: Operator> Restoring<'_, O> {
     /// Fails if the restore is unsafe or not approved, or if a step outside the plan fails.
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
         let found = self.survey().await;
+        preflight::check_access(&found.members)?;
         let is_stopped = found.api_servers.iter().any(|server| server.is_stopped);
         let outcome = match (found.action, self.recorded().cloned()) {
             (RestoreAction::Join, Some(record)) => self.join(&found, record).await?,

@@ -37,6 +37,7 @@ impl Run {
                 }
             }
             19 if self.desired.is_systemd => self.apply_bad_binary(rng).await?,
+            _ if self.enables_auth => self.enable_auth(rng).await?,
             _ => self.edit_and_apply(rng).await?,
         }
         self.wait();
@@ -105,6 +106,20 @@ impl Run {
             _ => self.recover_all(),
         }
         self.wait();
+    }
+
+    /// Enables authentication and applies an edit. The operator grants access only afterward.
+    async fn enable_auth(&mut self, rng: &mut Rng) -> Result<(), String> {
+        self.log("etcdctl auth enable");
+        self.enables_auth = false;
+        self.simulation.enable_auth();
+        self.edit_and_apply(rng).await?;
+        self.log("etcdctl user grant-role");
+        self.simulation.grant_root("kube-etcd-healthcheck-client");
+        for name in (0..HOSTS).flat_map(|host| ["", "b", "bb"].map(|end| format!("m{host}{end}"))) {
+            self.simulation.grant_root(&name);
+        }
+        Ok(())
     }
 
     /// Takes one member, a random subset or all members out of the cluster.

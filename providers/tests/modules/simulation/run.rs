@@ -84,6 +84,8 @@ pub(super) struct Run {
     pub other_state: Option<StateFiles>,
     /// Whether two operators have applied changes with diverged states.
     pub has_diverged_states: bool,
+    /// Whether authentication is enabled before the next plain edit.
+    pub enables_auth: bool,
     /// How many seconds the operator's clock is ahead.
     ahead: i64,
     trace: SharedTrace,
@@ -124,6 +126,7 @@ impl Run {
             old_state: None,
             other_state: None,
             has_diverged_states: false,
+            enables_auth: false,
             ahead: 0,
             trace,
         };

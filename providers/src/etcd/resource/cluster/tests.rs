@@ -97,8 +97,8 @@ fn firewall_between_members_is_reported() {
 fn unhealthy_member_warns_without_planning_a_change() {
     let made = finished();
     let cluster = EtcdCluster::default();
-    // Health and status of both members, and the member list.
-    assert_eq!(cluster.look(&made).len(), 5);
+    // Health, status and permissions of both members, and the member list.
+    assert_eq!(cluster.look(&made).len(), 7);
     let http = |body: &str| Reply::Http { status: 200, body: body.as_bytes().into() };
     let healthy = || http(r#"{"health":"true","reason":""}"#);
     assert_eq!(cluster.seen(&made, &[healthy(), healthy()]), Seen::Present(made.clone()));

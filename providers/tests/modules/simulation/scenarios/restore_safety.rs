@@ -86,9 +86,9 @@ async fn restore_refuses_when_excluded_members_have_quorum() {
             let split = "Restore would cause a split brain";
             (1..3).for_each(|host| stop_sshd(run, host));
             assert_restore_stops_nothing(run, Some(run.snapshot()), split).await;
-            run.simulation.set_auth_enabled(true);
+            run.simulation.set_rejecting(true);
             assert_restore_stops_nothing(run, Some(run.snapshot()), split).await;
-            run.simulation.set_auth_enabled(false);
+            run.simulation.set_rejecting(false);
             // Without a member on the reachable host, the cluster appears to have lost quorum.
             run.simulation.kill("h0");
             assert_restore_stops_nothing(run, None, split).await;

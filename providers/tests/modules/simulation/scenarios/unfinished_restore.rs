@@ -81,11 +81,11 @@ async fn abandoned_restore_keeps_the_record_of_the_previous_one() {
             let finished = record(run);
             // The restore cannot abandon itself, because no member responds when it fails.
             let simulation = run.simulation.clone();
-            simulation.set_auth_enabled(true);
+            simulation.set_rejecting(true);
             (0..2).for_each(|host| run.hosts[host].fault(0, HostFault::Fail));
             run.restore().await?;
             assert!(!record(run).is_over);
-            simulation.set_auth_enabled(false);
+            simulation.set_rejecting(false);
             assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
             assert_eq!(record(run), finished);
             Ok(())
