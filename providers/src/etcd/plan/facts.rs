@@ -88,8 +88,8 @@ impl<'r> MemberPlan<'r> {
         self.listed().filter(|_| own.stored.is_some() && own.probe == Some(ProbeResult::NoData))
     }
 
-    /// Returns true if the host lacks the data that the cluster expects: it has none, or the member
-    /// was added manually over a previous member's data. etcd refuses to start in both cases.
+    /// Returns true if the host lacks the data that the cluster expects: it has none, the member
+    /// was added manually over a previous member's data, or its data is of another bootstrap.
     fn has_lost_its_data(&self, known: &Member) -> bool {
         let peers = self.request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
         let mut entries = peers.filter_map(ObservedMember::view).flat_map(|view| &view.members);
@@ -100,8 +100,21 @@ impl<'r> MemberPlan<'r> {
                 Some(ProbeResult::Down) => {
                     entries.any(|of| of.id == known.id && of.name.is_empty())
                 }
+                Some(ProbeResult::WaitingForPeers) => self.waits_for_another_cluster(),
                 _ => false,
             }
+    }
+
+    /// Returns true if the member was bootstrapped with a peer that the running cluster does not
+    /// list. The cluster ID depends on the initial members, so the member may never connect.
+    fn waits_for_another_cluster(&self) -> bool {
+        let flags = self.request.prior.and_then(|prior| self.runner.known_flags(prior));
+        let initial = flags.and_then(|mut flags| flags.remove("initial-cluster"));
+        let running = self.request.cluster.and_then(|cluster| cluster.running());
+        initial.zip(running).is_some_and(|(initial, running)| {
+            let mut urls = initial.split(',').filter_map(|peer| Some(peer.split_once('=')?.1));
+            urls.any(|url| running.members.iter().all(|member| *member.peer_url != *url))
+        })
     }
 
     /// Warns if the member has lost its data and there is no quorum. Counting the members that have

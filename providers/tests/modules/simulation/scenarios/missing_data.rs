@@ -196,7 +196,7 @@ async fn restore_is_advised_when_a_removed_member_hides_the_loss_of_quorum() {
 async fn initial_member_that_loses_its_data_during_bootstrap_starts_again() {
     super::scenario_on_empty_hosts(3, true, |run| {
         Box::pin(async move {
-            let blocked = super::super::outages::Outage::PeerPortBlocked;
+            let blocked = Outage::PeerPortBlocked;
             (0..3).for_each(|host| run.begin_outage(host, blocked));
             run.apply(PlanOptions::default(), FOREVER).await?;
             run.lose_data(0);
@@ -219,6 +219,22 @@ async fn voter_that_was_added_manually_starts_as_listed() {
             assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
             assert_eq!(run.simulation.voters(), ["m0", "m1"]);
             Ok(())
+        })
+    })
+    .await;
+}
+
+/// A targeted apply bootstrapped one member again with other peers, and the rest then got quorum.
+#[tokio::test(start_paused = true)]
+async fn member_of_a_different_bootstrap_rejoins() {
+    super::scenario_on_empty_hosts(3, false, |run| {
+        Box::pin(async move {
+            (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.members.remove("m1");
+            run.desired.members.insert("m3".to_owned(), super::placement(3));
+            run.apply(target(&run.desired.addr_of("m0")), FOREVER).await?;
+            run.converge().await
         })
     })
     .await;
