@@ -20,7 +20,7 @@ resource "host_file" "password" {
   host    = var.host
   path    = "/etc/${local.unit}.password"
   mode    = "0600"
-  content = var.password
+  content = var.password == null ? "" : var.password
 }
 
 # `etcdctl snapshot status` accepts corrupt files, so verify the checksum in the last 32 bytes.
