@@ -163,7 +163,7 @@ impl<'m, 'p> Certificates<'m, 'p> {
         self.model
             .authorities()
             .iter()
-            .find(|ca| ca.before.is_some() && pem(ca.before) != pem(ca.after))?;
+            .find(|ca| ca.before.is_none() || pem(ca.before) != pem(ca.after))?;
         let has_lost_ca = |object: &&Object<'_>| {
             let own = issuer_digest(object.before);
             let cas = self.model.authorities().iter();

@@ -119,7 +119,8 @@ fn api_server_not_restarted(
 
 /// Names the CAs that the members trust, so that the operator can find the matching key.
 pub(in crate::etcd::safety) fn one_step(model: &Model<'_>, certificates: usize) -> Diagnostic {
-    let setups: Vec<&Setup<'_>> = model.members().filter_map(|of| of.now.as_ref()).collect();
+    let setups: Vec<&Setup<'_>> =
+        model.members().filter_map(|of| of.now.as_ref().or(of.next.as_ref())).collect();
     let bundles = setups.iter().filter_map(|now| current_bundle(model, now));
     let cas = bundles.flat_map(|text| Certificate::bundle(text).unwrap_or_default());
     let cas = cas.filter_map(|ca| ca.info().ok());
