@@ -25,7 +25,11 @@ fn list(members: Vec<ListedMember>) -> Reply {
 }
 
 fn listed(names: &[&str]) -> Reply {
-    let member = |name: &&str| ListedMember { name: name.to_string(), ..ListedMember::default() };
+    let member = |name: &&str| ListedMember {
+        id: name.replace("infra", "a"),
+        name: name.to_string(),
+        ..ListedMember::default()
+    };
     list(names.iter().map(member).collect())
 }
 
