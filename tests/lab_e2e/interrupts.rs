@@ -42,7 +42,7 @@ resource "host_file" "note" {
 fn interrupt_cancels_waits_and_starts_no_new_changes() {
     lab::reset();
     let workspace = Workspace::new();
-    let kubelet = Some("  infra0: wait until kubelet is healthy");
+    let start = Some("  infra0: wait until etcd has written its log");
     let run = workspace.run_until(&APPLY, kubelet, |pid| signal("-INT", pid)).expect_exit(4);
     let members = run.created().iter().filter(|made| made.contains("etcd_static_pod")).count();
     assert_eq!(members, 0, "changes started after the interrupt:\n{}", run.out);
@@ -60,8 +60,8 @@ fn killed_apply_is_resumed() {
     assert_eq!(run.code, None);
     workspace.assert_state_tracks(&run);
     // The host locks of the killed run were released.
-    let kubelet = Some("  infra0: wait until kubelet is healthy");
-    workspace.run_until(&APPLY, kubelet, |_| assert_host_is_locked(&workspace)).expect_exit(0);
+    let start = Some("  infra0: wait until etcd has written its log");
+    workspace.run_until(&APPLY, start, |_| assert_host_is_locked(&workspace)).expect_exit(0);
     the_next_apply_converges(&workspace);
 
     // A plan that targets one member also locks the other members' hosts.
