@@ -116,8 +116,12 @@ impl Run {
         self.edit_and_apply(rng).await?;
         self.log("etcdctl user grant-role");
         self.simulation.grant_root("kube-etcd-healthcheck-client");
-        for name in (0..HOSTS).flat_map(|host| ["", "b", "bb"].map(|end| format!("m{host}{end}"))) {
-            self.simulation.grant_root(&name);
+        // Cover every name that later edits can give a member, with the suffixes `b` and `x`.
+        let mut names: Vec<String> = (0..HOSTS).map(|host| format!("m{host}")).collect();
+        for _ in 0..7 {
+            names.iter().for_each(|name| self.simulation.grant_root(name));
+            names =
+                names.iter().flat_map(|name| [format!("{name}b"), format!("{name}x")]).collect();
         }
         Ok(())
     }
