@@ -42,7 +42,7 @@ resource "host_file" "note" {
 fn interrupt_cancels_waits_and_starts_no_new_changes() {
     lab::reset();
     let workspace = Workspace::new();
-    let start = Some("  infra0: wait until etcd has written its log");
+    let kubelet = Some("  infra0: wait until kubelet is healthy");
     let run = workspace.run_until(&APPLY, kubelet, |pid| signal("-INT", pid)).expect_exit(4);
     let members = run.created().iter().filter(|made| made.contains("etcd_static_pod")).count();
     assert_eq!(members, 0, "changes started after the interrupt:\n{}", run.out);
