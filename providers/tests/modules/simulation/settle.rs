@@ -231,14 +231,17 @@ impl Run {
                 remediation.first.clear();
                 return Ok(true);
             }
-            NextStep::Restore => {
-                let result = self.restore_from(None, FOREVER).await?;
+            NextStep::Restore | NextStep::RestoreSnapshot => {
+                let needs_snapshot = *step == NextStep::RestoreSnapshot;
+                self.snapshots += u32::from(needs_snapshot);
+                let snapshot = needs_snapshot.then(|| self.snapshot());
+                let result = self.restore_from(snapshot, FOREVER).await?;
                 let is_needed = |step: &&NextStep| {
                     result.status == ApplyStatus::Refused
                         || matches!(step, NextStep::RemoveValue { .. })
                 };
                 return match result.next().filter(is_needed) {
-                    Some(NextStep::Restore) => Ok(false),
+                    Some(next) if next == step => Ok(false),
                     Some(step) => {
                         Box::pin(self.follow(step, &result.diagnostics, remediation)).await
                     }
@@ -246,10 +249,6 @@ impl Run {
                 };
             }
             NextStep::ApplyAll | NextStep::PlanAgain => return Ok(true),
-            NextStep::RestoreSnapshot => {
-                self.snapshots += 1;
-                return self.restore_from(Some(self.snapshot()), FOREVER).await.map(|_| true);
-            }
             NextStep::ImportObject { id } => {
                 let about = diagnostics
                     .iter()
