@@ -172,6 +172,8 @@ fn confined_configuration_cannot_redirect_the_backend_credentials() {
     for name in ["\"b\"", "\"r\""] {
         let why = init("s3", &s3.replace(name, "\"localhost/\""), "", 1);
         assert!(why.contains("must not contain '/'"), "{why}");
+        let why = init("s3", &s3.replace(name, "\"a:b\""), "", 1);
+        assert!(why.contains("must not contain ':'"), "{why}");
     }
     let http =
         "quorate {\nbackend \"http\" {\nretry_max = 0\naddress = \"http://127.0.0.1:1\"\n}\n}";

@@ -37,9 +37,11 @@ impl ObjectBackend {
     pub(super) fn new(settings: &Settings, journal: PathBuf) -> Result<Self, SettingError> {
         let [bucket, key, region] = settings.required(["bucket", "key", "region"])?;
         // Both become part of the host name, where other characters could name another server.
-        for (name, text) in [("bucket", bucket), ("region", region)] {
+        // In a path, Ceph's `tenant:bucket` is valid.
+        let in_bucket = if settings.boolean("use_path_style", false)? { "-._:" } else { "-._" };
+        for (name, text, allowed) in [("bucket", bucket, in_bucket), ("region", region, "-._")] {
             if let Some(odd) =
-                text.chars().find(|c| !c.is_ascii_alphanumeric() && !"-._:".contains(*c))
+                text.chars().find(|c| !c.is_ascii_alphanumeric() && !allowed.contains(*c))
             {
                 return Err(invalid_setting(name, format!("must not contain {odd:?}")));
             }
