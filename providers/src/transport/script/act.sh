@@ -9,7 +9,11 @@ if [ -w /run ] && command -v flock >/dev/null; then
 fi
 printf '\n@quorate act\n'
 # Removes the private directory in which temporary file $1 is written.
-discard() { if [ -d "$1.d" ]; then rm -f -- "$1.d/${1##*/}" && rmdir -- "$1.d"; fi 2>/dev/null; }
+discard() {
+    if [ -d "$1.d" ]; then
+        (at "$1.d/${1##*/}" rm -f --) && (at "$1.d" rmdir --)
+    fi >/dev/null 2>&1
+}
 clean() {
     if [ "$N" != 0 ]; then
         IFS=$NL; set -f
