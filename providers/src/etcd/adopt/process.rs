@@ -56,8 +56,8 @@ pub(in crate::etcd) async fn running(
         let mounts = Mounts { own: texts[3].clone(), host: host_mounts.clone() };
         Some(process.with_mounts(mounts))
     });
-    // Any user can name a process etcd, but only root can start a pod or a system unit. A second
-    // cluster on the same hosts (for Kubernetes events, say) uses non-default ports.
+    // Any user can name a process etcd, but only root can start a static pod or a system unit. A
+    // second cluster on the same hosts (for Kubernetes events, say) uses non-default ports.
     let rank = |process: &Process| (!process.is_supervised(), !process.has_default_port());
     let Some(mut process) = processes.min_by_key(rank) else { return Ok(None) };
     if let Some(path) = process.config_file() {
@@ -71,8 +71,8 @@ pub(in crate::etcd) async fn running(
 const FILES: [&str; 4] = ["cmdline", "environ", "cgroup", "mountinfo"];
 
 impl Process {
-    /// Parses `cmdline`, `environ` and `cgroup`. Returns `None` if the process is not etcd, or runs
-    /// in an unprivileged user's slice, where that user chooses the unit names.
+    /// Parses `cmdline`, `environ` and `cgroup`. Returns `None` if the process is not etcd, runs in
+    /// an unprivileged user's slice, where that user chooses the unit names, or is a workload.
     pub fn read(arguments: &str, environment: &str, cgroup: &str) -> Option<Process> {
         let mut arguments = arguments.split_terminator('\0');
         let executable = arguments.next()?.to_owned();
@@ -83,7 +83,8 @@ impl Process {
         let (supervisor, mounts) = (supervisor(cgroup), Mounts::default());
         let is_unprivileged =
             cgroup.lines().filter_map(|line| line.splitn(3, ':').nth(2)).any(|path| {
-                path.starts_with("/user.slice/user-") && !path.starts_with("/user.slice/user-0.")
+                let is_user = path.starts_with("/user.slice/user-");
+                (is_user && !path.starts_with("/user.slice/user-0.")) || is_workload(path)
             });
         (is_etcd && !is_unprivileged).then_some(Process { executable, supervisor, flags, mounts })
     }
@@ -155,6 +156,7 @@ impl Process {
                 ca_file: file("trusted-ca-file"),
                 cert_file: file("cert-file"),
                 key_file: file("key-file"),
+                has_untrusted_ca: !self.is_supervised(),
             },
         }
     }
@@ -202,6 +204,18 @@ pub(in crate::etcd) fn kubeadm_certificates(dir: &str) -> Vec<String> {
     names.map(|name| format!("{dir}/{name}")).into()
 }
 
+/// Returns true for the cgroup of a pod that was created through the API server, whose UID is a
+/// UUID. The UID of a static pod is a hash without separators (Kubernetes: `applyDefaults` in
+/// `pkg/kubelet/config/common.go`). The systemd cgroup driver writes the dashes as underscores.
+fn is_workload(path: &str) -> bool {
+    let is_uuid = |text: &str| {
+        let groups =
+            text.split(['-', '_']).take_while(|it| it.bytes().all(|b| b.is_ascii_hexdigit()));
+        groups.map(str::len).take(4).eq([8, 4, 4, 4])
+    };
+    path.split("pod").skip(1).any(is_uuid)
+}
+
 /// Infers the supervisor from the process's cgroup path. Works with cgroup v1 and v2.
 fn supervisor(cgroup: &str) -> Supervisor {
     if cgroup.contains("kubepods") {
@@ -244,6 +258,34 @@ mod tests {
         assert!(!read("/system.slice/cron.service").unwrap().is_supervised());
         assert!(!read("/user.slice/user-0.slice/session-1.scope").unwrap().is_supervised());
         assert!(read("/system.slice/etcd.service").unwrap().is_supervised());
+    }
+
+    #[test]
+    fn only_static_pods_are_members() {
+        let read = |path: String| Process::read("etcd\0", "", &format!("0::{path}\n"));
+        let paths = |uid: &str| {
+            let slice = format!("kubepods-burstable-pod{}.slice", uid.replace('-', "_"));
+            [format!("/kubepods/pod{uid}/1"), format!("/kubepods.slice/{slice}/crio-1.scope")]
+        };
+        for path in paths("0e9d2f6c-51a7-4c1b-9f3e-7b2a64d0c855") {
+            assert!(read(path).is_none());
+        }
+        for path in paths("0e9d2f6c51a74c1b9f3e7b2a64d0c855") {
+            assert!(!read(path).unwrap().credentials().has_untrusted_ca);
+        }
+    }
+
+    #[test]
+    fn process_that_any_user_can_start_gets_no_password() {
+        let is_withheld = |path: &str| {
+            let process = Process::read("etcd\0", "", &format!("0::{path}\n")).unwrap();
+            process.credentials().has_untrusted_ca
+        };
+        assert!(
+            ["/", "/system.slice/cron.service", "/system.slice/x.scope"].map(is_withheld)
+                == [true; 3]
+        );
+        assert!(!is_withheld("/system.slice/etcd.service"));
     }
 
     #[test]

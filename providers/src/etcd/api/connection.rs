@@ -67,8 +67,8 @@ impl Session<'_> {
             return Ok(Ok((connection, reply)));
         }
         // The URL may come from a member list, which is untrusted.
-        let login = self.caller.login.as_deref().filter(|_| endpoint.starts_with("https://"));
-        let Some(login) = login else {
+        let is_verified = endpoint.starts_with("https://") && !self.credentials.has_untrusted_ca;
+        let Some(login) = self.caller.login.as_deref().filter(|_| is_verified) else {
             let file = self.caller.read(&[&self.credentials.cert_file]).await?.pop().flatten();
             let user = file.and_then(|pem| certificate_user(&String::from_utf8_lossy(&pem)));
             return Ok(Err(sent_as(user.unwrap_or_default(), reply)));

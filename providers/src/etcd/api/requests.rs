@@ -27,6 +27,9 @@ pub struct Credentials {
     pub cert_file: String,
     /// The client's private key.
     pub key_file: String,
+    /// True if any local user could have chosen `ca_file`. The server then gets no password.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_untrusted_ca: bool,
 }
 
 /// The client URLs of a cluster, and the host from which requests are sent.
@@ -147,6 +150,7 @@ impl Credentials {
             ca_file: file("ca.crt"),
             cert_file: file("healthcheck-client.crt"),
             key_file: file("healthcheck-client.key"),
+            has_untrusted_ca: false,
         }
     }
 

@@ -45,6 +45,7 @@ impl<'a> Reader<'a> {
                 ca_file: flag("trusted-ca-file", &client.ca_file),
                 cert_file: flag("cert-file", &client.cert_file),
                 key_file: flag("key-file", &client.key_file),
+                has_untrusted_ca: false,
             }
         };
         let (server, peer) = (files(""), files("peer-"));

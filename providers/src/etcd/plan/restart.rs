@@ -195,6 +195,7 @@ impl MemberPlan<'_> {
             ca_file: file("peer-trusted-ca-file"),
             cert_file: file("peer-cert-file"),
             key_file: file("peer-key-file"),
+            has_untrusted_ca: false,
         };
         credentials.ask(self.host, Call::PeerProbe, &self.member.peer_url())
     }

@@ -362,6 +362,7 @@ impl ClientFiles {
             ca_file: self.common.ca_file.clone(),
             cert_file: own(&self.cert_files, &self.common.cert_file),
             key_file: own(&self.key_files, &self.common.key_file),
+            has_untrusted_ca: false,
         }
     }
 }
@@ -370,7 +371,7 @@ fn credentials(object: &Value) -> Result<ClientFiles, Refusal> {
     let Cluster { ca_file, cert_file, key_file, cert_files, key_files, .. } =
         Cluster::read(object)?;
     Ok(ClientFiles {
-        common: Credentials { ca_file, cert_file, key_file },
+        common: Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false },
         cert_files: cert_files.unwrap_or_default(),
         key_files: key_files.unwrap_or_default(),
     })

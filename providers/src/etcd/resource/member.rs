@@ -186,7 +186,7 @@ impl<R: Runner> Resource for MemberType<R> {
                 files::unread(&attrs::with(&own, place.chain(release)), [])
             }
         };
-        let Credentials { ca_file, cert_file, key_file } = probe::credentials(object);
+        let Credentials { ca_file, cert_file, key_file, .. } = probe::credentials(object);
         let marks = [
             Certificates::ca_file(ca_file),
             Certificates::cert_file(cert_file),

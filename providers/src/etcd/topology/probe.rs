@@ -182,7 +182,7 @@ pub(crate) fn credentials(object: &Value) -> Credentials {
     if let (Some(ca_file), Some(cert_file), Some(key_file)) =
         (own.ca_file(), own.cert_file(), own.key_file())
     {
-        return Credentials { ca_file, cert_file, key_file };
+        return Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false };
     }
     let dir = Inputs::of(object).certificates_dir();
     Credentials::healthcheck(dir.as_deref().unwrap_or(CERTIFICATES_DIR))
@@ -195,6 +195,7 @@ pub(crate) fn peer_credentials(object: &Value) -> Option<Credentials> {
         ca_file: flags.remove("peer-trusted-ca-file")?,
         cert_file: flags.remove("peer-cert-file")?,
         key_file: flags.remove("peer-key-file")?,
+        has_untrusted_ca: false,
     })
 }
 
