@@ -155,7 +155,7 @@ fn root_trusts_no_binary_or_link_that_another_user_controls() {
     let victim = || lab::on("h1", "find /victim -printf '%p %u %m %s\\n' | sort");
     lab::on("h1", "mkdir /victim && echo precious >/victim/file && install -d -o daemon /srv/own");
     // Without a log behind the planted links, the plan would find no data and change nothing.
-    lab::on("h1", "touch /victim/1.wal");
+    lab::on("h1", "touch /victim/1.wal /victim/.new.quorate");
     let before = victim();
 
     // Both ends of the link belong to root, but the link in between does not.
@@ -190,6 +190,11 @@ fn root_trusts_no_binary_or_link_that_another_user_controls() {
     workspace.add(&format!("resource \"host_file\" \"x\" {{\n{file}\ncontent = \"\"\n}}\n"));
     refused(&[&APPLY[..], &["-target=host_file.x"]].concat());
     assert_eq!(victim(), before, "path through /proc");
+    lab::on("h1", "ln -s /victim /srv/own/.new.quorate.d");
+    let file = file.replace("/proc/self/root/srv/own/pki", "/srv/own");
+    workspace.add(&format!("resource \"host_file\" \"x\" {{\n{file}\ncontent = \"\"\n}}\n"));
+    workspace.run(&[&APPLY[..], &["-target=host_file.x"]].concat()).expect_exit(3);
+    assert_eq!(victim(), before, "staging directory");
     workspace.add("");
 
     lab::on("h1", "cd /srv/wal; chown daemon .; mv etcd old; ln -s /victim etcd");
