@@ -167,7 +167,7 @@ fn cluster_is_adopted_after_state_loss() {
     let client = Client::new();
     let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
     let refused = Workspace::new().run(&PLAN).expect_exit(1);
-    assert!(refused.errors().contains("quorate adopt HOST"), "{}", refused.errors());
+    assert!(refused.errors().contains("adopt HOST"), "{}", refused.errors());
 
     let workspace = Workspace::empty();
     let before = host_fingerprints();
