@@ -29,6 +29,8 @@ pub(in crate::etcd) struct Process {
     /// Flags from the command line, environment or configuration file, with host paths.
     pub flags: Flags,
     mounts: Mounts,
+    /// True if only root can have started the process. See [`is_started_by_root`].
+    is_trusted: bool,
 }
 
 /// Returns the etcd process running on a host, if any, regardless of how it was started.
@@ -58,7 +60,9 @@ pub(in crate::etcd) async fn running(
     });
     // Any user can name a process etcd, but only root can start a static pod or a system unit. A
     // second cluster on the same hosts (for Kubernetes events, say) uses non-default ports.
-    let rank = |process: &Process| (!process.is_supervised(), !process.has_default_port());
+    let rank = |process: &Process| {
+        (!process.is_trusted, !process.is_supervised(), !process.has_default_port())
+    };
     let Some(mut process) = processes.min_by_key(rank) else { return Ok(None) };
     if let Some(path) = process.config_file() {
         let replies = look.ask(host, vec![file(&path)]).await?;
@@ -81,12 +85,14 @@ impl Process {
         let mut flags = SettingsFormat::Environment.read(&variables);
         flags.extend(flags_in(arguments));
         let (supervisor, mounts) = (supervisor(cgroup), Mounts::default());
-        let is_unprivileged =
-            cgroup.lines().filter_map(|line| line.splitn(3, ':').nth(2)).any(|path| {
-                let is_user = path.starts_with("/user.slice/user-");
-                (is_user && !path.starts_with("/user.slice/user-0.")) || is_workload(path)
-            });
-        (is_etcd && !is_unprivileged).then_some(Process { executable, supervisor, flags, mounts })
+        let mut paths = cgroup.lines().filter_map(|line| line.splitn(3, ':').nth(2));
+        let is_trusted = paths.clone().any(is_started_by_root);
+        let is_unprivileged = paths.any(|path| {
+            let is_user = path.starts_with("/user.slice/user-");
+            (is_user && !path.starts_with("/user.slice/user-0.")) || is_workload(path)
+        });
+        let process = Process { executable, supervisor, flags, mounts, is_trusted };
+        (is_etcd && !is_unprivileged).then_some(process)
     }
 
     /// Returns true if the kubelet or a unit named after etcd runs the process.
@@ -150,13 +156,14 @@ impl Process {
     /// Returns the client credentials: `healthcheck-client` for a pod, else the member's own.
     pub fn credentials(&self) -> Credentials {
         let file = |name| self.flag(name).unwrap_or_default().to_owned();
-        match self.kubeadm_dir() {
-            Some(dir) if self.supervisor == Supervisor::Kubelet => Credentials::healthcheck(dir),
-            _ => Credentials {
+        let has_untrusted_ca = !self.is_trusted;
+        match self.kubeadm_dir().filter(|_| self.supervisor == Supervisor::Kubelet) {
+            Some(dir) => Credentials { has_untrusted_ca, ..Credentials::healthcheck(dir) },
+            None => Credentials {
                 ca_file: file("trusted-ca-file"),
                 cert_file: file("cert-file"),
                 key_file: file("key-file"),
-                has_untrusted_ca: !self.is_supervised(),
+                has_untrusted_ca,
             },
         }
     }
@@ -202,6 +209,16 @@ pub(in crate::etcd) fn kubeadm_certificates(dir: &str) -> Vec<String> {
         "apiserver-etcd-client.crt",
     ];
     names.map(|name| format!("{dir}/{name}")).into()
+}
+
+/// Returns true for the cgroup of `etcd.service` or of a pod. The match starts at the root of the
+/// hierarchy, because the owner of a delegated cgroup chooses the names below it.
+fn is_started_by_root(path: &str) -> bool {
+    let mut names = path.split('/').skip(1);
+    // With a `cgroupRoot`, the pods are below the kubelet's own cgroup.
+    let first = names.find(|name| !["kubelet", "kubelet.slice"].contains(name));
+    path == "/system.slice/etcd.service"
+        || matches!(first, Some("kubepods" | "kubepods.slice" | "kubelet-kubepods.slice"))
 }
 
 /// Returns true for the cgroup of a pod that was created through the API server, whose UID is a
@@ -281,10 +298,15 @@ mod tests {
             let process = Process::read("etcd\0", "", &format!("0::{path}\n")).unwrap();
             process.credentials().has_untrusted_ca
         };
-        assert!(
-            ["/", "/system.slice/cron.service", "/system.slice/x.scope"].map(is_withheld)
-                == [true; 3]
-        );
+        for path in [
+            "/",
+            "/system.slice/cron.service",
+            "/system.slice/etcd-exporter.service",
+            "/system.slice/runner.service/kubepods/pod1",
+            "/lxc.payload.c1/system.slice/etcd.service",
+        ] {
+            assert!(is_withheld(path), "{path}");
+        }
         assert!(!is_withheld("/system.slice/etcd.service"));
     }
 
