@@ -4,7 +4,9 @@
 //! Changing comments, key order, quoting or file modes does not restart etcd. Reordering a list,
 //! including the arguments, does.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
@@ -16,7 +18,16 @@ pub(crate) const TRUSTED_CAS_ANNOTATION: &str = "quorate/trusted-cas";
 
 /// A parsed manifest, which compares equal regardless of formatting.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ParsedPod(Map<String, Value>);
+pub struct ParsedPod(Arc<Map<String, Value>>);
+
+thread_local! {
+    /// Recently parsed manifests. A plan reads each member's flags many times, and parsing them
+    /// again took a fifth of the simulator's CPU time.
+    static PARSED: RefCell<HashMap<String, ParsedPod>> = RefCell::default();
+}
+
+/// The number of manifests at which [`PARSED`] is cleared.
+const MAX_PARSED: usize = 256;
 
 /// An error parsing a pod manifest.
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +83,20 @@ pub(crate) fn same_pod(a: &str, b: &str) -> Result<bool, PodError> {
 impl ParsedPod {
     /// Parses a manifest.
     pub fn parse(text: &str) -> Result<Self, PodError> {
+        PARSED.with_borrow_mut(|parsed| {
+            if let Some(pod) = parsed.get(text) {
+                return Ok(pod.clone());
+            }
+            if parsed.len() >= MAX_PARSED {
+                parsed.clear();
+            }
+            let pod = Self::from_yaml(text)?;
+            parsed.insert(text.to_owned(), pod.clone());
+            Ok(pod)
+        })
+    }
+
+    fn from_yaml(text: &str) -> Result<Self, PodError> {
         let document =
             serde_saphyr::from_str(text).map_err(|error| PodError::Yaml(Box::new(error)))?;
         let Value::Object(mut pod) = without_nulls(document) else {
@@ -82,7 +107,7 @@ impl ParsedPod {
         }
         // The kubelet ignores the status in the file.
         pod.remove("status");
-        Ok(Self(pod))
+        Ok(Self(Arc::new(pod)))
     }
 
     /// The image of the etcd container.
@@ -158,7 +183,7 @@ mod tests {
 
     #[test]
     fn formatting_does_not_change_the_pod() {
-        let json = serde_json::to_string(&ParsedPod::parse(GOLDEN).unwrap().0).unwrap();
+        let json = serde_json::to_string(&*ParsedPod::parse(GOLDEN).unwrap().0).unwrap();
         let quoted =
             GOLDEN.replace("imagePullPolicy: IfNotPresent", "'imagePullPolicy': \"IfNotPresent\"");
         for other in [
