@@ -220,6 +220,54 @@ async fn two_clusters_in_one_module_are_selected_by_block() {
     assert_eq!((cluster.name.to_string(), cluster.members.len()), (block.to_owned(), 3));
 }
 
+#[tokio::test(start_paused = true)]
+async fn cluster_that_spans_several_blocks_is_selected_as_a_whole() {
+    let (bench, ..) = running(3).await;
+    let mut state = bench.lock().state().clone();
+    let stored = serde_json::to_string(&state.objects).unwrap().replace("module.etcd.", "");
+    let stored = stored.replace(r#"pod.member[\"infra1\"]"#, "pod.other");
+    state.objects = serde_json::from_str(&stored).unwrap();
+    for targets in [vec![], vec!["etcd_static_pod.other".parse().unwrap()]] {
+        let cluster = find_cluster(&state, &registry(), &targets).unwrap();
+        assert_eq!((cluster.members.len(), cluster.targets.len()), (3, 2));
+    }
+    let other = ["module.other".parse().unwrap()];
+    assert_eq!(
+        find_cluster(&state, &registry(), &other).err().unwrap().summary,
+        "No cluster found"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_of_a_newer_minor_version_is_refused() {
+    let (bench, ..) = running(1).await;
+    let restore = Restore { version: Some("3.7.0".into()), ..from_snapshot(BTreeMap::new()) };
+    let options = PlanOptions { restore: Some(Arc::new(restore)), ..PlanOptions::default() };
+    let refused = bench.attempt(&hcl(&ALL[..1], ""), options, false).await.err().unwrap();
+    assert!(refused.contains("The snapshot is from etcd 3.7"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn simulated_hosts_can_neither_restore_nor_add_a_member() {
+    let bench = Bench::new();
+    let hcl = |members: &str| {
+        format!(
+            "module \"etcd\" {{\n source = \"builtin:etcd-static-pod\"\n members = {{ {members} }}\n \
+             kubernetes_version = \"1.34.1\"\n key_algorithm = \"ECDSA-P256\"\n \
+             transport          = \"directory\"\n}}\n"
+        )
+    };
+    let one = hcl(r#"a = "10.0.0.6""#);
+    bench.apply(&one).await;
+    let refused = bench.attempt(&one, options(BTreeMap::new()), false).await.err().unwrap();
+    assert!(refused.contains("No member to restore"), "{refused}");
+    let wal = bench.dir.path().join("hosts/a/var/lib/etcd/member/wal");
+    std::fs::create_dir_all(wal).unwrap();
+    let two = hcl(r#"a = "10.0.0.6", b = "10.0.0.7""#);
+    let refused = bench.attempt(&two, PlanOptions::default(), false).await.err().unwrap();
+    assert!(refused.contains("Cannot add a member on simulated hosts"), "{refused}");
+}
+
 /// One of two members is permanently lost, and was removed from the configuration.
 #[tokio::test(start_paused = true)]
 async fn lost_quorum_error_advises_restore() {

@@ -19,13 +19,20 @@ use crate::etcd::topology::probe;
 
 /// A cluster in the state.
 pub struct Cluster {
-    /// The cluster's module, or the resource block of its members.
+    /// The cluster's module, or the first resource block of its members.
     pub name: Target,
+    /// The modules and resource blocks of all its members.
+    pub targets: Vec<Target>,
     /// The members in the state.
     pub members: Vec<KnownMember>,
 }
 
 impl Cluster {
+    /// Returns true if an object is in one of the cluster's modules or resource blocks.
+    pub fn contains(&self, addr: &InstanceAddr) -> bool {
+        self.targets.iter().any(|target| target.contains(addr))
+    }
+
     /// Returns the highest revision in the state: from the last health check or the last restore.
     /// The revision of another cluster may count too, which is harmless.
     pub(super) fn recorded_revision(&self, state: &State, registry: &Registry) -> u64 {
@@ -57,7 +64,7 @@ impl Cluster {
         plan: &'p Plan,
         registry: &Registry,
     ) -> Vec<&'p Value> {
-        let objects = plan.objects.iter().filter(|object| self.name.contains(&object.addr));
+        let objects = plan.objects.iter().filter(|object| self.contains(&object.addr));
         let members = objects.filter(|object| registry.membership(&object.addr).is_some());
         members.filter_map(|object| object.change.after()).collect()
     }
@@ -109,29 +116,40 @@ pub fn find(state: &State, registry: &Registry, targets: &[Target]) -> Result<Cl
         (addr.clone(), ObservedMember { stored, id, ..ObservedMember::default() })
     });
     let members: BTreeMap<_, _> = members.collect();
-    let mut clusters: BTreeMap<String, Vec<KnownMember>> = BTreeMap::new();
-    let (mut wanted, mut recorded) = (BTreeSet::new(), BTreeMap::<String, BTreeSet<usize>>::new());
-    let groups = group_into_clusters(&members, &|addr| registry.membership(addr));
-    for (number, group) in groups.iter().enumerate() {
-        for (addr, member) in &group.members {
-            let name = name(addr, members.keys().filter(|of| !group.members.contains_key(of)));
-            if targets.is_empty() || targets.iter().any(|target| target.contains(addr)) {
-                wanted.insert(name.clone());
-            }
-            recorded.entry(name.clone()).or_default().extend(member.id.as_ref().map(|_| number));
-            clusters.entry(name).or_default().extend(known(member));
-        }
+    let mut clusters: BTreeMap<String, Candidate> = BTreeMap::new();
+    for group in group_into_clusters(&members, &|addr| registry.membership(addr)) {
+        let others = || members.keys().filter(|of| !group.members.contains_key(of));
+        let names: BTreeSet<String> =
+            group.members.keys().map(|addr| name(addr, others())).collect();
+        let cluster = clusters.entry(names.first().cloned().unwrap_or_default()).or_default();
+        cluster.names.extend(names);
+        cluster.recorded += usize::from(group.members.values().any(|member| member.id.is_some()));
+        cluster.is_selected |= targets.is_empty()
+            || group.members.keys().any(|addr| targets.iter().any(|target| target.contains(addr)));
+        cluster.members.extend(group.members.values().filter_map(known));
     }
-    clusters.retain(|name, _| wanted.contains(name));
+    clusters.retain(|_, cluster| cluster.is_selected);
     // A restore onto other hosts leaves the previous members in the state until it has finished.
-    let is_shared =
-        |name: &&String| recorded[*name].len() > 1 && !state.restores.contains_key(&***name);
-    if let Some(name) = wanted.iter().find(is_shared) {
+    let is_shared = |(name, cluster): &(&String, &Candidate)| {
+        cluster.recorded > 1 && !state.restores.contains_key(&***name)
+    };
+    if let Some((name, _)) = clusters.iter().find(is_shared) {
         let detail = format!("{name} contains more than one cluster. Nothing was changed.");
         let help = "Move the members of each cluster to a resource block of their own.";
         return Err(Diagnostic::error("Multiple clusters", detail).help(help));
     }
     only_cluster(clusters, targets)
+}
+
+/// The members under one name.
+#[derive(Default)]
+struct Candidate {
+    /// The modules and resource blocks that contain them.
+    names: BTreeSet<String>,
+    members: Vec<KnownMember>,
+    /// How many of their clusters have a recorded ID.
+    recorded: usize,
+    is_selected: bool,
 }
 
 fn known(member: &ObservedMember) -> Option<KnownMember> {
@@ -141,16 +159,19 @@ fn known(member: &ObservedMember) -> Option<KnownMember> {
 }
 
 fn only_cluster(
-    clusters: BTreeMap<String, Vec<KnownMember>>,
+    clusters: BTreeMap<String, Candidate>,
     targets: &[Target],
 ) -> Result<Cluster, Diagnostic> {
     let names: Vec<&String> = clusters.keys().collect();
     let list = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     let mut all = clusters.into_iter();
     match (all.next(), all.next()) {
-        (Some((name, members)), None) => {
-            let unreadable = |_| Diagnostic::bug("Invalid address", name.clone());
-            Ok(Cluster { name: name.parse().map_err(unreadable)?, members })
+        (Some((name, Candidate { names, members, .. })), None) => {
+            let parse = |name: &String| {
+                name.parse().map_err(|_| Diagnostic::bug("Invalid address", name.clone()))
+            };
+            let targets = names.iter().map(parse).collect::<Result<_, _>>()?;
+            Ok(Cluster { name: parse(&name)?, targets, members })
         }
         (None, _) => {
             let selected = if targets.is_empty() { "" } else { " that -target selects" };

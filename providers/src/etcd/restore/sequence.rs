@@ -226,7 +226,7 @@ impl<O: Operator> Restoring<'_, O> {
         stopped: &[ApiServer],
     ) -> Result<Prepared, O::Error> {
         let moved_away = stopped.iter().map(ApiServer::manifest_location).collect();
-        let extent = Extent::Only(vec![self.cluster.name.clone()]);
+        let extent = Extent::Only(self.cluster.targets.clone());
         let options = PlanOptions { extent, moved_away, ..options };
         let Run { inputs, config_graph, world, env, events, .. } = &self.run;
         let context = ObserveContext { look: &**world, env: &**env, events: &**events };
@@ -383,8 +383,7 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     fn cluster_now(&self) -> Result<Cluster, Diagnostic> {
-        let name = std::slice::from_ref(&self.cluster.name);
-        cluster::find(self.state.state(), &self.run.inputs.registry, name)
+        cluster::find(self.state.state(), &self.run.inputs.registry, &self.cluster.targets)
     }
 
     /// Returns the state's record of this cluster's last restore.

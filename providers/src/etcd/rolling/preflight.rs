@@ -30,8 +30,7 @@ pub(super) fn check_state(
     }
     let unfinished = state.objects.iter().filter(|(_, stored)| stored.status.is_in_flight());
     let mut addrs = unfinished.map(|(addr, _)| addr);
-    let found =
-        addrs.find(|addr| cluster.name.contains(addr) || registry.membership(addr).is_some());
+    let found = addrs.find(|addr| cluster.contains(addr) || registry.membership(addr).is_some());
     found.map_or(Ok(()), |addr| {
         let why = format!("An apply did not finish {addr}, so a member might not start again");
         Err(refused("Unfinished changes", &why, "Run `quorate apply` first."))
