@@ -6,6 +6,7 @@
 
 mod plan;
 mod preflight;
+mod safety;
 mod turn;
 
 use std::collections::BTreeSet;

@@ -15,7 +15,7 @@ use quorate_engine::value::Text;
 use quorate_engine::world::{Host, Look, Step};
 
 use super::turn::{ListedObject, Method, Turn, before_command};
-use super::{Request, preflight};
+use super::{Request, preflight, safety};
 use crate::attrs;
 use crate::etcd::plan::membership::unknown_status;
 use crate::etcd::restore::{Cluster, KnownMember};
@@ -70,7 +70,8 @@ pub(super) struct Candidate<'a> {
 /// with the same arguments.
 ///
 /// # Errors
-/// A member is unknown or down, a host must not be rebooted, or a cluster would lose quorum.
+/// A member is unknown or down, a host must not be rebooted, or the verifier finds that a cluster
+/// would lose quorum or that a member could not reconnect.
 pub async fn plan(
     look: &dyn Look,
     (state, registry): (&State, &Registry),
@@ -84,7 +85,7 @@ pub async fn plan(
     let assumed = probe_members(look, state, registry).await;
     let clusters = group_into_clusters(&assumed, &|addr| registry.membership(addr));
     let all = candidates(look, &clusters, &request).await;
-    let own = || all.iter().filter(|member| cluster.name.contains(member.addr));
+    let own = || all.iter().filter(|member| cluster.contains(member.addr));
     let is_named = |name: &Text| request.members.is_empty() || request.members.contains(name);
     let selected: Vec<_> = own().filter(|member| is_named(&member.known.name)).collect();
     let hosts = Vec::from_iter(BTreeSet::from_iter(state.hosts(registry)));
@@ -102,11 +103,21 @@ pub async fn plan(
     // A member whose restart has begun may go down at any moment, so no other one precedes it.
     let record = planner.record;
     turns.sort_by_key(|turn| (!turn.is_done, !record.previous.contains_key(&turn.member)));
-    let is_last = |name: &Text| turns.last().is_some_and(|turn| turn.member == *name);
-    let others = own().filter(|one| !is_last(&one.known.name)).flat_map(Candidate::listed);
-    let health_check = others.filter(|one| one.listed.is_serving()).map(|one| one.until_healthy());
-    let health_check = health_check.collect::<Result<Vec<_>, _>>()?;
+    if let Some(violation) = safety::violation((state, registry), &clusters, &turns, now) {
+        return Err(violation.into());
+    }
+    let health_check = health_check(own(), &turns)?;
     Ok(Plan { rollout, turns, health_check, request, key, record, assumed })
+}
+
+/// Returns the waits for all serving members but the last, which its turn has just verified.
+fn health_check<'a>(
+    members: impl Iterator<Item = &'a Candidate<'a>>,
+    turns: &[Turn],
+) -> Result<Vec<Step>, Refusal> {
+    let is_last = |name: &Text| turns.last().is_some_and(|turn| turn.member == *name);
+    let others = members.filter(|one| !is_last(&one.known.name)).flat_map(Candidate::listed);
+    others.filter(|one| one.listed.is_serving()).map(|one| one.until_healthy()).collect()
 }
 
 /// Returns the record of an earlier run if this one resumes it, or else a new record.
@@ -150,7 +161,8 @@ impl Candidate<'_> {
         cluster.running().ok_or_else(unknown)?;
         let not_listed = || preflight::not_running(name, "not in the member list");
         let listed = self.observed.listed.as_ref().ok_or_else(not_listed)?;
-        Ok(ListedObject { object, probe: self.observed.probe.as_ref(), listed, cluster })
+        let (addr, probe) = (self.addr, self.observed.probe.as_ref());
+        Ok(ListedObject { addr, object, probe, listed, cluster })
     }
 }
 
@@ -186,7 +198,9 @@ impl Planner<'_> {
         let all = &self.control_planes;
         // This wait is the longest, so it precedes the quorum checks.
         gates.extend(control_plane.and_then(|own| restart::until_another_is_ready(own, all)));
+        let mut restarts = BTreeMap::new();
         for affected in self.affected(member, is_done)? {
+            restarts.insert(affected.addr.clone(), affected.change());
             gates.extend(affected.gate()?);
             data_checks.push(affected.verify_data_dir()?);
             verify.push(affected.until_healthy()?);
@@ -201,6 +215,7 @@ impl Planner<'_> {
             member: member.known.name.clone(),
             host: host.clone(),
             is_done,
+            restarts,
             prepare,
             method,
             verify,

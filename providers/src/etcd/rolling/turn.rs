@@ -1,7 +1,9 @@
 //! The steps that restart one member, or reboot its host.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::quorum::{
     Member, MemberChange, MemberChangeKind, ObservedCluster, ProbeResult,
 };
@@ -43,6 +45,8 @@ pub struct Turn {
     pub host: Host,
     /// True if an interrupted run has restarted the member, so that it is only verified.
     pub is_done: bool,
+    /// The members that stop: this one and, in a reboot, those of other clusters on its host.
+    pub(super) restarts: BTreeMap<InstanceAddr, MemberChange>,
     pub(super) prepare: Vec<Step>,
     pub(super) method: Method,
     pub(super) verify: Vec<Step>,
@@ -134,6 +138,7 @@ pub(super) fn before_command(host: &Host, command: &str) -> Step {
 
 /// A member in the state, with its entry in the member list of its running cluster.
 pub(super) struct ListedObject<'a> {
+    pub addr: &'a InstanceAddr,
     pub object: &'a Value,
     pub probe: Option<&'a ProbeResult>,
     pub listed: &'a Member,

@@ -202,14 +202,18 @@ impl<'m, 'p> Certificates<'m, 'p> {
             })
     }
 
-    /// Rejects a member change beside the renewal of an expired certificate. Such a certificate
-    /// keeps its connections, but cannot open one to a member that has restarted.
+    /// Rejects a member change beside the renewal of an expired certificate, and the restart of its
+    /// holder. Such a certificate keeps its connections, but cannot open new ones.
     fn expired_certificate(&self) -> Option<Diagnostic> {
         let is_restored = matches!(self.model.observed.condition, ClusterCondition::Restoring(_));
         self.model.members().find(|of| !is_restored && of.object.steps().next().is_some())?;
-        let mut changed = self.in_use.iter().filter(|of| of.apply.is_some() || of.after.is_none());
+        let changed =
+            self.in_use.iter().copied().filter(|of| of.apply.is_some() || of.after.is_none());
+        let stopped = self.model.members().filter(|of| of.job(Effect::Stop).is_some());
+        let restarted =
+            stopped.filter(|of| of.next.is_some()).flat_map(|of| presented(self.model, of));
         // `-renew-only` skips a certificate without its key, so only this plan can replace it.
-        let expired = changed.find(|of| {
+        let expired = changed.chain(restarted).find(|of| {
             is_expired(pem(of.before), self.model.plan.now)
                 && self.can_renew(of)
                 && of.before.and_then(pki::key_problem).is_none()

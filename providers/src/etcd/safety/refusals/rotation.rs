@@ -186,10 +186,10 @@ pub(in crate::etcd::safety) fn restored_with_other_cas(value: Vec<String>) -> Di
 
 pub(in crate::etcd::safety) fn renewal_required(expired: &InstanceAddr) -> Diagnostic {
     let detail = format!(
-        "{expired} has expired, and this plan also changes members of its cluster. A restarted \
-         member could not reconnect to its peers."
+        "{expired} has expired, and this plan restarts or changes members of its cluster. A \
+         restarted member could not reconnect to its peers."
     );
-    let help = "Run `quorate apply -renew-only`, which restarts no member. Then apply the rest.";
+    let help = "Run `quorate apply -renew-only`, which restarts no member. Then try again.";
     refusal("Expired certificates must be renewed first", detail, help).next(NextStep::Renew)
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 use quorate_engine::value::Value;
 use quorate_engine::world::Op;
 use quorate_providers::etcd::rolling::Request;
@@ -187,5 +188,27 @@ async fn reboot_stops_at_a_control_plane_whose_api_server_is_not_ready() {
             Ok(())
         })
     })
+    .await;
+}
+
+/// m2 keeps its connections, but could not open new ones.
+#[tokio::test(start_paused = true)]
+async fn member_with_an_expired_certificate_is_not_restarted() {
+    scenario_from(
+        3,
+        |desired| desired.is_systemd = true,
+        |run| {
+            Box::pin(async move {
+                run.advance_days(300).await;
+                let certificate = "module.etcd.pki_certificate.member[\"m2\"]";
+                let extent = Extent::Except(vec![certificate.parse().unwrap()]);
+                run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+                run.advance_days(100).await;
+                expect(run, reboot(None), ApplyStatus::Refused, "must be renewed first").await?;
+                run.apply(Goal::RenewOnly.into(), FOREVER).await?;
+                expect(run, reboot(None), ApplyStatus::Complete, "").await
+            })
+        },
+    )
     .await;
 }
