@@ -2,13 +2,17 @@
 //! would find an empty database at a lower revision.
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::quorum::ClusterCondition;
 
 use super::effect::Effect;
 use super::model::Model;
 use super::refusals;
 
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
+    // While the cluster is down, a new member cannot have been added to it.
+    let is_down = matches!(model.observed.condition, ClusterCondition::Down(_));
+    let mut started = model.members().filter(|of| of.job(Effect::Start).is_some());
     let bootstraps =
-        model.observed.is_new() && model.members().any(|of| of.job(Effect::Start).is_some());
+        started.any(|of| model.observed.is_new() || is_down && of.object.before.is_none());
     model.recorded_id().filter(|_| bootstraps).map(refusals::second_bootstrap)
 }
