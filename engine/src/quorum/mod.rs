@@ -164,6 +164,14 @@ pub enum UnsafeChange {
         /// The members that are listed.
         listed: Vec<Text>,
     },
+    /// etcd allows a member to restart under the name of another. Changes refer to members by name.
+    #[error("several members are named {member}: {}", .entries.join(", "))]
+    AmbiguousName {
+        /// The name.
+        member: Text,
+        /// The ID and the peer URL of each member with that name.
+        entries: Vec<String>,
+    },
 }
 
 impl UnsafeChange {
@@ -175,7 +183,8 @@ impl UnsafeChange {
             | UnsafeChange::UnhealthyMembers { down, .. } => down,
             UnsafeChange::NoApi
             | UnsafeChange::LastMember { .. }
-            | UnsafeChange::NotListed { .. } => &[],
+            | UnsafeChange::NotListed { .. }
+            | UnsafeChange::AmbiguousName { .. } => &[],
         }
     }
 
@@ -217,6 +226,11 @@ impl UnsafeChange {
             UnsafeChange::NotListed { .. } => {
                 "The membership was changed outside Quorate. Run `quorate plan` again once all \
                  members report the same member list."
+            }
+            UnsafeChange::AmbiguousName { .. } => {
+                "Find the member that has the wrong name by its peer URL, correct its `name` flag \
+                 and restart it. If nobody changed that flag, treat the host as compromised, and \
+                 remove its member by ID with `etcdctl member remove`."
             }
         }
     }
@@ -272,6 +286,11 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster would lose quorum or the change could not complete.
     pub fn after(&self, change: &MemberChange) -> Result<Cluster, UnsafeChange> {
+        let named = self.members.iter().filter(|member| member.name == change.member);
+        if named.clone().count() > 1 {
+            let entries = named.map(|one| format!("{} at {}", one.id, one.peer_url)).collect();
+            return Err(UnsafeChange::AmbiguousName { member: change.member.clone(), entries });
+        }
         match change.kind {
             MemberChangeKind::Join | MemberChangeKind::Leave if self.id.is_empty() => {
                 Err(UnsafeChange::NoApi)
