@@ -1,9 +1,10 @@
 //! Detects objects that were renamed without a `moved` block, by comparing their files on hosts.
 //!
 //! An old and a new object with the same type, host and files are the same object. Otherwise,
-//! destroying the old one would delete the files of the new one. Objects without files, such as a
-//! CA, move with the rest of their module. A cluster member is matched by its host and peer URL,
-//! even if its type changes because it switches runtime (kubelet or systemd).
+//! destroying the old one would delete the files of the new one. The same holds for packages, users,
+//! directories and units. Objects without files, such as a CA, also move with the rest of their
+//! module. A cluster member is matched by its host and peer URL, even if its type changes because it
+//! switches runtime (kubelet or systemd).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ use crate::state::{State, Status, Stored};
 use crate::value::{Text, Value};
 use crate::world::{Ask, Host, Query};
 
-/// The type of an object, and the connection and the path of each of its files.
+/// The type of an object, and the connection and the path or name of each thing that it owns.
 type Footprint = (Text, BTreeSet<(String, String)>);
 
 /// Returns the renamed objects by their new addresses.
@@ -46,8 +47,11 @@ pub(crate) fn renamed(
         state.objects.keys().filter(is_gone).filter_map(successor).collect();
     add_converted(&mut found, state, wanted, registry, &is_gone);
     let modules = renamed_modules(&found);
-    let has_footprint = |addr: &InstanceAddr| stored_footprint(state, registry, addr).is_some();
-    for from in state.objects.keys().filter(is_gone).filter(|addr| !has_footprint(addr)) {
+    let has_files = |addr: &InstanceAddr| {
+        let attrs = state.objects.get(addr).and_then(|stored| stored.value(addr, registry));
+        attrs.is_some_and(|attrs| registry.look(addr, &attrs).iter().any(is_file))
+    };
+    for from in state.objects.keys().filter(is_gone).filter(|addr| !has_files(addr)) {
         let Some(module) = modules.get(&from.module) else { continue };
         let to = InstanceAddr { module: module.clone(), ..from.clone() };
         let is_free = wanted.contains_key(&to) && !state.objects.contains_key(&to);
@@ -159,12 +163,25 @@ fn stored_footprint(state: &State, registry: &Registry, addr: &InstanceAddr) -> 
 }
 
 fn footprint(addr: &InstanceAddr, attrs: &Value, registry: &Registry) -> Option<Footprint> {
-    let file = |ask: Ask| match ask.query {
-        Query::File { path, .. } => Some((connection_key(&ask.host), path)),
-        _ => None,
-    };
-    let files: BTreeSet<_> = registry.look(addr, attrs).into_iter().filter_map(file).collect();
-    (!files.is_empty()).then(|| (addr.block.kind.clone(), files))
+    let asks = registry.look(addr, attrs);
+    let has_files = asks.iter().any(is_file);
+    let owned =
+        asks.into_iter().filter(|ask| is_file(ask) == has_files).filter_map(|ask| {
+            match ask.query {
+                Query::File { path: name, .. }
+                | Query::Directory { path: name }
+                | Query::Package { name }
+                | Query::User { name }
+                | Query::Unit { name } => Some((connection_key(&ask.host), name)),
+                _ => None,
+            }
+        });
+    let owned: BTreeSet<_> = owned.collect();
+    (!owned.is_empty()).then(|| (addr.block.kind.clone(), owned))
+}
+
+fn is_file(ask: &Ask) -> bool {
+    matches!(ask.query, Query::File { .. })
 }
 
 /// Returns the connection settings without the display name, which may have changed.
