@@ -148,21 +148,21 @@ impl MemberPlan<'_> {
         let Some(([before, after], service)) = releases.zip(self.request.cluster) else {
             return Ok(());
         };
-        let answers =
-            !matches!(service.condition, ClusterCondition::Down(_) | ClusterCondition::Running(_));
         let needed = upgrade::preparation(before, after, 0, membership::cluster_version(service));
-        if answers || needed.is_empty() || self.is_last_to_change(prior) {
+        let stored = service.members.values().filter_map(|peer| peer.stored.as_ref());
+        let mut versions = stored.filter_map(|peer| attrs::text(peer, self.runner.version_attr()));
+        let is_begun = versions.any(|other| upgrade::minor_of(other) == upgrade::minor_of(after));
+        // With an expired CA, no member can be started as it is. The first one prepared the data.
+        let has_expired = matches!(service.condition, ClusterCondition::QueryFailed { .. });
+        if needed.is_empty() || self.is_last_to_change(prior) || has_expired && is_begun {
             return Ok(());
         }
         let detail = format!(
             "{0} would change from {before} to {after}. That requires all members to prepare their \
-             data first, but {0} is down.",
+             data first, but {0} does not respond.",
             self.member.name
         );
         let diagnostic = Diagnostic::error("Cannot change the etcd minor version now", detail);
-        let stored = service.members.values().filter_map(|peer| peer.stored.as_ref());
-        let mut versions = stored.filter_map(|peer| attrs::text(peer, self.runner.version_attr()));
-        let is_begun = versions.any(|other| upgrade::minor_of(other) == upgrade::minor_of(after));
         let version = upgrade::release(before).map_or_else(|| before.to_owned(), |r| r.to_string());
         let (help, next) = match is_begun && service.running().is_none() {
             // A plan for the current version would be refused for the members that have changed.

@@ -121,7 +121,11 @@ pub(crate) fn check(
     };
     // The cluster version, and so the data, is not newer than the target release.
     let is_data_compatible = others.version().is_some_and(|oldest| oldest <= minor(new));
-    match verdict(old, new) {
+    let verdict = verdict(old, new);
+    if matches!(verdict, Verdict::Safe | Verdict::Risky(_)) && minor(old) < minor(new) {
+        check_skew(runner, after, others)?;
+    }
+    match verdict {
         Verdict::Safe => Ok(None),
         Verdict::Risky(first) => Ok(Some(risky(runner, old, new, first))),
         // The member may have been removed, in which case it rejoins without its data.
@@ -175,6 +179,16 @@ pub(crate) fn check_drift(
     Err(Refusal::of("image", refused.next(next)))
 }
 
+/// Refuses a release that is two minor versions ahead of a running member. A cluster supports at
+/// most two adjacent minor versions (etcd's upgrade guides).
+fn check_skew(runner: RunnerKind, after: &str, others: &PeerVersions) -> Result<(), Refusal> {
+    let PeerVersions::Running { releases, .. } = others else { return Ok(()) };
+    let is_behind =
+        |oldest: &&EtcdRelease| minor_of(after).is_some_and(|new| oldest.minor + 1 < new.1);
+    let oldest = releases.iter().min().filter(is_behind);
+    oldest.map_or(Ok(()), |oldest| check(runner, &oldest.to_string(), after, others).map(drop))
+}
+
 /// Checks a new member's release against the version of the cluster it joins.
 ///
 /// # Errors
@@ -186,9 +200,7 @@ pub(crate) fn may_join(
 ) -> Result<(), Refusal> {
     let (Some(new), Some(cluster)) = (minor_of(after), others.version()) else { return Ok(()) };
     let PeerVersions::Running { releases, .. } = others else { return Ok(()) };
-    if let Some(oldest) = releases.iter().min().filter(|oldest| oldest.minor + 1 < new.1) {
-        return check(runner, &oldest.to_string(), after, others).map(drop);
-    }
+    check_skew(runner, after, others)?;
     if cluster <= new {
         return Ok(());
     }
