@@ -201,12 +201,13 @@ impl Group<'_> {
 
     /// Returns true if this group replaces a removed group in the same block and cluster.
     fn succeeds(&self, removed: &Self) -> bool {
-        let [own, other] = [self, removed].map(|of| of.members.first().map(|one| block_of(one.0)));
+        let [own, other] = [self, removed]
+            .map(|of| BTreeSet::from_iter(of.members.iter().map(|one| block_of(one.0))));
         // A member whose host was reinstalled also counts as new.
         let is_new = |(_, member): &(_, &ObservedMember)| {
             member.stored.is_none() || member.probe == Some(ProbeResult::NoData)
         };
-        own == other
+        !own.is_disjoint(&other)
             && self.stays()
             && (self.members.iter().all(is_new)
                 || self.lists_member_of(removed)

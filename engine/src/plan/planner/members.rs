@@ -43,7 +43,8 @@ pub(super) fn observed_clusters(
         let Some(membership) = membership(addr) else { continue };
         let mut peer = peer.clone();
         let key = peer.attrs().and_then(|attrs| membership.member_key(attrs));
-        let mut rejoin = options.rejoin.iter().flatten();
+        // Members of other clusters may have the same names.
+        let mut rejoin = options.rejoin.iter().flatten().filter(|_| options.selects(addr));
         // Treat a member with data from before the restore as new.
         let rejoins = returning.contains_key(addr)
             || key.is_some_and(|key| rejoin.any(|name| *name == key.name));

@@ -68,7 +68,7 @@ impl Scope<'_> {
                 .zip(nodes.get(&first))
                 .is_some_and(|(job, on)| graph.depends_on(*job, *on))
         };
-        let clusters = all_clusters(&objects, clusters, registry);
+        let clusters = all_clusters(&objects, clusters, state, registry);
         let is_lost = &|host: &Host| targeting.is_lost(host);
         verifier(&ScheduledPlan {
             objects,
@@ -84,12 +84,14 @@ impl Scope<'_> {
 fn all_clusters(
     objects: &[ScheduledObject<'_>],
     probed: &ClustersByMember,
+    state: &State,
     registry: &Registry,
 ) -> Vec<Arc<ObservedCluster>> {
     let members = objects.iter().filter(|object| registry.membership(object.addr).is_some());
     let unprobed = members.filter(|object| !probed.contains_key(object.addr)).map(|object| {
         let (stored, desired) = (object.before.cloned(), object.after.cloned());
-        (object.addr.clone(), ObservedMember { stored, desired, ..ObservedMember::default() })
+        let id = state.objects.get(object.addr).and_then(|stored| stored.member.clone());
+        (object.addr.clone(), ObservedMember { stored, desired, id, ..ObservedMember::default() })
     });
     let unprobed = group_into_clusters(&unprobed.collect(), &|addr| registry.membership(addr));
     let probed: BTreeMap<_, _> =

@@ -19,6 +19,7 @@ use crate::attrs;
 use crate::etcd::resource::cluster::{self, Cluster, HEALTHY};
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member::{Inputs, Lifecycle};
+use crate::etcd::topology::clients::{has_literal_members, is_member};
 use crate::etcd::topology::probe;
 use crate::host::files::is_moved;
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
@@ -74,13 +75,14 @@ fn is_on(object: Option<&Value>, host: &Host) -> bool {
 /// After `state rm` or a `removed` block, only the `etcd_cluster` knows of a running member. Its
 /// files are unknown, so nothing may be removed from its host.
 fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<Diagnostic> {
-    let is_member = |kind: &str| matches!(kind, "etcd_static_pod" | "etcd_service");
-    // Members written as literal objects were never in the state.
-    let had_objects = client.depends_on.iter().any(|block| is_member(&block.block.kind));
-    let before = client.before.filter(|_| client.kind() == CLUSTER && had_objects)?;
+    let before =
+        client.before.filter(|_| client.kind() == CLUSTER && !has_literal_members(client))?;
     let health = Cluster::of(before).health()?;
     cluster::members(before).into_iter().find_map(|member| {
-        let objects = model.members().map(|of| of.object).chain(model.on(&member.host).to_vec());
+        // The host may also run a member of another cluster.
+        let listed = model.on(&member.host).iter().copied();
+        let listed = listed.filter(|of| client.depends_on.contains(&&of.addr.config()));
+        let objects = model.members().map(|of| of.object).chain(listed);
         let tracked = objects
             .filter(|of| is_member(of.kind()) && (of.after.is_some() || of.destroy.is_some()));
         let is_own = |object: &Value| {

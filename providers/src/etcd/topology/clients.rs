@@ -28,9 +28,23 @@ pub(crate) fn by_cluster<'p>(
         let urls =
             client.before.iter().chain(&client.after).flat_map(|of| attrs::texts(of, "endpoints"));
         let serving: BTreeSet<usize> = urls.filter_map(|url| by_url.get(&url).copied()).collect();
-        let fallback = by_module.get(&client.addr.module).unwrap_or(&none);
+        let fallback = by_module.get(&client.addr.module).filter(|_| !has_literal_members(client));
+        let fallback = fallback.unwrap_or(&none);
         let numbers = if serving.is_empty() { fallback } else { &serving };
         numbers.iter().for_each(|number| all[*number].push(client));
     }
     all
+}
+
+/// Returns true for the resource type of a member.
+pub(crate) fn is_member(kind: &str) -> bool {
+    matches!(kind, "etcd_static_pod" | "etcd_service")
+}
+
+/// Returns true for a recorded `etcd_cluster` whose members are written as literal objects, and so
+/// were never in the state.
+pub(crate) fn has_literal_members(client: &ScheduledObject<'_>) -> bool {
+    client.kind() == "etcd_cluster"
+        && client.before.is_some()
+        && !client.depends_on.iter().any(|block| is_member(&block.block.kind))
 }
