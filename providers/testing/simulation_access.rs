@@ -82,7 +82,10 @@ impl Simulation {
 
 impl Inner {
     pub(super) fn record_lockouts(&mut self) {
-        let locked_out = self.processes.values().filter(|process| !process.tls.has_keys());
+        // Members that never had quorum have no service to interrupt.
+        let has_formed = |id: &String| self.clusters.get(id).is_some_and(|etcd| etcd.had_leader);
+        let formed = self.processes.values().filter(|process| has_formed(&process.cluster));
+        let locked_out = formed.filter(|process| !process.tls.has_keys());
         let hosts: BTreeSet<String> = locked_out.map(|process| process.host.clone()).collect();
         if hosts.len() > 1 {
             self.locked_out_together = hosts;

@@ -3,6 +3,7 @@
 mod adopted;
 mod api_servers;
 mod certificates;
+mod identity;
 mod interrupted;
 mod lying_member;
 mod member_inputs;
@@ -117,6 +118,40 @@ async fn member_cannot_join_two_minors_ahead() {
             assert_refused(run, part, "Intermediate etcd upgrade required").await
         })
     })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_cannot_be_upgraded_two_minors_ahead() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            let part = target(&run.desired.addr_of("m0"));
+            run.desired.release = 1;
+            assert_eq!(run.apply(part.clone(), FOREVER).await?.status, ApplyStatus::Complete);
+            run.desired.release = 2;
+            assert_refused(run, part, "Intermediate etcd upgrade required").await
+        })
+    })
+    .await;
+}
+
+/// No member can be told to migrate its data, so none could read it afterwards.
+#[tokio::test(start_paused = true)]
+async fn expired_ca_is_not_replaced_together_with_a_downgrade() {
+    scenario_from(
+        3,
+        |desired| desired.release = 1,
+        |run| {
+            Box::pin(async move {
+                run.advance_days(4000).await;
+                run.simulation.drop_connections();
+                (run.desired.release, run.desired.authorities) = (0, vec![AUTHORITIES[1]]);
+                let refusal = "Cannot change the etcd minor version now";
+                assert_refused(run, PlanOptions::default(), refusal).await?;
+                run.converge().await
+            })
+        },
+    )
     .await;
 }
 

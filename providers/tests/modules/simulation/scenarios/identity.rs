@@ -1,0 +1,55 @@
+//! Regression scenarios in which a member or a cluster could be mistaken for another.
+
+use quorate_engine::state::Entry;
+use quorate_engine::world::Op;
+
+use super::super::outages::Outage;
+use super::*;
+
+/// Two new members would form an empty quorum, with the ID of the cluster on the stopped member.
+#[tokio::test(start_paused = true)]
+async fn forgotten_members_do_not_bootstrap_beside_a_stopped_one() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.begin_outage(0, Outage::Stopped);
+            let mut state = run.bench.lock();
+            let gone = ["m1", "m2"].map(|name| run.desired.addr_of(name).parse().unwrap());
+            state.record(&gone.map(|addr| Entry::Gone { addr })).unwrap();
+            state.fold().unwrap();
+            drop(state);
+            [1, 2].into_iter().for_each(|host| reinstall(run, host));
+            assert_refused(run, PlanOptions::default(), "there is cluster data on m0").await
+        })
+    })
+    .await;
+}
+
+/// m2 restarts with `--name=m0`. Removing it by that name could remove the real m0.
+#[tokio::test(start_paused = true)]
+async fn member_that_takes_the_name_of_another_is_not_removed_by_name() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.simulation.start_by_hand("https://10.0.0.12:2380", "m0");
+            run.desired.members.remove("m2");
+            assert_refused(run, PlanOptions::default(), "several members are named m0").await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn renamed_member_keeps_its_package() {
+    let packaged = |of: &mut Desired| (of.is_systemd, of.layout) = (true, Layout::Package);
+    scenario_from(3, packaged, |run| {
+        Box::pin(async move {
+            let placement = run.desired.members.remove("m0").unwrap();
+            run.desired.members.insert("m0x".to_owned(), placement);
+            run.converge().await?;
+            let done = run.hosts[0].world().done.clone();
+            let removes = |op: &&Op| matches!(op, Op::RemovePackages { .. });
+            assert_eq!(done.iter().find(removes), None);
+            Ok(())
+        })
+    })
+    .await;
+}
