@@ -37,6 +37,8 @@ pub enum NextStep {
     Renew,
     /// Apply the whole configuration, without options that limit the plan.
     ApplyAll,
+    /// Apply only the object that the diagnostic refers to, with `-target`.
+    ApplyObject,
     /// Add another member first, then retry.
     AddMember,
     /// Remove an unmanaged member from the cluster, provided that it is not running.

@@ -215,14 +215,17 @@ impl Resource for PkiCertificate {
                 .next(NextStep::RestoreState));
         };
         if !import::holds_key(seen) {
-            return Err(not_renewed(object, "has no matching key with the recorded owner"));
+            return Err(not_renewed(object, "has no matching key"));
         }
         let known = used.iter().find(|ca| pem(ca) == pem(own)).cloned();
         let ca =
             known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
         // Only the CA that signed the names may sign them again. With any other key, signing fails.
         let ca = attrs::with(&ca, [(Names::<Ca>::certificate_pem, issuer.to_pem().into())]);
-        Ok(Some(attrs::with(object, [(Names::<Signed>::ca, ca)])))
+        Ok(Some(attrs::with(
+            &import::with_current_owner(object, seen),
+            [(Names::<Signed>::ca, ca)],
+        )))
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
@@ -286,10 +289,7 @@ fn located(object: &Value) -> String {
 
 fn not_renewed(object: &Value, reason: &str) -> Diagnostic {
     let detail = format!("{} {reason}, so -renew-only skips it.", located(object));
-    Diagnostic::warning("Certificate not renewed", detail).help(
-        "If it was issued from another state, restore that state. Otherwise, run `quorate plan` \
-         to see the required changes.",
-    )
+    Diagnostic::warning("Certificate not renewed", detail)
 }
 
 fn not_issued(object: &Value, reason: &str) -> Diagnostic {

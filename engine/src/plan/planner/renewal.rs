@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use super::{Planner, Request, Source, unreadable};
 use crate::addr::InstanceAddr;
-use crate::diag::Diagnostic;
+use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::{Configured, Locations};
+use crate::payload::Payload;
 use crate::plan::{Change, PlannedObject};
 use crate::resource::Seen;
 use crate::state::{Status, Stored};
@@ -26,7 +27,14 @@ impl Planner<'_> {
         let raw = resource.recorded_config(&value, seen, &used).unwrap_or_else(|skipped| {
             // An interrupted run explains the difference, so no other state needs to be restored.
             let next = skipped.next.clone().filter(|_| !stored.status.is_in_flight());
-            self.plan.warnings.push(Diagnostic { next, ..skipped }.about(addr.to_string()));
+            // A full plan is refused while a member's certificate is expired.
+            let next = next.or_else(|| Some(Payload::new(NextStep::ApplyObject)));
+            let help = format!(
+                "If it is managed by another state, restore that state. Otherwise, to replace it \
+                 and change no member, run: quorate apply -target='{addr}'"
+            );
+            let skipped = Diagnostic { next, ..skipped }.help(help);
+            self.plan.warnings.push(skipped.about(addr.to_string()));
             None
         });
         let Some(raw) = raw else { return Ok(()) };

@@ -55,7 +55,7 @@ impl ApplyResult {
         let mut steps = errors
             .chain(self.diagnostics.iter())
             .filter_map(|diagnostics| diagnostics.next_step::<NextStep>());
-        steps.find(|step| !matches!(step, NextStep::Wipe { .. }))
+        steps.find(|step| !matches!(step, NextStep::Wipe { .. } | NextStep::ApplyObject))
     }
 }
 

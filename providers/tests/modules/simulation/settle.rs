@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::diag::{Diagnostics, NextStep};
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use super::Rng;
 use super::desired::{AUTHORITIES, Desired, RELEASES, placement_of};
@@ -18,6 +18,8 @@ const MAX_ADVISED_STEPS: usize = 10;
 struct Remediation {
     goal: Desired,
     first: Vec<(Desired, PlanOptions)>,
+    /// The objects that the last `-renew-only` skipped.
+    skipped: Vec<String>,
 }
 
 /// What the operator does after an apply.
@@ -30,7 +32,8 @@ enum Reaction {
 impl Run {
     pub async fn converge(&mut self) -> Result<(), String> {
         self.recover_all();
-        let mut remediation = Remediation { goal: self.desired.clone(), first: Vec::new() };
+        let (goal, first, skipped) = (self.desired.clone(), Vec::new(), Vec::new());
+        let mut remediation = Remediation { goal, first, skipped };
         let (mut advised, mut tries) = (0, 0);
         while tries < 3 {
             let last = || (remediation.goal.clone(), PlanOptions::default());
@@ -39,6 +42,9 @@ impl Run {
             self.desired = desired;
             let result = self.apply(options, FOREVER).await?;
             tries += 1;
+            let is_skipped = |of: &&Diagnostic| of.next_step() == Some(&NextStep::ApplyObject);
+            let skipped = result.diagnostics.iter().filter(is_skipped);
+            remediation.skipped.extend(skipped.filter_map(|of| of.address.clone()));
             match self.react_to(&result, is_all).await? {
                 Reaction::Retry => continue,
                 Reaction::Follow(
@@ -179,7 +185,13 @@ impl Run {
                 Desired { members, ..now }
             }
             NextStep::Renew => {
-                remediation.first.push((now, Goal::RenewOnly.into()));
+                // If a renewal has not helped, follow its warnings.
+                let skipped = remediation.skipped.drain(..).map(|addr| addr.parse().unwrap());
+                let options = match Vec::from_iter(skipped) {
+                    none if none.is_empty() => Goal::RenewOnly.into(),
+                    some => PlanOptions { extent: Extent::Only(some), ..PlanOptions::default() },
+                };
+                remediation.first.push((now, options));
                 return Ok(true);
             }
             NextStep::AddMember => {
@@ -273,7 +285,7 @@ impl Run {
                 let other = self.other_state.take();
                 return Ok(other.inspect(|files| self.put_state_files(files)).is_some());
             }
-            NextStep::Wipe { .. } => return Ok(false),
+            NextStep::Wipe { .. } | NextStep::ApplyObject => return Ok(false),
         };
         remediation.first.push((first, PlanOptions::default()));
         Ok(true)
