@@ -44,6 +44,8 @@ pub struct ScheduledObject<'a> {
     pub member_changes: &'a [MemberChange],
     /// The object's dependencies, as recorded in the state.
     pub depends_on: Vec<&'a ConfigAddr>,
+    /// False if the object is outside the plan's scope, so that `before` was not refreshed.
+    pub is_planned: bool,
 }
 
 impl<'a> ScheduledObject<'a> {
@@ -51,7 +53,16 @@ impl<'a> ScheduledObject<'a> {
     pub fn unchanged(addr: &'a InstanceAddr, object: &'a Value) -> Self {
         let (before, after, depends_on) = (Some(object), Some(object), Vec::new());
         let (destroy, apply, member_changes) = (None, None, &[][..]);
-        ScheduledObject { addr, before, after, destroy, apply, member_changes, depends_on }
+        ScheduledObject {
+            addr,
+            before,
+            after,
+            destroy,
+            apply,
+            member_changes,
+            depends_on,
+            is_planned: false,
+        }
     }
 
     pub(super) fn planned(
@@ -67,7 +78,16 @@ impl<'a> ScheduledObject<'a> {
         let [destroy, apply] = [destroy, apply].map(|job| job.filter(|job| !job.1.is_empty()));
         let (before, after, depends_on) = (change.before(), change.after(), Vec::new());
         let member_changes = change.member_changes();
-        ScheduledObject { addr, before, after, destroy, apply, member_changes, depends_on }
+        ScheduledObject {
+            addr,
+            before,
+            after,
+            destroy,
+            apply,
+            member_changes,
+            depends_on,
+            is_planned: true,
+        }
     }
 
     /// Returns the resource type.

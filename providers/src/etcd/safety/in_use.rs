@@ -176,9 +176,12 @@ fn disconnected_api_server(model: &Model<'_>, server: &Affected<'_>) -> Option<D
         })
     };
     let mut running = model.members().filter(|of| of.now.is_some() && of.is_running != Some(false));
-    let had_member = running.any(|member| {
-        let before = member.object.before;
-        reaches(now, before, before.and_then(probe::client_url).as_slice())
+    let url = |member: &Affected<'_>| member.object.before.and_then(probe::client_url);
+    // An API server that was stopped at its last refresh, as in a restore, may now use any member.
+    let is_unknown = !server.object.is_planned && server.is_running == Some(false);
+    let had_member = running.any(|member| match is_unknown && model.remains() {
+        true => url(member).is_some_and(|url| !next_urls(member).contains(&url)),
+        false => reaches(now, member.object.before, url(member).as_slice()),
     });
     let mut remaining = model.members().filter(is_up_after);
     let has_member = remaining.any(|of| reaches(next, of.object.after, &next_urls(of)));

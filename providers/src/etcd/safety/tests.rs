@@ -123,6 +123,7 @@ fn verify(objects: &[Object], is_ordered: bool) -> Vec<&'static str> {
     let scheduled = objects.iter().enumerate().map(|(index, object)| {
         let job = Some((Job::Object(index), &*object.steps)).filter(|job| !job.1.is_empty());
         ScheduledObject {
+            is_planned: true,
             addr: &object.addr,
             before: object.before.as_ref(),
             after: object.after.as_ref(),

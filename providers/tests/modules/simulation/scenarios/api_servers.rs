@@ -185,3 +185,19 @@ async fn cluster_is_not_destroyed_under_running_api_servers() {
     })
     .await;
 }
+
+/// The state last saw the API servers stopped, and `-target` does not refresh them.
+#[tokio::test(start_paused = true)]
+async fn targeted_move_after_a_restore_does_not_disconnect_api_servers() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            run.add_control_planes(7..9).await?;
+            run.desired.members.insert("m5".to_owned(), placement(5));
+            run.restore().await?;
+            run.desired.members.get_mut("m0").unwrap().1 = "10.1.0.10".to_owned();
+            let moved = target(&run.desired.addr_of("m0"));
+            assert_refused(run, moved, "API server would lose access to etcd").await
+        })
+    })
+    .await;
+}
