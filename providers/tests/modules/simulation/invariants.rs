@@ -115,6 +115,9 @@ impl Run {
     /// Checks a successful apply that changed a member's host: the cluster has quorum, and each
     /// remaining member that was healthy or was started is healthy.
     pub fn check_success_implies_health(&self, before: &Before) -> Result<(), String> {
+        if self.steps() == before.steps {
+            return Ok(());
+        }
         let healthy = self.simulation.healthy();
         for (name, (host, _)) in &self.desired.members {
             let has_died = self.is_unreachable(*host) && !before.unreachable.contains(host);

@@ -244,10 +244,10 @@ async fn restore_without_a_snapshot_refuses_a_cluster_with_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn restore_needs_a_configured_member_on_a_reachable_host() {
-    scenario(3, |run| {
+    scenario(1, |run| {
         Box::pin(async move {
+            run.add_control_planes(7..9).await?;
             run.kill_host(0);
-            run.desired.members.retain(|name, _| name == "m0");
             assert_restore_stops_nothing(run, Some(run.snapshot()), "No member can be restored")
                 .await;
             Ok(())
