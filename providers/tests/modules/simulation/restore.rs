@@ -27,6 +27,7 @@ struct Session {
     diagnostics: Diagnostics,
     replaces_data: bool,
     is_resumed: bool,
+    is_abandoned: bool,
     /// Faults that are armed when the plan starts, by host number.
     faults: Vec<(usize, (usize, HostFault))>,
 }
@@ -73,6 +74,7 @@ impl Operator for Scripted<'_> {
             plan.warnings.iter().for_each(|warning| self.session.diagnostics.push(warning.clone()));
         }
         self.session.replaces_data = matches!(proposal, Proposal::Replace { .. });
+        self.session.is_abandoned = matches!(proposal, Proposal::Abandon { .. });
         self.session.is_resumed =
             matches!(proposal, Proposal::Replace { source, .. } if source.earlier.is_some());
         if let Some(event) = self.run.bench.before_apply.lock().unwrap().take() {
@@ -184,7 +186,8 @@ impl Run {
         } else if has_changed {
             self.clusters = self.clusters.max(formed + 1);
         }
-        if status == ApplyStatus::Complete || self.simulation.clusters() != clusters {
+        let is_applied = status == ApplyStatus::Complete && !session.is_abandoned;
+        if is_applied || self.simulation.clusters() != clusters {
             self.applied = Some(self.desired.clone());
         }
         if session.replaces_data || clusters.len() > 1 {
