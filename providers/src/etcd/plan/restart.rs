@@ -164,8 +164,9 @@ impl MemberPlan<'_> {
         );
         let diagnostic = Diagnostic::error("Cannot change the etcd minor version now", detail);
         let version = upgrade::release(before).map_or_else(|| before.to_owned(), |r| r.to_string());
-        let (help, next) = match is_begun && service.running().is_none() {
-            // A plan for the current version would be refused for the members that have changed.
+        // A plan for the current version could be refused for the members that have changed.
+        let is_stuck = is_begun && !upgrade::preparation(after, before, 0, None).is_empty();
+        let (help, next) = match is_stuck && service.running().is_none() {
             true => (START_MIXED_VERSIONS, NextStep::Renew),
             false => (KEEP_VERSION, NextStep::IntermediateVersion { version }),
         };
