@@ -646,7 +646,15 @@ impl MemberPlan<'_> {
         let is_intact = prior.has_data() && !self.drops_a_member(prior);
         let needs_query = self.request.cluster.is_none() && !is_intact;
         if (self.request.in_flight || needs_query) && !files::is_simulated(&planned.after) {
-            planned.steps.push(self.probe(None)?.until_healthy());
+            // Without quorum, the members that would restore it start only after this one.
+            let at = self.request.cluster.and_then(|of| ClusterAtTurn::of(of, self.request.turn));
+            let can_serve = at.zip(self.listed()).is_none_or(|(at, own)| at.has_quorum_with(own));
+            let probe = self.probe(None)?;
+            planned.steps.push(if can_serve {
+                probe.until_healthy()
+            } else {
+                probe.until_started()
+            });
             planned.member_changes = vec![self.restart_change(self.listed(), true)];
         }
         Ok(planned)

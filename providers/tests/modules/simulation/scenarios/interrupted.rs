@@ -1,5 +1,6 @@
 //! Regression scenarios for interrupted member changes.
 
+use super::super::outages::Outage;
 use super::*;
 
 /// An apply was killed while replacing a member, which is then removed from the configuration.
@@ -195,5 +196,45 @@ async fn member_is_renamed_before_its_runner_switch_has_finished() {
             run.converge().await
         })
     })
+    .await;
+}
+
+/// m0 was started by a failed apply. It cannot become healthy before the members that follow it.
+#[tokio::test(start_paused = true)]
+async fn interrupted_member_does_not_wait_for_a_quorum_that_follows_it() {
+    scenario(5, |run| {
+        Box::pin(async move {
+            [0, 1, 3, 4].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
+            run.begin_outage(0, Outage::Crashing);
+            run.desired.change_flag();
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.simulation.set_crashing("h0", false);
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// One member of a stopped cluster was upgraded. Only finishing the upgrade starts the others.
+#[tokio::test(start_paused = true)]
+async fn upgrade_of_a_stopped_cluster_is_finished_before_it_is_undone() {
+    scenario_from(
+        3,
+        |desired| desired.release = 1,
+        |run| {
+            Box::pin(async move {
+                (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
+                run.desired.release = 2;
+                run.apply(target(&run.desired.addr_of("m0")), FOREVER).await?;
+                run.desired.release = 1;
+                let result = run.apply(PlanOptions::default(), FOREVER).await?;
+                let version = "3.7.4".to_owned();
+                assert_eq!(result.next(), Some(&NextStep::IntermediateVersion { version }));
+                run.converge().await
+            })
+        },
+    )
     .await;
 }
