@@ -100,6 +100,7 @@ impl Run {
         };
         let (hcl, end) = (self.hcl(), format!("{:?}", result.status));
         self.act(Act::Run { hcl, words: cli_args(&options), end });
+        self.log_steps(&before);
         self.log_result(&result);
         self.clear_faults();
         self.wait();

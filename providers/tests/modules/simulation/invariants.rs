@@ -1,6 +1,7 @@
 //! The invariants that must hold after every apply, whatever its outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::env;
 use std::sync::Arc;
 
 use quorate_engine::diag::Diagnostics;
@@ -46,6 +47,17 @@ impl Run {
             healthy: self.simulation.healthy(),
             counts: self.hosts.iter().map(|host| counts(&host.world())).collect(),
             shadowed: self.shadowed(),
+        }
+    }
+
+    /// Adds the steps since `before` to the trace, if `QUORATE_STEPS` is set.
+    pub fn log_steps(&self, before: &Before) {
+        let hosts = self.hosts.iter().zip(&before.counts).enumerate();
+        for (number, (host, (done, _))) in hosts.filter(|_| env::var_os("QUORATE_STEPS").is_some())
+        {
+            host.world().done[*done..]
+                .iter()
+                .for_each(|op| self.log(format!("    h{number}: {op}")));
         }
     }
 

@@ -60,6 +60,9 @@ impl Run {
                     if advised > MAX_ADVISED_STEPS
                         || !self.follow(&step, &result.diagnostics, &mut remediation).await?
                     {
+                        if self.has_diverged_states {
+                            return self.check_adoptable();
+                        }
                         return Err(format!(
                             "the advice does not help: {}",
                             summary(&result.diagnostics)
