@@ -244,7 +244,7 @@ pub(crate) async fn probe_members(
     });
     remarks.retain(|(addr, _)| lookups.iter().all(|lookup| lookup.addr != *addr));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
-    let mut lookups = lookups_at_new_location(inputs, &members);
+    let mut lookups = lookups_at_new_location(inputs, observed, &members);
     lookups.extend(lookups_at_interrupted_location(inputs, &state, &mut members));
     lookups.retain(|lookup| !lookup.asks.iter().any(|ask| is_skipped(&ask.host)));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
@@ -266,22 +266,29 @@ pub(crate) async fn probe_in_place(
     run_probes(inputs, lookups, context, members).await;
 }
 
-/// Builds queries to the configured location of members that do not respond at their stored one.
+/// Builds queries to the other locations of members that do not respond at their stored one.
 /// They may already run there if the state is stale or a run was interrupted while moving them.
 fn lookups_at_new_location(
     inputs: &Inputs,
+    observed: &Observed,
     members: &BTreeMap<InstanceAddr, ObservedMember>,
 ) -> Vec<Lookup> {
-    let lookup = |(addr, member): (&InstanceAddr, &ObservedMember)| {
-        let (stored, desired) = member.stored.as_ref().zip(member.desired.as_ref())?;
-        let membership = inputs.registry.membership(addr)?;
-        let asks = membership.look(desired);
-        let may_have_moved = !matches!(member.probe, None | Some(ProbeResult::Responding(_)))
-            && asks != membership.look(stored);
-        let attrs = desired.clone();
-        may_have_moved.then(|| Lookup { addr: addr.clone(), attrs, data: None, asks })
+    let lookups = |(addr, member): (&InstanceAddr, &ObservedMember)| {
+        let (stored, membership) = member.stored.as_ref().zip(inputs.registry.membership(addr))?;
+        member.probe.as_ref().filter(|probe| !matches!(probe, ProbeResult::Responding(_)))?;
+        let actual = match observed.objects.get(addr) {
+            Some(Seen::Present(seen)) => membership.at_actual_location(seen),
+            _ => None,
+        };
+        let mut asked = vec![Vec::new(), membership.look(stored)];
+        let lookup = |attrs: Value| {
+            let asks = Some(membership.look(&attrs)).filter(|asks| !asked.contains(asks))?;
+            asked.push(asks.clone());
+            Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
+        };
+        Some(Vec::from_iter(member.desired.clone().into_iter().chain(actual).filter_map(lookup)))
     };
-    members.iter().filter_map(lookup).filter(|lookup| !lookup.asks.is_empty()).collect()
+    members.iter().filter_map(lookups).flatten().collect()
 }
 
 /// Builds queries for members that are running but fail queries at their configured location, using

@@ -26,6 +26,12 @@ pub trait Membership: Send + Sync {
     /// unresponsive member may still have data.
     fn look(&self, attrs: &Value) -> Vec<Ask>;
 
+    /// Returns a refreshed object with the location that its files on the host specify. An
+    /// interrupted run may have moved it to a location that is no longer configured.
+    fn at_actual_location(&self, _seen: &Value) -> Option<Value> {
+        None
+    }
+
     /// Interprets the replies to [`Membership::look`].
     fn probe_result(&self, attrs: &Value, replies: &[Reply]) -> ProbeResult;
 

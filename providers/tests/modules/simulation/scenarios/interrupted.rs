@@ -1,6 +1,6 @@
 //! Regression scenarios for interrupted member changes.
 
-use super::super::outages::Outage;
+use super::super::outages::{MANIFEST, Outage};
 use super::*;
 
 /// An apply was killed while replacing a member, which is then removed from the configuration.
@@ -236,5 +236,30 @@ async fn upgrade_of_a_stopped_cluster_is_finished_before_it_is_undone() {
             })
         },
     )
+    .await;
+}
+
+/// Only the manifest on the host shows where the member runs.
+#[tokio::test(start_paused = true)]
+async fn interrupted_change_of_address_can_be_undone() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            run.add_control_planes(7..9).await?;
+            run.desired.members.get_mut("m0").unwrap().1 = "10.1.0.10".to_owned();
+            let host = run.hosts[0].clone();
+            let has_moved = async || {
+                while !host.world().text(MANIFEST).unwrap().contains("10.1.0.10") {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = has_moved() => {}
+                _ = run.apply(PlanOptions::default(), FOREVER) => panic!("not interrupted"),
+            }
+            run.desired.members.insert("m0".to_owned(), placement(0));
+            run.converge().await
+        })
+    })
     .await;
 }
