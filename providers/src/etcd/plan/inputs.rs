@@ -11,6 +11,7 @@ use quorate_engine::world::{Ask, Expect, Host, Op, Step, UnitVerb};
 
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
+use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::{Inputs, Lifecycle};
 use crate::etcd::topology::probe;
@@ -58,6 +59,7 @@ impl<'a> Reader<'a> {
             Op::WriteFile { path, .. } | Op::RemoveFile { path, .. } => {
                 self.credentials().any(|files| files.ca_file == *path)
                     || self.is_certificate_or_key(path)
+                    || self.is_next_key(path)
                     || self.binaries().any(|binary| binary == *path)
             }
             Op::InstallPackages { .. } | Op::RemovePackages { .. } => {
@@ -107,6 +109,13 @@ impl<'a> Reader<'a> {
         self.credentials().any(|files| files.cert_file == path || files.key_file == path)
     }
 
+    /// Returns true for the key of the unit that the member is switching to. After an interrupted
+    /// switch, that unit may already run it.
+    fn is_next_key(&self, path: &str) -> bool {
+        let next = self.member.desired.as_ref().filter(|_| !systemd::has_unit(self.attrs));
+        next.and_then(|next| Certificates::of(next).key_file()).is_some_and(|key| key == path)
+    }
+
     /// Returns the binaries that systemd runs now and will run next.
     fn binaries(&self) -> impl Iterator<Item = String> {
         [self.attrs].into_iter().chain(&self.member.desired).filter_map(systemd::binary)
@@ -125,7 +134,8 @@ impl<'a> Reader<'a> {
         let Some(user) = user else { return };
         let next = self.member.desired.as_ref().and_then(systemd::user_of);
         let is_private_key = *mode & 0o044 == 0
-            && [&self.server, &self.peer].iter().any(|files| files.key_file == *path);
+            && ([&self.server, &self.peer].iter().any(|files| files.key_file == *path)
+                || self.is_next_key(path));
         if is_private_key && *owner != user && next.as_ref() != Some(&user) {
             (*owner, *group) = (user.clone(), user);
         }
@@ -185,7 +195,10 @@ impl<'a> Reader<'a> {
     }
 
     fn status(&self, credentials: &Credentials) -> Ask {
-        let url = probe::client_url(self.attrs).unwrap_or_default();
+        // An interrupted run may have moved the member without recording it.
+        let listed = self.member.listed.as_ref().map(|listed| listed.client_url.to_string());
+        let url = listed.filter(|url| !url.is_empty()).or_else(|| probe::client_url(self.attrs));
+        let url = url.unwrap_or_default();
         credentials.ask(&self.host, Call::Status, &url)
     }
 

@@ -330,7 +330,9 @@ pub(crate) fn has_unit(object: &Value) -> bool {
 /// unit only after the previous process has stopped.
 pub(crate) fn has_loaded_unit(seen: &Value) -> bool {
     let state = attrs::text(seen, Names::<Running>::state);
-    interface::previous(seen).is_none() && state.is_some_and(|s| !s.ends_with(unit::NEEDS_RELOAD))
+    // During a change of runner, the unit counts once it runs the member.
+    (interface::previous(seen).is_none() || state == Some(RUNNING))
+        && state.is_some_and(|s| !s.ends_with(unit::NEEDS_RELOAD))
 }
 
 /// The attribute with the version of a member's binary.
@@ -358,7 +360,8 @@ pub(crate) fn chown_keys(prior: &Value, object: &Value, host: &Host) -> Option<S
     let Certificates { cert_file, key_file, peer_cert_file, peer_key_file, .. } =
         Certificates::read(object).ok()?;
     let files = [cert_file, key_file].into_iter().chain(peer_cert_file).chain(peer_key_file);
-    let is_changed = before != user && interface::previous(prior).is_none();
+    let is_changed =
+        before != user && (interface::previous(prior).is_none() || has_loaded_unit(prior));
     is_changed
         .then(|| Step::on(host, Op::Chown { paths: files.collect(), owner: user, from: None }))
 }

@@ -2,13 +2,14 @@
 //! binary and its package.
 
 use quorate_engine::plan::PlanOptions;
+use quorate_engine::world::Op;
 use quorate_providers::transport::fake::HostFault;
 
 use super::super::desired::{BadBinary, Desired, Layout, placement};
 use super::super::invariants::BINARY;
 use super::super::outages::Outage;
 use super::super::run::{ApplyStatus, FOREVER, Run};
-use super::{scenario_from, scenario_on_empty_hosts};
+use super::{scenario, scenario_from, scenario_on_empty_hosts};
 use crate::text;
 
 const CERTIFICATE: &str = "/etc/etcd/member.crt";
@@ -216,4 +217,30 @@ async fn certificate_that_client_ports_reject_reaches_one_member_and_is_rolled_b
         desired.extra_args = "client-cert-allowed-hostname = \"etcd0.example.org\"";
     };
     scenario_from(3, edit, |run| Box::pin(rejected_certificate_is_rolled_back(run))).await;
+}
+
+/// The unit already runs the member, although the state still names the kubelet.
+#[tokio::test(start_paused = true)]
+async fn user_changes_during_an_unfinished_change_of_runner() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.simulation.set_peer_port_blocked("h1", true);
+            run.simulation.drop_connections();
+            run.desired.is_systemd = true;
+            assert_eq!(
+                run.apply(PlanOptions::default(), FOREVER).await?.status,
+                ApplyStatus::Partial
+            );
+            run.recover_all();
+            run.desired.user = Some("root");
+            run.converge().await?;
+            let is_for_root = |op: &Op| {
+                matches!(op, Op::WriteFile { path, owner, .. }
+                    if path == "/etc/etcd/member.key" && owner == "root")
+            };
+            assert!(!run.hosts[1].world().done.iter().any(is_for_root));
+            Ok(())
+        })
+    })
+    .await;
 }
