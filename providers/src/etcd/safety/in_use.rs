@@ -139,7 +139,10 @@ pub(super) fn check_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
     let known = known_endpoints(model).into_iter().filter(|_| !model.observed.is_in_restore);
     let lost = known.filter(|known| !known.iter().any(|url| up.contains(url)));
     let mut removed = lost.map(|known| removed_endpoints(model, &known));
-    if let Some(removed) = removed.find(|removed| !removed.is_empty()) {
+    // An endpoint that an earlier run removed is not this plan's loss.
+    let current = model.members().filter_map(|member| probe::client_url(member.object.before?));
+    let current: BTreeSet<String> = current.collect();
+    if let Some(removed) = removed.find(|removed| removed.iter().any(|url| current.contains(url))) {
         let left = model.members().filter(|member| member.object.after.is_some()).count();
         return Some(refusals::all_endpoints_removed(&removed, left));
     }

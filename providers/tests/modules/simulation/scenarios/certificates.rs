@@ -1,5 +1,6 @@
 //! Regression scenarios for certificates and CAs.
 
+use super::super::outages::Outage;
 use super::*;
 
 /// A member with an expired certificate still votes, so it must not restart while another is down.
@@ -346,5 +347,22 @@ async fn certificate_is_renewed_during_a_change_of_user() {
             })
         },
     )
+    .await;
+}
+
+/// The recorded endpoints are outdated and no member responds, but a renewal removes no endpoint.
+#[tokio::test(start_paused = true)]
+async fn renewal_is_not_blamed_for_an_earlier_move() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.desired.members.get_mut("m1").unwrap().1 = "10.1.0.11".to_owned();
+            run.apply(target(&run.desired.addr_of("m1")), FOREVER).await?;
+            (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
+            run.advance_days(400).await;
+            let result = run.apply(Goal::RenewOnly.into(), FOREVER).await?;
+            assert_ne!(result.status, ApplyStatus::Refused, "{}", text(&result.diagnostics));
+            Ok(())
+        })
+    })
     .await;
 }
