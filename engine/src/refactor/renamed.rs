@@ -1,10 +1,10 @@
 //! Detects objects that were renamed without a `moved` block, by comparing their files on hosts.
 //!
 //! An old and a new object with the same type, host and files are the same object. Otherwise,
-//! destroying the old one would delete the files of the new one. The same holds for packages, users,
-//! directories and units. Objects without files, such as a CA, also move with the rest of their
-//! module. A cluster member is matched by its host and peer URL, even if its type changes because it
-//! switches runtime (kubelet or systemd).
+//! destroying the old one would delete the files of the new one. The same holds for packages,
+//! users, directories and units. Objects without files, such as a CA, also move with the rest of
+//! their module. A cluster member is matched by its host and peer URL, even if its type changes
+//! because it switches runtime (kubelet or systemd).
 
 use std::collections::{BTreeMap, BTreeSet};
 
