@@ -215,17 +215,14 @@ impl Resource for PkiCertificate {
                 .next(NextStep::RestoreState));
         };
         if !import::holds_key(seen) {
-            return Err(not_renewed(object, "has no matching key"));
+            return Err(not_renewed(object, "has no matching key with the recorded owner"));
         }
         let known = used.iter().find(|ca| pem(ca) == pem(own)).cloned();
         let ca =
             known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
         // Only the CA that signed the names may sign them again. With any other key, signing fails.
         let ca = attrs::with(&ca, [(Names::<Ca>::certificate_pem, issuer.to_pem().into())]);
-        Ok(Some(attrs::with(
-            &import::with_current_owner(object, seen),
-            [(Names::<Signed>::ca, ca)],
-        )))
+        Ok(Some(attrs::with(object, [(Names::<Signed>::ca, ca)])))
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {

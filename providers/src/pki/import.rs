@@ -59,22 +59,14 @@ pub(super) fn seen_key(reply: Option<&Reply>) -> Option<(&'static str, Value)> {
     Some(Made::public_key_fingerprint(PrivateKey::public_fingerprint(file.content.as_deref()?)))
 }
 
-/// True if the host has the certificate's key.
+/// True if the host has the certificate's key, and a renewal would give the new key to no other
+/// user. Otherwise, editing the state would get any file overwritten, for any owner.
 pub(super) fn holds_key(seen: &Value) -> bool {
-    let made = Made::of(seen);
+    let (made, place) = (Made::of(seen), Place::of(seen));
     let info = made.certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok());
-    info.is_some_and(|info| made.public_key_fingerprint() == Some(info.key_fingerprint))
-}
-
-/// Returns an object whose renewal gives the key to root or to the user who has it now. Otherwise,
-/// editing the state would get any file overwritten, for any owner.
-pub(super) fn with_current_owner(object: &Value, seen: &Value) -> Value {
-    let place = Place::of(seen);
     let found = place.key_path().and_then(|path| files::known_user(seen, &path));
-    match place.owner().filter(|owner| owner != "root" && Some(owner) != found.as_ref()) {
-        Some(_) => attrs::with(object, [Place::owner(found.unwrap_or_else(|| "root".to_owned()))]),
-        None => object.clone(),
-    }
+    info.is_some_and(|info| made.public_key_fingerprint() == Some(info.key_fingerprint))
+        && place.owner().is_none_or(|owner| owner == "root" || Some(owner) == found)
 }
 
 /// Fills in an object from its certificate. Attributes that differ take the certificate's values,

@@ -329,7 +329,7 @@ async fn renewal_reports_skipped_certificates() {
 
 /// The certificate records the next user, but its key stays with the one that the member runs as.
 #[tokio::test(start_paused = true)]
-async fn certificate_is_renewed_during_a_change_of_user() {
+async fn certificate_that_expires_during_a_change_of_user_is_replaced_as_advised() {
     scenario_from(
         1,
         |desired| desired.is_systemd = true,
@@ -338,12 +338,7 @@ async fn certificate_is_renewed_during_a_change_of_user() {
                 run.desired.user = Some("kv");
                 run.apply(target("module.etcd.pki_certificate.member"), FOREVER).await?;
                 run.advance_days(400).await;
-                run.apply(Goal::RenewOnly.into(), FOREVER).await?;
-                assert_eq!(
-                    run.apply(PlanOptions::default(), FOREVER).await?.status,
-                    ApplyStatus::Complete
-                );
-                Ok(())
+                run.converge().await
             })
         },
     )
