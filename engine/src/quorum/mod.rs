@@ -228,9 +228,10 @@ impl UnsafeChange {
                  members report the same member list."
             }
             UnsafeChange::AmbiguousName { .. } => {
-                "Find the member that has the wrong name by its peer URL, correct its `name` flag \
-                 and restart it. If nobody changed that flag, treat the host as compromised, and \
-                 remove its member by ID with `etcdctl member remove`."
+                "Find the member that has the wrong name by its peer URL. Once `quorate status` \
+                 shows that the cluster has quorum without it, correct its `name` flag and restart \
+                 it. If the change was not yours, treat the host as compromised, and remove its \
+                 member by ID with `etcdctl member remove` instead."
             }
         }
     }
