@@ -207,11 +207,21 @@ impl<'a> Writer<'a> {
             Op::RemovePackages { packages } => {
                 format!("uninstall {PACKAGES_LIMIT} {}", sh::join(packages))
             }
-            Op::Run { argv, limit } => format!("run {} {}", limit.as_secs(), sh::join(argv)),
+            Op::Run { argv, limit } => run(argv, limit.as_secs()),
             Op::Compute { .. } | Op::Call { .. } | Op::Await { .. } => {
                 "fail x 'this step cannot run on a host'".to_owned()
             }
         }
+    }
+}
+
+/// Returns the call that runs a command. The error of a oneshot unit is read from the journal.
+fn run(argv: &[String], seconds: u64) -> String {
+    match argv {
+        [systemctl, verb, unit] if systemctl == "systemctl" && verb == "restart" => {
+            format!("job {seconds} {}", sh::quote(unit))
+        }
+        _ => format!("run {seconds} {}", sh::join(argv)),
     }
 }
 

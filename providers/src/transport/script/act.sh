@@ -286,6 +286,12 @@ unit() {
     esac
     run "$1" systemctl "$2" -- "$3"
 }
+# Runs the oneshot unit $2. systemctl omits the cause of a failure, so quote the last logged error.
+job() {
+    attempt "$1" systemctl restart -- "$2" && return 0
+    i=$(journalctl --sync 2>/dev/null; systemctl show -p InvocationID --value -- "$2")
+    fail x "$e$NL$(journalctl -q -p err -n 1 -o cat _UID=0 _SYSTEMD_INVOCATION_ID="$i" 2>/dev/null)"
+}
 # Runs a command of apt. A freshly booted host may be updating its package lists, and apt's
 # DPkg::Lock::Timeout does not cover that lock, hence the retries.
 retry_while_locked() {
