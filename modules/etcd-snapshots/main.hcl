@@ -71,7 +71,7 @@ resource "host_file" "script" {
     available=$(df -B 1 --output=avail . | tail -n 1)
     [ "$available" -ge $((2 * db_size)) ] ||
       fail "Not enough disk space in $PWD: $available bytes are free, and twice the database size of $db_size bytes is required."
-
+    ${local.read_header}
     export SNAPSHOT=etcd-$(date -u +%Y%m%dT%H%M%SZ).db
     partial=$PWD/$SNAPSHOT.part
     etcdctl snapshot save "$partial"
@@ -85,7 +85,7 @@ resource "host_file" "script" {
     (
       ${coalesce(var.copy, "true")}
     ) < "$SNAPSHOT"
-
+    ${local.upload}
     # The first run deletes nothing: a recreated cluster may still need an old snapshot to restore.
     outcome="$PWD/$SNAPSHOT was saved, but deleting older snapshots failed."
     if [ .last-success -nt "$0" ]; then
@@ -145,7 +145,7 @@ resource "systemd_service" "job" {
   host       = var.host
   name       = "${local.unit}.service"
   oneshot    = true
-  restart_on = merge({ script = host_file.script.sha256, unit = host_file.service.sha256 }, { for file in host_file.password : "password" => file.content })
+  restart_on = merge({ script = host_file.script.sha256, unit = host_file.service.sha256 }, { for file in host_file.password : "password" => file.content }, { for file in host_file.rclone : "s3" => file.content })
 
   # `quorate status` expects a snapshot that is newer than the timer's stamp file.
   depends_on = [systemd_service.timer]

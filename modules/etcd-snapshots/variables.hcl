@@ -107,3 +107,49 @@ variable "copy" {
   default     = null
   description = "A bash command that copies each snapshot off the host. It receives the snapshot on standard input."
 }
+
+variable "s3" {
+  type = object({
+    bucket     = string
+    prefix     = string
+    recipients = list(string)
+    region     = optional(string, "us-east-1")
+    endpoint   = optional(string)
+    keep_days  = optional(number, 30)
+    packages   = optional(list(string))
+  })
+  default     = null
+  description = "Uploads snapshots to `prefix` in an S3 `bucket`, compressed and encrypted for the age `recipients`, and deletes them after `keep_days`. Set `endpoint` for other providers than AWS. `packages` are installed on the host: age and rclone by default."
+
+  validation {
+    condition     = var.s3 == null ? true : can(regex("^\\w[\\w.-]* [\\w-]+ \\w[\\w.-]*(/\\w[\\w.-]*)*$", "${var.s3.bucket} ${var.s3.region} ${var.s3.prefix}"))
+    error_message = "The bucket, the region and the prefix may contain only letters, digits, dots, dashes and underscores. The prefix may have slashes between its parts, as in etcd/prod."
+  }
+
+  validation {
+    condition     = try(var.s3.endpoint, null) == null ? true : can(regex("^https?://[^\\s/@]+$", var.s3.endpoint))
+    error_message = "The endpoint must be a URL without a path, such as https://s3.example.com."
+  }
+
+  validation {
+    condition     = var.s3 == null ? true : length(var.s3.recipients) > 0 && alltrue([for recipient in var.s3.recipients : can(regex("^age1[a-z0-9]{58}$", recipient))])
+    error_message = "The recipients must be one or more age public keys (age1...)."
+  }
+
+  validation {
+    condition     = var.s3 == null ? true : can(regex("^[1-9][0-9]{0,4}$", var.s3.keep_days))
+    error_message = "keep_days must be a whole number from 1 to 99999."
+  }
+}
+
+variable "s3_credentials" {
+  type        = object({ access_key = string, secret_key = string })
+  default     = null
+  sensitive   = true
+  description = "The credentials for `s3`. They are stored on the host, in a file that only root can read. By default, the host's instance role is used."
+
+  validation {
+    condition     = var.s3_credentials == null ? true : var.s3 != null && can(regex("^\\S+ \\S+$", "${var.s3_credentials.access_key} ${var.s3_credentials.secret_key}"))
+    error_message = "The S3 credentials require s3, and must not be empty or contain whitespace."
+  }
+}

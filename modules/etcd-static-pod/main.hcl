@@ -192,6 +192,8 @@ resource "etcd_cluster" "this" {
   cert_file = "${local.certificates_dir}/etcd/healthcheck-client.crt"
   key_file  = "${local.certificates_dir}/etcd/healthcheck-client.key"
   snapshots = local.snapshots
+
+  snapshots_s3 = try(var.snapshots.s3, null)
 }
 
 # Keeps a kubeadm cluster's API servers pointed at the current members.
@@ -227,6 +229,9 @@ module "snapshots" {
   user       = each.value.user
   password   = var.snapshot_password
   image      = etcd_static_pod.member[each.key].image
+
+  s3             = each.value.s3
+  s3_credentials = var.snapshot_s3_credentials
 
   depends_on = [etcd_cluster.this]
 }

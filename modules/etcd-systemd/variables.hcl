@@ -355,9 +355,18 @@ variable "snapshots" {
     directory = optional(string)
     copy      = optional(string)
     user      = optional(string)
+    s3 = optional(object({
+      bucket     = string
+      prefix     = string
+      recipients = list(string)
+      region     = optional(string, "us-east-1")
+      endpoint   = optional(string)
+      keep_days  = optional(number, 30)
+      packages   = optional(list(string))
+    }))
   })
   default     = null
-  description = "Scheduled snapshots on every member's host: `schedule` (a systemd OnCalendar expression), `keep` (how many to retain), `directory`, `copy` (a command that copies each snapshot off the host), and `user` (an etcd user, with `snapshot_password`). Destroying the cluster does not delete the snapshots."
+  description = "Scheduled snapshots on every member's host: `schedule` (a systemd OnCalendar expression), `keep` (how many to retain), `directory`, `s3` (a bucket for encrypted copies, as in `etcd-snapshots`), `copy` (a command that copies each snapshot off the host), and `user` (an etcd user, with `snapshot_password`). Destroying the cluster does not delete the snapshots."
 }
 
 variable "snapshot_password" {
@@ -369,6 +378,18 @@ variable "snapshot_password" {
   validation {
     condition     = (var.snapshot_password == null) == (try(var.snapshots.user, null) == null)
     error_message = "snapshot_password and snapshots.user must be set together."
+  }
+}
+
+variable "snapshot_s3_credentials" {
+  type        = object({ access_key = string, secret_key = string })
+  default     = null
+  sensitive   = true
+  description = "The credentials with which the hosts upload to `snapshots.s3`. By default, they use their instance role."
+
+  validation {
+    condition     = var.snapshot_s3_credentials == null || try(var.snapshots.s3, null) != null
+    error_message = "snapshot_s3_credentials has no effect without snapshots.s3."
   }
 }
 

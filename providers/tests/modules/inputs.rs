@@ -96,6 +96,26 @@ async fn values_that_would_inject_lines_are_refused() {
 }
 
 #[tokio::test]
+async fn invalid_bucket_settings_are_refused() {
+    let recipient = format!("age1{}", "q".repeat(58));
+    let valid = format!(
+        r#"snapshot_s3_credentials = {{ access_key = "id", secret_key = "key" }}
+        snapshots = {{ s3 = {{ bucket = "b", prefix = "p/q", recipients = ["{recipient}"] }} }}"#
+    );
+    for (from, to, expected) in [
+        ("p/q", "p/../q", "The prefix may have slashes"),
+        ("p/q", "$(id)", "The prefix may have slashes"),
+        ("bucket =", "endpoint = \"s3.example.com\", bucket =", "must be a URL"),
+        ("bucket =", "keep_days = 0, bucket =", "keep_days must be"),
+        ("age1", "AGE-SECRET-KEY-1", "age public keys"),
+        ("\"key\"", "\"key\\nendpoint=x\"", "contain whitespace"),
+        ("snapshots =", "# snapshots =", "has no effect without snapshots.s3"),
+    ] {
+        assert_refused(SYSTEMD, &valid.replace(from, to), expected).await;
+    }
+}
+
+#[tokio::test]
 async fn firewall_covers_additional_listeners() {
     let bench = Bench::new();
     let inputs = "clients = [\"10.0.1.0/24\"]\npackages = []\nbinary_version = \"3.6.4\"\n\

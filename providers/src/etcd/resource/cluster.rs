@@ -52,6 +52,16 @@ record! {
     }
 }
 
+record! {
+    /// The bucket that the hosts upload snapshots to. Without an endpoint, it is on AWS.
+    pub(crate) struct S3 {
+        bucket: String,
+        prefix: String,
+        region: String,
+        endpoint: Option<String>,
+    }
+}
+
 attributes! {
     /// The attributes of a cluster, other than `members`.
     pub(crate) struct Cluster {
@@ -68,6 +78,9 @@ attributes! {
         /// The snapshot directory on each host and the systemd unit that writes to it. Used by
         /// `quorate status` and `quorate snapshot list`.
         optional snapshots: Option<Snapshots> = None,
+        /// The bucket that the hosts upload snapshots to. Used by `quorate snapshot list` and
+        /// `quorate restore`.
+        optional snapshots_s3: Option<S3> = None,
         /// The client URLs of all members, sorted by member name.
         computed endpoints: Option<Vec<String>>,
         /// The cluster ID. Null for simulated hosts.
