@@ -231,6 +231,21 @@ impl LocalIdentity {
             .map_err(|error| invalid_recipient(error).into())
     }
 
+    /// Returns the identity that decrypts the snapshots in a bucket.
+    ///
+    /// # Errors
+    /// Fails if the identity is missing or invalid.
+    pub fn for_snapshots(&self) -> Result<&Unsealer, Box<Diagnostic>> {
+        if self.location.find()?.is_some() {
+            return self.identity();
+        }
+        let place = self.location.describe();
+        let detail = format!("The snapshot is encrypted, and there is no age identity in {place}.");
+        let help =
+            format!("Set {VARIABLE} to the identity of one of the `snapshots.s3.recipients`.");
+        Err(Box::new(Diagnostic::error("Identity not found", detail).help(help)))
+    }
+
     fn identity(&self) -> Result<&Unsealer, Box<Diagnostic>> {
         let found = || self.location.unsealer(&self.passphrase);
         self.identity.get_or_init(found).as_ref().map_err(Clone::clone)

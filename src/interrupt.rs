@@ -136,6 +136,7 @@ async fn exit_on_next_signal(mut signals: Signals) {
 
 fn release_and_exit(lease: Option<&dyn Lease>, hosts: &Hosts) {
     hosts.abandon();
+    crate::downloads::remove_own();
     // Unlike a file lock, a remote lock would outlive the process.
     if let Some(Err(error)) = lease.map(Lease::release) {
         let Diagnostic { detail, help, .. } = state_failed(&error);

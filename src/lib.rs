@@ -10,6 +10,7 @@ mod atomic_file;
 mod backend;
 mod commands;
 mod context;
+mod downloads;
 mod environment;
 mod exit;
 mod identity;

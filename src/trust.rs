@@ -18,6 +18,7 @@ use quorate_engine::source::Sources;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::WorldError;
+use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::clients::endpoint;
 use quorate_providers::etcd::restore::Cluster;
 use quorate_providers::modules::builtin_modules;
@@ -67,6 +68,16 @@ pub fn check_client(context: &Context, cas: &[Value], cluster: &Cluster) -> Resu
     let environment = &context.environment;
     let require = requirement(environment, || checkout(environment));
     Ok(require_all(require, cas.iter().map(ca_grant).chain(endpoint_grants(cluster)))?)
+}
+
+/// Checks that a bucket is granted, because it receives credentials and supplies snapshots.
+pub fn check_bucket(
+    environment: &Environment,
+    inputs: Option<Inputs>,
+    bucket: &Bucket,
+) -> Result<(), Diagnostic> {
+    let require = requirement(environment, || inputs.or_else(|| checkout(environment)));
+    require(&bucket_grant(bucket)).map_err(|error| error.diagnostic())
 }
 
 /// Reports all missing grants at once, in the form that `QUORATE_ALLOW` takes.
@@ -182,6 +193,8 @@ fn configured_grants(inputs: Option<Inputs>, is_confined: bool) -> BTreeSet<Stri
     let objects = values.unwrap_or_default();
     let values = || objects.iter().map(|(_, value)| value);
     let connections = values().filter(|_| !is_confined).flat_map(connection_grants);
+    let buckets = values().filter(|_| !is_confined).filter_map(Bucket::of);
+    let connections = connections.chain(buckets.map(|bucket| bucket_grant(&bucket)));
     let destinations = values().filter_map(host_grant).chain(values().filter_map(endpoint_grant));
     let executables = values().flat_map(executable_grants);
     let cas = objects.iter().filter(|(addr, _)| &*addr.block.kind == "pki_ca");
@@ -202,6 +215,10 @@ fn host_grant(value: &Value) -> Option<String> {
 /// Returns the grant for a `pki_ca`. The configuration knows only the name of a generated CA.
 fn ca_grant(ca: &Value) -> String {
     format!("ca={}", ca.attr("common_name").and_then(Value::as_str).unwrap_or_default())
+}
+
+fn bucket_grant(bucket: &Bucket) -> String {
+    format!("bucket={}", bucket.address())
 }
 
 fn endpoint_grants(cluster: &Cluster) -> impl Iterator<Item = String> {

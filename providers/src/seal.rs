@@ -9,6 +9,7 @@ use std::iter;
 
 use age::armor::{ArmoredReader, ArmoredWriter, Format};
 use age::secrecy::{ExposeSecret as _, SecretString};
+use age::stream::StreamReader;
 use age::{Decryptor, EncryptError, Encryptor, scrypt, x25519};
 use thiserror::Error;
 use time::OffsetDateTime;
@@ -214,7 +215,12 @@ impl Unsealer {
         Ok(secret)
     }
 
-    fn open<'a>(&self, sealed: Decryptor<Armored<'a>>) -> Result<Opened<'a>, UnsealError> {
+    /// Decrypts a stream in age's binary format. Reading fails where it is truncated or modified.
+    pub(crate) fn decrypt<R: io::BufRead>(&self, input: R) -> Result<impl io::Read, UnsealError> {
+        self.open(Decryptor::new_buffered(input).map_err(|_| UnsealError::Corrupt)?)
+    }
+
+    fn open<R: io::Read>(&self, sealed: Decryptor<R>) -> Result<StreamReader<R>, UnsealError> {
         match (&self.0, sealed.is_scrypt()) {
             (OpenWith::Identities(_), true) => Err(UnsealError::PassphraseNeeded),
             (OpenWith::Passphrase(_), false) => Err(UnsealError::IdentityNeeded),
@@ -261,7 +267,6 @@ pub fn is_sealed(text: &str) -> bool {
 }
 
 type Armored<'a> = ArmoredReader<io::BufReader<&'a [u8]>>;
-type Opened<'a> = age::stream::StreamReader<Armored<'a>>;
 
 const ARMOR: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 

@@ -81,7 +81,7 @@ fn is_empty() -> bool {
 }
 
 /// Creates `.quorate` with a `.gitignore` that excludes it. Its contents can be recreated.
-fn make_dir() -> Result<(), Diagnostic> {
+pub(super) fn make_dir() -> Result<(), Diagnostic> {
     let dir = Path::new(WORKING_DIR);
     if dir.is_symlink() || dir.join(".gitignore").is_symlink() {
         let detail = format!("{WORKING_DIR} or its .gitignore is a symbolic link.");

@@ -6,15 +6,17 @@ mod rescue;
 
 use std::path::{Path, PathBuf};
 
-use clap::Args as ClapArgs;
+use clap::{Args as ClapArgs, ValueHint};
 use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::plan::Target;
-use quorate_engine::state::LockedState;
+use quorate_engine::state::{LockedState, State};
+use quorate_engine::value::Value;
 use quorate_engine::world::{LocalFile, Step};
 use quorate_providers::etcd::backup::save::{self, Source};
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
+use quorate_providers::etcd::backup::source::SnapshotSource;
 use quorate_providers::etcd::restore::{
     Cluster, KnownMember, ObservedCluster, Operator, Proposal, Restoring, find_cluster,
 };
@@ -23,9 +25,12 @@ use super::apply::{Work, finish};
 use super::maintenance::{Maintenance, print_step};
 use super::reporter::Reporter;
 use super::resume_hint;
+use super::snapshot::catalog::Catalog;
+use super::status::recorded_clusters;
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::backend::WORKING_DIR;
 use crate::context::{Context, Stop};
+use crate::downloads;
 use crate::exit::Exit;
 use crate::interrupt::runtime;
 use crate::session::Session;
@@ -40,8 +45,10 @@ const PARALLELISM: u16 = 10;
 #[derive(Clone, Debug, ClapArgs)]
 #[command(mut_arg("input", switch))]
 pub struct RestoreArgs {
-    /// A local snapshot file; omit to recover from the data of the surviving members.
-    pub snapshot: Option<PathBuf>,
+    /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" for the newest scheduled snapshot;
+    /// omit to recover from the data of the surviving members.
+    #[arg(value_hint = ValueHint::FilePath)]
+    pub snapshot: Option<SnapshotSource>,
     /// Skip the prompt by giving the name of the cluster, such as module.etcd.
     #[arg(long, value_name = "NAME")]
     pub confirm: Option<String>,
@@ -89,6 +96,8 @@ impl RestoreArgs {
 /// The user interface of a restore.
 struct Terminal<'a> {
     args: &'a RestoreArgs,
+    /// The given snapshot, with `latest` resolved.
+    source: Option<SnapshotSource>,
     context: &'a mut Context,
     cluster: &'a Cluster,
     work: &'a Work<'a>,
@@ -96,28 +105,34 @@ struct Terminal<'a> {
 
 /// Plans a restore, asks for confirmation and runs it.
 pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
-    // Read the files first, to fail early if one is damaged.
     let etcdutl = args.etcdutl.as_deref().map(read_etcdutl).transpose()?;
-    let snapshot = args.snapshot.as_deref().map(read_snapshot).transpose()?;
     let reporter = &Reporter::begin(context, false)?;
     let session = &Session::open(context, &args.variables)?;
     let state = &mut session.lock_for(context, Command::Restore.name(), &args.work())?;
     let cluster = &find_cluster(state.state(), &session.inputs.registry, args.target.as_slice())?;
     let (runtime, interrupts) = runtime(state.lease(), session.hosts.clone())?;
     let work = &Work { session, command: Command::Restore, reporter, interrupts: &interrupts };
+    let fetch = |given| runtime.block_on(fetch(context, session, state.state(), cluster, given));
+    let fetched = args.snapshot.as_ref().map(fetch).transpose();
+    let fetched = fetched.inspect_err(|_| {
+        downloads::remove_own();
+        runtime.block_on(work.close());
+    });
+    let (source, snapshot) = fetched?.unzip();
     let mut restoring = Restoring {
         run: session.run(reporter.events(), PARALLELISM, interrupts.stop.clone()),
         state,
         cluster,
         snapshot,
         etcdutl,
-        operator: Terminal { args, context, cluster, work },
+        operator: Terminal { args, source, context, cluster, work },
         diagnostics: Diagnostics::default(),
         stopped: Vec::new(),
     };
     let outcome = runtime.block_on(restoring.run());
     runtime.block_on(work.close());
     runtime.shutdown_background();
+    downloads::remove_unused(restoring.state.state());
     let is_unfinished = restoring.recorded().is_some_and(|record| !record.is_over);
     let Restoring { operator, diagnostics, stopped, .. } = restoring;
     let resume = operator.resume_command(false);
@@ -125,6 +140,26 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     context.diagnostics.extend(diagnostics);
     context.diagnostics.extend_with(messages::still_stopped(&stopped, &resume));
     outcome?.map_or(Ok(Exit::Success), |outcome| finish(context, work, outcome, &retry))
+}
+
+/// Resolves the given snapshot among those of the cluster, and returns a verified local file.
+async fn fetch(
+    context: &mut Context,
+    session: &Session,
+    state: &State,
+    cluster: &Cluster,
+    given: &SnapshotSource,
+) -> Result<(SnapshotSource, Snapshot), Stop> {
+    let is_member = |member: &Value| {
+        let url = member.attr("client_url").and_then(Value::as_str);
+        cluster.members.iter().any(|known| url == Some(&known.client_url))
+    };
+    let mut clusters = recorded_clusters(state);
+    clusters.retain(|of| of.attr("members").is_some_and(|all| all.parts().any(is_member)));
+    let (hosts, inputs) = (&*session.hosts, Some(&session.inputs));
+    let mut catalog = Catalog { context, hosts, state, clusters, inputs };
+    let source = catalog.resolve(given).await?;
+    catalog.fetch(&source, &session.identity).await.map(|snapshot| (source, snapshot))
 }
 
 impl Operator for Terminal<'_> {
@@ -223,7 +258,8 @@ impl Terminal<'_> {
         let command = resume_hint::command(Command::Restore, false, &work, dir, config, &outcome);
         let word = |path: &PathBuf| shell_word(&path.display().to_string()).to_string();
         let etcdutl = self.args.etcdutl.iter().map(|path| format!("-etcdutl={}", word(path)));
-        let snapshot = self.args.snapshot.iter().filter(|_| starts_over).map(word);
+        let snapshot = self.source.iter().filter(|_| starts_over);
+        let snapshot = snapshot.map(|source| shell_word(&source.to_string()));
         [command].into_iter().chain(etcdutl).chain(snapshot).collect::<Vec<_>>().join(" ")
     }
 }
@@ -239,18 +275,6 @@ fn read_etcdutl(path: &Path) -> Result<LocalFile, Diagnostic> {
     Ok(LocalFile { path: path.to_owned(), size: bytes.len() as u64, sha256: sha256_hex(&bytes) })
 }
 
-/// Reads the given snapshot. If it is damaged, suggests an intact one in the same directory.
-fn read_snapshot(path: &Path) -> Result<Snapshot, Box<Diagnostic>> {
-    Snapshot::read(path).map_err(|error| match Snapshot::newest_sibling(path) {
-        Some(Snapshot { path, revision, .. }) => {
-            let help = error.help.as_deref().unwrap_or_default();
-            let help = format!("{help} {} is intact, at revision {revision}.", path.display());
-            Box::new(error.help(help.trim_start()))
-        }
-        None => error,
-    })
-}
-
 /// Reads the snapshot of an interrupted restore.
 fn unfinished(file: &LocalFile) -> Result<Snapshot, Diagnostic> {
     let LocalFile { path, sha256, .. } = file;
@@ -260,7 +284,7 @@ fn unfinished(file: &LocalFile) -> Result<Snapshot, Diagnostic> {
             "The interrupted restore used {}, which is missing or has changed (SHA-256 {sha256}).",
             path.display()
         );
-        let help = "Pass the current path of the snapshot: quorate restore FILE. A different \
+        let help = "Pass the same snapshot again: quorate restore SNAPSHOT. A different \
                     snapshot restarts the restore on all members.";
         Diagnostic::error("Snapshot not found", detail).help(help)
     })

@@ -1,21 +1,25 @@
 //! `quorate snapshot`: saves, lists and verifies etcd snapshots.
 
+pub mod catalog;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{Subcommand, ValueHint};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::world::WorldError;
-use quorate_providers::etcd::backup::list::{HostSnapshots, SnapshotLocation};
+use quorate_engine::state::LockedState;
+use quorate_providers::etcd::backup::list::SnapshotLocation;
 use quorate_providers::etcd::backup::save;
-use quorate_providers::etcd::backup::snapshot_file::{Snapshot, is_complete};
+use quorate_providers::etcd::backup::snapshot_file::Snapshot;
+use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource};
 use quorate_providers::etcd::backup::verify::Verification;
 use quorate_providers::etcd::health::diagnosis::{age, size};
 use quorate_providers::etcd::health::status::{
     MemberHost, clusters, detect_members, pick_snapshot_source,
 };
 
+use self::catalog::Catalog;
 use super::maintenance::Maintenance;
 use super::status::{member_hosts, members, recorded_clusters, ssh_host};
 use crate::context::{Context, Stop};
@@ -23,7 +27,7 @@ use crate::exit::Exit;
 use crate::identity::now;
 use crate::session::{lock_state, with_hosts};
 use crate::text::{clean, rfc3339, stamp};
-use crate::trust;
+use crate::{backend, downloads, trust};
 
 /// The subcommands of `snapshot`.
 #[derive(Clone, Debug, Subcommand)]
@@ -38,14 +42,15 @@ pub enum SnapshotCommand {
         #[arg(long)]
         host: Option<String>,
     },
-    /// List the scheduled snapshots on the hosts.
+    /// List the scheduled snapshots on the hosts and in the bucket.
     #[command(after_help = "Example:\n  quorate snapshot list")]
     List,
     /// Verify a snapshot by starting a temporary, isolated etcd from it on a member's host.
-    #[command(after_help = "Example:\n  quorate snapshot verify /backups/etcd.db")]
+    #[command(after_help = "Example:\n  quorate snapshot verify latest")]
     Verify {
-        /// The snapshot file.
-        file: PathBuf,
+        /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" for the newest scheduled snapshot.
+        #[arg(value_hint = ValueHint::FilePath)]
+        snapshot: SnapshotSource,
         /// The host to use, by its name in the state (default: any member's host).
         #[arg(long)]
         host: Option<String>,
@@ -57,7 +62,7 @@ pub fn run(context: &mut Context, command: &SnapshotCommand) -> Result<Exit, Sto
     match command {
         SnapshotCommand::Save { file, host } => save(context, file.as_deref(), host.as_deref()),
         SnapshotCommand::List => list(context),
-        SnapshotCommand::Verify { file, host } => verify(context, file, host.as_deref()),
+        SnapshotCommand::Verify { snapshot, host } => verify(context, snapshot, host.as_deref()),
     }
 }
 
@@ -83,7 +88,7 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
             () = interrupts.stopped() => Err(Stop::Interrupted),
         }
     })?;
-    print_snapshot(context, "Saved", &saved)?;
+    print_snapshot(context, &format!("Saved {}", saved.path.display()), &saved)?;
     context.diagnostics.extend_with(not_ignored_by_git(&saved.path));
     Ok(Exit::Success)
 }
@@ -102,10 +107,9 @@ fn not_ignored_by_git(path: &Path) -> Option<Diagnostic> {
     Some(Diagnostic::warning("Snapshot is not ignored by Git", detail).help(help))
 }
 
-fn print_snapshot(context: &mut Context, done: &str, snapshot: &Snapshot) -> Result<(), Stop> {
-    let Snapshot { path, revision, sha256, .. } = snapshot;
-    let (path, size) = (path.display(), size(snapshot.size));
-    context.ui.line(format_args!("{done} {path}: {size}, revision {revision}."))?;
+fn print_snapshot(context: &mut Context, lead: &str, snapshot: &Snapshot) -> Result<(), Stop> {
+    let Snapshot { revision, sha256, .. } = snapshot;
+    context.ui.line(format_args!("{lead}: {}, revision {revision}.", size(snapshot.size)))?;
     context.ui.line(format_args!("SHA-256: {sha256}"))?;
     Ok(())
 }
@@ -126,71 +130,100 @@ fn no_healthy() -> Diagnostic {
 }
 
 fn list(context: &mut Context) -> Result<Exit, Stop> {
-    let recorded = recorded_clusters(&trust::peek(context)?);
-    let places: Vec<_> = recorded.iter().filter_map(SnapshotLocation::of).collect();
-    if places.is_empty() {
+    let state = &trust::peek(context)?;
+    let mut clusters = recorded_clusters(state);
+    clusters.retain(|cluster| SnapshotLocation::of(cluster).is_some());
+    if clusters.is_empty() {
         let detail = "No cluster in the state has scheduled snapshots.";
         let help =
             "Set `snapshots` in the cluster's module, or save one now: quorate snapshot save";
         return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
     }
-    let found = with_hosts(None, async |hosts, _| {
-        let mut found = Vec::new();
-        for place in &places {
-            found.extend(place.look(hosts).await);
+    with_hosts(None, async |hosts, _| {
+        let mut catalog = Catalog { context, hosts, state, clusters, inputs: None };
+        for cluster in &catalog.clusters.clone() {
+            let mut entries = catalog.on_hosts(cluster).await;
+            match catalog.in_bucket(cluster).await {
+                Ok(uploaded) => entries.extend(uploaded),
+                Err(error) => drop(catalog.context.diagnostics.error(error)),
+            }
+            entries.sort_by_key(|entry| entry.saved);
+            print_entries(catalog.context, &entries)?;
         }
-        Ok(found)
-    })?;
-    let now = now();
-    for kept in found {
-        let report = |error: WorldError| context.diagnostics.push(error.diagnostic().as_warning());
-        let Ok(HostSnapshots { host, directory, files, finding }) = kept.map_err(report) else {
-            continue;
-        };
-        context.diagnostics.extend_with(finding);
-        if files.is_empty() {
-            context.ui.line(format_args!("{host}  no snapshots in {directory}"))?;
-        }
-        for file in files {
-            let (time, age) = (rfc3339(file.modified), age(now - file.modified));
-            let (size, path) = (size(file.size), format!("{directory}/{}", clean(&file.name)));
-            let mark = if is_complete(&file.head, file.size) { "" } else { "  damaged: truncated" };
-            context.ui.line(format_args!("{host}  {time}  {size}  {age} old  {path}{mark}"))?;
-        }
-    }
+        Ok(catalog.context.diagnostics.reported().map(|()| Exit::Success)?)
+    })
+}
+
+fn print_entries(context: &mut Context, entries: &[CatalogEntry]) -> std::io::Result<()> {
+    let mut row = |[time, age, revision, size, source]: [&str; 5]| {
+        context.ui.line(format_args!("{time:20}  {age:>11}  {revision:>11}  {size:>8}  {source}"))
+    };
+    row(["TIME", "AGE", "REVISION", "SIZE", "SNAPSHOT"])?;
+    entries.iter().try_for_each(|entry| {
+        let revision = entry.revision.map_or_else(|| "unknown".into(), |known| known.to_string());
+        let mark = if entry.is_truncated { "  damaged: truncated" } else { "" };
+        let source = format!("{}{mark}", clean(&entry.source.to_string()));
+        let age = age(now().saturating_sub(entry.saved));
+        row([&rfc3339(entry.saved), &age, &revision, &size(entry.size), &source])
+    })
+}
+
+fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Result<Exit, Stop> {
+    let mut locked = lock_state(context, "snapshot verify", Duration::ZERO)?;
+    let settings = backend::settings_of_dir(context);
+    let identity = context.identity(&settings)?;
+    let counted = with_hosts(locked.lease(), async |hosts, interrupts| {
+        let (state, clusters) = (locked.state(), recorded_clusters(locked.state()));
+        trust::check_state(context, state, &[])?;
+        let mut catalog = Catalog { context, hosts, state, clusters, inputs: None };
+        let source = catalog.resolve(of).await?;
+        let snapshot = catalog.fetch(&source, &identity).await?;
+        print_snapshot(context, &format!("Intact: {source}"), &snapshot)?;
+        let trial = verification(context, &locked, host)?;
+        trial.check_space(hosts, &snapshot).await?;
+        let maintenance = Maintenance { hosts, interrupts, locked: &mut locked, now: now() };
+        load(context, maintenance, &trial, &snapshot).await
+    });
+    downloads::remove_unused(locked.state());
+    let (revision, keys) = counted?;
+    context.ui.line(format_args!("etcd loaded the snapshot: revision {revision}, {keys} keys."))?;
     Ok(Exit::Success)
 }
 
-fn verify(context: &mut Context, file: &Path, host: Option<&str>) -> Result<Exit, Stop> {
-    let snapshot = Snapshot::read(file)?;
-    print_snapshot(context, "Intact:", &snapshot)?;
-    let mut locked = lock_state(context, "snapshot verify", Duration::ZERO)?;
+/// Picks the member whose host and binaries load the snapshot.
+fn verification(
+    context: &Context,
+    locked: &LockedState,
+    host: Option<&str>,
+) -> Result<Verification, Stop> {
     let members = members(locked.state());
     let trials = members.iter().filter_map(|of| Some((of, Verification::on_host_of(of).ok()?)));
     let mut trials = trials.filter(|(_, trial)| host.is_none_or(|host| *trial.host.name == *host));
     let (member, trial) = trials.next().ok_or_else(|| no_host(host))?;
     trust::check_state(context, locked.state(), std::slice::from_ref(member))?;
     trust::check_destinations(context, None, std::slice::from_ref(member), None)?;
-    context
-        .ui
-        .line(format_args!("Starting a temporary etcd from the snapshot on {}:", trial.host))?;
-    let now = now();
-    let counted = with_hosts(locked.lease(), async |hosts, interrupts| {
-        let mut maintenance = Maintenance { hosts, interrupts, locked: &mut locked, now };
-        maintenance.begin(std::slice::from_ref(&trial.host)).await?;
-        let counted = match maintenance.run(context, &trial.start(&snapshot)).await {
-            Ok(()) => tokio::select! {
-                counted = trial.count(hosts) => counted.map_err(Stop::from),
-                () = interrupts.stopped() => Err(Stop::Interrupted),
-            },
-            Err(halt) => Err(halt.into()),
-        };
-        maintenance.clean_up(context, &trial.stop()).await?;
-        counted
-    })?;
-    let (revision, keys) = counted;
-    context.ui.line(format_args!("etcd loaded the snapshot: revision {revision}, {keys} keys."))?;
-    Ok(Exit::Success)
+    Ok(trial)
+}
+
+/// Runs a temporary etcd on the snapshot. Returns its revision and key count.
+async fn load(
+    context: &mut Context,
+    mut maintenance: Maintenance<'_>,
+    trial: &Verification,
+    snapshot: &Snapshot,
+) -> Result<(u64, u64), Stop> {
+    let host = &trial.host;
+    context.ui.line(format_args!("Starting a temporary etcd from the snapshot on {host}:"))?;
+    maintenance.begin(std::slice::from_ref(host)).await?;
+    let counted = match maintenance.run(context, &trial.start(snapshot)).await {
+        Ok(()) => tokio::select! {
+            counted = trial.count(maintenance.hosts) => counted.map_err(Stop::from),
+            () = maintenance.interrupts.stopped() => Err(Stop::Interrupted),
+        },
+        Err(halt) => Err(halt.into()),
+    };
+    maintenance.clean_up(context, &trial.stop()).await?;
+    counted
 }
 
 fn no_host(wanted: Option<&str>) -> Diagnostic {

@@ -34,6 +34,9 @@ pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> 
             None => "  There is no scheduled snapshot on the hosts yet.".to_owned(),
         })?;
     }
+    if let Some(last) = cluster.last_upload() {
+        page.line(format!("  The latest snapshot in the bucket is {} old.", age(now - last)))?;
+    }
     page.gap()?;
     if cluster.has_expired(now) {
         page.prose("Certificates have expired. Run \"quorate plan\" to see how to renew them.")?;

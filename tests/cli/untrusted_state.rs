@@ -321,3 +321,26 @@ fn data_and_keys_go_only_to_configured_hosts_and_endpoints() {
     let why = run("quorate status");
     assert!(why.contains("is not a valid SSH"), "{why}");
 }
+
+#[test]
+fn bucket_is_used_only_if_it_is_configured() {
+    let s3 = format!(
+        r#"{{ s3 = {{ bucket = "b", prefix = "p", recipients = ["age1{}"] }} }}"#,
+        "q".repeat(58)
+    );
+    let workspace = applied(&CLUSTER.replace("{}", &s3));
+    let check = |variables: &str, words: &str| {
+        for command in ["snapshot verify latest", "restore s3://b/p/x"] {
+            let why = text(&workspace.run(&format!("{variables} quorate {command}")));
+            assert!(why.contains(words), "{command}: {why}");
+        }
+    };
+    check("", "No credentials for the bucket");
+    let confined = "QUORATE_CONFINE=. QUORATE_ALLOW=root_dir=hosts";
+    check(confined, "bucket=https://s3.us-east-1.amazonaws.com/b/p");
+    edit_objects(&workspace, |objects| {
+        let cluster = &mut objects["module.etcd.etcd_cluster.this"]["attributes"];
+        cluster["snapshots_s3"]["endpoint"] = json!("http://127.0.0.1:1");
+    });
+    check("", "bucket=http://127.0.0.1:1/b/p is in the state");
+}

@@ -9,6 +9,7 @@
 mod adopt;
 mod advice;
 mod authentication;
+mod bucket;
 mod changes;
 mod client_port;
 mod clients;

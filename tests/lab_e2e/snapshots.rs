@@ -48,7 +48,7 @@ fn kept() -> Vec<String> {
     list.lines().map(str::to_owned).collect()
 }
 
-fn assert_prints(run: &Run, words: &str) {
+pub fn assert_prints(run: &Run, words: &str) {
     let plain =
         |text: &str| text.replace('│', " ").split_whitespace().collect::<Vec<_>>().join(" ");
     let printed = plain(&format!("{}{}", run.out, run.err));
@@ -95,7 +95,7 @@ fn check_scheduled_snapshots(workspace: &Workspace) {
     assert!(client.run(HOSTS[0].2, &["put", "before", "yes"]).status.success());
     lab::on("h1", &format!("rm /var/backups/etcd/*; touch /send; {IMPOSTOR}"));
     let list = || workspace.run(&["snapshot", "list"]).expect_exit(0);
-    assert_prints(&list(), "no snapshots in /var/backups/etcd");
+    assert!(!list().out.contains("infra0:"));
 
     // Saved by the unit that the timer starts, and copied off the host.
     let file = workspace.work().join("copy.db.gz");
@@ -110,11 +110,18 @@ fn check_scheduled_snapshots(workspace: &Workspace) {
     assert_eq!(lab::on("h1", "stat -c %a /var/backups/etcd/*.db"), "600\n");
     assert_prints(&workspace.run(&["status"]).expect_exit(0), "The latest scheduled snapshot is");
     let listed = list().out;
-    assert!(listed.contains(&kept()[0]) && !listed.contains("damaged"), "{listed}");
+    let row = listed.lines().last().unwrap();
+    assert!(row.ends_with(&format!("infra0:/var/backups/etcd/{}", kept()[0])), "{listed}");
+    assert_eq!(row.split_whitespace().nth(3), Some("2"), "the revision in {row}");
     lab::on("h1", "cd /var/backups/etcd; head -c -4096 etcd-*.db >cut; mv cut cut.db");
     assert_prints(&list(), "cut.db damaged: truncated");
+    // `latest` skips the truncated file, although it is newer.
+    let verified = workspace.run(&["snapshot", "verify", "latest"]).expect_exit(0);
+    for words in ["Intact: infra0:/var/backups/etcd/etcd-", "MemoryMax=25%", ", 1 keys."] {
+        assert_prints(&verified, words);
+    }
+    workspace.shell("test -z \"$(find .quorate -name '*.db')\"");
     lab::on("h1", "rm /var/backups/etcd/cut.db");
-    assert_prints(&workspace.run(&["snapshot", "verify", "copy.db"]).expect_exit(0), ", 1 keys.");
     assert!(
         !lab::succeeds_on("h1", "ls -d /var/tmp/quorate* /run/quorate-etcd"),
         "nothing is left"
@@ -219,6 +226,12 @@ fn snapshot_job_is_verified_by_apply_and_trusts_only_root() {
     }
     let log = lab::on("h1", "journalctl --sync; journalctl -t bash -o cat");
     assert_eq!(log.matches("writable only by root").count(), 4, "{log}");
+
+    // `snapshot verify` does not fill the disk of a member.
+    workspace.run(&["snapshot", "save", "s.db"]).expect_exit(0);
+    lab::on("h1", "mount -t tmpfs -o size=100m none /var/lib");
+    let refused = workspace.run(&["snapshot", "verify", "s.db"]).expect_exit(3);
+    assert_prints(&refused, "infra0 has 105 MB free in /var/lib, but needs 200 MB");
 }
 
 /// Writes fail while the database is full and succeed after `defrag`. `status` warns beforehand,

@@ -5,24 +5,23 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, Plan};
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::world::Host;
+use quorate_providers::etcd::backup::source::SnapshotSource;
 use quorate_providers::etcd::restore::{ObservedCluster, RestoreSource, Survey};
 use quorate_providers::kubeadm::api_servers::ApiServer;
 
 use super::Terminal;
 use crate::context::Stop;
 use crate::review::plan_counts;
-use crate::text::rfc3339;
+use crate::text::{clean, rfc3339};
 
 impl Terminal<'_> {
     /// Prints the snapshot, the writes that will be lost and the API servers that will stop.
     pub fn print_snapshot(&mut self, source: &RestoreSource, found: &Survey) -> Result<(), Stop> {
         let RestoreSource { snapshot, earlier, .. } = source;
         let mut page = self.context.ui.page();
-        page.line_after_gap(format!(
-            "Restore {} from {}",
-            self.cluster.name,
-            snapshot.path.display()
-        ))?;
+        let from = self.source.clone().unwrap_or(SnapshotSource::File(snapshot.path.clone()));
+        let name = &self.cluster.name;
+        page.line_after_gap(clean(&format!("Restore {name} from {from}")))?;
         page.gap()?;
         page.prose(&lost(source, found.members.revision()))?;
         page.line_after_gap(format!("  revision  {}", snapshot.revision))?;
@@ -30,6 +29,12 @@ impl Terminal<'_> {
         page.line(format!("  saved     {saved}"))?;
         page.line(format!("  SHA-256   {}", snapshot.sha256))?;
         page.gap()?;
+        if matches!(from, SnapshotSource::Bucket(_)) {
+            page.prose(
+                "Anyone who can write to the bucket could have created this snapshot. Check that \
+                 its time and revision are what you expect.",
+            )?;
+        }
         if !snapshot.has_checksum {
             page.prose(
                 "This file has no checksum because it was copied from a member's data directory. \

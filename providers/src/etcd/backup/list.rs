@@ -6,11 +6,16 @@ use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, ListedFile, Look, Query, Reply, WorldError};
 
+use super::snapshot_file::{is_complete, remote, timestamp_in_name};
+use super::source::{CatalogEntry, SnapshotSource};
 use crate::etcd::resource::cluster::{self, Cluster, Snapshots};
+use crate::transport::Hosts;
 
 /// The directory of timer stamp files, whose mtime is when the timer last fired. (systemd.timer(5),
 /// `Persistent=`)
 const STAMPS: &str = "/var/lib/systemd/timers";
+/// The file whose mtime is the time of the newest snapshot that the job has seen in the bucket.
+const LAST_UPLOAD: &str = ".last-upload";
 
 /// Where a cluster's snapshots are stored.
 pub struct SnapshotLocation {
@@ -19,17 +24,16 @@ pub struct SnapshotLocation {
     hosts: Vec<Host>,
     directory: String,
     unit: String,
+    has_bucket: bool,
 }
 
 /// The snapshots on one host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostSnapshots {
-    /// The host.
-    pub host: String,
-    /// The snapshot directory.
-    pub directory: String,
     /// The snapshot files, oldest first.
     pub files: Vec<ListedFile>,
+    /// The Unix time of the newest snapshot in the bucket, as of the host's last scheduled run.
+    pub uploaded: Option<i64>,
     /// Why the latest scheduled snapshot is missing, if it is.
     pub finding: Option<Diagnostic>,
 }
@@ -38,15 +42,47 @@ impl SnapshotLocation {
     /// Reads the location from an `etcd_cluster` object.
     pub fn of(object: &Value) -> Option<SnapshotLocation> {
         let cluster = Cluster::of(object);
-        let Snapshots { directory: dir, unit } = cluster.snapshots()?;
+        let Snapshots { directory, unit } = cluster.snapshots()?;
         let members = cluster::members(object).into_iter().filter(cluster::Member::is_queryable);
         let hosts = members.map(|member| member.host).collect();
-        Some(SnapshotLocation { cluster_id: cluster.cluster_id()?, hosts, directory: dir, unit })
+        let (cluster_id, has_bucket) = (cluster.cluster_id()?, cluster.snapshots_s3().is_some());
+        Some(SnapshotLocation { cluster_id, hosts, directory, unit, has_bucket })
     }
 
     /// Lists the snapshots on every host. An unreachable host yields an error.
     pub async fn look(&self, look: &dyn Look) -> Vec<Result<HostSnapshots, WorldError>> {
         join_all(self.hosts.iter().map(|host| self.look_at(look, host))).await
+    }
+
+    /// Returns the snapshots on all hosts with their revisions, and warnings about the hosts.
+    pub async fn catalog(&self, hosts: &Hosts) -> (Vec<CatalogEntry>, Vec<Diagnostic>) {
+        let (mut entries, mut warnings) = (Vec::new(), Vec::new());
+        for (host, found) in self.hosts.iter().zip(self.look(hosts).await) {
+            match found {
+                Ok(HostSnapshots { files, finding, .. }) => {
+                    entries.extend(self.entries(hosts, host, &files).await);
+                    warnings.extend(finding);
+                }
+                Err(error) => warnings.push(error.diagnostic().as_warning()),
+            }
+        }
+        (entries, warnings)
+    }
+
+    async fn entries(&self, hosts: &Hosts, host: &Host, files: &[ListedFile]) -> Vec<CatalogEntry> {
+        let paths =
+            Vec::from_iter(files.iter().map(|of| format!("{}/{}", self.directory, of.name)));
+        let command = hosts.command(host, remote::SCRIPT).await;
+        let revisions = command.map(|command| remote::revisions(command.into_std(), &paths));
+        let mut revisions = revisions.into_iter().flatten();
+        let entry = |(file, path): (&ListedFile, String)| CatalogEntry {
+            saved: timestamp_in_name(path.as_ref()).unwrap_or(file.modified),
+            source: SnapshotSource::Host { host: host.to_string(), path },
+            size: file.size,
+            revision: revisions.next().flatten(),
+            is_truncated: !is_complete(&file.head, file.size),
+        };
+        files.iter().zip(paths).map(entry).collect()
     }
 
     async fn look_at(&self, look: &dyn Look, host: &Host) -> Result<HostSnapshots, WorldError> {
@@ -55,6 +91,8 @@ impl SnapshotLocation {
         let asks = vec![listing(&self.directory), listing(STAMPS), unit("timer"), unit("service")];
         let replies = look.ask(host, asks).await?;
         let mut files = files(replies.first());
+        let uploaded = files.iter().find(|file| self.has_bucket && file.name == LAST_UPLOAD);
+        let uploaded = uploaded.map(|file| file.modified);
         files.retain(|file| file.name.ends_with(".db"));
         files.sort_by_key(|file| file.modified);
         let stamp = format!("stamp-{}.timer", self.unit);
@@ -63,12 +101,7 @@ impl SnapshotLocation {
         let missed = due.zip(last).is_some_and(|(due, last)| last < due.modified);
         let failure = failure(missed, state(replies.get(2)), state(replies.get(3)));
         let finding = failure.map(|why| failure_finding(host, &self.unit, why));
-        Ok(HostSnapshots {
-            host: host.to_string(),
-            directory: self.directory.clone(),
-            files,
-            finding,
-        })
+        Ok(HostSnapshots { files, uploaded, finding })
     }
 }
 

@@ -1,6 +1,9 @@
-//! Saves, lists and verifies etcd snapshots.
+//! Saves, lists, downloads and verifies etcd snapshots.
 
+pub mod bucket;
+pub mod download;
 pub mod list;
 pub mod save;
 pub mod snapshot_file;
+pub mod source;
 pub mod verify;

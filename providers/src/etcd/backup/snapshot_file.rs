@@ -2,6 +2,7 @@
 //! data directory is also accepted, although it has no checksum.
 
 mod bolt;
+pub(super) mod remote;
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -11,7 +12,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::hex;
 
-use self::bolt::Database;
+use self::bolt::{Database, ReadAt};
 
 /// The length of the trailing checksum.
 const CHECKSUM_LEN: u64 = 32;
@@ -46,27 +47,35 @@ impl Snapshot {
     /// # Errors
     /// Fails if the file is unreadable, not a snapshot, truncated or corrupt.
     pub fn read(path: &Path) -> Result<Snapshot, Box<Diagnostic>> {
+        Snapshot::read_copy(path, path)
+    }
+
+    /// Like [`Snapshot::read`], but the errors name the `original` of the file.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, not a snapshot, truncated or corrupt.
+    pub fn read_copy(path: &Path, original: &Path) -> Result<Snapshot, Box<Diagnostic>> {
+        let corrupt = |why: &str| corrupt(original, why);
         let read_error = |error| read_error(path, &error);
         let file = File::open(path).map_err(read_error)?;
         let metadata = file.metadata().map_err(read_error)?;
         let size = metadata.len();
         let copy = file.try_clone().map_err(read_error)?;
         let database = Database::open(copy).map_err(read_error)?;
-        let database = database.ok_or_else(|| not_a_snapshot(path))?;
+        let database = database.ok_or_else(|| not_a_snapshot(original))?;
         if size < database.size {
             let expected_size = database.size.saturating_add(CHECKSUM_LEN);
-            return Err(corrupt(path, &format!("is truncated at {size} of {expected_size} bytes")));
+            return Err(corrupt(&format!("is truncated at {size} of {expected_size} bytes")));
         }
         // etcd uses the same test (`etcdutl/snapshot/v3_snapshot.go`).
         let has_checksum = size % SECTOR == CHECKSUM_LEN;
         let (checksum_matches, sha256) = digests(file, size).map_err(read_error)?;
         if has_checksum && !checksum_matches {
-            let why = "does not match its checksum";
-            return Err(corrupt(path, why));
+            return Err(corrupt("does not match its checksum"));
         }
         let revision = revision(&database);
         let revision = revision
-            .map_err(|error| corrupt(path, &format!("is not a readable etcd database: {error}")))?;
+            .map_err(|error| corrupt(&format!("is not a readable etcd database: {error}")))?;
         let version = version(&database).unwrap_or_default();
         let (path, saved) = (path.to_owned(), timestamp_in_name(path));
         Ok(Snapshot { path, size, sha256, revision, saved, version, has_checksum })
@@ -84,10 +93,13 @@ impl Snapshot {
 
 /// Parses the timestamp in a file name such as `etcd-20261220T020000Z.db`, the format that Quorate
 /// and the snapshot timers use.
-fn timestamp_in_name(path: &Path) -> Option<i64> {
+pub fn timestamp_in_name(path: &Path) -> Option<i64> {
+    parse_timestamp(path.file_stem()?.to_str()?.rsplit('-').next()?)
+}
+
+pub(super) fn parse_timestamp(text: &str) -> Option<i64> {
     let format = time::macros::format_description!("[year][month][day]T[hour][minute][second]Z");
-    let name = path.file_stem()?.to_str()?;
-    let time = time::PrimitiveDateTime::parse(name.rsplit('-').next()?, format).ok()?;
+    let time = time::PrimitiveDateTime::parse(text, format).ok()?;
     Some(time.assume_utc().unix_timestamp())
 }
 
@@ -117,7 +129,7 @@ fn digests(mut file: File, size: u64) -> io::Result<(bool, String)> {
 
 /// Returns the last revision. Each key in the `key` bucket is a main revision and a sub revision.
 /// (etcd: `server/storage/mvcc/revision.go`)
-fn revision(database: &Database) -> io::Result<u64> {
+fn revision(database: &Database<impl ReadAt>) -> io::Result<u64> {
     let Some(bucket) = database.bucket("key")? else {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it has no `key` bucket"));
     };

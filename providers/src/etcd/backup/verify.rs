@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{
@@ -13,6 +14,7 @@ use super::snapshot_file::Snapshot;
 use crate::attrs;
 use crate::etcd::api::view::metric;
 use crate::etcd::api::{self, Call, Credentials};
+use crate::etcd::health::diagnosis::size;
 use crate::etcd::runner::{self, Binaries, temporary};
 use crate::etcd::spec::flags::https;
 use crate::etcd::spec::member::Inputs;
@@ -28,6 +30,11 @@ const UNIT: &str = "quorate-snapshot.service";
 const METRICS_PORT: u16 = 12381;
 /// A Unix socket in the temporary etcd's private directory.
 const CLIENT_URL: &str = "unix://localhost:12379";
+/// Protects the member on the host. etcd maps its database, so only the key index must fit in the
+/// limit, which is a share of the host's memory. (systemd.resource-control(5))
+const LIMITS: [&str; 2] = ["--property=MemoryMax=25%", "--property=OOMScoreAdjust=1000"];
+/// The disk space for etcd's two preallocated WAL files, and a margin.
+const WAL_BYTES: u64 = 200_000_000;
 /// How long the temporary etcd may run.
 const LIFETIME: Duration = Duration::from_secs(900);
 /// The time limit for loading the data.
@@ -66,9 +73,31 @@ impl Verification {
             "--log-level=warn".to_owned(),
         ];
         let etcd = temporary::Etcd { unit: UNIT, user: "root", lifetime: LIFETIME };
-        let command = etcd.command(member, &programs, &flags);
+        let mut command = etcd.command(member, &programs, &flags);
+        command.splice(1..1, LIMITS.map(str::to_owned));
         let credentials = probe::credentials(member);
         Ok(Verification { host, programs, command, metrics_url, credentials })
+    }
+
+    /// Checks that the copy leaves as much disk space as it takes, because a full disk would stop
+    /// the member.
+    ///
+    /// # Errors
+    /// Fails if the host is unreachable or has too little space.
+    pub async fn check_space(&self, hosts: &dyn Look, of: &Snapshot) -> Result<(), Diagnostic> {
+        let replies = hosts.ask(&self.host, vec![Query::Listing { path: "/var/lib".into() }]).await;
+        let needed = 2 * of.size + WAL_BYTES;
+        match replies.map_err(|error| error.diagnostic())?.first() {
+            Some(Reply::Listing { free, .. }) if *free < needed => {
+                let (host, free, needed) = (&self.host, size(*free), size(needed));
+                let detail = format!(
+                    "{host} has {free} free in /var/lib, but needs {needed}. Nothing was changed."
+                );
+                let help = "Free up disk space, or choose another member's host with -host.";
+                Err(Diagnostic::external("Not enough disk space", detail).help(help))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns the steps that start etcd from a snapshot.
@@ -146,7 +175,8 @@ impl Verification {
             _ => String::new(),
         };
         let detail = format!("{}: etcd did not start from the snapshot.\n{log_lines}", self.host);
-        let help = "Do not rely on this snapshot. Save a new one.";
+        let help = "If etcd was killed for using over 25% of the host's memory, choose a larger \
+                    host with -host. Otherwise, do not rely on this snapshot.";
         error::world("Unusable snapshot", detail.trim_end(), help)
     }
 }

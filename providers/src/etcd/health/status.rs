@@ -200,6 +200,11 @@ impl ClusterStatus {
         all.filter(|file| is_complete(&file.head, file.size)).map(|file| file.modified).max()
     }
 
+    /// Returns the Unix time of the latest snapshot in the bucket, according to the hosts.
+    pub fn last_upload(&self) -> Option<i64> {
+        self.snapshots.iter().filter_map(|kept| kept.uploaded).max()
+    }
+
     /// Returns the host from which the members were queried.
     pub(crate) fn member_host<'v>(&self, member_hosts: &'v [MemberHost]) -> Option<&'v MemberHost> {
         member_hosts.iter().find(|member_host| member_host.host.to_string() == self.seen_from)

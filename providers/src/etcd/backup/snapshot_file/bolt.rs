@@ -5,7 +5,6 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt as _;
 
 const MAGIC: u32 = 0xED0C_DAED;
 /// The size of a page header, a page element and a bucket header.
@@ -27,9 +26,20 @@ fn is_valid_meta(meta: &[u8; META_LEN]) -> bool {
         && meta[..56].iter().fold(0xcbf2_9ce4_8422_2325, add) == u64_at(meta, 56)
 }
 
+/// A local or remote file with random access.
+pub(super) trait ReadAt {
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+}
+
+impl ReadAt for File {
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        std::os::unix::fs::FileExt::read_exact_at(self, buffer, offset)
+    }
+}
+
 /// An open database.
-pub(super) struct Database {
-    file: File,
+pub(super) struct Database<F = File> {
+    file: F,
     page_size: u64,
     root: Bucket,
     /// The total size of its pages, in bytes.
@@ -47,9 +57,9 @@ pub(super) struct Entry {
     value_len: usize,
 }
 
-impl Database {
+impl<F: ReadAt> Database<F> {
     /// Opens a bbolt file. Returns `None` if it is not a database.
-    pub fn open(file: File) -> io::Result<Option<Database>> {
+    pub fn open(file: F) -> io::Result<Option<Self>> {
         let mut meta = [0; META_LEN];
         match file.read_exact_at(&mut meta, HEADER_LEN) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),

@@ -101,3 +101,17 @@ fn reader_never_panics_or_loops_on_corrupt_input() {
     }
     assert!(misread > 100, "{misread}");
 }
+
+#[test]
+fn revisions_are_read_through_the_script_on_a_host() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = [("cut", &SAVED[..5000]), ("line\nbreak", SAVED), ("it's a\\.db", SAVED)];
+    let mut paths = vec!["/absent".to_owned()];
+    for (name, content) in files {
+        std::fs::write(dir.path().join(name), content).unwrap();
+        paths.push(dir.path().join(name).display().to_string());
+    }
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", remote::SCRIPT]);
+    assert_eq!(remote::revisions(shell, &paths), [None, None, None, Some(152)]);
+}

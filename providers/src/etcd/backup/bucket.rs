@@ -1,0 +1,189 @@
+//! Lists and reads the snapshots that `modules/etcd-snapshots/s3.hcl` uploads to a bucket.
+
+use std::io::{self, Read};
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::value::Value;
+use zeroize::Zeroizing;
+
+use super::snapshot_file::parse_timestamp;
+use super::source::{CatalogEntry, SnapshotSource};
+use crate::attrs::typed::Names;
+use crate::etcd::resource::cluster::{Cluster, S3};
+
+/// The operator's credentials for a bucket.
+pub struct AccessKey {
+    /// The access key ID.
+    pub id: String,
+    /// The secret access key.
+    pub secret: Zeroizing<String>,
+    /// The session token of temporary credentials.
+    pub token: Option<Zeroizing<String>>,
+}
+
+/// The prefix in a bucket that holds a cluster's snapshots.
+pub struct Bucket(S3);
+
+impl Bucket {
+    /// Reads the location from an `etcd_cluster` object. Returns `None` if any part is unknown.
+    pub fn of(object: &Value) -> Option<Bucket> {
+        object.attr(Names::<Cluster>::snapshots_s3).filter(|s3| s3.is_wholly_known())?;
+        Cluster::of(object).snapshots_s3().map(Bucket)
+    }
+
+    /// Returns `s3://BUCKET/PREFIX/`.
+    pub fn url(&self) -> String {
+        format!("s3://{}/{}/", self.0.bucket, self.0.prefix)
+    }
+
+    /// Returns the URL that requests are sent to, with the bucket and the prefix.
+    pub fn address(&self) -> String {
+        let S3 { bucket, prefix, region, endpoint } = &self.0;
+        let aws = format!("https://s3.{region}.amazonaws.com");
+        format!("{}/{bucket}/{prefix}", endpoint.as_ref().unwrap_or(&aws))
+    }
+
+    /// Lists the snapshots. Objects with other names are skipped.
+    ///
+    /// # Errors
+    /// Fails if the server is unreachable, the bucket is missing, or the key is rejected.
+    pub async fn list(&self, key: &AccessKey) -> Result<Vec<CatalogEntry>, Diagnostic> {
+        let objects = self.objects(key).await.map_err(|error| self.list_error(&error))?;
+        Ok(objects.iter().filter_map(|(name, size)| self.entry(name, *size)).collect())
+    }
+
+    /// Parses a name of the form `etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
+    fn entry(&self, name: &str, size: u64) -> Option<CatalogEntry> {
+        let parts = name.strip_prefix("etcd-")?.strip_suffix(".db.gz.age")?;
+        let [time, cluster_id, revision] = Vec::from_iter(parts.split('-')).try_into().ok()?;
+        u64::from_str_radix(cluster_id, 16).ok()?;
+        Some(CatalogEntry {
+            source: SnapshotSource::Bucket(self.url() + name),
+            saved: parse_timestamp(time)?,
+            size,
+            revision: Some(revision.strip_prefix('r')?.parse().ok()?),
+            is_truncated: false,
+        })
+    }
+
+    /// Explains the error codes of the S3 API, which `object_store` reports only as text.
+    fn list_error(&self, error: &io::Error) -> Diagnostic {
+        let text = error.to_string();
+        let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split('<').next());
+        let (summary, help) = match code {
+            Some("NoSuchBucket") => ("Bucket not found", "Check `snapshots.s3` in the module."),
+            Some("AccessDenied" | "InvalidAccessKeyId" | "SignatureDoesNotMatch") => (
+                "Access to the bucket denied",
+                "Check the access key in your environment, and its permission to list the bucket.",
+            ),
+            _ => ("Cannot list the bucket", "Check the endpoint and region in `snapshots.s3`."),
+        };
+        let detail = format!("Listing {} failed: {}.", self.address(), code.unwrap_or(&text));
+        Diagnostic::external(summary, detail).help(help)
+    }
+}
+
+#[cfg(feature = "remote-state")]
+mod client {
+    use std::time::Duration;
+
+    use object_store::aws::{AmazonS3, AmazonS3Builder};
+    use object_store::path::Path;
+    use object_store::{ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+
+    use super::{AccessKey, Bucket, CatalogEntry, Read, S3, io};
+
+    /// The timeout of one request, in which a link of 100 kB/s transfers a full read buffer.
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    impl Bucket {
+        /// Ignores the `AWS_*` settings in the environment, which may be those of the backend.
+        fn store(&self, key: &AccessKey) -> io::Result<AmazonS3> {
+            let S3 { bucket, region, endpoint, .. } = &self.0;
+            let mut builder = AmazonS3Builder::new()
+                .with_client_options(ClientOptions::new().with_timeout(TIMEOUT))
+                .with_retry(RetryConfig { max_retries: 5, ..RetryConfig::default() })
+                .with_bucket_name(bucket)
+                .with_region(region)
+                .with_access_key_id(&key.id)
+                .with_secret_access_key(key.secret.as_str());
+            if let Some(url) = endpoint {
+                builder = builder.with_endpoint(url).with_allow_http(url.starts_with("http://"));
+            }
+            if let Some(token) = &key.token {
+                builder = builder.with_token(token.as_str());
+            }
+            builder.build().map_err(io::Error::other)
+        }
+
+        pub(super) async fn objects(&self, key: &AccessKey) -> io::Result<Vec<(String, u64)>> {
+            let listed =
+                self.store(key)?.list_with_delimiter(Some(&Path::from(&*self.0.prefix))).await;
+            let objects = listed.map_err(io::Error::other)?.objects.into_iter();
+            Ok(objects.filter_map(|at| Some((at.location.filename()?.into(), at.size))).collect())
+        }
+
+        /// Returns a blocking reader of a listed object. Each read is one request, which is retried
+        /// if it fails. It must be used within a multi-threaded runtime.
+        ///
+        /// # Errors
+        /// Fails if the bucket's settings are invalid.
+        pub fn open(&self, key: &AccessKey, entry: &CatalogEntry) -> io::Result<Box<dyn Read>> {
+            let name = entry.source.to_string().replacen(&self.url(), "", 1);
+            let path = Path::from(format!("{}/{name}", self.0.prefix));
+            Ok(Box::new(Object { store: self.store(key)?, path, unread: 0..entry.size }))
+        }
+    }
+
+    struct Object {
+        store: AmazonS3,
+        path: Path,
+        unread: std::ops::Range<u64>,
+    }
+
+    impl Read for Object {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let start = self.unread.start;
+            let range = start..self.unread.end.min(start + buffer.len() as u64);
+            if range.is_empty() {
+                return Ok(0);
+            }
+            let request = self.store.get_range(&self.path, range);
+            let wait = || tokio::runtime::Handle::current().block_on(request);
+            let bytes = tokio::task::block_in_place(wait).map_err(io::Error::other)?;
+            self.unread.start += bytes.len() as u64;
+            (&*bytes).read(buffer)
+        }
+    }
+}
+
+#[cfg(not(feature = "remote-state"))]
+impl Bucket {
+    async fn objects(&self, _: &AccessKey) -> io::Result<Vec<(String, u64)>> {
+        Err(io::Error::other("this binary has no S3 client; rebuild it with the default features"))
+    }
+
+    /// Always fails, because this binary has no S3 client.
+    pub fn open(&self, _: &AccessKey, _: &CatalogEntry) -> io::Result<Box<dyn Read>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_of_the_snapshot_job_are_listed() {
+        let (bucket, prefix, region) = ("b".into(), "p/q".into(), "eu-west-1".into());
+        let bucket = Bucket(S3 { bucket, prefix, region, endpoint: None });
+        assert_eq!(bucket.address(), "https://s3.eu-west-1.amazonaws.com/b/p/q");
+        let name = "etcd-19700101T000100Z-cdf8-r152.db.gz.age";
+        let entry = bucket.entry(name, 7).unwrap();
+        assert_eq!(entry.source.to_string(), format!("s3://b/p/q/{name}"));
+        assert_eq!((entry.saved, entry.revision, entry.size), (60, Some(152), 7));
+        for (from, to) in [(".age", ""), ("cdf8", "prod"), ("r152", "r1-r2"), ("0101T", "1301T")] {
+            assert_eq!(bucket.entry(&name.replace(from, to), 7), None, "{to}");
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Streams a snapshot from a host or a bucket into a local file.
+
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write};
+use std::process::Stdio;
+
+use flate2::read::MultiGzDecoder;
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::world::Host;
+
+use super::source::SnapshotSource;
+use crate::seal::{UnsealError, Unsealer};
+use crate::transport::{Hosts, error, sh};
+
+/// The size of one request to a bucket.
+const BUFFER_SIZE: usize = 4 << 20;
+
+/// Copies a file from a host. Blocks the calling thread.
+///
+/// # Errors
+/// Fails if the host is unreachable, or if reading or writing fails.
+pub async fn from_host(
+    hosts: &Hosts,
+    host: &Host,
+    path: &str,
+    file: &mut impl Write,
+) -> Result<(), Diagnostic> {
+    let source = SnapshotSource::Host { host: host.to_string(), path: path.to_owned() };
+    let failed = |error| failed(&source, &error);
+    let command = hosts.command(host, &sh::join(["cat", "--", path])).await;
+    let mut command = command.map_err(|error| error.diagnostic())?.into_std();
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().map_err(failed)?;
+    let copied = child.stdout.take().map(|mut content| io::copy(&mut content, file));
+    let output = child.wait_with_output().map_err(failed)?;
+    copied.transpose().map_err(failed)?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let why = error::last_lines(&String::from_utf8_lossy(&output.stderr));
+    Err(failed(io::Error::other(if why.is_empty() { output.status.to_string() } else { why })))
+}
+
+/// Decrypts and decompresses an object. age detects any truncation or modification.
+///
+/// # Errors
+/// Fails if the object is corrupt or not encrypted for the identity, or if a transfer fails.
+pub fn from_bucket(
+    source: &SnapshotSource,
+    object: impl Read,
+    identity: &Unsealer,
+    file: &mut impl Write,
+) -> Result<(), Diagnostic> {
+    let mut object = BufReader::with_capacity(BUFFER_SIZE, object);
+    // Otherwise, a failed request would look like a corrupt header.
+    object.fill_buf().map_err(|error| failed(source, &error))?;
+    let compressed = identity.decrypt(object).map_err(|error| match error {
+        UnsealError::WrongIdentity => wrong_identity(source, identity),
+        _ => corrupt(source),
+    })?;
+    let copied = io::copy(&mut MultiGzDecoder::new(compressed), file);
+    copied.map(drop).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
+            corrupt(source)
+        }
+        _ => failed(source, &error),
+    })
+}
+
+/// Returns the error for a failed transfer or write.
+pub fn failed(source: &SnapshotSource, error: &io::Error) -> Diagnostic {
+    let help = match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            "Free up space for the uncompressed snapshot in .quorate, in the working directory."
+        }
+        _ => "Run `quorate snapshot list` to see the available snapshots.",
+    };
+    let detail = format!("Downloading {source} failed: {error}. Nothing was changed.");
+    Diagnostic::external("Cannot download snapshot", detail).help(help)
+}
+
+fn corrupt(source: &SnapshotSource) -> Diagnostic {
+    let detail = format!("{source} is truncated or has been modified. Nothing was changed.");
+    let help = "Choose another snapshot from `quorate snapshot list`, and check who can write to \
+                the bucket.";
+    Diagnostic::external("Corrupt snapshot", detail).help(help)
+}
+
+fn wrong_identity(source: &SnapshotSource, identity: &Unsealer) -> Diagnostic {
+    let own = identity.recipients().join(", ");
+    let detail = format!("{source} is not encrypted for {own}. Nothing was changed.");
+    let help = "Set QUORATE_IDENTITY to the identity of one of the `snapshots.s3.recipients`.";
+    Diagnostic::error("Cannot decrypt snapshot", detail).help(help)
+}
+
+#[cfg(test)]
+mod tests {
+    use flate2::{Compression, write::GzEncoder};
+
+    use super::*;
+    use crate::seal::generate_identity;
+
+    /// Fails like a lost connection.
+    struct Broken;
+
+    impl Read for Broken {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            Err(io::Error::other("connection reset"))
+        }
+    }
+
+    #[test]
+    fn object_is_decoded_and_each_failure_has_its_own_error() {
+        let [own, other] = [(); 2].map(|()| generate_identity(time::OffsetDateTime::UNIX_EPOCH));
+        // Uncompressed, it takes two of age's chunks of 64 KiB.
+        let content = vec![7; 70_000];
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::none());
+        gzip.write_all(&content).unwrap();
+        let (gzip, recipient) =
+            (gzip.finish().unwrap(), own.recipient.parse::<age::x25519::Recipient>().unwrap());
+        let encrypt = |bytes: &[u8]| age::encrypt(&recipient, bytes).unwrap();
+        let read = |object: &mut dyn Read, identity: &str| {
+            let (identity, mut file) = (Unsealer::with_identities(identity).unwrap(), Vec::new());
+            let read = from_bucket(&SnapshotSource::Latest, object, &identity, &mut file);
+            read.map(|()| file).map_err(|error| error.summary)
+        };
+        let object = encrypt(&gzip);
+        assert_eq!(read(&mut &*object, &own.text), Ok(content.clone()));
+        assert_eq!(read(&mut &*object, &other.text), Err("Cannot decrypt snapshot"));
+        for received in [0, 1000] {
+            let broken = read(&mut object[..received].chain(Broken), &own.text);
+            assert_eq!(broken, Err("Cannot download snapshot"));
+        }
+        let mut flipped = object.clone();
+        flipped[69_000] ^= 1;
+        let chunk_end = object.len() - (gzip.len() - 65_536) - 16;
+        let cuts = [0, 50, chunk_end, object.len() - 1].map(|end| object[..end].to_vec());
+        let others = [flipped, encrypt(&gzip[..500]), encrypt(&content), gzip.clone()];
+        for object in cuts.into_iter().chain(others) {
+            assert_eq!(read(&mut &*object, &own.text), Err("Corrupt snapshot"), "{}", object.len());
+        }
+    }
+}

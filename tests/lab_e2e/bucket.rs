@@ -1,0 +1,281 @@
+//! Backups in a bucket of SeaweedFS, which checks signatures, and disaster recovery from there.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::cluster::Client;
+use crate::lab::{self, HOSTS};
+use crate::snapshots::assert_prints;
+use crate::workspace::{Workspace, signal};
+
+const APPLY: [&str; 2] = ["apply", "-auto-approve"];
+const RESTORE: [&str; 3] = ["restore", "-confirm=module.etcd", "latest"];
+const ENDPOINT: &str = "http://10.77.0.1:8333";
+const SECRET: &str = "hunter2-of-the-bucket";
+const PREFIX: &str = "s3://backups/etcd/prod/";
+const MEMBERS: &str = "  members            = local.members\n";
+
+/// The S3 server, on the operator's side of the network.
+struct Server {
+    process: Child,
+    dir: tempfile::TempDir,
+}
+
+impl Server {
+    fn start() -> Server {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/seaweedfs");
+        let weed = Command::new(script).stderr(Stdio::inherit()).output().unwrap();
+        assert!(weed.status.success());
+        let dir = tempfile::tempdir().unwrap();
+        let users = serde_json::json!({ "identities": [{ "name": "backup", "actions": ["Admin"],
+            "credentials": [{ "accessKey": "backup", "secretKey": SECRET }] }] });
+        fs::write(dir.path().join("s3.json"), users.to_string()).unwrap();
+        let flags = "server -dir=. -ip=10.77.0.1 -s3 -s3.config=s3.json -volume.max=100 \
+                     -master.telemetry=false -master.volumeSizeLimitMB=64";
+        let mut command = lab::operator(String::from_utf8(weed.stdout).unwrap().trim());
+        command.args(flags.split_whitespace()).current_dir(&dir).env_clear();
+        command.env("PATH", lab::env("PATH")).stdout(Stdio::null()).stderr(Stdio::null());
+        let (server, started) = (Server { process: command.spawn().unwrap(), dir }, Instant::now());
+        while server.request(&[], "").is_none() {
+            assert!(started.elapsed() < Duration::from_secs(120), "SeaweedFS did not start");
+            std::thread::sleep(Duration::from_millis(500));
+        }
+        server
+    }
+
+    fn request(&self, flags: &[&str], path: &str) -> Option<Vec<u8>> {
+        let mut curl = lab::operator("curl");
+        curl.args(["-sf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-u"]);
+        curl.arg(format!("backup:{SECRET}")).args(flags).arg(format!("{ENDPOINT}/{path}"));
+        let output = curl.current_dir(&self.dir).output().unwrap();
+        output.status.success().then_some(output.stdout)
+    }
+
+    fn put(&self, name: &str, content: &[u8]) {
+        fs::write(self.dir.path().join("upload"), content).unwrap();
+        self.request(&["-T", "upload"], &format!("backups/etcd/prod/{name}")).unwrap();
+    }
+
+    /// Returns the sorted names of all objects.
+    fn names(&self) -> Vec<String> {
+        let listing = String::from_utf8(self.request(&[], "backups").unwrap()).unwrap();
+        let keys = listing.split("<Key>etcd/prod/").skip(1);
+        let mut names = Vec::from_iter(keys.map(|key| key.split('<').next().unwrap().to_owned()));
+        names.sort();
+        names
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
+}
+
+/// Runs the snapshot job on these hosts in turn, and returns the new objects.
+fn run_jobs(server: &Server, hosts: &[&str]) -> Vec<String> {
+    let before = server.names();
+    for host in hosts {
+        lab::on(host, "sleep 1; systemctl start etcd-snapshot.service");
+    }
+    server.names().into_iter().filter(|name| !before.contains(name)).collect()
+}
+
+/// Returns the downloaded snapshots in the working directory.
+fn downloads(workspace: &Workspace) -> Vec<fs::DirEntry> {
+    let files = fs::read_dir(workspace.work().join(".quorate")).unwrap().flatten();
+    files.filter(|file| file.file_name().to_string_lossy().ends_with(".db")).collect()
+}
+
+fn set_credentials(workspace: &mut Workspace) {
+    workspace.set_env("QUORATE_VAR_secret", SECRET);
+    workspace.set_env("AWS_ACCESS_KEY_ID", "backup");
+    workspace.set_env("AWS_SECRET_ACCESS_KEY", SECRET);
+}
+
+/// Writes a key, and retries during a leader election.
+fn put(key: &str) {
+    let client = Client::new();
+    assert!((0..5).any(|_| client.run(HOSTS[0].2, &["put", key, "x"]).status.success()));
+}
+
+fn check_first_apply(workspace: &mut Workspace, server: &Server) {
+    let identity = fs::read_to_string(workspace.path().join("home/.config/quorate/identity.txt"));
+    let recipient =
+        identity.unwrap().split_whitespace().find(|w| w.starts_with("age1")).map(String::from);
+    let settings = format!(
+        r#"{MEMBERS}  snapshot_s3_credentials = {{ access_key = "backup", secret_key = var.secret }}
+  snapshots = {{
+    schedule = "2099-01-01"
+    s3 = {{ bucket = "backups", prefix = "etcd/prod", endpoint = "{ENDPOINT}", recipients = [{:?}] }}
+  }}
+"#,
+        recipient.unwrap()
+    );
+    workspace.edit(MEMBERS, &settings);
+    workspace.add("variable \"secret\" {\n  sensitive = true\n}\n");
+    set_credentials(workspace);
+    assert_prints(&workspace.run(&APPLY).expect_exit(3), "The bucket backups does not exist.");
+    assert_prints(&workspace.run(&RESTORE).expect_exit(3), "Bucket not found");
+    server.request(&["-X", "PUT"], "backups").unwrap();
+    workspace.set_env("QUORATE_VAR_secret", "wrong");
+    assert_prints(&workspace.run(&APPLY).expect_exit(3), "the region and the credentials.");
+    set_credentials(workspace);
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
+    assert!(!server.names().is_empty());
+    let readable = format!("grep -rl {SECRET} /etc | xargs stat -c '%a %U %n'");
+    assert_eq!(lab::on("h1", &readable), "600 root /etc/etcd-snapshot.rclone.conf\n");
+}
+
+/// Returns the name of the newest object, which was uploaded in parts.
+fn check_uploads(server: &Server) -> String {
+    // After this round, the hosts know of each other's uploads during the apply.
+    run_jobs(server, &["h1", "h2", "h3", "h3", "h1", "h2"]);
+    let newest = server.names().pop().unwrap();
+    let own = newest.split('-').nth(2).unwrap();
+    let name = |year, cluster| format!("etcd-{year}0101T000000Z-{cluster}-r1.db.gz.age");
+    let expired = [name(2020, own), name(2020, "ab")];
+    let kept = [name(2021, "ab"), name(2099, own), name(2020, own) + ".bak", "notes".to_owned()];
+    expired.iter().chain(&kept).for_each(|name| server.put(name, b"x"));
+    assert_eq!(run_jobs(server, &["h2", "h1", "h3"]).len(), 1);
+    let names = server.names();
+    assert!(kept.iter().chain([&newest]).all(|name| names.contains(name)), "{names:?}");
+    assert!(!expired.iter().any(|name| names.contains(name)), "{names:?}");
+    server.request(&["-X", "DELETE"], &format!("backups/etcd/prod/{}", kept[1])).unwrap();
+
+    // The member that uploaded last is cut off. It must not upload its outdated data.
+    let firewall = |verb| {
+        let rule = format!("iptables -{verb} $chain -p tcp --dport 2380 -j DROP");
+        lab::on("h2", &format!("for chain in INPUT OUTPUT; do {rule}; done"))
+    };
+    firewall("I");
+    put("key/saved");
+    lab::on("h2", "! systemctl start etcd-snapshot.service");
+    assert_eq!(server.names().len(), names.len() - 1);
+    lab::on("h3", "echo RCLONE_S3_UPLOAD_CUTOFF=0 >/etc/default/etcd-snapshot");
+    let [uploaded] = run_jobs(server, &["h3", "h1"]).try_into().unwrap();
+    firewall("D");
+    Client::new().wait_until_healthy();
+    assert_eq!(run_jobs(server, &["h2"]), [""; 0]);
+    uploaded
+}
+
+fn check_catalog(workspace: &Workspace, newest: &str) {
+    assert_prints(&workspace.run(&["status"]), "The latest snapshot in the bucket is");
+    let listed = workspace.run(&["snapshot", "list"]).expect_exit(0).out;
+    println!("{listed}");
+    // The snapshot on the host has the same time and revision as its copy.
+    let on_host = format!("infra2:/var/backups/etcd/{}.db", &newest[..21]);
+    let revision = newest.rsplit("-r").next().unwrap().trim_end_matches(".db.gz.age");
+    for source in [&on_host, &format!("{PREFIX}{newest}")] {
+        let row = listed.lines().find(|row| row.ends_with(source)).unwrap();
+        assert_eq!(row.split_whitespace().nth(3), Some(revision), "{row}");
+        let verified = workspace.run(&["snapshot", "verify", source]).expect_exit(0);
+        assert_prints(&verified, &format!("revision {revision}, 1 keys."));
+    }
+    assert!(!listed.contains("notes") && !listed.contains(".bak"), "{listed}");
+    // Nothing is restored without approval, and `latest` is resolved before it.
+    let asked = workspace.run(&["restore", "latest"]).expect_exit(1);
+    assert_prints(&asked, "Restore module.etcd from infra1:/var/backups/etcd/etcd-");
+    let asked = workspace.run(&["restore", &format!("{PREFIX}{newest}")]).expect_exit(1);
+    assert_prints(&asked, "Anyone who can write to the bucket");
+    assert!(downloads(workspace).is_empty());
+    workspace.run_until(&["restore", "latest"], Some("Downloading"), |pid| {
+        let has_download = |_| {
+            std::thread::sleep(Duration::from_millis(10));
+            !downloads(workspace).is_empty()
+        };
+        assert!((0..1000).any(has_download));
+        signal("-INT", pid);
+    });
+    assert!(downloads(workspace).is_empty());
+}
+
+fn check_errors(workspace: &mut Workspace, server: &Server, newest: &str) {
+    let source = format!("{PREFIX}{newest}");
+    let refused = |workspace: &Workspace, source: &str, words| {
+        let run = workspace.run(&[RESTORE[0], RESTORE[1], source]);
+        assert!(run.code != Some(0) && downloads(workspace).is_empty(), "{}", run.out);
+        println!("{}", run.err);
+        assert_prints(&run, words);
+    };
+    refused(workspace, &source.replace("-r", "-r9"), "Snapshot not found");
+    refused(workspace, "infra0:/absent.db", "No such file or directory");
+    refused(workspace, "10.77.0.11:/etc/hosts", "10.77.0.11:/etc/hosts is not an etcd snapshot");
+    for (name, value, words) in [
+        ("AWS_SECRET_ACCESS_KEY", "wrong", "Access to the bucket denied"),
+        ("AWS_SECRET_ACCESS_KEY", "", "No credentials for the bucket"),
+        ("QUORATE_IDENTITY", "absent.txt", "there is no age identity in absent.txt"),
+    ] {
+        workspace.set_env(name, value);
+        refused(workspace, &source, words);
+        workspace.set_env("QUORATE_IDENTITY", "");
+        set_credentials(workspace);
+    }
+    let whole = server.request(&[], &format!("backups/etcd/prod/{newest}")).unwrap();
+    let mut flipped = whole.clone();
+    flipped[whole.len() - 100] ^= 1;
+    for damaged in [&flipped[..], &whole[..whole.len() - 100]] {
+        server.put(newest, damaged);
+        refused(workspace, &source, "is truncated or has been modified");
+    }
+    server.put(newest, &whole);
+    workspace.shell("mount -t tmpfs -o size=16k none .quorate");
+    let full = [&*source, "latest"].map(|source| workspace.run(&[RESTORE[0], RESTORE[1], source]));
+    workspace.shell("umount .quorate");
+    full.into_iter().for_each(|run| assert_prints(&run.expect_exit(3), "No space left on device"));
+}
+
+/// Restores onto new hosts, from a new machine with only the configuration, state and identity.
+fn check_disaster_recovery(old: &Workspace, server: &Server, newest: &str) {
+    lab::reset();
+    let mut workspace = Workspace::new();
+    let from = old.path().display();
+    workspace.shell(&format!(
+        "rm -r .quorate; cp {from}/work/*.hcl {from}/work/quorate.state.json .
+         cp {from}/home/.config/quorate/identity.txt ../home/.config/quorate"
+    ));
+    set_credentials(&mut workspace);
+    // The status is that of the warning that the new hosts have no snapshot timer.
+    assert_prints(&workspace.run(&["snapshot", "list"]).expect_exit(3), newest);
+
+    // The download stays until the interrupted restore has finished.
+    let stopped = workspace.run_until(&RESTORE, Some("Creating..."), |pid| signal("-INT", pid));
+    assert_prints(&stopped.expect_exit(4), &format!("Restore module.etcd from {PREFIX}{newest}"));
+    let [download] = &downloads(&workspace)[..] else { panic!("expected one download") };
+    workspace.shell(&format!("test $(stat -c %a {}) = 600", download.path().display()));
+    let before = server.names().len();
+    workspace.run(&RESTORE[..2]).expect_exit(0);
+    assert!(downloads(&workspace).is_empty());
+
+    let client = Client::new();
+    client.wait_until_healthy();
+    client.assert_one_cluster(&HOSTS.map(|host| host.2));
+    assert_eq!(String::from_iter(client.keys("key")), "key/saved");
+    workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
+    assert!(server.names().len() > before, "the new hosts upload snapshots");
+    assert!(!lab::succeeds_on("h1", "grep -rq AGE-SECRET-KEY-1 /etc /root /tmp /var/tmp /run"));
+    for (place, text) in old.everything().into_iter().chain(workspace.everything()) {
+        assert!(!text.contains(SECRET), "{place}");
+    }
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
+    if !lab::is_wanted("disaster recovery from a bucket", false) {
+        return;
+    }
+    lab::reset();
+    let (server, mut workspace) = (Server::start(), Workspace::new());
+    check_first_apply(&mut workspace, &server);
+    let newest = check_uploads(&server);
+    put("key/lost");
+    check_catalog(&workspace, &newest);
+    check_errors(&mut workspace, &server, &newest);
+    check_disaster_recovery(&workspace, &server, &newest);
+}
