@@ -29,6 +29,7 @@ use crate::etcd::spec::flags::{EtcdImage, EtcdMember, TlsFiles};
 use crate::etcd::spec::member::{self, Inputs};
 use crate::etcd::spec::settings_file::SettingsFormat;
 use crate::host::{files, unit};
+use crate::kube::release::DATA_DIR;
 use crate::kube::version::KubernetesVersion;
 use crate::rules::{no_account, no_path, no_path_in_unit, no_unit};
 use crate::transport::path::parent;
@@ -240,9 +241,13 @@ impl Runner for Systemd {
         let others = others.iter().flat_map(super::sandbox::other_directories);
         let create = |path| Step::on(host, Op::MakeMissingDir { path, owner: owner.clone() });
         let others: Vec<Step> = others.map(create).collect();
-        let group = owner.clone();
-        let data = Step::on(host, Op::MakeDir { path, mode: 0o700, owner, group });
-        Ok([vec![data], others].concat())
+        // If the user already exists, Debian's package leaves its home to root, with mode 0700.
+        let is_packaged = owner == "etcd" && binary(object).as_deref() == Some("/usr/bin/etcd");
+        let home = (is_packaged && parent(&path) == DATA_DIR).then(|| DATA_DIR.to_owned());
+        let private =
+            |path| Op::MakeDir { path, mode: 0o700, owner: owner.clone(), group: owner.clone() };
+        let own = home.into_iter().chain([path]).map(|path| Step::on(host, private(path)));
+        Ok(own.chain(others).collect())
     }
 
     fn binaries(&self, object: &Value, _host: &Host) -> Result<Binaries, Refusal> {
