@@ -110,6 +110,13 @@ pub enum Query {
     /// The address from which the SSH connection reaches the host, which is a bastion's if there is
     /// one. [`Reply::Value`] with the address as text, or `Absent` without SSH.
     SshClient,
+    /// The local address that the host's connections to a destination leave from. [`Reply::Value`]
+    /// with that address, or with empty text if the name does not resolve. `Absent` if the host
+    /// cannot tell.
+    SourceAddress {
+        /// An IP address or a DNS name.
+        to: String,
+    },
     /// A user and the group of the same name. [`Reply::Value`] with the name if both exist, or
     /// `Absent`.
     User {

@@ -1,5 +1,5 @@
 data "host" "member" {
-  for_each = { for name, address in merge(var.control_planes, var.members) : name => address if !contains(keys(var.hosts), name) }
+  for_each = { for name, address in merge(var.control_planes, local.addresses) : name => address if !contains(keys(var.hosts), name) }
 
   name      = each.key
   transport = var.transport
@@ -65,14 +65,14 @@ resource "host_file" "ca" {
 }
 
 resource "pki_certificate" "server" {
-  for_each = var.members
+  for_each = local.addresses
 
   host                 = local.hosts[each.key]
   ca                   = local.ca
   profile              = "server"
   name                 = each.key
   address              = each.value
-  sans                 = concat(var.sans, lookup(var.member_sans, each.key, []))
+  sans                 = concat(var.sans, local.member_sans[each.key])
   kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours
@@ -82,14 +82,14 @@ resource "pki_certificate" "server" {
 }
 
 resource "pki_certificate" "peer" {
-  for_each = var.members
+  for_each = local.addresses
 
   host                 = local.hosts[each.key]
   ca                   = local.ca
   profile              = "peer"
   name                 = each.key
   address              = each.value
-  sans                 = distinct(concat(var.sans, lookup(var.member_sans, each.key, []), local.peer_names))
+  sans                 = distinct(concat(var.sans, local.member_sans[each.key], local.peer_names))
   kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours
@@ -128,12 +128,16 @@ resource "pki_certificate" "apiserver_etcd_client" {
 
 # Unused by Quorate: describes the member to kubeadm, which supports only one etcd per host.
 resource "kubeadm_config" "member" {
-  for_each = { for name, address in var.members : name => address if var.name == "etcd" && !contains(var.keep_existing_config, name) }
+  for_each = { for name, member in local.members : name => member if var.name == "etcd" && !contains(var.keep_existing_config, name) }
 
   host               = local.hosts[each.key]
   name               = each.key
-  address            = each.value
-  cluster            = var.members
+  address            = each.value.address
+  peer_address       = each.value.peer_address
+  dns_name           = each.value.dns_name
+  peer_dns_name      = each.value.peer_dns_name
+  learner            = each.value.learner
+  cluster            = local.voters
   kubernetes_version = var.kubernetes_version
   image              = local.image
   key_algorithm      = var.key_algorithm == "RSA-2048" ? null : var.key_algorithm
@@ -147,17 +151,22 @@ resource "kubeadm_config" "member" {
   extra_args         = merge(var.extra_args, lookup(var.member_extra_args, each.key, {}), local.peer_flags)
   extra_envs         = var.extra_envs
   override_flags     = var.override_flags
-  server_sans        = concat(var.sans, lookup(var.member_sans, each.key, []))
-  peer_sans          = distinct(concat(var.sans, lookup(var.member_sans, each.key, []), local.peer_names))
+  server_sans        = concat(var.sans, local.member_sans[each.key])
+  peer_sans          = distinct(concat(var.sans, local.member_sans[each.key], local.peer_names))
 }
 
 resource "etcd_static_pod" "member" {
-  for_each = var.members
+  for_each = local.members
 
   host                 = local.hosts[each.key]
   name                 = each.key
-  address              = each.value
-  cluster              = var.members
+  address              = each.value.address
+  peer_address         = each.value.peer_address
+  dns_name             = each.value.dns_name
+  peer_dns_name        = each.value.peer_dns_name
+  learner              = each.value.learner
+  cluster              = local.voters
+  peer_sans            = concat(var.sans, local.member_sans[each.key])
   kubernetes_version   = var.kubernetes_version
   image                = local.image
   certificates_dir     = local.certificates_dir
@@ -187,7 +196,7 @@ resource "etcd_static_pod" "member" {
 }
 
 resource "etcd_cluster" "this" {
-  members   = etcd_static_pod.member
+  members   = { for name, member in etcd_static_pod.member : name => member if member.learner != true }
   ca_file   = local.ca_file
   cert_file = "${local.certificates_dir}/etcd/healthcheck-client.crt"
   key_file  = "${local.certificates_dir}/etcd/healthcheck-client.key"
@@ -202,7 +211,7 @@ resource "kubeadm_external_etcd" "this" {
 
   control_planes          = { for name, address in var.control_planes : name => { host = local.hosts[name], address = address } }
   endpoints               = etcd_cluster.this.endpoints
-  stacked                 = keys(var.control_planes) == keys(var.members)
+  stacked                 = toset(keys(var.control_planes)) == toset(keys(var.members))
   ca_file                 = local.ca_file
   cert_file               = "${local.client_file}.crt"
   key_file                = "${local.client_file}.key"
@@ -214,7 +223,7 @@ resource "kubeadm_external_etcd" "this" {
 
 module "snapshots" {
   source   = "builtin:etcd-snapshots"
-  for_each = { for name, address in var.members : name => merge(var.snapshots, local.snapshots) if var.snapshots != null }
+  for_each = { for name, address in local.voters : name => merge(var.snapshots, local.snapshots) if var.snapshots != null }
 
   host       = local.hosts[each.key]
   name       = var.name

@@ -1,6 +1,6 @@
 output "endpoints" {
   value       = etcd_cluster.this.endpoints
-  description = "The client URLs of all members."
+  description = "The client URLs of all voting members."
 }
 
 output "endpoints_csv" {

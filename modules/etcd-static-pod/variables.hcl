@@ -1,14 +1,22 @@
 variable "members" {
-  type        = map(string)
-  description = "The etcd members, as a map from name to IP address."
+  type        = any
+  description = "The etcd members, as a map from name to IP address. Instead of the address, an entry can be an object with `address` and any of `peer_address` (on a separate peer network), `dns_name` and `peer_dns_name` (advertised instead of the addresses), and `learner = true` (a permanent learner)."
 
   validation {
-    condition     = length(var.members) > 0
-    error_message = "A cluster needs at least one member."
+    condition     = try(length(keys(var.members)), 0) > 0
+    error_message = "A cluster needs at least one member, in a map such as { infra0 = \"10.0.0.6\" }."
   }
   validation {
-    condition     = alltrue([for address in values(var.members) : can(cidrhost("${address}/32", 0)) || can(cidrhost("${address}/128", 0))])
-    error_message = "Each member address must be an IP address, such as 10.0.0.6. etcd cannot listen on a hostname."
+    condition     = alltrue([for member in var.members : can(cidrhost("${try(member.address, member)}/32", 0)) || can(cidrhost("${try(member.address, member)}/128", 0))])
+    error_message = "Each member address must be an IP address, such as 10.0.0.6. etcd cannot listen on a hostname. To advertise one, write { address = \"10.0.0.6\", dns_name = \"etcd0.example.com\" }."
+  }
+  validation {
+    condition     = alltrue([for member in var.members : length(setsubtract(try(keys(member), []), ["address", "peer_address", "dns_name", "peer_dns_name", "learner"])) == 0 && contains([true, false], try(coalesce(member.learner), false))])
+    error_message = "A member can have only the attributes address, peer_address, dns_name, peer_dns_name and learner, which is true or false."
+  }
+  validation {
+    condition     = length(distinct([for member in var.members : try(member.address, member)])) == length(var.members) || !anytrue([for member in var.members : can(member.address)])
+    error_message = "Each member needs its own address."
   }
 }
 
@@ -18,8 +26,12 @@ variable "control_planes" {
   description = "The control plane nodes of a kubeadm cluster that was set up with stacked etcd, as a map from host name to API server address. The API servers are kept pointed at the members, even if the members move to other hosts."
 
   validation {
-    condition     = alltrue([for name, address in var.control_planes : lookup(var.members, name, address) == address])
+    condition     = alltrue([for name, address in var.control_planes : try(var.members[name].address, var.members[name], address) == address])
     error_message = "A control plane node and a member with the same name are the same host, so they must have the same address."
+  }
+  validation {
+    condition     = !anytrue([for name in keys(var.control_planes) : try(var.members[name].learner, false) == true])
+    error_message = "A control plane node cannot run a learner, because kubeadm expects the member on each node to serve clients."
   }
   validation {
     condition     = length(var.control_planes) == 0 || (var.name == "etcd" && coalesce(var.client_port, 2379) == 2379)

@@ -1,10 +1,10 @@
 locals {
   filtered = { for name, address in var.members : name => address if var.clients != null }
-  peers    = concat(["127.0.0.1", "::1"], values(var.members))
+  peers    = concat(["127.0.0.1", "::1"], values(local.addresses), compact([for member in local.members : member.peer_address]))
   sources  = { client = distinct(concat(local.peers, var.clients == null ? [] : var.clients)), peer = local.peers }
 
-  # The default ports, and any others that the listen-*-urls flags open.
-  ports = { for kind, default in { client = "2379", peer = "2380" } : kind => join(", ", distinct(flatten([default, [
+  # The members' ports, and any others that the listen-*-urls flags open.
+  ports = { for kind, default in { client = tostring(coalesce(var.client_port, 2379)), peer = tostring(coalesce(var.peer_port, 2380)) } : kind => join(", ", distinct(flatten([default, [
     for args in concat([var.extra_args], values(var.member_extra_args)) : [for flag, urls in args : regexall(":([0-9]+)(?:,|$)", urls) if startswith(flag, "listen-${kind}-")]
   ]]))) }
 }

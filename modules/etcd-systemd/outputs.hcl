@@ -1,6 +1,6 @@
 output "endpoints" {
   value       = etcd_cluster.this.endpoints
-  description = "The client URLs of all members."
+  description = "The client URLs of all voting members."
 }
 
 output "endpoints_csv" {
@@ -41,7 +41,7 @@ output "apiserver_flags" {
 output "prometheus_scrape_config" {
   value = yamlencode({
     job_name       = "etcd"
-    static_configs = [{ targets = flatten([for url in var.metrics_urls : [for address in values(var.members) : replace(trimprefix(url, "http://"), "0.0.0.0", address)]]) }]
+    static_configs = [{ targets = flatten([for url in var.metrics_urls : [for address in values(local.addresses) : replace(trimprefix(url, "http://"), "0.0.0.0", address)]]) }]
   })
   description = "A Prometheus scrape_configs entry. Requires a URL such as http://0.0.0.0:2381 in metrics_urls."
 }

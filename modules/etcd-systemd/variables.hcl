@@ -1,14 +1,22 @@
 variable "members" {
-  type        = map(string)
-  description = "The etcd members, as a map from name to IP address."
+  type        = any
+  description = "The etcd members, as a map from name to IP address. Instead of the address, an entry can be an object with `address` and any of `peer_address` (on a separate peer network), `dns_name` and `peer_dns_name` (advertised instead of the addresses), and `learner = true` (a permanent learner)."
 
   validation {
-    condition     = length(var.members) > 0
-    error_message = "A cluster needs at least one member."
+    condition     = try(length(keys(var.members)), 0) > 0
+    error_message = "A cluster needs at least one member, in a map such as { infra0 = \"10.0.0.6\" }."
   }
   validation {
-    condition     = alltrue([for address in values(var.members) : can(cidrhost("${address}/32", 0)) || can(cidrhost("${address}/128", 0))])
-    error_message = "Each member address must be an IP address, such as 10.0.0.6. etcd cannot listen on a hostname."
+    condition     = alltrue([for member in var.members : can(cidrhost("${try(member.address, member)}/32", 0)) || can(cidrhost("${try(member.address, member)}/128", 0))])
+    error_message = "Each member address must be an IP address, such as 10.0.0.6. etcd cannot listen on a hostname. To advertise one, write { address = \"10.0.0.6\", dns_name = \"etcd0.example.com\" }."
+  }
+  validation {
+    condition     = alltrue([for member in var.members : length(setsubtract(try(keys(member), []), ["address", "peer_address", "dns_name", "peer_dns_name", "learner"])) == 0 && contains([true, false], try(coalesce(member.learner), false))])
+    error_message = "A member can have only the attributes address, peer_address, dns_name, peer_dns_name and learner, which is true or false."
+  }
+  validation {
+    condition     = length(distinct([for member in var.members : try(member.address, member)])) == length(var.members) || !anytrue([for member in var.members : can(member.address)])
+    error_message = "Each member needs its own address."
   }
 }
 
@@ -311,6 +319,24 @@ variable "keep_data" {
   type        = bool
   default     = false
   description = "If true, a removed member's data directory is left in place. Otherwise it is renamed, and destroy deletes it."
+}
+
+variable "client_port" {
+  type        = number
+  default     = null
+  description = "The client port. Defaults to 2379. It cannot change once the members run."
+}
+
+variable "peer_port" {
+  type        = number
+  default     = null
+  description = "The peer port. Defaults to 2380. It cannot change once the members run."
+}
+
+variable "metrics_port" {
+  type        = number
+  default     = null
+  description = "The port for metrics and health checks, on the loopback address. Defaults to 2381."
 }
 
 variable "listen_on_loopback" {

@@ -20,12 +20,13 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
     BTreeMap::from([
         module!("control-plane", "main.hcl", "outputs.hcl", "variables.hcl"),
         module!("etcd-snapshots", "main.hcl", "s3.hcl", "variables.hcl"),
-        module!("etcd-static-pod", "main.hcl", "outputs.hcl", "variables.hcl"),
+        module!("etcd-static-pod", "main.hcl", "members.hcl", "outputs.hcl", "variables.hcl"),
         module!("host-preparation", "main.hcl", "variables.hcl"),
         module!(
             "etcd-systemd",
             "firewall.hcl",
             "main.hcl",
+            "members.hcl",
             "outputs.hcl",
             "release.hcl",
             "variables.hcl"

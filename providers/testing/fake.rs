@@ -129,6 +129,8 @@ pub struct World {
     pub fails_to_boot: bool,
     /// The address that SSH connections come from.
     pub ssh_client: Option<String>,
+    /// By destination, the address that connections leave from.
+    pub source_addresses: BTreeMap<String, String>,
     /// The system users that were created.
     pub users: BTreeSet<String>,
     /// Images that the host does not have and cannot pull.
@@ -248,6 +250,10 @@ impl Fake {
             Query::PackageCandidate { .. } => Ok(Reply::Absent),
             Query::PackageHold { name } => {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
+            }
+            Query::SourceAddress { to } => {
+                let source = world.source_addresses.get(to);
+                Ok(source.map_or(Reply::Absent, |at| Reply::Value(at.as_str().into())))
             }
             Query::SshClient => {
                 Ok(world.ssh_client.as_deref().map_or(Reply::Absent, |at| Reply::Value(at.into())))

@@ -47,10 +47,7 @@ fn literal(value: &Value) -> String {
 }
 
 fn main(cluster: &RunningCluster, user: Option<&str>, inputs: &[(&'static str, Value)]) -> String {
-    let members = cluster
-        .members
-        .iter()
-        .map(|member| (&*member.name, Value::from(member.address.to_string())));
+    let members = cluster.members.iter().map(|member| (&*member.name, member.entry()));
     let members = Value::object(members);
     let names = Value::tuple(cluster.members.iter().map(|member| Value::from(&*member.name)));
     let inputs: String =

@@ -82,7 +82,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         }
     }
     let is_healthy = |cluster: &ClusterStatus| {
-        cluster.healthy() == cluster.members.len() && !cluster.has_expired(now)
+        cluster.members.iter().all(|member| member.is_healthy) && !cluster.has_expired(now)
     };
     let all_healthy = failed.is_empty() && found.iter().all(is_healthy);
     Ok(match args.detailed_exitcode && !findings.is_empty() {

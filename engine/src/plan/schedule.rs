@@ -73,6 +73,7 @@ pub fn schedule(
     scheduler.remove_displaced_first();
     scheduler.delete_dependents_first(&prior.state);
     scheduler.one_member_at_a_time();
+    scheduler.initial_members_first();
     scheduler.one_input_at_a_time();
     scheduler.remove_dependents_first(&prior.state);
     match scheduler.graph.order() {

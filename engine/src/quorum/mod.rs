@@ -75,7 +75,7 @@ impl Member {
 /// What a change does to a member of a running cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MemberChangeKind {
-    /// The member is added as a learner and then promoted.
+    /// The member is added as a learner, and then promoted unless it is a permanent learner.
     Join,
     /// The member is restarted, or started if it is down.
     Restart,
@@ -95,12 +95,16 @@ pub struct MemberChange {
     /// True if the change may help the members to connect to each other, or stops no process. Only
     /// such a restart of a running member is allowed without quorum.
     pub is_recovery: bool,
+    /// True if a joining member stays a learner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_learner: bool,
 }
 
 impl MemberChange {
     /// Returns a change that requires quorum.
     pub fn new(kind: MemberChangeKind, member: &str, peer_url: &str) -> MemberChange {
-        MemberChange { kind, member: member.into(), peer_url: peer_url.into(), is_recovery: false }
+        let (member, peer_url) = (member.into(), peer_url.into());
+        MemberChange { kind, member, peer_url, is_recovery: false, is_learner: false }
     }
 }
 
@@ -375,7 +379,7 @@ impl Cluster {
         after.members.push(Member {
             name: change.member.clone(),
             peer_url: change.peer_url.clone(),
-            is_voter: true,
+            is_voter: known.is_voter || change.kind == MemberChangeKind::Join && !change.is_learner,
             is_responding: true,
             healthy: true,
             // Leadership is transferred to another voter, if any, before a member stops.

@@ -241,7 +241,7 @@ pub enum ClusterCondition {
     Bootstrapping(Vec<Text>),
     /// The hosts of these members are unreachable, and no other host has member data.
     Unknown(Vec<Text>),
-    /// These members have data, and no member responds.
+    /// These members have data, and no voting member responds.
     Down(Vec<Text>),
     /// The cluster is running, but member list queries fail. The fields describe one such failure.
     QueryFailed {
@@ -341,7 +341,9 @@ impl ClusterCondition {
             matching.map(|report| report.identity.name.clone()).collect()
         };
         let down = names_with(|probe| {
-            matches!(probe, Some(ProbeResult::Down | ProbeResult::Unmounted(_)))
+            // Only a learner responds without a member list.
+            use ProbeResult::{Down, Responding, Unmounted};
+            matches!(probe, Some(Down | Unmounted(_) | Responding(_)))
         });
         let unreached = names_with(Option::is_none);
         let waiting = names_with(|probe| *probe == Some(ProbeResult::WaitingForPeers));
@@ -425,7 +427,8 @@ fn from_views(
     reports: &[MemberReport],
     views: &[(&MemberReport, &MemberView)],
 ) -> Option<ClusterCondition> {
-    let (_, view) = views.iter().find(|(_, view)| view.is_up_to_date()).or(views.first())?;
+    let lists = views.iter().map(|(_, view)| *view).filter(|view| !view.members.is_empty());
+    let view = lists.min_by_key(|view| !view.is_up_to_date())?;
     let entries: Vec<ListEntry<'_>> = view.members.iter().map(Into::into).collect();
     let owners = match_members(reports.iter().map(|of| &of.identity), &view.cluster_id, &entries);
     let members = view.members.iter().zip(&owners).map(|(listed, owner)| {

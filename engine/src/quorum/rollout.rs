@@ -70,6 +70,8 @@ enum Rank {
     /// etcd allows one learner at a time, so a learner is promoted before another member joins.
     Promote,
     Join,
+    /// A permanent learner joins after the voters, because it keeps that place.
+    JoinAsLearner,
     Follower,
     /// The leader changes last, so that leadership is transferred only once.
     Leader,
@@ -190,8 +192,9 @@ fn rank(
     change: &MemberChange,
     is_replaced: bool,
 ) -> Rank {
-    // A learner that is being replaced serves no purpose and blocks all other joins.
-    let healthy = known.is_some_and(|member| member.healthy && (member.is_voter || !is_replaced));
+    // A learner that leaves or is being replaced serves no purpose and blocks all other joins.
+    let leaves = is_replaced || change.kind == MemberChangeKind::Leave;
+    let healthy = known.is_some_and(|member| member.healthy && (member.is_voter || !leaves));
     let is_responding = known.is_some_and(|member| member.is_responding);
     let changes_url = known.is_some_and(|member| member.peer_url != change.peer_url);
     let is_leader = known.is_some_and(|member| member.is_leader);
@@ -210,6 +213,7 @@ fn rank(
         MemberChangeKind::Restart if !healthy && is_responding => Rank::Follower,
         MemberChangeKind::Restart if !healthy => Rank::StartDown,
         MemberChangeKind::Join if is_learner && !is_replaced => Rank::Promote,
+        MemberChangeKind::Join if change.is_learner => Rank::JoinAsLearner,
         MemberChangeKind::Join if !healthy || !is_replaced => Rank::Join,
         MemberChangeKind::Leave if !is_replaced && is_leader => Rank::LeaderLeaves,
         MemberChangeKind::Leave if !is_replaced => Rank::Leave,

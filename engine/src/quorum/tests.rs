@@ -348,3 +348,11 @@ fn objects_match_by_id_then_name_then_peer_url() {
         assert_eq!(match_members(&objects, cluster, &entries), expected, "{case}");
     }
 }
+
+#[test]
+fn a_learner_becomes_a_voter_only_by_promotion() {
+    let voters = |before: &str, change| cluster(before).after(&change).unwrap().voters();
+    assert_eq!(voters("a* b c d?", step(Restart, "d")), 3);
+    assert_eq!(voters("a* b c", MemberChange { is_learner: true, ..step(Join, "d") }), 3);
+    assert_eq!(voters("a* b c d?", step(Join, "d")), 4);
+}

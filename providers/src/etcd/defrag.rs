@@ -21,7 +21,9 @@ pub async fn steps(
     cluster: &ClusterStatus,
     threshold: u8,
 ) -> Result<Vec<Step>, Box<Diagnostic>> {
-    if let Some(why) = cluster.members.iter().find_map(not_ready_reason) {
+    let is_unhealthy = |of: &&MemberStatus| !of.is_healthy || of.alarms.contains(&Alarm::Corrupt);
+    if let Some(MemberStatus { name, .. }) = cluster.members.iter().find(is_unhealthy) {
+        let why = format!("{name} is not healthy");
         return Err(refused(&why, "Fix that first. Run `quorate status` to check all members."));
     }
     let quota = cluster.members.iter().filter_map(|member| member.quota).min().unwrap_or(u64::MAX);
@@ -36,13 +38,13 @@ pub async fn steps(
 /// etcd's default `--quota-backend-bytes`.
 const DEFAULT_QUOTA: u64 = 2 << 30;
 
-/// Returns the members that are worth defragmenting.
+/// Returns the members that are worth defragmenting. A learner rejects the request.
 fn due(cluster: &ClusterStatus, threshold: u8) -> impl Iterator<Item = &MemberStatus> {
     let is_full = cluster.alarms().contains(&Alarm::NoSpace);
     cluster.members.iter().filter(move |member| {
         let unused = member.db_size.saturating_sub(member.db_size_in_use);
         let percent = unused.saturating_mul(100) / member.quota.unwrap_or(DEFAULT_QUOTA).max(1);
-        is_full || percent >= threshold.into()
+        member.votes && (is_full || percent >= threshold.into())
     })
 }
 
@@ -94,15 +96,6 @@ fn endpoints(vantage: &MemberHost, cluster: &ClusterStatus) -> Option<Endpoints>
     })
 }
 
-fn not_ready_reason(member: &MemberStatus) -> Option<String> {
-    let MemberStatus { name, .. } = member;
-    if !member.is_healthy || member.alarms.contains(&Alarm::Corrupt) {
-        Some(format!("{name} is not healthy"))
-    } else {
-        (!member.votes).then(|| format!("{name} is still catching up"))
-    }
-}
-
 fn refused(why: &str, help: &str) -> Box<Diagnostic> {
     let detail = format!("Cannot defragment the cluster: {why}.");
     Box::new(Diagnostic::external("Nothing was defragmented", detail).help(help))
@@ -131,6 +124,7 @@ mod tests {
         let member = |name: &str, db_size_in_use| MemberStatus {
             name: name.to_owned(),
             is_leader: name == "a",
+            votes: true,
             db_size: 500,
             db_size_in_use,
             quota: Some(1000),
@@ -158,7 +152,7 @@ mod tests {
         assert!(matches!(next, Next::Finish { endpoint, .. } if endpoint == "https://b:2379"));
         assert!(matches!(defragment("mb", &members, &both[..1]), Next::NotYet(_)));
         let learns = [listed("a", false), listed("b", true)];
-        assert!(matches!(defragment("ma", &learns, &both), Next::NotYet(_)));
+        assert!(matches!(defragment("ma", &learns, &both), Next::Finish { .. }));
         let leaderless = [status(1), Status { leader: None, ..status(1) }];
         assert!(matches!(defragment("ma", &members, &leaderless), Next::NotYet(_)));
     }

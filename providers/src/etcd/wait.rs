@@ -39,6 +39,8 @@ enum Condition {
     NoLeader { member: String },
     /// The file system that is configured for a directory is mounted.
     Mounted { path: String },
+    /// Every voting member of a new or restored cluster has a leader.
+    Formed,
     /// The member has written the first entries of its log.
     LogWritten,
     /// The member runs with `--initial-cluster-state=existing`, so it cannot bootstrap again.
@@ -90,6 +92,7 @@ impl fmt::Display for Condition {
                 write!(f, "{member} is confirmed to have no leader")
             }
             Condition::Mounted { path } => write!(f, "the file system of {path} is mounted"),
+            Condition::Formed => f.write_str("all voting members have a leader"),
             Condition::LogWritten => f.write_str("etcd has written its log"),
             Condition::Guarded => f.write_str("etcd runs with --initial-cluster-state=existing"),
             Condition::Accepted { member } => write!(f, "{member} accepts new connections"),
@@ -266,6 +269,11 @@ pub(super) fn until_log_written(host: &Host, path: String, log: Query) -> Step {
     Condition::LogWritten.step(host, asks.into(), FIRST_START_TIMEOUT)
 }
 
+/// Waits until the voters have formed their cluster. `asks` queries the status of each.
+pub(super) fn until_formed(host: &Host, asks: Vec<Ask>) -> Step {
+    Condition::Formed.step(host, asks, FIRST_START_TIMEOUT)
+}
+
 /// Waits until the kubelet has restarted an initial member with `--initial-cluster-state=existing`.
 pub(super) fn until_guarded(host: &Host, process: Query, log: Query) -> Step {
     let asks = [process, log].map(|query| Ask { host: host.clone(), query });
@@ -312,6 +320,10 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
             }
             _ => Ok(()),
         },
+        Ok(Condition::Formed) => replies.iter().try_for_each(|reply| {
+            let status = api::status(Some(reply)).map_err(|why| format!("a member {why}"))?;
+            status.leader.map(drop).ok_or_else(|| "a member has no leader".to_owned())
+        }),
         Ok(Condition::LogWritten) if replies.first() == Some(&Reply::Done) => Ok(()),
         Ok(Condition::LogWritten) => Err("etcd has not started".to_owned()),
         Ok(Condition::Accepted { .. }) => {

@@ -219,7 +219,7 @@ async fn an_image_is_on_all_hosts_before_the_first_member_restarts() {
     assert_eq!(simulation.started(), started);
 }
 
-/// A permanently lost member must be removed first, and a learner must be promoted first.
+/// A permanently lost member must be removed first, and so must a second learner.
 #[tokio::test(start_paused = true)]
 async fn adopting_degraded_cluster_is_refused_with_next_step() {
     let help = async |bench: &Bench| {
@@ -232,8 +232,10 @@ async fn adopting_degraded_cluster_is_refused_with_next_step() {
     let advice = help(&bench).await;
     assert!(advice.contains("etcdctl member remove"), "{advice}");
     let (bench, _, simulation) = running(3).await;
-    simulation.add_by_hand("https://10.0.0.9:2380", true);
-    simulation.start_by_hand("https://10.0.0.9:2380", "infra3");
+    for (name, address) in &ALL[3..] {
+        simulation.add_by_hand(&format!("https://{address}:2380"), true);
+        simulation.start_by_hand(&format!("https://{address}:2380"), name);
+    }
     let advice = help(&bench).await;
     assert!(advice.contains("etcdctl member promote"), "{advice}");
 }

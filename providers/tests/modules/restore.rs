@@ -121,7 +121,7 @@ async fn unfinished_restore_is_not_replaced_by_empty_cluster() {
     assert_eq!(simulation.voters(), NAMES[..1]);
 }
 
-async fn restore(bench: &Bench, hcl: &str, done: BTreeMap<Text, Text>) -> Outcome {
+pub(crate) async fn restore(bench: &Bench, hcl: &str, done: BTreeMap<Text, Text>) -> Outcome {
     let (_, outcome) = bench.attempt(hcl, options(done), true).await.unwrap();
     outcome.unwrap()
 }

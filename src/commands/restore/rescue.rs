@@ -54,12 +54,13 @@ fn survivors<'c>(
     before: &ObservedCluster,
 ) -> Result<Vec<&'c Survivor>, Stop> {
     let has_data = |host: &Host| before.members.iter().any(|m| m.has_data && m.host == *host);
-    let members = cluster.members.iter().filter(|member| has_data(&member.host));
+    // `--force-new-cluster` cannot make a learner the only voter (etcd issue 13213).
+    let members = cluster.members.iter().filter(|of| !of.is_learner && has_data(&of.host));
     let survivors = members.map(|member| member.survivor.as_ref());
     let survivors: Result<Vec<&Survivor>, _> = survivors.collect();
     let survivors = survivors.map_err(|refusal| refusal.diagnostic.clone())?;
     if survivors.is_empty() {
-        let detail = "None of the reachable hosts has member data.";
+        let detail = "None of the reachable hosts has the data of a voting member.";
         let help = "Bring a host with member data back online. If all are lost, restore from a \
                     snapshot: quorate restore FILE";
         return Err(Diagnostic::error("No surviving data", detail).help(help).into());

@@ -3,7 +3,7 @@
 use super::{Job, Scheduler};
 use crate::diag::Diagnostic;
 use crate::graph::Cycle;
-use crate::quorum::{ChangePhase, ChangeRef, Stage};
+use crate::quorum::{ChangePhase, ChangeRef, MemberChange, MemberChangeKind, Stage};
 
 impl Scheduler<'_> {
     /// Makes the members of a running cluster change one at a time, in rollout order. A failure
@@ -22,6 +22,21 @@ impl Scheduler<'_> {
                 let ((earlier, first), (later, second)) = (pair[0], pair[1]);
                 self.member_order.push((second, first));
                 self.graph.add_dependency(later, earlier);
+            }
+        }
+    }
+
+    /// Makes a member that joins a new or restored cluster wait for the members that form it.
+    pub(super) fn initial_members_first(&mut self) {
+        let is_join = |change: &MemberChange| change.kind == MemberChangeKind::Join;
+        for cluster in self.planning.clusters.iter().filter(|cluster| cluster.running().is_none()) {
+            let objects = self.planning.plan.objects.iter().zip(&self.objects);
+            let (joining, initial): (Vec<_>, Vec<_>) = objects
+                .filter(|(of, _)| of.change.after().is_some())
+                .filter(|(of, _)| cluster.members.contains_key(&of.addr))
+                .partition(|(of, _)| of.change.member_changes().iter().any(is_join));
+            for (_, later) in joining {
+                initial.iter().for_each(|(_, job)| self.graph.add_dependency(*later, **job));
             }
         }
     }

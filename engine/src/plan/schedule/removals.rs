@@ -57,7 +57,7 @@ impl Scheduler<'_> {
         if self.is_removed(index) {
             let mut early = self.planning.removed_before.iter();
             let is_early = early.any(|(displaced, _)| *displaced == index);
-            let waits = !is_early && !self.is_leaving_while_down(index);
+            let waits = !is_early && !self.is_leaving_without_clients(index);
             return waits.then(|| self.objects[index]);
         }
         // A member's removal must not wait for dependents: the next member waits for the removal.
@@ -65,15 +65,16 @@ impl Scheduler<'_> {
         self.removals.get(&index).copied().filter(|_| can_wait)
     }
 
-    /// Returns true if an object is a member that is down and being removed. Such a member has no
-    /// clients, and leaves before other members join.
-    fn is_leaving_while_down(&self, index: usize) -> bool {
+    /// Returns true if an object is a member that is being removed, and is down or a learner. Such
+    /// a member has no clients, and leaves before other members join.
+    fn is_leaving_without_clients(&self, index: usize) -> bool {
         self.planning.plan.rollouts.iter().any(|rollout| {
             // An object may first remove other members, so its last stage is its own change.
             let own = rollout.stages.iter().rfind(|stage| stage.owner.object == index);
-            let is_down = |name: &str| rollout.before.find(name).is_some_and(|m| !m.healthy);
+            let is_unused =
+                |name: &str| rollout.before.find(name).is_some_and(|m| !m.healthy || !m.is_voter);
             own.is_some_and(|s| {
-                s.change.kind == MemberChangeKind::Leave && is_down(&s.change.member)
+                s.change.kind == MemberChangeKind::Leave && is_unused(&s.change.member)
             })
         })
     }

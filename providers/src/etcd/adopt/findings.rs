@@ -210,6 +210,9 @@ pub(super) mod tests {
         RunningMember {
             name: "etcd1".to_owned(),
             address: "10.0.0.6".parse().unwrap(),
+            network: Default::default(),
+            ports: Default::default(),
+            is_learner: false,
             reached_at: "10.0.0.6".to_owned(),
             process: Process::read(arguments, "", "0::/system.slice/etcd.service").unwrap(),
             version: version.to_owned(),

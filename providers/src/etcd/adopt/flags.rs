@@ -7,8 +7,9 @@ use quorate_engine::value::Value;
 
 use super::RunningMember;
 use crate::etcd::plan::upgrade;
-use crate::etcd::spec::flags::{Arg, EtcdImage, EtcdMember, Peer, Ports};
+use crate::etcd::spec::flags::{Arg, EtcdImage, EtcdMember, Peer};
 use crate::etcd::spec::lint;
+use crate::etcd::spec::network::url;
 use crate::kube::version::KubernetesVersion;
 use crate::lint::Finding;
 
@@ -101,8 +102,11 @@ pub(super) fn lint_errors(member: &RunningMember) -> Vec<String> {
 fn default_member(member: &RunningMember, listens_on_loopback: bool) -> EtcdMember {
     let version = member.kubelet.filter(|_| member.is_pod()).unwrap_or(KubernetesVersion::OLDEST);
     let tag = member.version.clone();
-    let own = Peer::at(&member.name, member.address, Ports::default().peer);
+    let own =
+        Peer::new(&member.name, &url(&member.network.peer_host(member.address), member.ports.peer));
     EtcdMember {
+        network: member.network.clone(),
+        ports: member.ports,
         listens_on_loopback,
         image: EtcdImage { repository: String::new(), tag },
         ..EtcdMember::initial(version, &member.name, member.address, &[own])

@@ -7,6 +7,7 @@ use quorate_engine::value::Value;
 use super::flags;
 use super::member::{API_SERVER, PACKAGES, RunningMember};
 use super::{Runner, RunningCluster, UNIT};
+use crate::etcd::spec::flags::Ports;
 use crate::kube::kubelet::DROP_IN_PATH;
 use crate::kube::pod::is_stacked;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
@@ -50,6 +51,11 @@ impl RunningCluster {
         if data_dir != DATA_DIR {
             inputs.push(("data_dir", data_dir.into()));
         }
+        let (ports, default) = (self.members.first().map(|first| first.ports), Ports::default());
+        let Ports { client, peer, .. } = ports.unwrap_or(default);
+        inputs
+            .extend((client != default.client).then(|| ("client_port", i64::from(client).into())));
+        inputs.extend((peer != default.peer).then(|| ("peer_port", i64::from(peer).into())));
         inputs.extend(self.san_inputs());
         // Static pods are not restricted by default. A restriction that the members already have is
         // among their flags.
@@ -230,7 +236,14 @@ impl RunningCluster {
 impl RunningMember {
     /// Returns the member's certified names, except those that the module adds by default.
     fn extra_sans(&self) -> impl Iterator<Item = String> {
-        let own = [self.name.to_lowercase(), self.address.to_string()];
+        let (address, network) = (self.address, &self.network);
+        let own = [
+            self.name.to_lowercase(),
+            address.to_string(),
+            network.peer_address.unwrap_or(address).to_string(),
+            network.client_host(address),
+            network.peer_host(address),
+        ];
         let is_default = move |name: &String| {
             own.contains(name) || ["localhost", "127.0.0.1", "::1"].contains(&name.as_str())
         };

@@ -7,9 +7,10 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Host, Look, Query, Reply, UnitReply, WantContent};
 
 use super::process::{Process, Supervisor};
-use super::{Probe, UNIT, ask, file, refused, text};
+use super::{Probe, UNIT, addresses, ask, file, text};
 use crate::attrs;
-use crate::etcd::spec::flags::host_of;
+use crate::etcd::spec::flags::{Ports, host_of};
+use crate::etcd::spec::network::{Network, port_of};
 use crate::kube::kubelet::DROP_IN_PATH;
 use crate::kube::pod::ParsedPod;
 use crate::kube::version::KubernetesVersion;
@@ -29,8 +30,11 @@ pub(super) const PACKAGES: [&str; 2] = ["etcd-server", "etcd-client"];
 pub struct RunningMember {
     /// The member name.
     pub name: String,
-    /// The IP address in the member's peer URL.
+    /// The IP address at which clients reach the member.
     pub address: IpAddr,
+    pub(super) network: Network,
+    pub(super) ports: Ports,
+    pub(super) is_learner: bool,
     /// The name or address used to connect to the host.
     pub reached_at: String,
     pub(super) process: Process,
@@ -52,10 +56,12 @@ impl RunningMember {
         look: &dyn Look,
         probe: Probe,
     ) -> Result<RunningMember, Box<Diagnostic>> {
+        let own = probe.list.members.iter().find(|of| of.id == probe.status.header.member_id);
+        let own = own.cloned().unwrap_or_default();
+        let (address, network) = addresses::of(look, &probe, &own).await?;
         let Probe { host, reached_at, process, status, list } = probe;
-        let own = list.members.iter().find(|member| member.id == status.header.member_id);
-        let (name, url) = own.map_or(("", ""), |own| (&*own.name, own.peer_url()));
-        let address = host_of(url).parse().map_err(|_| no_address(name, url))?;
+        let urls = [process.client_url().unwrap_or_default(), own.peer_url()];
+        let [client, peer] = urls.map(|url| port_of(url).unwrap_or_default());
         let packages = PACKAGES.map(|name| Query::Package { name: name.to_owned() });
         let first = [Query::Facts, Query::Unit { name: UNIT.to_owned() }].into_iter();
         let mut replies = ask(look, &host, first.chain(packages).collect()).await?.into_iter();
@@ -87,11 +93,14 @@ impl RunningMember {
         let existing = existing.filter(|(_, reply)| matches!(reply, Reply::File(_)));
         let files =
             existing.map(|((path, _), reply)| (path, text(Some(reply)).unwrap_or_default()));
-        let (files, name, version) = (files.collect(), name.to_owned(), status.version);
+        let (files, name, version) = (files.collect(), own.name, status.version);
         let sans = certified_names(look, &host, &process, &files).await?;
         Ok(Self {
             name,
             address,
+            network,
+            ports: Ports { client, peer, ..Ports::default() },
+            is_learner: own.is_learner,
             reached_at,
             process,
             version,
@@ -160,13 +169,4 @@ async fn certified_names(
         name.strip_prefix("DNS:").or_else(|| name.strip_prefix("IP:")).map(str::to_owned)
     };
     Ok(names.flatten().filter_map(host_name).collect())
-}
-
-pub(super) fn no_address(name: &str, url: &str) -> Box<Diagnostic> {
-    let detail =
-        format!("The peer URL of {name} is {url:?}, which does not contain an IP address.");
-    let help = "Quorate identifies members by IP address. Start the member with an IP address in \
-                --initial-advertise-peer-urls, then update its peer URL with `etcdctl member \
-                update`.";
-    refused("Member has no IP address", detail, help)
 }

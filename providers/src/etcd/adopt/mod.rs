@@ -3,6 +3,7 @@
 //! Membership comes from etcd's member list. Each member's flags come from its running process,
 //! because the files on its host may have changed since it started.
 
+mod addresses;
 mod findings;
 mod flags;
 mod generate_config;
@@ -12,18 +13,15 @@ pub(super) mod process;
 mod unsupported;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use quorate_engine::diag::{Diagnostic, Fault, NextStep};
 use quorate_engine::observe::join_all;
-use quorate_engine::payload::Payload;
 use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError};
 
 pub use self::generate_config::Imports;
 pub use self::member::RunningMember;
 use self::process::{Process, Supervisor};
 use super::api::{self, Call, ListedMember, MemberList, Rejection, Status};
-use super::spec::flags::host_of;
 use crate::advice::Advice;
 
 const NO_MEMBER: &str = "No etcd member found";
@@ -56,11 +54,12 @@ struct Probe {
     reached_at: String,
     process: Process,
     status: Status,
+    /// Empty for a learner, until it is copied from a voter.
     list: MemberList,
 }
 
 /// Discovers the cluster that has members on the `named` hosts. The remaining members' hosts are
-/// reached at their peer addresses.
+/// reached at the addresses or names that they advertise.
 ///
 /// # Errors
 /// Fails if a host is unreachable or the cluster cannot be adopted.
@@ -71,8 +70,8 @@ pub async fn discover(
 ) -> Result<RunningCluster, Box<Diagnostic>> {
     let probe_named = async |name: &String| probe_host(look, host_for(name), name.clone()).await;
     let mut probes = all(join_all(named.iter().map(probe_named)).await)?;
-    let Some(first) = probes.first() else { return Err(no_hosts()) };
-    let id = first.list.header.cluster_id.clone();
+    let first = probes.iter().find(|probe| !probe.list.members.is_empty()).ok_or_else(no_voter)?;
+    let (id, listed) = (first.list.header.cluster_id.clone(), first.list.members.clone());
     if let Some(unstarted) = first.list.members.iter().find(|member| member.name.is_empty()) {
         let detail =
             format!("{} was added to the cluster but has never started.", unstarted.peer_url());
@@ -80,24 +79,29 @@ pub async fn discover(
         let next = NextStep::RemoveMember { id: unstarted.id.clone() };
         return Err(Box::new(refused("Member has never started", detail, advice).next(next)));
     }
-    if let Some(listed_learner) = first.list.members.iter().find(|member| member.is_learner) {
+    if let Some(listed_learner) =
+        first.list.members.iter().filter(|member| member.is_learner).nth(1)
+    {
         return Err(learner(listed_learner.id.clone()));
     }
     let is_probed = |id: &String| probes.iter().any(|probe| probe.status.header.member_id == *id);
     let missing = first.list.members.iter().filter(|member| !is_probed(&member.id));
-    let missing = missing.map(|member| Ok((address_of(member)?, member.id.clone())));
+    let missing = missing.map(|member| Ok((addresses::ssh_address(member, first)?, member)));
     let missing = all(missing.collect())?;
-    let probe_listed = async |(address, id): &(String, String)| {
-        let result = probe_named(address).await;
-        result.map_err(|mut refusal| {
-            if refusal.fault == Fault::External || refusal.summary == NO_MEMBER {
-                refusal.help = Some(Advice::PossiblyLost(id.clone()).to_string());
-                refusal.next = Some(Payload::new(NextStep::RemoveMember { id: id.clone() }));
-            }
-            refusal
-        })
-    };
-    probes.extend(all(join_all(missing.iter().map(probe_listed)).await)?);
+    let probe_listed =
+        async |(address, member): &(String, &ListedMember)| match probe_named(address).await {
+            Err(refusal) => Err(not_found(look, first, member, refusal).await),
+            found => found,
+        };
+    let others = all(join_all(missing.iter().map(probe_listed)).await)?;
+    probes.extend(others);
+    for probe in &mut probes {
+        let own = listed.iter().find(|member| member.id == probe.status.header.member_id);
+        if let Some(own) = own.filter(|own| own.is_learner && probe.list.members.is_empty()) {
+            unsupported::check_member(&probe.process, own, &probe.reached_at)?;
+            probe.list.members.clone_from(&listed);
+        }
+    }
     if let Some(other) = probes.iter().find(|probe| probe.list.header.cluster_id != id) {
         let detail = format!(
             "{} and {} run members of different clusters.",
@@ -119,10 +123,34 @@ pub async fn discover(
     Ok(RunningCluster { runner, id, members })
 }
 
+/// Adds advice if a listed member's host was not found. The `first` host tells whether it runs.
+async fn not_found(
+    look: &dyn Look,
+    first: &Probe,
+    member: &ListedMember,
+    refusal: Box<Diagnostic>,
+) -> Box<Diagnostic> {
+    if refusal.fault != Fault::External && refusal.summary != NO_MEMBER {
+        return refusal;
+    }
+    let query = first.process.credentials().ask(&first.host, Call::Status, member.client_url());
+    let replies = look.ask(&first.host, vec![query.query]).await.unwrap_or_default();
+    let ListedMember { id, name, .. } = member;
+    if api::status(replies.first()).is_ok_and(|status| status.header.member_id == *id) {
+        let help = format!("{name} is running. Add the SSH address of its host to the command.");
+        return Box::new(refusal.help(help));
+    }
+    let advice = Advice::PossiblyLost(id.clone()).to_string();
+    Box::new(refusal.help(advice).next(NextStep::RemoveMember { id: id.clone() }))
+}
+
 /// Fails unless every host lists exactly the probed members, with the same names and URLs.
 fn check_member_lists(probes: &[Probe]) -> Result<(), Box<Diagnostic>> {
     let list = |probe: &Probe| {
-        let entry = |one: &ListedMember| format!("{} ({}, {})", one.name, one.id, one.peer_url());
+        let entry = |one: &ListedMember| {
+            let role = if one.is_learner { ", learner" } else { "" };
+            format!("{} ({}, {}{role})", one.name, one.id, one.peer_url())
+        };
         Vec::from_iter(BTreeSet::from_iter(probe.list.members.iter().map(entry))).join(", ")
     };
     let probed: BTreeSet<_> = probes.iter().map(|probe| &probe.status.header.member_id).collect();
@@ -158,19 +186,13 @@ fn unreachable_host(error: &WorldError) -> Box<Diagnostic> {
 }
 
 fn learner(id: String) -> Box<Diagnostic> {
-    let detail = format!("Member {id} is a learner that has not been promoted yet.");
+    let detail = format!("Member {id} is a second learner, and Quorate manages only one.");
     refused("Member is a learner", detail, Advice::UnknownLearner(id).to_string())
 }
 
-fn no_hosts() -> Box<Diagnostic> {
-    refused("No host", "No host was given.".to_owned(), "Specify a host that runs an etcd member.")
-}
-
-/// Returns a listed member's IP address. Rejects anything else, so that it never reaches ssh.
-fn address_of(member: &ListedMember) -> Result<String, Box<Diagnostic>> {
-    let url = member.peer_url();
-    let address = host_of(url).parse::<IpAddr>();
-    address.map(|at| at.to_string()).map_err(|_| member::no_address(&member.name, url))
+fn no_voter() -> Box<Diagnostic> {
+    let detail = "None of the hosts runs a voting member, and a learner has no member list.";
+    refused("No voting member", detail.to_owned(), "Specify a host that runs a voting member.")
 }
 
 /// Returns a query for a file and its content.
@@ -226,7 +248,8 @@ async fn probe_host(
         }
         // A learner reports its status but rejects member list requests.
         (Ok(status), _) if replies.get(1).and_then(Rejection::of) == Some(Rejection::Learner) => {
-            Err(learner(status.header.member_id))
+            let list = MemberList { header: status.header.clone(), members: Vec::new() };
+            Ok(Probe { host, reached_at, process, status, list })
         }
         (Err(why), _) | (_, Err(why)) => {
             let detail = format!("The member on {reached_at} {why}.");

@@ -49,7 +49,6 @@ pub(super) fn check_member(
 fn unsupported_reason(process: &Process, peer_url: &str) -> Option<String> {
     let flag = |name: &str| process.flag(name).unwrap_or_default();
     let differs = |a: &str, b: &str| flag(a) != flag(b);
-    let ports = (process.client_url().unwrap_or_default(), peer_url);
     let is_pod = process.supervisor == Supervisor::Kubelet;
     let has_separate_certificates =
         differs("cert-file", "peer-cert-file") || differs("key-file", "peer-key-file");
@@ -60,8 +59,6 @@ fn unsupported_reason(process: &Process, peer_url: &str) -> Option<String> {
     } else if differs("trusted-ca-file", "peer-trusted-ca-file") {
         "uses separate client and peer CAs: --trusted-ca-file and --peer-trusted-ca-file differ"
             .into()
-    } else if !ports.0.ends_with(":2379") || !ports.1.ends_with(":2380") {
-        format!("uses ports other than 2379 and 2380: {} and {}", ports.0, ports.1)
     } else if !flag("data-dir").starts_with('/') {
         "has no data directory on its host: --data-dir is missing, relative, or inside its \
          container"
@@ -93,7 +90,8 @@ pub(super) fn unsupported(reached_at: &str, why: &str) -> Box<Diagnostic> {
 /// The label and getter of a cluster-wide setting. All members must agree on its value.
 type Shared = (&'static str, fn(&RunningMember) -> Option<String>);
 
-const SHARED: [Shared; 7] = [
+const SHARED: [Shared; 8] = [
+    ("ports", |member| Some(format!("{} and {}", member.ports.client, member.ports.peer))),
     // Root prepares these paths for the service user, who can falsify the flags of its process.
     ("WAL, log or socket paths", |member| {
         let flags = member.process.flags.iter().filter(|_| !member.is_pod());
@@ -221,7 +219,6 @@ mod tests {
                 url,
                 "separate server and peer certificates: --cert-file",
             ),
-            ("--pre-vote", GROUP, "https://10.0.0.6:7001", "ports other than"),
             ("--data-dir=default.etcd", GROUP, url, "no data directory on its host"),
             (
                 "--trusted-ca-file=/$(id)\0--peer-trusted-ca-file=/$(id)",

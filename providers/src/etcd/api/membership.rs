@@ -378,9 +378,6 @@ pub(crate) fn defragment(member: &str, members: &[ListedMember], all: &[Status])
     if all.len() < members.len() || all.iter().any(|status| status.leader.is_none()) {
         return not_yet("not all members are healthy");
     }
-    if members.iter().any(|member| member.is_learner) {
-        return not_yet("a learner is still catching up");
-    }
     match named(members, member) {
         Some(found) => {
             Next::Finish { endpoint: found.client_url().to_owned(), rpcs: vec![Rpc::Defragment] }

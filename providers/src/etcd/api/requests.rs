@@ -10,7 +10,7 @@ use quorate_engine::world::{Ask, Host, Query, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Denial, Rpc, etcdserverpb as pb};
+use super::{Denial, Rejection, Rpc, etcdserverpb as pb};
 use crate::transport::services::LIMIT;
 
 /// The timeout for hashing a database, which etcd recommends keeping below 8 GB.
@@ -235,14 +235,15 @@ pub fn members(reply: Option<&Reply>) -> Result<MemberList, String> {
 }
 
 /// Parses the response to [`Call::Health`]. etcd checks the permission to read only after it has
-/// confirmed quorum, so a denial counts as healthy.
+/// confirmed quorum, so a denial counts as healthy. So does a learner, which serves no such read:
+/// the caller must check that it has a leader.
 ///
 /// # Errors
 /// The read failed.
 pub fn health(reply: Option<&Reply>) -> Result<(), String> {
-    match reply.and_then(Denial::of) {
-        Some(_) => Ok(()),
-        None => Header::of(read::<pb::RangeResponse>(reply)?.header).map(|_| ()),
+    match reply.and_then(Rejection::of) {
+        Some(Rejection::Denied(_) | Rejection::Learner) => Ok(()),
+        _ => Header::of(read::<pb::RangeResponse>(reply)?.header).map(|_| ()),
     }
 }
 

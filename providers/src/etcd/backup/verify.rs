@@ -17,7 +17,7 @@ use crate::etcd::api::{self, Call, Credentials};
 use crate::etcd::health::diagnosis::size;
 use crate::etcd::runner::{self, Binaries, temporary};
 use crate::etcd::spec::flags::https;
-use crate::etcd::spec::member::Inputs;
+use crate::etcd::spec::network::url;
 use crate::etcd::topology::probe;
 use crate::host::files::{self, WantedFile, private_dir};
 use crate::host::{steps, unit};
@@ -61,13 +61,11 @@ impl Verification {
         let host = attrs::host(member)?;
         let programs = runner::of(member).binaries(member, &host)?;
         // The member's certificate is valid for its address, but not always for loopback.
-        let address = Inputs::of(member).address().and_then(|address| address.parse().ok());
-        let address =
-            address.ok_or_else(|| attrs::invalid("address", "It is not known.".to_owned()))?;
-        let metrics_url = https(address, METRICS_PORT);
+        let (address, network) = crate::etcd::spec::member::network(member)?;
+        let metrics_url = url(&network.client_host(address), METRICS_PORT);
         let flags = [
             format!("--data-dir={DIRECTORY}"),
-            format!("--listen-metrics-urls={metrics_url}"),
+            format!("--listen-metrics-urls={}", https(address, METRICS_PORT)),
             format!("--listen-client-urls={CLIENT_URL}"),
             format!("--advertise-client-urls={CLIENT_URL}"),
             "--log-level=warn".to_owned(),

@@ -11,9 +11,10 @@ use quorate_engine::value::Value;
 use super::restore::Cluster;
 use super::topology::probe;
 
-/// Returns the client URLs of a cluster's members, separated by commas.
+/// Returns the client URLs of a cluster's voting members, separated by commas.
 pub fn endpoints(cluster: &Cluster) -> String {
-    cluster.members.iter().map(|member| &*member.client_url).collect::<Vec<_>>().join(",")
+    let voters = cluster.members.iter().filter(|member| !member.is_learner);
+    voters.map(|member| &*member.client_url).collect::<Vec<_>>().join(",")
 }
 
 /// Returns the client URL of a configured or stored member, or `None` for any other object.

@@ -97,7 +97,7 @@ pub struct MemberStatus {
     pub votes: bool,
     /// True if the member is the leader.
     pub is_leader: bool,
-    /// True if the member serves linearizable reads.
+    /// True if the member serves linearizable reads, or is a learner that has a leader.
     pub is_healthy: bool,
     /// The etcd version, such as `3.5.16`. Empty if the member is unreachable.
     pub version: String,
@@ -248,7 +248,7 @@ pub fn pick_snapshot_source(
     member_hosts: &[MemberHost],
     cluster: &ClusterStatus,
 ) -> Option<Source> {
-    let healthy = cluster.members.iter().filter(|member| member.is_healthy);
+    let healthy = cluster.members.iter().filter(|member| member.is_healthy && member.votes);
     let member = healthy.min_by_key(|member| member.is_leader)?;
     let own = member_hosts.iter().find(|member_host| member_host.is_of(member));
     Some(own.or_else(|| cluster.member_host(member_hosts))?.source(member))

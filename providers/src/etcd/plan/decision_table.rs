@@ -53,13 +53,13 @@ in_words! {
         Incomplete,
         /// has quorum
         ///
-        /// The member is a voter.
+        /// The member is a voter, or a permanent learner that has joined.
         Voter,
         /// has lost quorum
         ///
-        /// The member is a voter.
+        /// The member is a voter, or a permanent learner that has joined.
         NoQuorum,
-        /// lists the member as a learner
+        /// lists the member as a learner that has yet to join or be promoted
         Learner,
         /// does not list the member
         Removed,
@@ -123,7 +123,7 @@ in_words! {
         Bootstrap,
         /// Error: a cluster may already exist, so a second one is not bootstrapped.
         RefuseBootstrap,
-        /// Joins as a learner once all others are healthy, and is promoted when caught up.
+        /// Joins as a learner once all others are healthy. A voter is promoted when caught up.
         Join,
         /// Starts as the member that is already in the member list.
         StartAsListed,
@@ -139,7 +139,7 @@ in_words! {
         RecreateAndJoin,
         /// Error: without its data, it would bootstrap a separate cluster.
         RefuseRebootstrap,
-        /// Is promoted when caught up.
+        /// Starts. A voter is promoted when caught up.
         ResumeJoin,
         /// Is removed from the member list and joins as a new member.
         Rejoin,

@@ -60,7 +60,7 @@ impl<'r> MemberPlan<'r> {
             ClusterCondition::Running(cluster) => match listed {
                 _ if membership::waits_for(&self.member, cluster) => Cluster::Awaiting,
                 None => Cluster::Removed,
-                Some(member) if !member.is_voter => Cluster::Learner,
+                Some(member) if !member.is_voter && !self.has_joined(member) => Cluster::Learner,
                 Some(_) if cluster.healthy() < cluster.quorum() => Cluster::NoQuorum,
                 Some(_) => Cluster::Voter,
             },
@@ -75,6 +75,13 @@ impl<'r> MemberPlan<'r> {
             | ClusterCondition::SplitBrain(_)
             | ClusterCondition::MemberListMismatch(_) => Cluster::Unknown,
         }
+    }
+
+    /// Returns true for a permanent learner that has started at its configured peer URL.
+    fn has_joined(&self, listed: &Member) -> bool {
+        self.member.is_learner
+            && !listed.client_url.is_empty()
+            && *listed.peer_url == *self.member.peer_url()
     }
 
     /// Returns the member's entry in the member list.

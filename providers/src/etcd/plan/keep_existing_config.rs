@@ -14,7 +14,7 @@ use crate::etcd::plan::upgrade::PeerVersions;
 use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::{self, Runner, RunnerKind};
 use crate::etcd::spec::data_dir::Data;
-use crate::etcd::spec::member::{Inputs, Lifecycle};
+use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
 
@@ -28,7 +28,7 @@ pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> 
     let listed = cluster.and(request.member).and_then(|own| own.listed.as_ref());
     let why = if data.is_some_and(|data| data != Data::Present) && !files::is_simulated(object) {
         "has an empty or missing data directory"
-    } else if prior.address() != Inputs::of(request.proposed).address() {
+    } else if member::network(object).ok() != member::network(request.proposed).ok() {
         "is configured with a different address than it has in the cluster"
     } else if runner.state().is_some_and(|(state, healthy)| {
         attrs::text(object, state).is_some_and(|state| state != healthy)
@@ -36,7 +36,9 @@ pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> 
         "is not running properly"
     } else if cluster.is_some() && listed.is_none() {
         "is no longer in the member list"
-    } else if listed.is_some_and(|own| !own.is_voter || own.client_url.is_empty()) {
+    } else if listed.is_some_and(|own| {
+        !own.is_voter && !member::is_learner(object) || own.client_url.is_empty()
+    }) {
         "has not finished joining the cluster"
     } else if runner.startup_files(object).is_ok_and(|parts| {
         parts.iter().all(|part| files::known_sha256(object, &part.path).is_none())

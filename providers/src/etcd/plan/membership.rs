@@ -14,6 +14,7 @@ use quorate_engine::resource::{DestroyRequest, PlanRequest, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Step};
 
+use super::learner;
 use super::upgrade::{self, Minor, PeerVersions};
 use crate::advice::Advice;
 use crate::attrs;
@@ -129,7 +130,10 @@ impl<'a> ClusterAtTurn<'a> {
         };
         let peers = self.service.members.values().filter(|_| !cluster.id.is_empty());
         let others = peers.filter(is_other).filter(is_serving);
-        let peer = others.min_by_key(|peer| (peer.desired.is_none(), is_new(peer)))?;
+        let rank = |peer: &&ObservedMember| {
+            (learner::is_permanent(peer), peer.desired.is_none(), is_new(peer))
+        };
+        let peer = others.min_by_key(rank)?;
         let object = peer.desired.as_ref().filter(|_| is_new(peer)).or(peer.attrs())?;
         endpoints_from(self.service, object)
     }
@@ -151,7 +155,13 @@ pub(crate) fn join_changes(
     let stale = stale.filter(|known| has_run(known) || is_lost(known));
     let next = MemberChange::new;
     let leave = stale.map(|known| next(MemberChangeKind::Leave, &known.name, &known.peer_url));
-    leave.chain([next(MemberChangeKind::Join, &member.name, &member.peer_url())]).collect()
+    leave.chain([join_change(member)]).collect()
+}
+
+/// Returns the membership change that adds a member in its configured role.
+pub(crate) fn join_change(member: &EtcdMember) -> MemberChange {
+    let change = MemberChange::new(MemberChangeKind::Join, &member.name, &member.peer_url());
+    MemberChange { is_learner: member.is_learner, ..change }
 }
 
 /// Plans a member that joins a running cluster. etcd allows one learner at a time, so a learner
@@ -176,7 +186,10 @@ pub(crate) fn join(
     if let Some(learner) = stay.iter().find(|known| !known.is_voter && is_foreign(known)) {
         return Err(learner_conflict(&member.name, learner));
     }
-    let learner = stay.iter().find(|known| !known.is_voter && !known.client_url.is_empty());
+    let permanent = learner::beside(&member.name, &stay, at.service)?;
+    let learner = stay.iter().find(|known| {
+        !known.is_voter && !known.client_url.is_empty() && Some(**known) != permanent
+    });
     let vote = learner.map(|learner| others.step(Change::promote(learner)));
     let urls = stay.iter().map(|known| known.peer_url.to_string()).collect();
     let (name, url) = (member.name.clone(), peer_url.clone());
@@ -184,7 +197,8 @@ pub(crate) fn join(
     let before = at.remove(&others, "").into_iter().chain(vote).chain([add]).collect();
     let own = model::Peer { name: name.clone(), url: peer_url.clone() };
     let initial_cluster = stay.into_iter().map(model::Peer::from).chain([own]).collect();
-    let after = vec![others.step(Change::Promote { member: name, peer_url })];
+    let promote = others.step(Change::Promote { member: name, peer_url });
+    let after = if member.is_learner { Vec::new() } else { vec![promote] };
     Ok(FirstStart { initial_cluster, state: ClusterState::Existing, moves, before, after })
 }
 
@@ -218,7 +232,7 @@ pub(crate) fn desired_name(peer: &ObservedMember) -> Option<&str> {
 }
 
 /// Returns the other member objects of the planned member's cluster.
-fn peers<'r>(request: &PlanRequest<'r>) -> impl Iterator<Item = &'r ObservedMember> {
+pub(super) fn peers<'r>(request: &PlanRequest<'r>) -> impl Iterator<Item = &'r ObservedMember> {
     let (own, all) = (request.member, request.cluster.into_iter());
     let all = all.flat_map(|cluster| cluster.members.values());
     all.filter(move |peer| own.is_none_or(|own| !std::ptr::eq(own, *peer)))
@@ -341,7 +355,7 @@ fn client_urls(service: &ObservedCluster) -> BTreeSet<String> {
     known.chain(wanted.filter_map(probe::client_url)).collect()
 }
 
-fn endpoints_from(service: &ObservedCluster, object: &Value) -> Option<Endpoints> {
+pub(super) fn endpoints_from(service: &ObservedCluster, object: &Value) -> Option<Endpoints> {
     let (host, credentials) = (attrs::host(object).ok()?, probe::credentials(object));
     Some(Endpoints { host, credentials, urls: client_urls(service) })
 }

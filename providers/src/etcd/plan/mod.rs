@@ -12,6 +12,7 @@ mod decision_table;
 mod facts;
 pub(super) mod inputs;
 mod keep_existing_config;
+mod learner;
 pub(super) mod membership;
 mod preflight;
 mod restart;
@@ -101,6 +102,7 @@ fn plan_known(
     let parts = runner.startup_files(&wanted)?;
     let (parts, wanted) = (&*parts, &wanted);
     let plan = MemberPlan { runner, request, host, member, wanted, inputs: &inputs, parts };
+    plan.check_only_learner()?;
     let planned = match request.prior.or(unrecorded_member(runner, request)) {
         None => plan.create(),
         Some(prior) => plan.change(&Prior::read(prior)?),
@@ -145,6 +147,10 @@ fn plan_with_unknowns(
             detail,
         )
         .into());
+    }
+    if member::is_learner(request.proposed) {
+        let detail = "The settings of a learner must be known at plan time.".to_owned();
+        return Err(attrs::invalid("learner", detail));
     }
     let parts = runner.startup_files(request.proposed)?;
     let resolved = schema.attrs.iter().filter(|attr| attr.role == Role::OptionalComputed);
@@ -314,6 +320,7 @@ impl MemberPlan<'_> {
                 membership::as_listed(&self.member, service)
             }
             (Case::RefuseBootstrap, _) => return Err(self.unknown_status("was not created")),
+            _ if self.member.is_learner => self.join_new_cluster(),
             _ => membership::bootstrap(&self.member),
         };
         self.set_initial_cluster(&first_start);
@@ -428,8 +435,7 @@ impl MemberPlan<'_> {
     ) -> Result<Planned, Refusal> {
         let Some(service) = self.request.cluster else { return self.keep(prior) };
         self.may_join()?;
-        let next =
-            MemberChange::new(MemberChangeKind::Join, &configured.name, &configured.peer_url());
+        let next = membership::join_change(configured);
         let first_start =
             MemberPlan { member: configured.clone(), ..self }.join(service, vec![next])?;
         self.set_initial_cluster(&first_start);
@@ -461,6 +467,7 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         case: Case,
     ) -> Result<Option<Diagnostic>, Refusal> {
+        self.check_role(prior)?;
         if !self.is_new() {
             member::check_ports_unchanged(prior.object, self.wanted)?;
         }
@@ -642,8 +649,9 @@ impl MemberPlan<'_> {
             let missing = membership::remove_unstarted_initial_members(&self.member.name, service);
             planned.steps.extend(missing);
         }
-        // If data may be lost or an initial member was dropped, the cluster must be queried.
-        let is_intact = prior.has_data() && !self.drops_a_member(prior);
+        // If data may be lost or the membership changes, the cluster must be queried.
+        let is_intact =
+            prior.has_data() && !self.drops_a_member(prior) && !self.changes_role(prior);
         let needs_query = self.request.cluster.is_none() && !is_intact;
         if (self.request.in_flight || needs_query) && !files::is_simulated(&planned.after) {
             // Without quorum, the members that would restore it start only after this one.

@@ -110,15 +110,13 @@ impl MemberPlan<'_> {
         check_snapshot_version(release, restore)
             .map_err(|error| Refusal::of(self.runner.version_attr(), error))?;
         self.member.initial_cluster.retain(|peer| is_reached(service, &peer.name));
+        if self.member.is_learner {
+            return self.restore_learner(prior);
+        }
         // If the member loses its data later, it must not bootstrap a new cluster from its flags,
         // which do not include the restore token.
         self.member.initial_cluster_state = Some(ClusterState::Existing);
-        let texts = self.runner.render(&self.member, self.wanted)?;
-        let after = attrs::with(&self.planned_object(&texts), [Lifecycle::former(None)]);
-        // Stopping the member removes its files, unless an earlier run already rewrote them.
-        let request = PlanRequest { prior: None, found: None, in_flight: true, ..*self.request };
-        let (parts, texts) = (self.parts, plain(&texts));
-        let mut planned = create_and_start(self.runner, &request, self.host, &after, parts, texts)?;
+        let mut planned = self.start_again()?;
         let marker = self.marker(restore)?;
         let is_restored = restore.done.get(&self.host.name).is_some_and(|found| **found == *marker);
         if !is_restored || prior.is_some_and(|prior| self.needs_new_data(prior)) {
@@ -127,6 +125,26 @@ impl MemberPlan<'_> {
             planned.steps.splice(dirs..dirs, self.replace_data(restore, prior)?);
         }
         Ok(planned)
+    }
+
+    /// Stops a permanent learner and sets its data aside. It copies the restored data as it joins.
+    fn restore_learner(mut self, prior: Option<&Prior<'_>>) -> Result<Planned, Refusal> {
+        let first_start = self.join_new_cluster();
+        self.set_initial_cluster(&first_start);
+        let mut steps =
+            runner::stop(self.runner, prior.map_or(self.wanted, |of| of.object), self.host)?;
+        steps.extend(self.set_aside_data_dirs(data_dir::PREVIOUS));
+        let planned = self.with_membership_steps(first_start, self.start_again()?)?;
+        Ok(Planned { steps: [steps, planned.steps].concat(), ..planned })
+    }
+
+    /// Writes the files of a stopped member and starts it.
+    fn start_again(&self) -> Result<Planned, Refusal> {
+        let texts = self.runner.render(&self.member, self.wanted)?;
+        let after = attrs::with(&self.planned_object(&texts), [Lifecycle::former(None)]);
+        // Stopping the member removes its files, unless an earlier run already rewrote them.
+        let request = PlanRequest { prior: None, found: None, in_flight: true, ..*self.request };
+        create_and_start(self.runner, &request, self.host, &after, self.parts, plain(&texts))
     }
 
     /// Returns true if another runner or a newer etcd may have used a member's restored data.

@@ -92,7 +92,8 @@ impl MemberPlan<'_> {
     /// Rejects a new data directory for a member that holds the only copy of the data.
     pub(super) fn check_data_is_replicated(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
         let Some(service) = self.request.cluster else { return Ok(()) };
-        let wanted = service.members.values().filter(|peer| peer.desired.is_some());
+        let wanted = service.members.values().filter_map(|peer| peer.desired.as_ref());
+        let wanted = wanted.filter(|object| !member::is_learner(object));
         let is_alone =
             service.running().is_some_and(|cluster| cluster.voters() < 2) && wanted.count() < 2;
         let (name, old, new) = (&self.member.name, &prior.data_dir, &self.member.data_dir);

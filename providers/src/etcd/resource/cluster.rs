@@ -117,7 +117,7 @@ fn schema() -> Schema {
     let parts = urls.map(|name| (name, Type::String)).chain([("host", connection_type())]);
     let (member, doc) = (
         Type::object(parts),
-        "The members by name, each an `etcd_static_pod` or an `etcd_service`.",
+        "The voting members by name, each an `etcd_static_pod` or an `etcd_service`.",
     );
     // The plan shows each member's changes separately.
     let members = Attr::required(MEMBERS, Type::Map(member.into()), doc).bookkeeping();

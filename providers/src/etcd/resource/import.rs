@@ -1,5 +1,7 @@
 //! Imports a running member, deriving its attributes from its etcd flags.
 
+use std::net::IpAddr;
+
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
@@ -8,6 +10,7 @@ use crate::etcd::runner::Flags;
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
+use crate::etcd::spec::network::{Network, port_of};
 use crate::etcd::topology::probe;
 use crate::import_id;
 
@@ -30,8 +33,7 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
     // Ports are optional, so record them only if they differ from the configuration.
     let configured = member::ports(seen)?;
     let other_port = |url: &Option<String>, configured: u16| {
-        let port: i64 = first(url)?.rsplit_once(':')?.1.parse().ok()?;
-        (port != i64::from(configured)).then_some(port)
+        port_of(first(url)?).filter(|port| *port != configured).map(i64::from)
     };
     // Query the member with the certificates it currently uses.
     let certificates = [
@@ -44,10 +46,10 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
     ];
     let certificates =
         certificates.into_iter().flatten().filter(|(name, _)| seen.attr(name).is_some());
+    let seen = &first(&peer_url).map_or(seen.clone(), |url| with_peer_host(seen, host_of(url)));
     let found = [
         text("name").map(Inputs::name),
         text("data-dir").map(Inputs::data_dir),
-        first(&peer_url).map(|url| Inputs::address(host_of(url).to_owned())),
         other_port(&client_url, configured.client).map(Inputs::client_port),
         other_port(&peer_url, configured.peer).map(Inputs::peer_port),
         // The cluster-wide checks need the URLs before this object is planned.
@@ -56,6 +58,19 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
         Some(Lifecycle::health_url(flag("listen-metrics-urls").and_then(member::health_url_from))),
     ];
     Ok(attrs::with(seen, found.into_iter().flatten().chain(certificates)))
+}
+
+/// Records the host in a member's peer URL, if the configuration has another one.
+fn with_peer_host(seen: &Value, host: &str) -> Value {
+    let (address, network) = member::network(seen).ok().unzip();
+    let (network, host) = (network.unwrap_or_default(), host.to_owned());
+    let changes = match host.parse::<IpAddr>() {
+        _ if address.is_some_and(|address| network.peer_host(address) == host) => vec![],
+        Err(_) => vec![Inputs::peer_dns_name(host)],
+        Ok(_) if network == Network::default() => vec![Inputs::address(host)],
+        Ok(_) => vec![Inputs::peer_address(host), Inputs::peer_dns_name(None)],
+    };
+    attrs::with(seen, changes)
 }
 
 fn first(urls: &Option<String>) -> Option<&str> {

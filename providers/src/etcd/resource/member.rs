@@ -19,7 +19,7 @@ use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::runner::{self, Runner, other};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle, RunnerSwitch};
-use crate::etcd::topology::probe;
+use crate::etcd::topology::{probe, routes};
 use crate::etcd::{plan, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
@@ -339,7 +339,7 @@ impl<R: Runner> Membership for MemberType<R> {
             };
             let log = log.map(probe::recent);
             let lock = member::data_dir(attrs).map(|data_dir| data_dir::lock(&data_dir));
-            let last = [lock, log].into_iter().flatten();
+            let last = routes::queries(attrs).into_iter().chain([lock, log].into_iter().flatten());
             asks.extend(last.map(|query| Ask { host: host.clone(), query }));
         }
         asks
@@ -351,7 +351,7 @@ impl<R: Runner> Membership for MemberType<R> {
 
     /// Reports logs only if the process has exited. A running process may still be starting.
     fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
-        let [.., lock, log] = replies else { return Vec::new() };
+        let [earlier @ .., lock, log] = replies else { return Vec::new() };
         let has_exited = *lock == Reply::Processes(Vec::new())
             && self.probe_result(attrs, replies) == ProbeResult::Down;
         let asked = Membership::look(self, attrs).pop().filter(|_| has_exited);
@@ -359,6 +359,6 @@ impl<R: Runner> Membership for MemberType<R> {
         let name = Inputs::of(attrs).name().unwrap_or_default();
         let exited =
             last_log.map(|(last_log, advice)| probe::exited(&name, &last_log, advice.as_ref()));
-        exited.into_iter().collect()
+        exited.into_iter().chain(routes::warning(attrs, earlier)).collect()
     }
 }

@@ -15,6 +15,7 @@ use quorate_engine::world::Op;
 
 use super::{KnownMember, ObservedCluster, cluster_id};
 use crate::etcd::api::{ListedMember, MemberList};
+use crate::etcd::spec::member::is_learner;
 use crate::etcd::topology::probe;
 
 /// A cluster in the state.
@@ -58,7 +59,7 @@ impl Cluster {
         list.members.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(entry, _)| entry)
     }
 
-    /// Returns the members that a plan restores.
+    /// Returns the members that a plan restores. A learner joins them afterwards.
     pub(super) fn planned_members<'p>(
         &self,
         plan: &'p Plan,
@@ -66,7 +67,7 @@ impl Cluster {
     ) -> Vec<&'p Value> {
         let objects = plan.objects.iter().filter(|object| self.contains(&object.addr));
         let members = objects.filter(|object| registry.membership(&object.addr).is_some());
-        members.filter_map(|object| object.change.after()).collect()
+        members.filter_map(|object| object.change.after()).filter(|of| !is_learner(of)).collect()
     }
 
     /// Returns true if a plan continues the restored cluster `id`: a majority is already restored,

@@ -25,7 +25,7 @@ pub use preflight::check_disk_space;
 pub use sequence::{OPERATION, Restoring, Survey};
 
 use self::force_new_cluster::Survivor;
-use super::api::{self, Call, Credentials};
+use super::api::{self, Call, Credentials, Rejection};
 use super::backup::save::Source;
 use super::plan::restore::{STAGING_DIR, remove_staging_dir};
 use super::plan::upgrade;
@@ -74,6 +74,8 @@ pub struct KnownMember {
     pub host: Host,
     /// The member's client URL.
     pub client_url: String,
+    /// True for a permanent learner.
+    pub is_learner: bool,
     identity: MemberIdentity,
     /// The address of the member's host.
     address: Text,
@@ -95,6 +97,7 @@ impl KnownMember {
             release: attrs::text(object, runner::of(object).version_attr())
                 .and_then(upgrade::release),
             client_url: probe::client_url(object)?,
+            is_learner: member::is_learner(object),
             credentials: probe::credentials(object),
             data_dir: member::data_dir(object).ok()?,
         })
@@ -132,7 +135,9 @@ impl KnownMember {
             endpoint_status: api::status(replies.get(2)).ok().map(|status| EndpointStatus {
                 cluster: status.header.cluster_id.into(),
                 revision: status.header.revision,
-                has_quorum: api::health(replies.get(3)).is_ok(),
+                // A learner keeps reporting its last leader after quorum is lost.
+                has_quorum: api::health(replies.get(3)).is_ok()
+                    && replies.get(3).and_then(Rejection::of) != Some(Rejection::Learner),
             }),
             list: api::members(replies.get(4)).ok(),
             free: free(5),

@@ -313,6 +313,7 @@ impl<O: Operator> Restoring<'_, O> {
         // A host that the plan left out still has the previous cluster, even if it is back now.
         members.retain(|member| {
             !unreached.contains(&member.host)
+                && !member.is_learner
                 && (changed.contains(&member.host) || !record.excluded.contains(&member.address))
         });
         let wait = wait_until_serving(look, &members, &record.service);

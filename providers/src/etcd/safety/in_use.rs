@@ -4,7 +4,6 @@
 //! those (`files_in_use.rs`).
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Job, ScheduledObject};
@@ -17,8 +16,7 @@ use super::process::Setup;
 use super::refusals;
 use crate::attrs;
 use crate::etcd::resource::cluster::{self, Cluster, HEALTHY};
-use crate::etcd::spec::flags::host_of;
-use crate::etcd::spec::member::{Inputs, Lifecycle};
+use crate::etcd::spec::member::{Lifecycle, is_learner};
 use crate::etcd::topology::clients::{has_literal_members, is_member};
 use crate::etcd::topology::probe;
 use crate::host::files::is_moved;
@@ -99,15 +97,14 @@ fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<D
     })
 }
 
-/// The client URLs of a member after the plan. One that does not move keeps its previous DNS name.
+/// The client URLs of a voter after the plan. One that does not move keeps its previous URL.
 fn next_urls(member: &Affected<'_>) -> Vec<String> {
-    let Some(after) = member.object.after else { return Vec::new() };
+    let Some(after) = member.object.after.filter(|of| !is_learner(of)) else { return Vec::new() };
     let stays = |before: &&Value| {
-        Inputs::of(before).address() == Inputs::of(after).address() && !is_moved(before, after)
+        attrs::same(before, after, &["address", "client_port"]) && !is_moved(before, after)
     };
     let known = member.object.before.filter(stays).and_then(|of| Lifecycle::of(of).client_url());
-    let is_name = |url: &String| host_of(url).parse::<IpAddr>().is_err();
-    Lifecycle::of(after).client_url().into_iter().chain(known.filter(is_name)).collect()
+    Lifecycle::of(after).client_url().into_iter().chain(known).collect()
 }
 
 fn is_up_after(member: &&Affected<'_>) -> bool {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
+use super::network::{Network, url};
 use super::version::{EtcdRelease, EtcdVersion};
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kube::version::{KubernetesVersion, Since};
@@ -28,8 +29,12 @@ pub struct EtcdMember {
     pub version: KubernetesVersion,
     /// The member name, also used as the node name in certificates.
     pub name: String,
-    /// The address that peers and clients reach this member at.
+    /// The address that clients reach this member at, and by default peers too.
     pub advertise_address: IpAddr,
+    /// The member's peer address and DNS names.
+    pub network: Network,
+    /// Whether the member is a permanent learner.
+    pub is_learner: bool,
     /// The ports that it listens on.
     pub ports: Ports,
     /// The pod name. A second etcd on the same host needs a different one.
@@ -137,6 +142,8 @@ impl EtcdMember {
             version,
             name: name.to_owned(),
             advertise_address,
+            network: Network::default(),
+            is_learner: false,
             ports: Ports::default(),
             pod_name: POD_NAME.to_owned(),
             restarted_for: None,
@@ -166,12 +173,12 @@ impl EtcdMember {
 
     /// Returns the advertised client URL.
     pub fn client_url(&self) -> String {
-        https(self.advertise_address, self.ports.client)
+        url(&self.network.client_host(self.advertise_address), self.ports.client)
     }
 
     /// Returns the advertised peer URL.
     pub fn peer_url(&self) -> String {
-        https(self.advertise_address, self.ports.peer)
+        url(&self.network.peer_host(self.advertise_address), self.ports.peer)
     }
 
     /// Returns the loopback address in the same IP family as the advertised address.
@@ -204,9 +211,11 @@ impl EtcdMember {
             args.push(Arg::new("initial-cluster-state", state.to_string()));
         }
         args.push(Arg::new("name", self.name.clone()));
-        args.push(Arg::new("listen-peer-urls", self.peer_url()));
+        let peer_address = self.network.peer_address.unwrap_or(self.advertise_address);
+        args.push(Arg::new("listen-peer-urls", https(peer_address, self.ports.peer)));
         if !self.listens_on_loopback {
-            args.push(Arg::new("listen-client-urls", self.client_url()));
+            let own = https(self.advertise_address, self.ports.client);
+            args.push(Arg::new("listen-client-urls", own));
         } else if self.ports.client != Ports::default().client {
             args.push(self.default_listeners());
         }
@@ -221,8 +230,8 @@ impl EtcdMember {
     }
 
     fn default_listeners(&self) -> Arg {
-        let loopback = https(self.loopback(), self.ports.client);
-        Arg::new("listen-client-urls", format!("{loopback},{}", self.client_url()))
+        let urls = [self.loopback(), self.advertise_address].map(|at| https(at, self.ports.client));
+        Arg::new("listen-client-urls", urls.join(","))
     }
 
     fn default_metrics(&self) -> Arg {

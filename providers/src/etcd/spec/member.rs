@@ -11,8 +11,9 @@ use quorate_engine::value::Value;
 use super::data_dir::Data;
 use super::flags::{Arg, EtcdImage, EtcdMember, POD_NAME, Peer, Ports};
 use super::lint;
+use super::network::{Network, is_dns_name, url};
 use crate::attrs;
-use crate::attrs::typed::{self, Given, Names, attributes};
+use crate::attrs::typed::{self, Attribute as _, Given, Names, attributes};
 use crate::host::facts::Facts;
 use crate::kube::kubelet::MANIFESTS_DIR;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
@@ -26,9 +27,20 @@ attributes! {
     pub(crate) struct Inputs {
         /// The name of the member.
         required name: String,
-        /// The IP address at which peers and clients reach the member.
+        /// The IP address that the member listens on for clients, and by default for peers.
         required address: String,
-        /// The addresses of all members, keyed by name. Used only to bootstrap the cluster.
+        /// The IP address that the member listens on for peers, if they use a separate network.
+        optional peer_address: Option<String> = None,
+        /// The DNS name that the member advertises instead of `address`.
+        optional dns_name: Option<String> = None,
+        /// The DNS name that the member advertises to its peers. By default, they use
+        /// `peer_address`, `dns_name` or `address`, whichever is set first.
+        optional peer_dns_name: Option<String> = None,
+        /// If true, the member is a permanent learner: it replicates the data, but neither votes
+        /// nor serves clients. Removing the setting promotes it.
+        optional learner: Option<bool> = None,
+        /// The address or DNS name in the peer URL of each voting member, keyed by name. Used only
+        /// to bootstrap the cluster.
         required cluster: BTreeMap<String, String>,
         /// The Kubernetes version whose kubeadm manifest is reproduced. Defaults to the version of
         /// the host's kubelet.
@@ -99,6 +111,9 @@ attributes! {
         /// If true, the data stays in place when the member is removed. Otherwise, removing the
         /// member renames its data directory, and `destroy` deletes it.
         optional keep_data: bool = false,
+        /// The additional subject alternative names of the peer certificate. If set, the plan warns
+        /// about a new member whose connections leave from an address that the certificate lacks.
+        optional peer_sans: Option<Vec<String>> [volatile()] = None,
         /// The client URL.
         computed client_url: Option<String>,
         /// The peer URL.
@@ -186,15 +201,21 @@ pub(crate) fn of(
     image: EtcdImage,
 ) -> Result<EtcdMember, Refusal> {
     let inputs = Inputs::read(object)?;
-    let Inputs { name, address, cluster, .. } = inputs;
-    let advertised = ip("address", &address)?;
-    if cluster.get(&name) != Some(&address) {
-        return Err(not_a_member(&name, &address));
+    let Inputs { name, mut cluster, .. } = inputs;
+    let ((advertised, network), ports) = (network(object)?, ports(object)?);
+    let (own, is_learner) = (network.peer_host(advertised), is_learner(object));
+    if is_learner && cluster.insert(name.clone(), own.clone()).is_some() {
+        let detail = format!("`cluster` lists only voting members, but {name} is a learner.");
+        return Err(attrs::invalid("cluster", detail));
     }
-    let ports = ports(object)?;
-    let peer = |(name, at): (&String, &String)| Ok(Peer::at(name, ip("cluster", at)?, ports.peer));
-    let peers = cluster.iter().map(peer).collect::<Result<Vec<_>, Refusal>>()?;
+    let peer = |(name, at): (&String, &String)| Peer::new(name, &url(at, ports.peer));
+    let peers: Vec<Peer> = cluster.iter().map(peer).collect();
+    if !peers.contains(&peer((&name, &own))) {
+        return Err(not_a_member(&name, &own));
+    }
     Ok(EtcdMember {
+        network,
+        is_learner,
         ports,
         listens_on_loopback: inputs.listen_on_loopback,
         metrics_urls: inputs.metrics_urls,
@@ -257,6 +278,32 @@ pub(crate) fn name(object: &Value) -> Result<String, Refusal> {
 /// Returns a member's data directory, even if other attributes are unknown.
 pub(crate) fn data_dir(object: &Value) -> Result<String, Refusal> {
     typed::read(object, Names::<Inputs>::data_dir, [DATA_DIR.to_owned()])
+}
+
+/// Returns true if a member is a permanent learner.
+pub(crate) fn is_learner(object: &Value) -> bool {
+    Inputs::of(object).learner() == Some(true)
+}
+
+/// Returns a member's address, and its other addresses and names.
+pub(crate) fn network(object: &Value) -> Result<(IpAddr, Network), Refusal> {
+    let known = |name| match attrs::any_unknown(object, &[name]) {
+        true => Err(String::refusal(name)),
+        false => Ok(attrs::text(object, name).map(str::to_owned)),
+    };
+    let name = |attr| match known(attr)? {
+        Some(name) if !is_dns_name(&name) => {
+            Err(attrs::invalid(attr, format!("`{name}` is not a lowercase DNS name.")))
+        }
+        name => Ok(name),
+    };
+    let peer_address = Names::<Inputs>::peer_address;
+    let network = Network {
+        peer_address: known(peer_address)?.map(|at| ip(peer_address, &at)).transpose()?,
+        dns_name: name(Names::<Inputs>::dns_name)?,
+        peer_dns_name: name(Names::<Inputs>::peer_dns_name)?,
+    };
+    Ok((ip("address", &known(Names::<Inputs>::address)?.unwrap_or_default())?, network))
 }
 
 /// Returns a member's ports, which are the same throughout its cluster.
@@ -354,7 +401,7 @@ fn ip(attr: &'static str, text: &str) -> Result<IpAddr, Refusal> {
     text.parse().map_err(|_| {
         let detail = format!("`{text}` is not an IP address.");
         let diagnostic = Diagnostic::error("Invalid member address", detail);
-        Refusal::of(attr, diagnostic.help("etcd listens on IP addresses only."))
+        Refusal::of(attr, diagnostic.help("etcd listens only on IP addresses. See `dns_name`."))
     })
 }
 
@@ -375,5 +422,8 @@ fn no_version(config: &Value) -> Refusal {
 fn not_a_member(name: &str, address: &str) -> Refusal {
     let detail = format!("`cluster` has no member `{name}` at {address}.");
     let diagnostic = Diagnostic::error("Member is missing from its cluster", detail);
-    Refusal::of("cluster", diagnostic.help("`cluster` must list every member, including this one."))
+    Refusal::of(
+        "cluster",
+        diagnostic.help("`cluster` must list every voting member, including this one."),
+    )
 }

@@ -7,5 +7,6 @@ pub mod kubeadm_config;
 pub mod lint;
 pub mod manifest;
 pub mod member;
+pub mod network;
 pub mod settings_file;
 pub mod version;

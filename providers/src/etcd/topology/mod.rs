@@ -2,3 +2,4 @@
 
 pub(super) mod clients;
 pub(super) mod probe;
+pub(crate) mod routes;

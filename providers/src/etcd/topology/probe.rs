@@ -15,22 +15,21 @@ use crate::etcd::api::{Call, Credentials, is_certificate_error};
 use crate::etcd::runner;
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::data_dir::{self, RestorePaths, is_empty};
-use crate::etcd::spec::flags::{Peer, https};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
+use crate::etcd::spec::network::url;
 use crate::host::files;
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::tls::bundle;
 
 /// Returns the key that identifies a member, or `None` if its attributes are unknown.
 pub(crate) fn member_key(object: &Value) -> Option<MemberKey> {
-    let inputs = Inputs::of(object);
-    let (name, address) = (inputs.name()?, inputs.address()?);
+    let (name, (address, network)) = (Inputs::of(object).name()?, member::network(object).ok()?);
     let port = member::ports(object).ok()?.peer;
-    let url = |at: &str| Some(Text::from(Peer::at("", at.parse().ok()?, port).url));
+    let url = |at: &str| Text::from(url(at, port));
     // Some addresses may not be known yet.
     let peers = attrs::text_map(object, Names::<Inputs>::cluster).into_iter();
-    let peers = peers.filter_map(|(name, at)| Some((name.into(), url(&at)?))).collect();
-    Some(MemberKey { name: name.into(), peer_url: url(&address)?, peers })
+    let peers = peers.map(|(name, at)| (name.into(), url(&at))).collect();
+    Some(MemberKey { name: name.into(), peer_url: url(&network.peer_host(address)), peers })
 }
 
 /// Returns the identity of a member object in the state, without its recorded IDs.
@@ -202,8 +201,8 @@ pub(crate) fn peer_credentials(object: &Value) -> Option<Credentials> {
 /// Returns a member's client URL, even before the member is created.
 pub(crate) fn client_url(object: &Value) -> Option<String> {
     Lifecycle::of(object).client_url().or_else(|| {
-        let address = Inputs::of(object).address()?.parse().ok()?;
-        Some(https(address, member::ports(object).ok()?.client))
+        let (address, network) = member::network(object).ok()?;
+        Some(url(&network.client_host(address), member::ports(object).ok()?.client))
     })
 }
 

@@ -39,6 +39,9 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 commands.push(format!("held {index} {}", sh::quote(name)));
             }
             Query::SshClient => commands.push(format!("ssh_client {index}")),
+            Query::SourceAddress { to } => {
+                commands.push(format!("source_address {index} {}", sh::quote(to)));
+            }
             Query::User { name } => commands.push(format!("user {index} {}", sh::quote(name))),
             Query::Listing { path } => commands.push(format!("listing {index} {}", word(path))),
             Query::MissingMount { path } => {
@@ -288,7 +291,10 @@ impl<'a> ScriptOutput<'a> {
                 false => Ok(Reply::Absent),
             },
             Query::Log { .. } => Ok(self.log(index)),
-            Query::MissingMount { .. } | Query::PackageCandidate { .. } | Query::SshClient => {
+            Query::MissingMount { .. }
+            | Query::PackageCandidate { .. }
+            | Query::SshClient
+            | Query::SourceAddress { .. } => {
                 let path = self.values.get(&index).and_then(|path| decode(path));
                 let text = |path: Vec<u8>| Reply::Value((&*String::from_utf8_lossy(&path)).into());
                 Ok(path.map_or(Reply::Absent, text))

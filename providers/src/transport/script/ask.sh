@@ -88,6 +88,14 @@ ssh_client() {
     done
     [ -z "$a" ] || printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
 }
+source_address() {
+    a=$(getent ahosts -- "$2")
+    if [ -n "$a" ]; then
+        a=$(ip -o route get "${a%% *}" 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p')
+        [ -n "$a" ] || return 0
+    fi
+    printf 'v %s %s\n' "$1" "$(printf '%s\n' "$a" | base64 -w 0)"
+}
 user() {
     if { getent passwd -- "$2" && getent group -- "$2"; } >/dev/null; then printf 'u %s\n' "$1"; fi
 }

@@ -102,6 +102,7 @@ pub fn restarting(mut plan: Plan, names: &[&str]) -> Plan {
     let before = Cluster { id: "c1".into(), members: names.iter().map(member).collect() };
     let next = |name: &str| MemberChange {
         is_recovery: false,
+        is_learner: false,
         kind: MemberChangeKind::Restart,
         member: name.into(),
         peer_url: "".into(),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use crate::etcd::spec::network::is_dns_name;
 use crate::lint::Finding;
 use crate::rules::is_subdomain;
 
@@ -30,24 +31,22 @@ pub fn member_names(rejects_invalid_and_duplicate_names: &[&str]) -> Vec<Finding
     findings
 }
 
-/// Checks the addresses of all members of a cluster, given as (name, address).
+/// Checks the addresses or DNS names of all members of a cluster, given as (name, address).
 pub fn addresses(members: &[(&str, &str)]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut owners: BTreeMap<IpAddr, &str> = BTreeMap::new();
+    let mut owners: BTreeMap<String, &str> = BTreeMap::new();
     for (name, text) in members {
-        let Ok(address) = text.parse::<IpAddr>() else {
-            let detail = format!("`{text}`, the address of {name}, is not an IP address.");
-            let help = "etcd listens only on IP addresses. You can add hostnames to the \
-                        certificates as SANs.";
-            let summary = "Invalid member address";
-            findings.push(Finding::error(summary, detail).help(help));
-            continue;
-        };
-        if address.is_loopback() || address.is_unspecified() || address.is_multicast() {
+        let ip = text.parse::<IpAddr>().ok();
+        let address = ip.map_or_else(|| (*text).to_owned(), |ip| ip.to_string());
+        if ip.is_none() && !is_dns_name(text) {
+            let detail = format!("{name} is at `{text}`, which is not an IP address or DNS name.");
+            findings.push(Finding::error("Invalid member address", detail));
+        }
+        if ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified() || ip.is_multicast()) {
             let detail = format!("Other members cannot reach {name} at {address}.");
             findings.push(Finding::error("Unusable member address", detail));
         }
-        if let Some(other) = owners.insert(address, name) {
+        if let Some(other) = owners.insert(address.clone(), name) {
             let detail = format!("{other} and {name} are both at {address}.");
             findings.push(Finding::error("Duplicate member address", detail));
         }
@@ -100,10 +99,13 @@ mod tests {
 
     #[test]
     fn rejects_invalid_and_duplicate_addresses() {
-        assert_eq!(addresses(&[("a", "10.0.0.6"), ("b", "fd00::6")]), []);
+        assert_eq!(addresses(&[("a", "10.0.0.6"), ("b", "fd00::6"), ("c", "etcd-c")]), []);
         assert_eq!(
-            details(addresses(&[("a", "10.0.0.6"), ("b", "10.0.0.6"), ("c", "etcd-c")])),
-            ["a and b are both at 10.0.0.6.", "`etcd-c`, the address of c, is not an IP address."]
+            details(addresses(&[("a", "10.0.0.6"), ("b", "10.0.0.6"), ("c", "10.0.0")])),
+            [
+                "a and b are both at 10.0.0.6.",
+                "c is at `10.0.0`, which is not an IP address or DNS name."
+            ]
         );
         for useless in ["127.0.0.1", "::1", "0.0.0.0", "::"] {
             assert_eq!(addresses(&[("a", useless)]).len(), 1, "{useless}");

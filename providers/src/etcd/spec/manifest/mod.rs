@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::flags::EtcdMember;
+use super::flags::{EtcdMember, https};
 use crate::kube::pod::TRUSTED_CAS_ANNOTATION;
 use crate::kube::release::V1BETA4;
 use crate::kube::version::{KubernetesVersion, Since};
@@ -59,7 +59,7 @@ fn pod(member: &EtcdMember) -> Value {
         "kind": "Pod",
         "metadata": {
             "annotations": {
-                CLIENT_URL_ANNOTATION: member.client_url(),
+                CLIENT_URL_ANNOTATION: https(member.advertise_address, member.ports.client),
                 TRUSTED_CAS_ANNOTATION: member.restarted_for,
             },
             // kubeadm finds its etcd by `component=etcd`, so a second cluster needs another label.

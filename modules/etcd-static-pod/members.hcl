@@ -1,0 +1,13 @@
+locals {
+  # The entries of `members` in their long form.
+  members = { for name, member in var.members : name => {
+    address       = try(member.address, member)
+    peer_address  = try(member.peer_address, null)
+    dns_name      = try(member.dns_name, null)
+    peer_dns_name = try(member.peer_dns_name, null)
+    learner       = try(member.learner, null) == true ? true : null
+  } }
+  addresses   = { for name, member in local.members : name => member.address }
+  voters      = { for name, member in local.members : name => coalesce(member.peer_dns_name, member.peer_address, member.dns_name, member.address) if member.learner == null }
+  member_sans = { for name, member in local.members : name => concat(compact([member.peer_address, member.dns_name, member.peer_dns_name]), lookup(var.member_sans, name, [])) }
+}
