@@ -45,6 +45,12 @@ impl Client {
         builder.build().unwrap()
     }
 
+    /// Returns the paths of the CA, the certificate and the key.
+    pub fn files(&self) -> [String; 3] {
+        let names = ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"];
+        names.map(|name| self.0.path().join(name).display().to_string())
+    }
+
     /// Runs `etcdctl` with the client certificate and waits for it to exit.
     pub fn run(&self, endpoint: &str, args: &[&str]) -> Output {
         self.command(&[url(endpoint)]).args(args).output().unwrap()
@@ -79,8 +85,13 @@ impl Client {
 
     /// Waits until all members are healthy.
     pub fn wait_until_healthy(&self) {
+        self.wait_for_endpoints("--cluster");
+    }
+
+    /// Waits until the endpoints that this `etcdctl` flag selects are healthy.
+    pub fn wait_for_endpoints(&self, flag: &str) {
         let until = Instant::now() + Duration::from_secs(90);
-        let health = ["endpoint", "health", "--cluster", "--command-timeout=2s"];
+        let health = ["endpoint", "health", flag, "--command-timeout=2s"];
         while !self.run(HOSTS[0].2, &health).status.success() {
             assert!(Instant::now() < until, "{}", combined_output(&self.run(HOSTS[0].2, &health)));
             std::thread::sleep(Duration::from_millis(200));

@@ -28,6 +28,7 @@ mod inventories;
 mod kills;
 mod kubernetes;
 mod lab;
+mod layouts;
 mod lifecycle;
 mod live_cluster;
 mod members;

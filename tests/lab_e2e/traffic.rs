@@ -11,6 +11,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use quorate_engine::world::Reply;
+use quorate_providers::transport::Hosts;
+use quorate_providers::transport::connection::{self, Transport};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::runtime::{Builder, Runtime};
 
@@ -102,6 +105,15 @@ pub struct Report {
 impl Traffic {
     /// Starts the clients and waits for the first acknowledged write.
     pub fn begin(client: &Client, addresses: &[&str]) -> Traffic {
+        Traffic::start(client, addresses, None)
+    }
+
+    /// Like `begin`, but writes over gRPC. The JSON gateway cannot authenticate by certificate.
+    pub fn begin_with_grpc(client: &Client, addresses: &[&str]) -> Traffic {
+        Traffic::start(client, addresses, Some(client.files()))
+    }
+
+    fn start(client: &Client, addresses: &[&str], grpc: Option<[String; 3]>) -> Traffic {
         let urls: Vec<String> = addresses.iter().map(|address| url(address)).collect();
         let watches = std::env::var("QUORATE_LAB_WATCH").is_ok_and(|watch| watch == "1");
         let watcher = watches.then(|| Watcher::begin(client, &urls));
@@ -115,8 +127,14 @@ impl Traffic {
                     for (index, https) in connections.into_iter().enumerate() {
                         let connection = Connection::new(https);
                         let (member, urls, stop, seen) = (index / 2, &urls, &stop, &seen);
-                        scope.spawn(move || match index % 2 {
-                            0 => connection.write(member, urls, stop, seen),
+                        let grpc = grpc.as_ref();
+                        scope.spawn(move || match (index % 2, grpc) {
+                            (0, Some(files)) => {
+                                write(member, urls, stop, seen, connection.grpc(files))
+                            }
+                            (0, None) => {
+                                write(member, urls, stop, seen, |url, key| connection.put(url, key))
+                            }
                             _ => connection.probe(member, &urls[member], stop, seen),
                         });
                     }
@@ -194,20 +212,32 @@ impl Connection {
         answer.is_ok()
     }
 
-    /// Writes one key after the other, each until it is acknowledged.
-    fn write(&self, own: usize, urls: &[String], stop: &AtomicBool, seen: &Mutex<Seen>) {
-        let (mut key, mut at) = (0, own);
-        while !stop.load(Ordering::Relaxed) {
-            let name = format!("{PREFIX}{own}/{key}");
-            let body = format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(&name));
-            let put = self.https.post(format!("{}/v3/kv/put", urls[at])).body(body);
-            if self.succeeds(put.timeout(WRITE_TIMEOUT)) {
-                seen.lock().unwrap().acknowledged.push((Instant::now(), name));
-                key += 1;
-            } else {
-                at = (at + 1) % urls.len();
-            }
-            std::thread::sleep(INTERVAL);
+    fn put(&self, url: &str, key: &str) -> bool {
+        let body = format!(r#"{{"key":"{}"}}"#, BASE64_STANDARD.encode(key));
+        self.succeeds(self.https.post(format!("{url}/v3/kv/put")).body(body).timeout(WRITE_TIMEOUT))
+    }
+
+    /// Returns a function like `put` that uses gRPC. It keeps its connection until a write fails.
+    fn grpc(&self, files: &[String; 3]) -> impl FnMut(&str, &str) -> bool {
+        let local = connection::Connection { transport: Transport::Local, ..<_>::default() };
+        let caller = self.runtime.block_on(async { Hosts::default().connect(&local.host()) });
+        let (caller, mut open) = (caller.unwrap(), None);
+        move |url, key| {
+            // A `PutRequest` with only its first field.
+            let request = [&[0x0a, key.len().try_into().unwrap()], key.as_bytes()].concat();
+            let previous = open.take();
+            let put = async {
+                let channel = match previous {
+                    Some(channel) => channel,
+                    None => caller.channel(url, files).await.ok()?.ok()?,
+                };
+                let reply = channel.unary("/etcdserverpb.KV/Put", request, WRITE_TIMEOUT).await;
+                matches!(reply, Reply::Message(_)).then_some(channel)
+            };
+            open = self
+                .runtime
+                .block_on(async { tokio::time::timeout(WRITE_TIMEOUT, put).await.ok()? });
+            open.is_some()
         }
     }
 
@@ -226,5 +256,26 @@ impl Connection {
             drop(seen);
             std::thread::sleep(INTERVAL);
         }
+    }
+}
+
+/// Writes one key after the other, each until it is acknowledged. `put` takes a URL and a key.
+fn write(
+    own: usize,
+    urls: &[String],
+    stop: &AtomicBool,
+    seen: &Mutex<Seen>,
+    mut put: impl FnMut(&str, &str) -> bool,
+) {
+    let (mut key, mut at) = (0, own);
+    while !stop.load(Ordering::Relaxed) {
+        let name = format!("{PREFIX}{own}/{key}");
+        if put(&urls[at], &name) {
+            seen.lock().unwrap().acknowledged.push((Instant::now(), name));
+            key += 1;
+        } else {
+            at = (at + 1) % urls.len();
+        }
+        std::thread::sleep(INTERVAL);
     }
 }
