@@ -165,10 +165,11 @@ impl Resource for PkiCertificate {
             }
             Some(reason) => {
                 let wanted = renewal::with_previous_address(prior, &wanted);
+                let warnings = import::unproven_names(prior, &wanted).into_iter().collect();
                 let wanted = import::with_own_names(prior, &wanted).unwrap_or(wanted);
                 let planned = issue(request, &host, &wanted)?;
                 let notes = [reason].into_iter().chain(renewal::consequence(&wanted)).collect();
-                Ok(Planned { notes, ..planned })
+                Ok(Planned { notes, warnings, ..planned })
             }
             None => {
                 let notes = validity::lifetime_note(prior, &wanted).into_iter().collect();
@@ -279,7 +280,7 @@ const WITHOUT_KEY: &str = "Set the module's ca_private_key_pem to the CA key. If
                            shows the next step.";
 
 /// Returns `PATH on HOST` for a certificate.
-fn located(object: &Value) -> String {
+pub(super) fn located(object: &Value) -> String {
     let host = attrs::host(object).map_or_else(|_| String::new(), |host| format!(" on {host}"));
     Place::of(object).cert_path().unwrap_or_default() + &host
 }

@@ -11,6 +11,7 @@ use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
 
+use super::certificate::located;
 use super::profile::{self, Identity, ImportedSubject, Made, Place, Signed, Signer};
 use super::renewal::is_same_ca;
 use super::{Description, validity};
@@ -154,9 +155,39 @@ fn differences(
 }
 
 /// Copies an imported certificate's names to its replacement if they differ from the profile and
-/// the configuration is unchanged, as with `-renew-only`. The CA must have signed the imported
-/// certificate; otherwise a host could get any name signed.
+/// the configuration is unchanged, as with `-renew-only`. Certificates are public, so the host must
+/// have the recorded one, or its key. Otherwise it could get another certificate's names signed.
 pub(super) fn with_own_names(prior: &Value, wanted: &Value) -> Option<Value> {
+    with_found_names(prior, wanted).filter(|_| is_own(prior))
+}
+
+/// Warns about the names that [`with_own_names`] does not copy because the key is missing.
+pub(super) fn unproven_names(prior: &Value, wanted: &Value) -> Option<Diagnostic> {
+    let found = with_found_names(prior, wanted).filter(|_| !is_own(prior))?;
+    let (found, kept) = (profile::alt_names(&found)?, profile::alt_names(wanted)?);
+    let lost = Vec::from_iter(found.difference(&kept).map(ToString::to_string)).join(", ");
+    let detail = format!(
+        "{} is not the certificate in the state, and the host does not have its key. The new \
+         certificate will lack these names: {lost}.",
+        located(wanted)
+    );
+    let help = "If they belong to this member, add them to member_sans. Otherwise, find out who \
+                put the certificate there.";
+    (!lost.is_empty()).then(|| Diagnostic::warning("Certificate loses names", detail).help(help))
+}
+
+/// True if the certificate on the host is the recorded one, or matches the last key seen there.
+fn is_own(seen: &Value) -> bool {
+    let made = Made::of(seen);
+    let info = made.certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok());
+    info.is_some_and(|info| {
+        Description::of(seen).fingerprint() == Some(info.fingerprint)
+            || made.public_key_fingerprint() == Some(info.key_fingerprint)
+    })
+}
+
+/// Returns `wanted` with the names of the certificate on the host, if the CA has signed them.
+fn with_found_names(prior: &Value, wanted: &Value) -> Option<Value> {
     let (pem, ca) = (Made::of(prior).certificate_pem()?, Signed::of(wanted).ca()?.certificate_pem?);
     let certificate = Certificate::from_pem(&pem).ok()?;
     let info = certificate.info().ok()?;
@@ -203,7 +234,7 @@ pub(super) fn renews_signed_names(object: &Value, seen: &Value) -> bool {
 }
 
 /// True if a certificate is the recorded one, or has the same [`differences`] because another tool
-/// renewed it. This detects a certificate that was copied from another host or user.
+/// renewed it.
 fn was_imported(prior: &Value, info: &CertificateInfo) -> bool {
     let known = Identity::of(prior);
     Description::of(prior).fingerprint().as_ref() == Some(&info.fingerprint)

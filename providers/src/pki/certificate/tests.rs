@@ -421,3 +421,39 @@ fn certificate_that_kubeadm_renewed_is_accepted() {
         assert_ne!(steps_after_renewal(other, true), 0);
     }
 }
+
+/// The certificates of an adopted cluster can share a subject.
+#[test]
+fn names_are_copied_only_from_a_certificate_whose_key_the_host_had() {
+    let made = made();
+    let other = but(&made.config, [("sans", crate::testing::list(["other.example"]))]);
+    let steps = make(&PkiCertificate, &other, None).steps;
+    let files = steps.iter().filter_map(|step| match &step.op {
+        Op::WriteFile { content, .. } => content.bytes(),
+        _ => None,
+    });
+    let [key, crt] = files.collect::<Vec<_>>()[..] else { panic!("expected two files") };
+    let subject = [("common_name", "infra0".into()), ("organizations", Value::tuple([]))];
+    let imported = but(&made.object, [("imported_subject", Value::object(subject))]);
+    let reissue = |recorded: &Value, key: Reply| {
+        let seen = PkiCertificate.seen(recorded, &[file_reply(crt, 0o644), key]);
+        let Seen::Present(prior) = seen else { panic!("absent") };
+        let warnings = plan(&PkiCertificate, &made.config, Some(&prior)).unwrap().warnings;
+        let after = make(&PkiCertificate, &made.config, Some(&prior)).after;
+        let new = Certificate::from_pem(attrs::text(&after, "certificate_pem").unwrap()).unwrap();
+        let is_reported = warnings.iter().any(|of| of.detail.ends_with("DNS:other.example."));
+        (new.info().unwrap().alt_names.contains(&"DNS:other.example".to_owned()), is_reported)
+    };
+    assert_eq!(reissue(&imported, file_reply(&made.key, 0o600)), (false, true));
+    assert_eq!(reissue(&imported, Reply::Absent), (false, true));
+    assert_eq!(reissue(&imported, file_reply(key, 0o600)), (true, false));
+
+    // The key was lost after the state recorded the certificate or its key.
+    let info = Certificate::from_pem(std::str::from_utf8(crt).unwrap()).unwrap().info().unwrap();
+    for recorded in
+        [("fingerprint", info.fingerprint), ("public_key_fingerprint", info.key_fingerprint)]
+    {
+        let recorded = but(&imported, [(recorded.0, recorded.1.into())]);
+        assert_eq!(reissue(&recorded, Reply::Absent), (true, false));
+    }
+}
