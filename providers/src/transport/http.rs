@@ -34,6 +34,8 @@ pub struct Endpoint {
     pub port: u16,
     /// The rest of the URL: a path that begins with a slash.
     pub path: String,
+    /// The name that the server's certificate must have: the URL's fragment, or else `host`.
+    pub server_name: String,
 }
 
 impl Endpoint {
@@ -48,7 +50,8 @@ impl Endpoint {
         let host = uri.host()?.trim_start_matches('[').trim_end_matches(']').to_owned();
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        Some(Endpoint { tls, host, port, path })
+        let server_name = url.split_once('#').map_or(&*host, |(_, name)| name).to_owned();
+        Some(Endpoint { tls, host, port, path, server_name })
     }
 
     pub(super) fn authority(&self) -> String {
@@ -141,7 +144,7 @@ impl Connection {
 /// Performs the TLS handshake.
 pub(super) async fn secure(
     stream: Box<dyn Stream>,
-    Endpoint { host, .. }: &Endpoint,
+    Endpoint { server_name: host, .. }: &Endpoint,
     client: Arc<ClientConfig>,
 ) -> Result<TlsStream<Box<dyn Stream>>, HttpError> {
     let name = ServerName::try_from(host.clone());

@@ -17,6 +17,7 @@ use crate::etcd::backup::save::Source;
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, systemd};
 use crate::etcd::spec::data_dir::RestorePaths;
+use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member;
 use crate::etcd::topology::probe;
 
@@ -60,6 +61,8 @@ pub struct Survivor {
     /// The member's host.
     pub host: Host,
     credentials: Credentials,
+    /// The URL to query. The certificate is verified as the member's, since it may lack 127.0.0.1.
+    endpoint: String,
     directory: String,
     /// The data owner. The copy and etcd run as this user, so that root follows no planted symlink.
     user: String,
@@ -94,7 +97,20 @@ impl Survivor {
         let user = systemd::running_user(object);
         let etcd = temporary::Etcd { unit: UNIT, user: &user, lifetime: LIFETIME };
         let command = etcd.command(object, &binaries, &flags);
-        Ok(Survivor { name, host, credentials, directory: dir, user, command, copies, binaries })
+        let endpoint = probe::client_url(object)
+            .map_or(CLIENT_URL.to_owned(), |url| format!("{CLIENT_URL}#{}", host_of(&url)));
+        let directory = dir;
+        Ok(Survivor {
+            name,
+            host,
+            credentials,
+            endpoint,
+            directory,
+            user,
+            command,
+            copies,
+            binaries,
+        })
     }
 
     /// Returns the steps that copy the data and start etcd on the copy.
@@ -128,7 +144,7 @@ impl Survivor {
 
     /// Returns the source for saving a snapshot from the temporary etcd.
     pub fn source(&self) -> Source {
-        let (host, endpoint) = (self.host.clone(), CLIENT_URL.to_owned());
+        let (host, endpoint) = (self.host.clone(), self.endpoint.clone());
         Source { host, endpoint, credentials: self.credentials.clone() }
     }
 
@@ -156,7 +172,7 @@ impl Survivor {
     /// etcd denies access or does not respond before the timeout, or the host is unreachable.
     pub async fn wait_for_status(&self, look: &dyn Look) -> Result<SurvivorStatus, WorldError> {
         let asks = [Call::Status, Call::Permissions]
-            .map(|call| self.credentials.ask(&self.host, call, CLIENT_URL).query);
+            .map(|call| self.credentials.ask(&self.host, call, &self.endpoint).query);
         let mut why = String::new();
         for _ in 0..START_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
             let replies = look.ask(&self.host, asks.to_vec()).await?;
