@@ -46,6 +46,7 @@ resource "pki_ca" "this" {
   algorithm          = var.key_algorithm
   validity_hours     = var.ca_validity_hours
   certificate_pem    = each.key == var.adopted_ca ? var.ca_certificate_pem : null
+  chain_pem          = each.key == var.adopted_ca ? var.ca_chain_pem : null
   private_key_pem    = each.key == var.adopted_ca ? var.ca_private_key_pem : null
 
   # A CA keeps its key. A new algorithm takes effect at the next CA rotation.
@@ -69,10 +70,13 @@ resource "pki_certificate" "server" {
 
   host                 = local.hosts[each.key]
   ca                   = local.ca
-  profile              = "server"
+  profile              = var.default_sans ? "server" : "custom"
+  common_name          = var.default_sans ? null : each.key
+  cert_path            = var.default_sans ? null : "${local.certificates_dir}/etcd/server.crt"
+  key_path             = var.default_sans ? null : "${local.certificates_dir}/etcd/server.key"
   name                 = each.key
   address              = each.value
-  sans                 = concat(var.sans, local.member_sans[each.key])
+  sans                 = concat(var.default_sans ? [] : [each.value], var.sans, local.member_sans[each.key])
   kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours
@@ -86,10 +90,13 @@ resource "pki_certificate" "peer" {
 
   host                 = local.hosts[each.key]
   ca                   = local.ca
-  profile              = "peer"
+  profile              = var.default_sans ? "peer" : "custom"
+  common_name          = var.default_sans ? null : each.key
+  cert_path            = var.default_sans ? null : "${local.certificates_dir}/etcd/peer.crt"
+  key_path             = var.default_sans ? null : "${local.certificates_dir}/etcd/peer.key"
   name                 = each.key
   address              = each.value
-  sans                 = distinct(concat(var.sans, local.member_sans[each.key], local.peer_names))
+  sans                 = distinct(concat(var.default_sans ? [] : [each.value], var.sans, local.member_sans[each.key], local.peer_names))
   kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours

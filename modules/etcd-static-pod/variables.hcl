@@ -162,11 +162,22 @@ variable "ca_certificate_pem" {
   description = "The certificate of an existing CA. By default, a new CA is generated."
 }
 
+variable "ca_chain_pem" {
+  type        = string
+  default     = null
+  description = "For an intermediate CA, its certificate and any others below the root, which goes in ca_certificate_pem. The members trust the root, and present this chain."
+
+  validation {
+    condition     = var.ca_chain_pem == null || var.ca_certificate_pem != null
+    error_message = "ca_chain_pem requires the root certificate in ca_certificate_pem."
+  }
+}
+
 variable "ca_private_key_pem" {
   type        = string
   default     = null
   sensitive   = true
-  description = "The private key of an existing CA. It is stored encrypted in the state and never copied to a host."
+  description = "The private key of an existing CA, or of the first certificate in ca_chain_pem. It is stored encrypted in the state and never copied to a host."
 }
 
 variable "key_algorithm" {
@@ -196,6 +207,17 @@ variable "renew_before_hours" {
   type        = number
   default     = null
   description = "Renew certificates this many hours before they expire. Defaults to 30% of their validity period."
+}
+
+variable "default_sans" {
+  type        = bool
+  default     = true
+  description = "If false, certificates omit the member name, localhost and the loopback addresses, which a CA with name constraints may not permit."
+
+  validation {
+    condition     = var.default_sans || length(var.control_planes) == 0 || contains(var.sans, "127.0.0.1")
+    error_message = "An API server connects to the member on its host at 127.0.0.1. Add that address to sans."
+  }
 }
 
 variable "sans" {

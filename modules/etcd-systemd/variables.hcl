@@ -206,10 +206,83 @@ variable "key_file" {
   description = "The path of the member certificate's private key on each host."
 }
 
+variable "peer_cert_file" {
+  type        = string
+  default     = null
+  description = "The path of a separate peer certificate on each host. By default, peers use cert_file, or /etc/etcd/peer.crt with peer_ca_file."
+}
+
+variable "peer_key_file" {
+  type        = string
+  default     = null
+  description = "The path of the peer certificate's private key on each host."
+
+  validation {
+    condition     = (var.peer_key_file == null) == (var.peer_cert_file == null)
+    error_message = "peer_cert_file and peer_key_file must be set together."
+  }
+}
+
+variable "peer_ca_file" {
+  type        = string
+  default     = null
+  description = "The path of a separate CA certificate for peers on each host. If it is set, peer_certificate_authorities issue the peer certificates."
+}
+
+variable "peer_certificate_authorities" {
+  type        = list(string)
+  default     = ["etcd-peer-ca"]
+  description = "Like certificate_authorities, for peer_ca_file. A name in both lists is the same CA."
+
+  validation {
+    condition     = var.peer_ca_file != null ? length(var.peer_certificate_authorities) > 0 : join(" ", var.peer_certificate_authorities) == "etcd-peer-ca"
+    error_message = "peer_certificate_authorities requires peer_ca_file, and at least one name."
+  }
+  validation {
+    condition     = length(var.keep_existing_config) == 0 || length(var.peer_certificate_authorities) == 1
+    error_message = "Cannot rotate the CA while members keep their existing configuration. Remove them from keep_existing_config and apply first."
+  }
+}
+
+variable "adopted_peer_ca" {
+  type        = string
+  default     = "etcd-peer-ca"
+  description = "The entry in peer_certificate_authorities that peer_ca_certificate_pem belongs to."
+
+  validation {
+    condition     = var.peer_ca_certificate_pem == null || (var.peer_ca_file != null && contains(var.peer_certificate_authorities, var.adopted_peer_ca) && var.adopted_peer_ca != var.adopted_ca)
+    error_message = "peer_ca_certificate_pem has no effect. It requires peer_ca_file, and an adopted_peer_ca that is in peer_certificate_authorities and is not adopted_ca."
+  }
+}
+
+variable "peer_ca_certificate_pem" {
+  type        = string
+  default     = null
+  description = "Like ca_certificate_pem, for the peer CA."
+
+  validation {
+    condition     = var.peer_ca_certificate_pem != null || (var.peer_ca_chain_pem == null && var.peer_ca_private_key_pem == null)
+    error_message = "peer_ca_chain_pem and peer_ca_private_key_pem require peer_ca_certificate_pem."
+  }
+}
+
+variable "peer_ca_chain_pem" {
+  type        = string
+  default     = null
+  description = "Like ca_chain_pem, for the peer CA."
+}
+
+variable "peer_ca_private_key_pem" {
+  type        = string
+  default     = null
+  sensitive   = true
+  description = "Like ca_private_key_pem, for the peer CA."
+}
+
 variable "member_certificates" {
-  type        = map(object({ cert_file = string, key_file = string }))
+  type        = map(object({ cert_file = string, key_file = string, peer_cert_file = optional(string), peer_key_file = optional(string) }))
   default     = {}
-  description = "Overrides cert_file and key_file for individual members, keyed by member name."
+  description = "Overrides cert_file, key_file, peer_cert_file and peer_key_file for individual members, keyed by member name."
 
   validation {
     condition     = length(setsubtract(keys(var.member_certificates), keys(var.members))) == 0
@@ -245,11 +318,22 @@ variable "ca_certificate_pem" {
   description = "The certificate of an existing CA. By default, a new CA is generated."
 }
 
+variable "ca_chain_pem" {
+  type        = string
+  default     = null
+  description = "For an intermediate CA, its certificate and any others below the root, which goes in ca_certificate_pem. The members trust the root, and present this chain."
+
+  validation {
+    condition     = var.ca_chain_pem == null || var.ca_certificate_pem != null
+    error_message = "ca_chain_pem requires the root certificate in ca_certificate_pem."
+  }
+}
+
 variable "ca_private_key_pem" {
   type        = string
   default     = null
   sensitive   = true
-  description = "The private key of an existing CA. It is stored encrypted in the state and never copied to a host."
+  description = "The private key of an existing CA, or of the first certificate in ca_chain_pem. It is stored encrypted in the state and never copied to a host."
 }
 
 variable "key_algorithm" {
@@ -279,6 +363,12 @@ variable "renew_before_hours" {
   type        = number
   default     = null
   description = "Renew certificates this many hours before they expire. Defaults to 30% of their validity period."
+}
+
+variable "default_sans" {
+  type        = bool
+  default     = true
+  description = "If false, certificates omit the member name, localhost and the loopback addresses, which a CA with name constraints may not permit."
 }
 
 variable "sans" {

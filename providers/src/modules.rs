@@ -28,6 +28,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "main.hcl",
             "members.hcl",
             "outputs.hcl",
+            "peer_tls.hcl",
             "release.hcl",
             "variables.hcl"
         ),

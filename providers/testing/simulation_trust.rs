@@ -8,7 +8,7 @@ use quorate_engine::world::Reply;
 
 use super::simulation_access::may_read;
 use super::{Call, Inner, TIMED_OUT};
-use crate::tls::Certificate;
+use crate::tls::{Certificate, bundle};
 use crate::transport::fake::World;
 
 /// The validity period of a certificate, in Unix time. `None` if it is never accepted.
@@ -96,11 +96,9 @@ impl<'a> Side<'a> {
 
 /// Returns the period in which both a certificate and its issuing CA are valid.
 fn period(cas: &str, leaf: &str) -> Period {
-    let (cas, leaf) = (Certificate::bundle(cas).ok()?, Certificate::from_pem(leaf).ok()?);
-    let ca = cas.iter().find(|ca| leaf.verify_issued_by(ca).is_ok())?.info().ok()?;
-    let leaf = leaf.info().ok()?;
-    let (begin, end) = (ca.not_before.max(leaf.not_before), ca.not_after.min(leaf.not_after));
-    Some(begin.unix_timestamp()..end.unix_timestamp())
+    let ca = bundle::issuer(cas, leaf)?.info().ok()?;
+    let begin = ca.not_before.max(Certificate::from_pem(leaf).ok()?.info().ok()?.not_before);
+    Some(begin.unix_timestamp()..ca.not_after.unix_timestamp().min(bundle::expiry(leaf)?))
 }
 
 /// The TLS files of a member, for client and peer connections.

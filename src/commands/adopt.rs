@@ -6,11 +6,11 @@ use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
 use quorate_providers::etcd::adopt::{RunningCluster, discover};
 
-use super::adopted_configuration;
 use super::init;
 use super::initial_configuration::{common_user, create_file};
 use super::migrate::InitArgs;
 use super::status::ssh_host;
+use super::adopted_configuration;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
@@ -34,20 +34,19 @@ pub fn run(context: &mut Context, args: &AdoptArgs) -> Result<Exit, Stop> {
     for finding in cluster.findings(now()) {
         context.diagnostics.push(finding);
     }
-    let files = adopted_configuration::files(&cluster, user).into_iter();
+    let names: Vec<&str> = cluster.members.iter().map(|member| &*member.name).collect();
+    let mut files = adopted_configuration::files(&cluster, user, &names);
     // Keep an existing .gitignore.
-    let files: Vec<_> =
-        files.filter(|(path, _)| *path != ".gitignore" || !Path::new(path).exists()).collect();
+    files.retain(|(path, _)| path != ".gitignore" || !Path::new(path).exists());
     if let Some((path, _)) = files.iter().find(|(path, _)| Path::new(path).exists()) {
         let detail = format!("{path} already exists. No files were written.");
         let help = "Run \"quorate adopt\" in an empty directory.";
         return Err(Diagnostic::error("File already exists", detail).help(help).into());
     }
-    for (path, text) in files {
-        create_file(path, &text)?;
+    for (path, text) in &files {
+        create_file(path, text)?;
         context.ui.line(format_args!("Created {path}."))?;
     }
-    let names: Vec<&str> = cluster.members.iter().map(|member| &*member.name).collect();
     let (id, names) = (&cluster.id, names.join(", "));
     context.ui.line(format_args!("\nThese files describe the running cluster {id}: {names}."))?;
     context.ui.line("No host was changed, and the first apply will not change any either.\n")?;

@@ -6,19 +6,23 @@ use quorate_engine::addr::quoted;
 use quorate_engine::source::Sources;
 use quorate_engine::syntax;
 use quorate_engine::value::Value;
-use quorate_providers::etcd::adopt::{Imports, RunningCluster};
+use quorate_providers::etcd::adopt::{Imports, RunningCluster, TrustedCa};
 
-/// The file with the CA certificates that the members trust.
-const CA_FILE: &str = "ca.crt";
+/// The name and content of each file.
+pub type Files = Vec<(String, String)>;
 
-/// Returns the name and content of each file.
-pub fn files(cluster: &RunningCluster, user: Option<&str>) -> [(&'static str, String); 4] {
-    [
-        ("main.hcl", formatted(&main(cluster, user, &cluster.inputs()))),
-        ("imports.hcl", formatted(&imports(cluster, &cluster.imports()))),
-        (CA_FILE, cluster.ca_certificate()),
-        (".gitignore", super::initial_configuration::IGNORED.to_owned()),
-    ]
+/// Returns the files of a configuration in which the `kept` members keep their existing one.
+pub fn files(cluster: &RunningCluster, user: Option<&str>, kept: &[&str]) -> Files {
+    let mut files = vec![
+        ("main.hcl".to_owned(), formatted(&main(cluster, user, kept))),
+        ("imports.hcl".to_owned(), formatted(&imports(cluster, &cluster.imports()))),
+    ];
+    for TrustedCa { prefix, certificates, chain } in cluster.authorities() {
+        files.push((format!("{prefix}ca.crt"), certificates));
+        files.extend((!chain.is_empty()).then(|| (format!("{prefix}ca-chain.crt"), chain)));
+    }
+    files.push((".gitignore".to_owned(), super::initial_configuration::IGNORED.to_owned()));
+    files
 }
 
 fn formatted(text: &str) -> String {
@@ -46,12 +50,17 @@ fn literal(value: &Value) -> String {
     }
 }
 
-fn main(cluster: &RunningCluster, user: Option<&str>, inputs: &[(&'static str, Value)]) -> String {
+fn main(cluster: &RunningCluster, user: Option<&str>, kept: &[&str]) -> String {
     let members = cluster.members.iter().map(|member| (&*member.name, member.entry()));
     let members = Value::object(members);
-    let names = Value::tuple(cluster.members.iter().map(|member| Value::from(&*member.name)));
-    let inputs: String =
-        inputs.iter().map(|(name, value)| format!("{name} = {}\n", literal(value))).collect();
+    let names = Value::tuple(kept.iter().map(|name| Value::from(*name)));
+    let (cas, keys): (String, String) =
+        cluster.authorities().iter().map(|ca| authority(cluster, ca, user)).unzip();
+    let inputs: String = cluster
+        .inputs()
+        .iter()
+        .map(|(name, value)| format!("{name} = {}\n", literal(value)))
+        .collect();
     let (hosts, given) = hosts(cluster, user);
     format!(
         r#"{hosts}module "etcd" {{
@@ -65,43 +74,55 @@ keep_existing_config = {names}
 
 {inputs}
 # The CA that the members trust. Issuing or renewing certificates requires its private key.
-ca_certificate_pem = file("{CA_FILE}")
-ca_private_key_pem = var.ca_key
-}}
+{cas}}}
 
-{key}variable "ca_key" {{
-type = string
-default = null
-sensitive = true
-description = "The private key of the CA."
-}}
-
-output "endpoints" {{
+{keys}output "endpoints" {{
 value = module.etcd.endpoints
 }}
 "#,
         source = cluster.runner.module(),
         members = literal(&members),
         names = literal(&names),
-        key = ca_key_comment(cluster, user),
     )
 }
 
-/// Returns a comment that explains how to supply the CA key. Users copy this command, so `adopt`
-/// rejects paths that contain shell metacharacters.
-fn ca_key_comment(cluster: &RunningCluster, user: Option<&str>) -> String {
+/// Returns the module inputs of a CA, and the variable for its key.
+fn authority(cluster: &RunningCluster, ca: &TrustedCa, user: Option<&str>) -> (String, String) {
+    let (file, name) = (format!("{}ca", ca.prefix), format!("{}ca", ca.prefix.replace('-', "_")));
+    let (chain, certificate) = match ca.chain.is_empty() {
+        true => (String::new(), file.clone()),
+        false => {
+            (format!("{name}_chain_pem = file(\"{file}-chain.crt\")\n"), format!("{file}-chain"))
+        }
+    };
+    let inputs = format!(
+        "{name}_certificate_pem = file(\"{file}.crt\")\n{chain}{name}_private_key_pem = var.{name}_key\n"
+    );
+    let variable = format!(
+        r#"# Set this for one apply. The key is then stored in the state, encrypted:
+#   QUORATE_VAR_{name}_key="$({command})" quorate apply
+# If the key is lost, rotate the CA: see docs/certificates.md.
+variable "{name}_key" {{
+type = string
+default = null
+sensitive = true
+description = "The private key of the first certificate in {certificate}.crt."
+}}
+
+"#,
+        command = read_key(cluster, user)
+            .filter(|_| certificate == "ca")
+            .unwrap_or(format!("cat {file}.key")),
+    );
+    (inputs, variable)
+}
+
+/// Returns the command that prints the key next to a host's `--trusted-ca-file`. Users copy it, so
+/// `adopt` rejects paths that contain shell metacharacters.
+fn read_key(cluster: &RunningCluster, user: Option<&str>) -> Option<String> {
     let sudo = if user == Some("root") { "" } else { "sudo " };
     let user = user.map_or_else(String::new, |user| format!("{user}@"));
-    match cluster.ca_key_paths().first() {
-        Some((host, path)) => format!(
-            "# Set this for one apply. The key is then stored in the state, encrypted:\n\
-             #   QUORATE_VAR_ca_key=\"$(ssh {user}{host} {sudo}cat {path})\" quorate apply\n"
-        ),
-        None => "# Set this for one apply. The key is then stored in the state, encrypted:\n\
-                 #   QUORATE_VAR_ca_key=\"$(cat ca.key)\" quorate apply\n\
-                 # No host has the key. If it is lost, rotate the CA: see docs/certificates.md.\n"
-            .to_owned(),
-    }
+    cluster.ca_key_paths().first().map(|(host, path)| format!("ssh {user}{host} {sudo}cat {path}"))
 }
 
 /// Returns a `data "host"` block, if any SSH address differs from its member address, and the
@@ -125,7 +146,10 @@ fn hosts(cluster: &RunningCluster, user: Option<&str>) -> (String, String) {
 
 fn imports(cluster: &RunningCluster, imports: &[Imports]) -> String {
     let single = [("pki_ca.this[\"etcd-ca\"]", "etcd-ca"), ("etcd_cluster.this", &*cluster.id)];
+    let peer = ("pki_ca.this[\"etcd-peer-ca\"]", "etcd-peer-ca");
     let single = single
+        .into_iter()
+        .chain(cluster.authorities().get(1).map(|_| peer))
         .map(|(to, id)| format!("import {{\nto = module.etcd.{to}\nid = {}\n}}\n\n", quoted(id)));
     let each = imports.iter().filter(|(_, ids)| !ids.is_empty()).map(|(object, ids)| {
         let values: BTreeSet<&String> = ids.values().collect();
@@ -139,7 +163,7 @@ fn imports(cluster: &RunningCluster, imports: &[Imports]) -> String {
         };
         format!("import {{\nfor_each = {for_each}\nto = module.etcd.{object}[each.key]\nid = {id}\n}}\n\n")
     });
-    let blocks: String = single.into_iter().chain(each).collect();
+    let blocks: String = single.chain(each).collect();
     format!(
         "# Imports the existing cluster. Delete this file after the first apply.\n\n{}\n",
         blocks.trim_end()

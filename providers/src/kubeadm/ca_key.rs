@@ -68,7 +68,8 @@ pub(super) fn plan(request: &PlanRequest<'_>, wanted: &UsedEtcd) -> Planned {
     let ca = request.proposed.attr(Names::<CaKeys>::ca).unwrap_or(&Value::NULL);
     let issuer = fingerprints(CaKeys::of(request.proposed).ca().and_then(|ca| ca.certificate_pem));
     let key = if ca.is_unknown() { Some(ca) } else { ca.attr("sealed_key") };
-    let key = key.filter(|key| !key.is_null());
+    // kubeadm cannot sign with an intermediate CA whose root is in `ca.crt`.
+    let key = key.filter(|key| !key.is_null() && attrs::text(ca, "chain_pem").is_none());
     let is_replaced = |name: &String| {
         found.get(name).is_some_and(|held| trusted.contains(held) && !issuer.contains(held))
     };

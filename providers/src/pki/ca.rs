@@ -32,7 +32,7 @@ use zeroize::Zeroizing;
 
 use super::validity::{Lifetime, Validity, lifetime};
 use super::{Description, Form, algorithm, failed, format, later, moment};
-use crate::attrs::typed::{Given, Names, attributes};
+use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
 use crate::tls::{
     Authority, CA_LIFETIME, CaRequest, Certificate, PrivateKey, Subject, bundle, random_serial,
 };
@@ -53,6 +53,9 @@ attributes! {
         optional labels: Option<BTreeMap<String, String>> [bookkeeping()] = None,
         /// The PEM certificate. To use an existing CA, set this together with `private_key_pem`.
         defaulted certificate_pem: Given<Option<String>>,
+        /// For an intermediate CA, the certificates below `certificate_pem`, starting with the one
+        /// that the key belongs to. They are appended to each certificate that the CA issues.
+        defaulted chain_pem: Option<String>,
         /// The private key of an existing CA. It is stored sealed in the state.
         optional private_key_pem: Given<Option<String>> [write_only().may_be_sensitive()] = None,
         /// The key, sealed with age.
@@ -81,6 +84,7 @@ impl Resource for PkiCa {
             format(config).err(),
             algorithm(config).err(),
             lifetime(config).err().filter(|_| !is_unknown),
+            check_chain(config).err(),
         ];
         results.into_iter().flatten().chain(key_without_certificate(config)).collect()
     }
@@ -99,8 +103,9 @@ impl Resource for PkiCa {
             return Err(import_id::refused(detail, format!("Use the ID {name:?}.")));
         }
         let described = described(&pem)?;
-        let nothing = [Ca::private_key_pem(None), Ca::sealed_key(None)];
-        Ok(attrs::with(config, nothing.into_iter().chain(described)))
+        let chain = Ca::chain_pem(Ca::of(config).chain_pem());
+        let parts = [chain, Ca::private_key_pem(None), Ca::sealed_key(None)];
+        Ok(attrs::with(config, parts.into_iter().chain(described)))
     }
 
     fn look(&self, _attrs: &Value) -> Vec<Ask> {
@@ -115,7 +120,13 @@ impl Resource for PkiCa {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        let proposed = attrs::with(request.proposed, [Ca::private_key_pem(None)]);
+        if attrs::any_unknown(request.config, &[Names::<Ca>::chain_pem]) {
+            return Err(String::refusal(Names::<Ca>::chain_pem));
+        }
+        // Like the certificate, the chain stays when the configuration no longer supplies the CA.
+        let source = request.prior.filter(|_| !is_adopted(request.config));
+        let chain = Ca::chain_pem(Ca::of(source.unwrap_or(request.config)).chain_pem());
+        let proposed = attrs::with(request.proposed, [Ca::private_key_pem(None), chain]);
         match request.prior {
             Some(prior) => keep(prior, &proposed, request),
             None if is_adopted(request.config) => adopt(request, &proposed),
@@ -197,7 +208,7 @@ fn adopt(request: &PlanRequest<'_>, proposed: &Value) -> Result<Planned, Refusal
         }
     };
     let after = attrs::with(proposed, [Ca::sealed_key(key)].into_iter().chain(description));
-    let warnings = expiry_warning(&after, request.now).into_iter().collect();
+    let warnings = expiry_warnings(&after, request.now);
     let steps = vec![Step::local(Op::Compute { what: what.to_owned() })];
     Ok(Planned { warnings, ..Planned::new(after, steps) })
 }
@@ -205,27 +216,58 @@ fn adopt(request: &PlanRequest<'_>, proposed: &Value) -> Result<Planned, Refusal
 /// Plans an existing CA. The stored PEM text is kept, so that reformatting the certificate changes
 /// no file on any host. An unknown certificate is checked once it is known.
 ///
-/// A CA that was imported without its key adopts the key as soon as it is configured.
+/// A CA that was imported without its key adopts the key as soon as it is configured. The chain may
+/// change together with the key, because the members trust only the certificate above it.
 fn keep(prior: &Value, proposed: &Value, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     check_same_ca(prior, proposed)?;
     check_stored_certificates(prior, request.config)?;
     let [pem, key] = [Names::<Ca>::certificate_pem, Names::<Ca>::sealed_key];
-    let gets_key = attrs::is_empty(prior, key) && has_key(request.config);
+    let needs_key = attrs::is_empty(prior, key) || chain(prior) != chain(proposed);
+    let gets_key = needs_key && has_key(request.config);
     if gets_key && !attrs::any_unknown(request.config, &[pem, Names::<Ca>::private_key_pem]) {
         adopted(request.config, moment(request.now))?;
     }
     let sealed_key = match prior.attr(key).filter(|key| !key.is_null()) {
+        _ if gets_key => Value::unknown(Type::String),
+        Some(_) if needs_key => return Err(chain_without_key()),
         Some(sealed_key) => sealed_key.clone(),
-        None if gets_key => Value::unknown(Type::String),
         None => Value::Null(Type::String),
     };
     let pem = prior.attr(pem).map(|known| (pem, known.clone()));
     let after = attrs::with(proposed, pem.into_iter().chain([(key, sealed_key)]));
     let step = || Step::local(Op::Compute { what: "adopt the given key of the CA".to_owned() });
     let steps = gets_key.then(step).into_iter().collect();
-    let warnings = expiry_warning(&after, request.now).into_iter().collect();
+    let warnings = expiry_warnings(&after, request.now);
     let notes = lifetime_note(prior, &after).into_iter().collect();
     Ok(Planned { warnings, notes, ..Planned::new(after, steps) })
+}
+
+fn chain_without_key() -> Refusal {
+    let detail = "The chain of intermediate certificates changes, but no key is set for it. \
+                  Nothing was changed.";
+    let help = "For this apply, set the CA's private key to that of the chain's first certificate.";
+    let diagnostic = Diagnostic::error("Missing key of the intermediate CA", detail);
+    Refusal::of(Names::<Ca>::chain_pem, diagnostic.help(help))
+}
+
+fn check_chain(config: &Value) -> Result<(), Refusal> {
+    let Some(pem) = Ca::of(config).chain_pem() else { return Ok(()) };
+    let name = Names::<Ca>::chain_pem;
+    if !is_adopted(config) {
+        return Err(attrs::invalid(name, format!("`{name}` is set without `certificate_pem`.")));
+    }
+    Certificate::bundle(&pem).map(drop).map_err(|error| attrs::unusable(name, &error))
+}
+
+/// Returns the intermediate certificates of a `pki_ca` in PEM, or an empty string.
+pub(super) fn chain(ca: &Value) -> String {
+    bundle::canonical(&Ca::of(ca).chain_pem().unwrap_or_default())
+}
+
+/// True if the first certificate in `pem` verifies with the chain and certificate of a `pki_ca`.
+pub(crate) fn has_issued(ca: &Value, pem: &str) -> bool {
+    let both = Ca::of(ca).certificate_pem().zip(Certificate::from_pem(pem).ok());
+    both.is_some_and(|(roots, leaf)| bundle::trusts(&roots, &(leaf.to_pem() + &chain(ca))))
 }
 
 /// True if `private_key_pem` is set, even to an unknown value.
@@ -334,7 +376,8 @@ fn key_without_certificate(config: &Value) -> Option<Refusal> {
 fn adopted(config: &Value, now: OffsetDateTime) -> Result<Authority, Refusal> {
     let (certificate, key) = (Ca::of(config).certificate_pem(), Ca::of(config).private_key_pem());
     let key = Zeroizing::new(key.unwrap_or_default());
-    Authority::adopt(&certificate.unwrap_or_default(), &key, now)
+    let chain = Ca::of(config).chain_pem();
+    Authority::adopt_with_chain(&certificate.unwrap_or_default(), chain.as_deref(), &key, now)
         .map_err(|error| attrs::unusable("certificate_pem", &error))
 }
 
@@ -348,6 +391,20 @@ fn generated(object: &Value, now: OffsetDateTime) -> Result<Authority, Refusal> 
     };
     let key = PrivateKey::generate(algorithm(object)?).map_err(|error| failed(&error))?;
     Authority::create(&request, key).map_err(|error| failed(&error))
+}
+
+fn expiry_warnings(object: &Value, now: i64) -> Vec<Diagnostic> {
+    let chain = Certificate::bundle(&chain(object)).unwrap_or_default();
+    let intermediates = chain.iter().filter_map(|certificate| {
+        let info = certificate.info().ok()?;
+        let validity = Validity::of(&Value::object(Description::attrs(&info)), now)?;
+        let detail = format!("{}: {}.", info.subject, validity.describe());
+        let help = "Set the module's ca_chain_pem and ca_private_key_pem to a new intermediate CA \
+                    of the same root, and apply. No member restarts.";
+        let warning = Diagnostic::warning("An intermediate CA is due for renewal", detail);
+        validity.is_due(None).then(|| warning.help(help))
+    });
+    expiry_warning(object, now).into_iter().chain(intermediates).collect()
 }
 
 fn expiry_warning(object: &Value, now: i64) -> Option<Diagnostic> {

@@ -27,7 +27,7 @@ use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Ask, Content, FileReply, Host, Op, Reply, Step};
 use zeroize::Zeroizing;
 
-use super::ca::Ca;
+use super::ca::{self, Ca};
 use super::profile::{self, Identity, Made, Place, Signed};
 use super::validity::{self, Lifetime, check_clock, check_window, lifetime};
 use super::{
@@ -153,14 +153,15 @@ impl Resource for PkiCertificate {
             return Ok(kept);
         }
         let asked = || request.renew.then(|| "renewed: on request".to_owned());
-        match renewal::reason(prior, &wanted, request.now).or_else(asked) {
+        let other_chain = || renewal::other_chain(prior, ca_of(request.config));
+        match renewal::reason(prior, &wanted, request.now).or_else(other_chain).or_else(asked) {
             // Keep the certificate: members still trust it, and renewal needs the CA key.
             Some(reason)
                 if has_no_key(request.config)
                     && renewal::is_same_ca(prior, &wanted)
                     && !request.renew =>
             {
-                let warnings = vec![not_issued(&wanted, &reason)];
+                let warnings = not_issued(request, &wanted, &reason);
                 Ok(Planned { warnings, ..keep_existing::unchanged(request, prior, &[]) })
             }
             Some(reason) => {
@@ -218,7 +219,9 @@ impl Resource for PkiCertificate {
         if !import::holds_key(seen) {
             return Err(not_renewed(object, "has no matching key with the recorded owner"));
         }
-        let known = used.iter().find(|ca| pem(ca) == pem(own)).cloned();
+        // Several intermediate CAs can have the same root.
+        let known = used.iter().filter(|ca| pem(ca) == pem(own));
+        let known = known.min_by_key(|ca| renewal::other_chain(seen, ca).is_some()).cloned();
         let ca =
             known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
         // Only the CA that signed the names may sign them again. With any other key, signing fails.
@@ -244,11 +247,8 @@ impl Resource for PkiCertificate {
         }
         let (certificate, key) = sign(&request.config, &after, env)?;
         let key = Content::Secret(Arc::new(Zeroizing::new(key.to_pem().as_bytes().to_vec())));
-        let files = key_and_certificate(
-            &after,
-            key,
-            Content::Plain(certificate.to_pem().as_bytes().into()),
-        );
+        let pem = certificate.to_pem() + &ca::chain(ca_of(&request.config));
+        let files = key_and_certificate(&after, key, Content::Plain(pem.as_bytes().into()));
         for step in &mut steps {
             if let Op::WriteFile { path, content: content @ Content::Unknown, .. } = &mut step.op
                 && let Some(file) = files.iter().find(|file| file.path == *path)
@@ -256,7 +256,7 @@ impl Resource for PkiCertificate {
                 *content = file.content.clone();
             }
         }
-        Ok(Realized { after: described(&after, &certificate, &files)?, steps })
+        Ok(Realized { after: described(&after, &certificate, pem, &files)?, steps })
     }
 }
 
@@ -267,10 +267,14 @@ fn as_seen(prior: &Value) -> Value {
     attrs::with(prior, info.iter().flat_map(Description::attrs))
 }
 
+/// Returns the whole `pki_ca`. Only the configuration has its key and its chain.
+fn ca_of(config: &Value) -> &Value {
+    config.attr(Names::<Signed>::ca).unwrap_or(&Value::NULL)
+}
+
 /// True if the CA is known to have been adopted without its key.
 fn has_no_key(config: &Value) -> bool {
-    let ca = config.attr(Names::<Signed>::ca);
-    ca.and_then(|ca| ca.attr(Names::<Ca>::sealed_key)).is_some_and(Value::is_null)
+    ca_of(config).attr(Names::<Ca>::sealed_key).is_some_and(Value::is_null)
 }
 
 /// The remediation for a CA without a key.
@@ -290,12 +294,15 @@ fn not_renewed(object: &Value, reason: &str) -> Diagnostic {
     Diagnostic::warning("Certificate not renewed", detail)
 }
 
-fn not_issued(object: &Value, reason: &str) -> Diagnostic {
+/// Warns that the CA key is missing, and if the CA could not sign even with it.
+fn not_issued(request: &PlanRequest<'_>, object: &Value, reason: &str) -> Vec<Diagnostic> {
     let detail = format!(
         "The CA key is not available, so {} is kept instead of being replaced ({reason}).",
         located(object)
     );
-    Diagnostic::warning("Cannot issue certificate", detail).help(WITHOUT_KEY)
+    let warning = Diagnostic::warning("Cannot issue certificate", detail).help(WITHOUT_KEY);
+    let refusal = check_issuer(ca_of(request.config), object, request.now, true).err();
+    [warning].into_iter().chain(refusal.map(|refusal| refusal.diagnostic.as_warning())).collect()
 }
 
 fn issue(request: &PlanRequest<'_>, host: &Host, wanted: &Value) -> Result<Planned, Refusal> {
@@ -306,9 +313,9 @@ fn issue(request: &PlanRequest<'_>, host: &Host, wanted: &Value) -> Result<Plann
     }
     let algorithm = algorithm(wanted)?;
     check_clock(request.config, host, format(wanted)?, lifetime(wanted)?)?;
-    let ca = request.config.attr(Names::<Signed>::ca).unwrap_or(&Value::NULL);
+    let ca = ca_of(request.config);
     let is_in_use = request.prior.is_some_and(|prior| renewal::is_same_ca(prior, wanted));
-    check_issuer(Ca::of(ca).certificate_pem().as_deref(), request.now, is_in_use)?;
+    check_issuer(ca, wanted, request.now, is_in_use)?;
     if !attrs::any_unknown(wanted, &Identity::NAMES) {
         profile::profile(wanted)?;
     }
@@ -341,7 +348,7 @@ fn keep(request: &PlanRequest<'_>, host: &Host, wanted: Value) -> Result<Planned
     let Some(Ok(certificate)) = pem.as_deref().map(Certificate::from_pem) else {
         return issue(request, host, &wanted);
     };
-    let pem = certificate.to_pem();
+    let pem = certificate.to_pem() + &ca::chain(ca_of(request.config));
     let [_, file] =
         key_and_certificate(&wanted, Content::Unknown, Content::Plain(pem.as_bytes().into()));
     let written = plan_files(request, host, &[file])?;
@@ -370,7 +377,7 @@ fn sign(
     env: &dyn Env,
 ) -> Result<(Certificate, PrivateKey), Refusal> {
     let now = moment(env.now());
-    let authority = authority(config.attr(Names::<Signed>::ca).unwrap_or(&Value::NULL), env)?;
+    let authority = authority(ca_of(config), env)?;
     let key = PrivateKey::generate(algorithm(object)?).map_err(|error| failed(&error))?;
     let request = LeafRequest {
         format: format(object)?,
@@ -406,7 +413,8 @@ pub(crate) fn sign_client(
     };
     let key = PrivateKey::generate(algorithm(ca)?).map_err(|error| failed(&error))?;
     let certificate = authority(ca, env)?.issue(&request, &key).map_err(|error| failed(&error))?;
-    Ok((certificate.to_pem(), key.to_pem(), (request.now + request.lifetime).unix_timestamp()))
+    let pem = certificate.to_pem() + &ca::chain(ca);
+    Ok((pem, key.to_pem(), (request.now + request.lifetime).unix_timestamp()))
 }
 
 /// Unseals the key of a `pki_ca`.
@@ -418,17 +426,19 @@ pub(crate) fn authority(ca: &Value, env: &dyn Env) -> Result<Authority, Refusal>
     };
     let key = env.unseal(&sealed).map_err(|error| Refusal::of("ca", *error))?;
     let key = std::str::from_utf8(&key).unwrap_or_default();
-    Authority::adopt(&pem, key, moment(env.now())).map_err(|error| cannot_sign(&error))
+    Authority::adopt_with_chain(&pem, ca.chain_pem().as_deref(), key, moment(env.now()))
+        .map_err(|error| cannot_sign(&error))
 }
 
 fn described(
     after: &Value,
     certificate: &Certificate,
+    pem: String,
     files: &[WantedFile; 2],
 ) -> Result<Value, Refusal> {
     let info = certificate.info().map_err(|error| failed(&error))?;
     let made = [
-        Made::certificate_pem(certificate.to_pem()),
+        Made::certificate_pem(pem),
         Made::key_sha256(files[0].content.bytes().map(sha256_hex)),
         Made::public_key_fingerprint(info.key_fingerprint.clone()),
     ];

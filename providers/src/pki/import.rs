@@ -88,7 +88,7 @@ pub(super) fn described(seen: &Value) -> Result<Value, Refusal> {
     let key = Made::key_sha256(files::known_sha256(seen, &key_path));
     let known = Description::attrs(&info).into_iter().chain([key]);
     let seen = attrs::with(seen, [Made::imported_subject(other_subject(seen, &certificate))]);
-    let known = known.chain(differences(&seen, &info)?).chain(other_issuer(&seen, &certificate));
+    let known = known.chain(differences(&seen, &info)?).chain(other_issuer(&seen, &pem));
     Ok(attrs::with(&seen, known))
 }
 
@@ -100,10 +100,9 @@ fn other_subject(wanted: &Value, certificate: &Certificate) -> Option<ImportedSu
     let profile = profile::profile(wanted).ok()?;
     let is_other = FORMATS.iter().all(|format| profile.template(*format).subject != subject);
     let cas = Signed::of(wanted).ca()?.certificate_pem?;
-    (is_other && bundle::trusts(&cas, &certificate.to_pem())).then_some(ImportedSubject {
-        common_name: holder.common_name,
-        organizations: holder.organizations,
-    })
+    (is_other && bundle::trusts(&cas, &Made::of(wanted).certificate_pem()?)).then_some(
+        ImportedSubject { common_name: holder.common_name, organizations: holder.organizations },
+    )
 }
 
 /// Returns the common name and organizations. Other parts of a subject are never signed.
@@ -178,12 +177,8 @@ pub(super) fn unproven_names(prior: &Value, wanted: &Value) -> Option<Diagnostic
 
 /// True if the certificate on the host is the recorded one, or matches the last key seen there.
 fn is_own(seen: &Value) -> bool {
-    let made = Made::of(seen);
-    let info = made.certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok());
-    info.is_some_and(|info| {
-        Description::of(seen).fingerprint() == Some(info.fingerprint)
-            || made.public_key_fingerprint() == Some(info.key_fingerprint)
-    })
+    let found = Made::of(seen).certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok());
+    holds_key(seen) || found.map(|found| found.fingerprint()) == Description::of(seen).fingerprint()
 }
 
 /// Returns `wanted` with the names of the certificate on the host, if the CA has signed them.
@@ -248,10 +243,9 @@ fn was_imported(prior: &Value, info: &CertificateInfo) -> bool {
 }
 
 /// Clears `ca` if the configured CA did not sign the certificate.
-fn other_issuer(wanted: &Value, certificate: &Certificate) -> Option<(&'static str, Value)> {
+fn other_issuer(wanted: &Value, pem: &str) -> Option<(&'static str, Value)> {
     let cas = Signed::of(wanted).ca()?.certificate_pem?;
-    let is_other = !bundle::trusts(&cas, &certificate.to_pem());
-    is_other.then(|| Signed::ca(Signer { certificate_pem: None }))
+    (!bundle::trusts(&cas, pem)).then(|| Signed::ca(Signer { certificate_pem: None }))
 }
 
 fn unreadable(seen: &Value, error: &dyn std::error::Error) -> Refusal {

@@ -10,6 +10,7 @@ mod renewal;
 mod validity;
 
 pub use ca::PkiCa;
+pub(crate) use ca::has_issued;
 pub use certificate::PkiCertificate;
 pub(crate) use certificate::{authority, sign_client};
 pub use preview::{CertificatePreview, preview};
@@ -20,12 +21,14 @@ use quorate_engine::resource::Refusal;
 use quorate_engine::value::{Type, Value};
 use time::OffsetDateTime;
 
+use self::ca::Ca;
 use self::profile::Identity;
 use crate::attrs;
 use crate::attrs::typed::attributes;
 use crate::kube::version::KubernetesVersion;
 use crate::tls::{
     self, AuthorityError, Certificate, CertificateFormat, CertificateInfo, KeyAlgorithm,
+    constraints,
 };
 use crate::transport::error::chain;
 
@@ -101,26 +104,50 @@ fn algorithm(object: &Value) -> Result<KeyAlgorithm, Refusal> {
     }
 }
 
-/// Fails at plan time if the CA certificate is known and cannot sign.
+/// Fails at plan time if the CA certificate is known and cannot sign a certificate for `leaf`.
 ///
 /// Apply plans again, so a CA that is not yet in use may be newer than `now`. Its `not_before` is
 /// checked when it signs.
-fn check_issuer(ca: Option<&str>, now: i64, is_in_use: bool) -> Result<(), Refusal> {
-    let Some(Ok(certificates)) = ca.map(Certificate::bundle) else { return Ok(()) };
-    let begins = |one: &Certificate| one.info().map_or(moment(now), |info| info.not_before);
-    let at = |one| if is_in_use { moment(now) } else { moment(now).max(begins(one)) };
-    let checks = certificates.iter().map(|one| tls::check_issuer(one, at(one)));
-    match checks.reduce(Result::or) {
-        Some(Err(error)) => Err(cannot_sign(&error)),
-        _ => Ok(()),
+fn check_issuer(ca: &Value, leaf: &Value, now: i64, is_in_use: bool) -> Result<(), Refusal> {
+    let Some(Ok(mut roots)) = Ca::of(ca).certificate_pem().as_deref().map(Certificate::bundle)
+    else {
+        return Ok(());
+    };
+    let chain = Certificate::bundle(&ca::chain(ca)).unwrap_or_default();
+    let is_signer =
+        |root: &Certificate| Description::of(ca).fingerprint() == Some(root.fingerprint());
+    if chain.is_empty() && roots.iter().any(is_signer) {
+        roots.retain(is_signer);
     }
+    let template = match attrs::any_unknown(leaf, &Identity::NAMES) {
+        true => None,
+        false => Some(profile::profile(leaf)?.template(format(leaf)?)),
+    };
+    let checks = roots.iter().filter_map(|root| constraints::path(&chain, root)).map(|path| {
+        let begins = path.iter().filter_map(|one| Some(one.info().ok()?.not_before));
+        tls::check_issuer(&path, begins.filter(|_| !is_in_use).fold(moment(now), Ord::max))?;
+        template.iter().try_for_each(|template| constraints::check_leaf(&path, template))
+    });
+    checks.reduce(Result::or).unwrap_or(Ok(())).map_err(|error| cannot_sign(&error))
 }
 
 fn cannot_sign(error: &AuthorityError) -> Refusal {
-    let detail = format!("{}.", chain(error));
-    let help = matches!(error, AuthorityError::NotYetValid(_))
-        .then(|| "Compare the clock of this machine with those of the hosts.".to_owned());
-    Refusal::of("ca", Diagnostic::error("The CA cannot sign", detail).maybe_help(help))
+    let help = match error {
+        AuthorityError::NotYetValid(..) => {
+            Some("Compare the clock of this machine with those of the hosts.")
+        }
+        AuthorityError::NameConstraints(..) => Some(
+            "Remove these names, or use another CA. In the modules, default_sans = false omits the \
+             member name, localhost and the loopback addresses, and restrict_peers = false omits \
+             peer.etcd.invalid.",
+        ),
+        AuthorityError::ExtendedUsage(..) => {
+            Some("Use a CA that allows both serverAuth and clientAuth, which each member needs.")
+        }
+        _ => None,
+    };
+    let diagnostic = Diagnostic::error("The CA cannot sign", format!("{}.", chain(error)));
+    Refusal::of("ca", diagnostic.maybe_help(help.map(str::to_owned)))
 }
 
 fn moment(seconds: i64) -> OffsetDateTime {

@@ -82,7 +82,7 @@ attributes! {
 attributes! {
     /// The attributes that are computed when the certificate is issued.
     pub(super) struct Made {
-        /// The certificate in PEM.
+        /// The certificate in PEM, followed by the chain of an intermediate CA.
         computed certificate_pem: Option<String>,
         /// The member's previous address, which stays in the certificate during an address change.
         computed former_address: Option<String> [bookkeeping()],

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use quorate_engine::value::Value;
 
-use super::ca::Ca;
+use super::ca::{self, Ca};
 use super::profile::{Identity, Made, Place, Signed, alt_names, owner};
 use super::{Description, KEY_MODE, validity};
 use crate::attrs;
@@ -110,6 +110,14 @@ fn changed(prior: &Value, wanted: &Value) -> Option<String> {
     }
     let name = Identity::NAMES.iter().find(|name| !attrs::same(prior, wanted, &[name]))?;
     Some(format!("reissued: {name} changes"))
+}
+
+/// Returns a reason if the certificate would not verify with the current chain of `ca`.
+pub(super) fn other_chain(prior: &Value, ca: &Value) -> Option<String> {
+    let pem = Made::of(prior).certificate_pem()?;
+    let is_same = pem == Certificate::from_pem(&pem).ok()?.to_pem() + &ca::chain(ca);
+    let reason = "reissued: the intermediate CA changes";
+    (!is_same && !ca::has_issued(ca, &pem)).then(|| reason.to_owned())
 }
 
 /// True if `prior` and `wanted` have the same CA certificate.

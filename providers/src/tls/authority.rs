@@ -18,6 +18,7 @@ use super::certificate::{Certificate, ReadError};
 use super::certificate_profile::{
     BACKDATE, CertificateFormat, Profile, Subject, SubjectError, Template,
 };
+use super::constraints;
 use super::key::{KeyError, PrivateKey};
 
 /// The OID and DER encoding of the basic constraints `CA:FALSE`.
@@ -28,7 +29,10 @@ const NOT_A_CA: (&[u64], [u8; 2]) = (&[2, 5, 29, 19], [0x30, 0]);
 /// A CA certificate with its private key.
 #[derive(Debug)]
 pub struct Authority {
+    /// The certificate that verifiers trust.
     certificate: Certificate,
+    /// The certificates below it, starting with the one that the key belongs to.
+    intermediates: Vec<Certificate>,
     key: PrivateKey,
 }
 
@@ -77,6 +81,18 @@ pub enum AuthorityError {
     /// The certificate's key usage excludes signing certificates.
     #[error("{0:?} may not sign certificates: its key usage lacks keyCertSign")]
     MayNotSign(String),
+    /// The certificate allows fewer intermediate CAs below it than the chain has.
+    #[error("{0:?} allows {1} intermediate CAs below it (pathlen), but the chain has more")]
+    PathLength(String, usize),
+    /// The certificate's extended key usage excludes a usage of the leaf.
+    #[error("{0:?} may not sign this certificate: its extended key usage lacks {1}")]
+    ExtendedUsage(String, &'static str),
+    /// The certificate's name constraints exclude names of the leaf.
+    #[error("the name constraints of {0:?} do not permit {1}")]
+    NameConstraints(String, String),
+    /// The intermediate certificates do not verify against a trusted one.
+    #[error("the chain of intermediate certificates does not lead to the CA certificate")]
+    Chain(#[source] webpki::Error),
     /// The key does not match the certificate.
     #[error("the key does not belong to the certificate of {0:?}")]
     KeyMismatch(String),
@@ -92,11 +108,11 @@ pub enum AuthorityError {
     #[error("the CA's name {0:?} uses an encoding that Quorate cannot reproduce as the issuer")]
     Name(String),
     /// The certificate is not yet valid.
-    #[error("the CA certificate is not valid before {0}")]
-    NotYetValid(OffsetDateTime),
+    #[error("the CA certificate {0:?} is not valid before {1}")]
+    NotYetValid(String, OffsetDateTime),
     /// The certificate has expired.
-    #[error("the CA certificate expired at {0}")]
-    Expired(OffsetDateTime),
+    #[error("the CA certificate {0:?} expired at {1}")]
+    Expired(String, OffsetDateTime),
 }
 
 /// An error in issuing a certificate.
@@ -173,7 +189,8 @@ impl Authority {
         {
             params.subject_alt_names.push(alt_name::to_rcgen(&name)?);
         }
-        Ok(Self { certificate: params.self_signed(key.pair())?.into(), key })
+        let certificate = params.self_signed(key.pair())?.into();
+        Ok(Self { certificate, intermediates: Vec::new(), key })
     }
 
     /// Loads an existing CA from PEM: the first key, and the certificate that matches it.
@@ -190,9 +207,38 @@ impl Authority {
     ) -> Result<Self, AuthorityError> {
         let key = PrivateKey::from_pem(key)?;
         let certificate = certificate_of(&key, Certificate::bundle(certificate)?)?;
-        let authority = Self { certificate, key };
+        let authority = Self { certificate, intermediates: Vec::new(), key };
         authority.issuer(now)?;
         Ok(authority)
+    }
+
+    /// Loads an intermediate CA. `key` belongs to the first certificate of `chain`, which leads to
+    /// one of the certificates in `roots`. Without a chain, this is [`Self::adopt`].
+    ///
+    /// # Errors
+    /// Fails like [`Self::adopt`], or if a certificate that the key signs would not verify.
+    pub fn adopt_with_chain(
+        roots: &str,
+        chain: Option<&str>,
+        key: &str,
+        now: OffsetDateTime,
+    ) -> Result<Self, AuthorityError> {
+        let Some(chain) = chain else { return Self::adopt(roots, key, now) };
+        let chain = Certificate::bundle(chain)?;
+        let signer = Self::adopt(&chain[0].to_pem(), key, now)?;
+        let trial = CertificateParams::default().signed_by(signer.key.pair(), &signer.issuer(now)?);
+        let trial = Certificate::from(trial.map_err(|_| AuthorityError::Name(signer.name()))?);
+        let mut error = webpki::Error::UnknownIssuer;
+        for certificate in Certificate::bundle(roots)? {
+            let Some(mut path) = constraints::path(&chain, &certificate) else { continue };
+            check_issuer(&path, now)?;
+            path.pop();
+            match trial.verify_chain(&path, &certificate) {
+                Ok(()) => return Ok(Self { certificate, intermediates: path, ..signer }),
+                Err(failure) => error = failure,
+            }
+        }
+        Err(AuthorityError::Chain(error))
     }
 
     /// Issues a certificate for a key.
@@ -208,7 +254,7 @@ impl Authority {
         key: &PrivateKey,
     ) -> Result<Certificate, IssueError> {
         let issuer = self.issuer(request.now)?;
-        let ca = self.certificate.info().map_err(AuthorityError::from)?;
+        let ca = self.signer().info().map_err(AuthorityError::from)?;
         let template = request.profile.template(request.format);
         if template.subject.to_string() == ca.subject {
             return Err(IssueError::SameSubject);
@@ -221,14 +267,14 @@ impl Authority {
         params.serial_number = Some(SerialNumber::from(request.serial));
         // As in Go, omit the authority key identifier if the CA has no subject key identifier.
         params.use_authority_key_identifier_extension =
-            has_key_identifier(&self.certificate.parse().map_err(AuthorityError::from)?);
+            has_key_identifier(&self.signer().parse().map_err(AuthorityError::from)?);
         describe(&mut params, request.format, &template)?;
         let certificate = Certificate::from(params.signed_by(key.pair(), &issuer)?);
-        certificate.verify_issued_by(&self.certificate)?;
+        certificate.verify_chain(&self.intermediates, &self.certificate)?;
         Ok(certificate)
     }
 
-    /// Returns the CA's certificate.
+    /// Returns the certificate that verifiers trust. For an intermediate CA, that is the root.
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
@@ -238,14 +284,18 @@ impl Authority {
         &self.key
     }
 
+    fn signer(&self) -> &Certificate {
+        self.intermediates.first().unwrap_or(&self.certificate)
+    }
+
     fn name(&self) -> String {
-        self.certificate.info().map(|info| info.subject).unwrap_or_default()
+        self.signer().info().map(|info| info.subject).unwrap_or_default()
     }
 
     /// Returns the issuer after validating it, because rcgen accepts any certificate as an issuer.
     fn issuer(&self, now: OffsetDateTime) -> Result<Issuer<'static, &KeyPair>, AuthorityError> {
-        check_issuer(&self.certificate, now)?;
-        Issuer::from_ca_cert_der(self.certificate.der(), self.key.pair())
+        check_issuer(std::slice::from_ref(self.signer()), now)?;
+        Issuer::from_ca_cert_der(self.signer().der(), self.key.pair())
             .map_err(|_| AuthorityError::Name(self.name()))
     }
 }
@@ -266,28 +316,21 @@ fn certificate_of(
     Err(AuthorityError::KeyMismatch(names.join("; ")))
 }
 
-/// Checks that a certificate can sign: constraints, key usage, dates, and a name rcgen supports.
+/// Checks that the first CA of a [`constraints::path`] can sign, under a name rcgen supports.
 ///
 /// # Errors
 /// Returns the first check that fails.
-pub(crate) fn check_issuer(ca: &Certificate, now: OffsetDateTime) -> Result<(), AuthorityError> {
-    let (parsed, info) = (ca.parse()?, ca.info()?);
-    if !parsed.is_ca() {
-        return Err(AuthorityError::NotACa(info.subject));
+pub(crate) fn check_issuer(
+    path: &[Certificate],
+    now: OffsetDateTime,
+) -> Result<(), AuthorityError> {
+    for (below, ca) in path.iter().enumerate() {
+        constraints::check_ca(ca, below, now)?;
+        if let Some(part) = repeated_part(&ca.parse()?).filter(|_| below == 0) {
+            return Err(AuthorityError::RepeatedPart { name: ca.info()?.subject, part });
+        }
     }
-    // RFC 5280, section 4.2.1.3: without the extension, every use is allowed.
-    let usage = parsed.key_usage().map_err(|_| ReadError::Fields)?;
-    if usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
-        return Err(AuthorityError::MayNotSign(info.subject));
-    }
-    if let Some(part) = repeated_part(&parsed) {
-        return Err(AuthorityError::RepeatedPart { name: info.subject, part });
-    }
-    match now {
-        _ if now < info.not_before => Err(AuthorityError::NotYetValid(info.not_before)),
-        _ if now > info.not_after => Err(AuthorityError::Expired(info.not_after)),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Finds a repeated subject attribute. rcgen would keep only the last, which breaks the chain.

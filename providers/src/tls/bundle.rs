@@ -6,7 +6,8 @@ use quorate_engine::digest::sha256_hex;
 
 use super::certificate::Certificate;
 
-/// True if a bundle contains the CA that issued a leaf certificate. Both are PEM.
+/// True if a bundle contains the CA that issued a leaf certificate, directly or through the
+/// intermediate certificates that follow the leaf. Both are PEM.
 ///
 /// Checks the issuer name and the signature, but not the dates: an expired issuer still matches.
 /// Returns false if either text has no readable certificate.
@@ -16,9 +17,9 @@ pub fn trusts(bundle: &str, leaf: &str) -> bool {
 
 /// Returns the CA in a bundle that issued a leaf certificate, as [`trusts`] decides it.
 pub fn issuer(bundle: &str, leaf: &str) -> Option<Certificate> {
-    let (authorities, leaf) =
-        (Certificate::bundle(bundle).ok()?, Certificate::from_pem(leaf).ok()?);
-    authorities.into_iter().find(|authority| leaf.verify_issued_by(authority).is_ok())
+    let (authorities, all) = (Certificate::bundle(bundle).ok()?, Certificate::bundle(leaf).ok()?);
+    let (leaf, chain) = all.split_first()?;
+    authorities.into_iter().find(|authority| leaf.verify_chain(chain, authority).is_ok())
 }
 
 /// True if a bundle contains a certificate, regardless of PEM formatting.
@@ -42,6 +43,14 @@ pub fn latest_expiry(bundle: &str) -> Option<i64> {
     let all = Certificate::bundle(bundle).ok()?;
     let expiry = |one: &Certificate| Some(one.info().ok()?.not_after.unix_timestamp());
     all.iter().filter_map(expiry).max()
+}
+
+/// Returns when the first certificate of a file expires, as a Unix timestamp. A leaf also expires
+/// with the intermediate certificates that follow it.
+pub fn expiry(file: &str) -> Option<i64> {
+    let all = Certificate::bundle(file).ok()?;
+    let count = if all.first()?.parse().ok()?.is_ca() { 1 } else { all.len() };
+    all.iter().take(count).filter_map(|one| Some(one.info().ok()?.not_after.unix_timestamp())).min()
 }
 
 /// Returns a digest of the certificates that a PEM bundle holds: 64 lower-case hexadecimal digits.

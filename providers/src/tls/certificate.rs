@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pem::Pem;
 use quorate_engine::digest::{hex, sha256_hex};
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use thiserror::Error;
 use time::OffsetDateTime;
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter};
@@ -179,13 +179,34 @@ impl Certificate {
     /// # Errors
     /// Returns webpki's error if verification fails or the signature algorithm is unsupported.
     pub fn verify_issued_by(&self, ca: &Self) -> Result<(), webpki::Error> {
-        let anchors = [webpki::anchor_from_trusted_cert(&ca.der)?];
-        let begin = self.info().map_err(|_| webpki::Error::BadDer)?.not_before.unix_timestamp();
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(begin.max(0).unsigned_abs()));
+        self.verify_chain(&[], ca)
+    }
+
+    /// Like [`Self::verify_issued_by`], through any of the intermediate certificates in `chain`.
+    pub(super) fn verify_chain(&self, chain: &[Self], root: &Self) -> Result<(), webpki::Error> {
+        self.verify(chain, webpki::anchor_from_trusted_cert(&root.der)?)
+    }
+
+    /// Verifies at the first moment at which this certificate and its chain are all valid.
+    pub(super) fn verify(
+        &self,
+        chain: &[Self],
+        root: TrustAnchor<'_>,
+    ) -> Result<(), webpki::Error> {
+        let begins = chain.iter().chain([self]).filter_map(|one| one.parse().ok());
+        let begin = begins.map(|one| one.validity().not_before.timestamp()).fold(0, i64::max);
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(begin.unsigned_abs()));
+        let chain = Vec::from_iter(chain.iter().map(|one| one.der.clone()));
         let algorithms = webpki::ALL_VERIFICATION_ALGS;
         EndEntityCert::try_from(&self.der)?
-            .verify_for_usage(algorithms, &anchors, &[], time, AnyUsage, None, None)
+            .verify_for_usage(algorithms, &[root], &chain, time, AnyUsage, None, None)
             .map(drop)
+    }
+
+    /// True if this certificate's issuer is the subject of `ca`. The signature is not checked.
+    pub(crate) fn names_as_issuer(&self, ca: &Self) -> bool {
+        let both = self.parse().ok().zip(ca.parse().ok());
+        both.is_some_and(|(own, ca)| own.issuer().as_raw() == ca.subject().as_raw())
     }
 
     pub(super) fn parse(&self) -> Result<X509Certificate<'_>, ReadError> {

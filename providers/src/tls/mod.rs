@@ -38,6 +38,7 @@ mod authority;
 pub mod bundle;
 mod certificate;
 mod certificate_profile;
+pub(crate) mod constraints;
 mod key;
 
 pub use alt_name::{AltName, AltNameError};

@@ -71,7 +71,7 @@ pub(super) fn imports(cluster: &RunningCluster) -> String {
 }
 
 pub(super) fn ca(cluster: &RunningCluster) -> String {
-    format!("ca_certificate_pem = {:?}\n", cluster.ca_certificate())
+    format!("ca_certificate_pem = {:?}\n", cluster.authorities()[0].certificates)
 }
 
 /// Creates a kubeadm member, restores a snapshot to another directory, and changes only the volume

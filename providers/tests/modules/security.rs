@@ -113,7 +113,7 @@ async fn adopt_drops_a_ca_that_one_host_hides_under_another_label() {
     let ca = hosts[0].world().text(path).unwrap().to_owned();
     let planted = format!("{ca}{}", ca.replace("CERTIFICATE", "COMMENT"));
     hosts[0].put(path, 0o644, planted.as_bytes());
-    assert_eq!(discovered(&bench, 3).await.ca_certificate(), ca);
+    assert_eq!(discovered(&bench, 3).await.authorities()[0].certificates, ca);
 }
 
 #[tokio::test(start_paused = true)]

@@ -162,9 +162,9 @@ fn ca_outside_its_validity_period_is_rejected() {
     let (certificate, key) = (read(dir.path(), "c.pem"), read(dir.path(), "k.pem"));
     let at = |offset| Authority::adopt(&certificate, &key, OffsetDateTime::now_utc() + offset);
     let late = at(Duration::days(101)).unwrap_err();
-    assert!(matches!(late, AuthorityError::Expired(_)));
+    assert!(matches!(late, AuthorityError::Expired(..)));
     let early = at(Duration::days(-1)).unwrap_err();
-    assert!(matches!(early, AuthorityError::NotYetValid(_)));
+    assert!(matches!(early, AuthorityError::NotYetValid(..)));
 }
 
 #[test]

@@ -43,9 +43,9 @@ fn leaf_needs_a_valid_lifetime() {
 fn ca_issues_only_within_its_validity_period() {
     let at = |now| refusal(&LeafRequest { now, ..asked(Profile::HealthcheckClient) });
     let late = at(NOW + CA_LIFETIME + Duration::SECOND);
-    assert!(matches!(late, IssueError::Authority(AuthorityError::Expired(_))));
+    assert!(matches!(late, IssueError::Authority(AuthorityError::Expired(..))));
     let early = at(NOW - Duration::minutes(6));
-    assert!(matches!(early, IssueError::Authority(AuthorityError::NotYetValid(_))));
+    assert!(matches!(early, IssueError::Authority(AuthorityError::NotYetValid(..))));
 }
 
 fn ca_at(now: OffsetDateTime, name: &str) -> Result<Authority, IssueError> {

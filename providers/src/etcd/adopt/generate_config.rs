@@ -11,28 +11,12 @@ use crate::etcd::spec::flags::Ports;
 use crate::kube::kubelet::DROP_IN_PATH;
 use crate::kube::pod::is_stacked;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
-use crate::tls::{Certificate, bundle};
 use crate::transport::path::parent;
 
 /// A resource address in the module, such as `etcd_service.member`, and import IDs by member.
 pub type Imports = (&'static str, BTreeMap<String, String>);
 
 impl RunningCluster {
-    /// Returns the CA certificates that the members trust. The issuer of the member certificates
-    /// comes first, because the user is asked for the first CA's key.
-    pub fn ca_certificate(&self) -> String {
-        let text = |flag: &str| {
-            self.members.iter().find_map(|member| member.text(member.process.flag(flag)?))
-        };
-        let cas = text("trusted-ca-file").unwrap_or_default();
-        let all = Certificate::bundle(cas).unwrap_or_default();
-        let own = text("cert-file").and_then(|own| Certificate::from_pem(own).ok());
-        let Some(own) = own.filter(|_| all.len() > 1) else { return bundle::canonical(cas) };
-        let (issuers, others): (Vec<_>, Vec<_>) =
-            all.iter().partition(|ca| own.verify_issued_by(ca).is_ok());
-        issuers.into_iter().chain(others).map(Certificate::to_pem).collect()
-    }
-
     /// Returns the objects to import for each member.
     pub fn imports(&self) -> Vec<Imports> {
         match self.runner {
@@ -178,11 +162,23 @@ impl RunningCluster {
         {
             inputs.extend(self.common(flag).map(|path| (input, path.into())));
         }
-        if self.common("cert-file").is_none() || self.common("key-file").is_none() {
-            let member_paths = self.members.iter().filter_map(|member| {
-                let [cert, key] = ["cert-file", "key-file"].map(|flag| member.process.flag(flag));
-                let paths = [("cert_file", cert?.into()), ("key_file", key?.into())];
-                Some((member.name.clone(), Value::object::<&str>(paths)))
+        // All members have a separate peer certificate or CA, or none has.
+        let is_separate = |flag| first.process.peer_flag(flag).is_some();
+        let peer_ca =
+            self.common("peer-trusted-ca-file").filter(|_| is_separate("trusted-ca-file"));
+        inputs.extend(peer_ca.map(|path| ("peer_ca_file", path.into())));
+        let mut files = vec![("cert_file", "cert-file"), ("key_file", "key-file")];
+        if is_separate("cert-file") {
+            let peer = [("peer_cert_file", "peer-cert-file"), ("peer_key_file", "peer-key-file")];
+            let common = peer.iter().map(|(input, flag)| Some((*input, self.common(flag)?.into())));
+            inputs.extend(common.collect::<Option<Vec<_>>>().unwrap_or_default());
+            files.extend(peer);
+        }
+        if files.iter().any(|(_, flag)| self.common(flag).is_none()) {
+            let member_paths = self.members.iter().map(|member| {
+                let path =
+                    |(input, flag): &(_, &str)| Some((*input, member.process.flag(flag)?.into()));
+                (member.name.clone(), Value::object::<&str>(files.iter().filter_map(path)))
             });
             inputs.push(("member_certificates", Value::object(member_paths.collect::<Vec<_>>())));
         }
@@ -193,10 +189,15 @@ impl RunningCluster {
         let flag = |name: &'static str| {
             move |member: &RunningMember| member.process.flag(name).map(str::to_owned)
         };
+        let peer_flag = |name: &'static str| {
+            move |member: &RunningMember| member.process.peer_flag(name).map(str::to_owned)
+        };
         let mut imports = vec![
             self.each("etcd_service.member", |member| Some(member.name.clone())),
             self.each("host_file.trusted_cas", flag("trusted-ca-file")),
             self.each("pki_certificate.member", flag("cert-file")),
+            self.each("host_file.trusted_peer_cas", peer_flag("trusted-ca-file")),
+            self.each("pki_certificate.member_peer", peer_flag("cert-file")),
         ];
         let packages = self.packages();
         if !packages.is_empty() {
@@ -222,32 +223,37 @@ impl RunningCluster {
         let list = |names: BTreeSet<String>| {
             (!names.is_empty()).then(|| Value::tuple(names.into_iter().map(Value::from)))
         };
-        let common = self.members.iter().flat_map(RunningMember::extra_sans).filter(is_common);
+        let has_defaults = self.permits_default_sans();
+        let common =
+            self.members.iter().flat_map(|of| of.extra_sans(has_defaults)).filter(is_common);
         let own = self.members.iter().filter_map(|member| {
-            let names = member.extra_sans().filter(|name| !is_common(name));
+            let names = member.extra_sans(has_defaults).filter(|name| !is_common(name));
             Some((member.name.clone(), list(names.collect())?))
         });
         let own = Some(own.collect::<Vec<_>>()).filter(|own| !own.is_empty()).map(Value::object);
-        let inputs = [("sans", list(common.collect())), ("member_sans", own)];
+        let defaults = ("default_sans", (!has_defaults).then(|| false.into()));
+        let inputs = [defaults, ("sans", list(common.collect())), ("member_sans", own)];
         inputs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 }
 
 impl RunningMember {
     /// Returns the member's certified names, except those that the module adds by default.
-    fn extra_sans(&self) -> impl Iterator<Item = String> {
+    fn extra_sans(&self, has_defaults: bool) -> impl Iterator<Item = String> {
+        let own = self.name.to_lowercase();
+        let is_default = move |name: &String| {
+            *name == own || ["localhost", "127.0.0.1", "::1"].contains(&name.as_str())
+        };
         let (address, network) = (self.address, &self.network);
-        let own = [
-            self.name.to_lowercase(),
+        let advertised = [
             address.to_string(),
             network.peer_address.unwrap_or(address).to_string(),
             network.client_host(address),
             network.peer_host(address),
         ];
-        let is_default = move |name: &String| {
-            own.contains(name) || ["localhost", "127.0.0.1", "::1"].contains(&name.as_str())
-        };
-        self.sans.iter().filter(move |name| !is_default(name)).cloned()
+        let is_added =
+            move |name: &String| advertised.contains(name) || has_defaults && is_default(name);
+        self.sans.iter().filter(move |name| !is_added(name)).cloned()
     }
 
     /// Returns the member's `--config-file`, or else its unit's `EnvironmentFile`.

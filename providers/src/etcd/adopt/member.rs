@@ -156,14 +156,17 @@ async fn certified_names(
     process: &Process,
     files: &BTreeMap<String, String>,
 ) -> Result<BTreeSet<String>, Box<Diagnostic>> {
-    let cas = process.flag("trusted-ca-file").and_then(|path| files.get(path));
+    let cas = |path: &str| {
+        let is_peer = process.peer_flag("cert-file") == Some(path);
+        files.get(process.flag(if is_peer { "peer-trusted-ca-file" } else { "trusted-ca-file" })?)
+    };
     let pairs = process.key_pairs();
     let keys = ask(look, host, pairs.iter().map(|[_, key]| file(key)).collect()).await?;
     let names = pairs.iter().zip(keys).filter_map(|([path, _], key)| {
         let (pem, Reply::File(key)) = (files.get(path)?, key) else { return None };
         let info = Certificate::from_pem(pem).ok()?.info().ok()?;
         let has_key = PrivateKey::public_fingerprint(&key.content?)? == info.key_fingerprint;
-        (has_key && bundle::trusts(cas?, pem)).then_some(info.alt_names)
+        (has_key && bundle::trusts(cas(path)?, pem)).then_some(info.alt_names)
     });
     let host_name = |name: String| {
         name.strip_prefix("DNS:").or_else(|| name.strip_prefix("IP:")).map(str::to_owned)

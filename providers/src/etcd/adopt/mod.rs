@@ -4,6 +4,7 @@
 //! because the files on its host may have changed since it started.
 
 mod addresses;
+mod authorities;
 mod findings;
 mod flags;
 mod generate_config;
@@ -18,6 +19,7 @@ use quorate_engine::diag::{Diagnostic, Fault, NextStep};
 use quorate_engine::observe::join_all;
 use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError};
 
+pub use self::authorities::TrustedCa;
 pub use self::generate_config::Imports;
 pub use self::member::RunningMember;
 use self::process::{Process, Supervisor};

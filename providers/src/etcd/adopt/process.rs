@@ -124,6 +124,11 @@ impl Process {
         self.flags.get(name).map(String::as_str)
     }
 
+    /// Returns the value of `--peer-NAME` if it differs from that of `--NAME`.
+    pub fn peer_flag(&self, name: &str) -> Option<&str> {
+        self.flag(&format!("peer-{name}")).filter(|peer| Some(*peer) != self.flag(name))
+    }
+
     /// Returns the `--config-file` path. If it is set, etcd ignores all other flags.
     pub fn config_file(&self) -> Option<String> {
         self.flags.get("config-file").cloned()
@@ -153,9 +158,12 @@ impl Process {
         self.flag("advertise-client-urls").is_some_and(|urls| urls.contains(":2379"))
     }
 
-    /// Returns the client credentials: `healthcheck-client` for a pod, else the member's own.
+    /// Returns the client credentials: `healthcheck-client` for a pod, else the member's own. A
+    /// peer certificate of the same CA is preferred, because it must allow client authentication.
     pub fn credentials(&self) -> Credentials {
-        let file = |name| self.flag(name).unwrap_or_default().to_owned();
+        let shares_ca = self.flag("peer-trusted-ca-file") == self.flag("trusted-ca-file");
+        let peer = |name| self.peer_flag(name).filter(|_| shares_ca);
+        let file = |name| peer(name).or(self.flag(name)).unwrap_or_default().to_owned();
         let has_untrusted_ca = !self.is_trusted;
         match self.kubeadm_dir().filter(|_| self.supervisor == Supervisor::Kubelet) {
             Some(dir) => Credentials { has_untrusted_ca, ..Credentials::healthcheck(dir) },
@@ -178,7 +186,10 @@ impl Process {
         let flags = ["trusted-ca-file", "cert-file", "peer-cert-file"];
         match self.kubeadm_dir().filter(|_| self.supervisor == Supervisor::Kubelet) {
             Some(dir) => kubeadm_certificates(dir),
-            None => flags.iter().filter_map(|name| self.flags.get(*name).cloned()).collect(),
+            None => {
+                let paths = flags.iter().filter_map(|name| self.flag(name));
+                paths.chain(self.peer_flag("trusted-ca-file")).map(str::to_owned).collect()
+            }
         }
     }
 
@@ -186,7 +197,11 @@ impl Process {
     pub fn key_pairs(&self) -> Vec<[String; 2]> {
         let key = |path: &str| match self.supervisor {
             Supervisor::Kubelet => path.strip_suffix(".crt").map(|stem| format!("{stem}.key")),
-            _ => self.flags.get("key-file").cloned(),
+            _ if self.flag("cert-file") == Some(path) => self.flags.get("key-file").cloned(),
+            _ if self.flag("peer-cert-file") == Some(path) => {
+                self.flags.get("peer-key-file").cloned()
+            }
+            _ => None,
         };
         let own = self.certificates().into_iter().skip(1);
         own.filter_map(|path| key(&path).map(|key| [path, key])).collect()

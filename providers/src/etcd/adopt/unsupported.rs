@@ -50,14 +50,16 @@ fn unsupported_reason(process: &Process, peer_url: &str) -> Option<String> {
     let flag = |name: &str| process.flag(name).unwrap_or_default();
     let differs = |a: &str, b: &str| flag(a) != flag(b);
     let is_pod = process.supervisor == Supervisor::Kubelet;
-    let has_separate_certificates =
-        differs("cert-file", "peer-cert-file") || differs("key-file", "peer-key-file");
+    let has_peer_certificate = differs("cert-file", "peer-cert-file");
+    let can_have_peer_ca =
+        !is_pod && has_peer_certificate && !flag("peer-trusted-ca-file").is_empty();
     Some(if !peer_url.starts_with("https://") {
         format!("serves peers without TLS, at {peer_url}")
     } else if flag("peer-cert-file").is_empty() {
         "has no --peer-cert-file, so peers do not authenticate with CA-issued certificates".into()
-    } else if differs("trusted-ca-file", "peer-trusted-ca-file") {
-        "uses separate client and peer CAs: --trusted-ca-file and --peer-trusted-ca-file differ"
+    } else if differs("trusted-ca-file", "peer-trusted-ca-file") && !can_have_peer_ca {
+        "has a --peer-trusted-ca-file that is missing or is not --trusted-ca-file. A separate peer \
+         CA requires systemd and a separate peer certificate"
             .into()
     } else if !flag("data-dir").starts_with('/') {
         "has no data directory on its host: --data-dir is missing, relative, or inside its \
@@ -70,8 +72,8 @@ fn unsupported_reason(process: &Process, peer_url: &str) -> Option<String> {
             "is a static pod whose CA file is {} instead of kubeadm's etcd/ca.crt",
             flag("trusted-ca-file")
         )
-    } else if !is_pod && has_separate_certificates {
-        "uses separate server and peer certificates: --cert-file and --peer-cert-file differ".into()
+    } else if !is_pod && has_peer_certificate != differs("key-file", "peer-key-file") {
+        "shares only the certificate or only the key between clients and peers".into()
     } else {
         return None;
     })
@@ -90,7 +92,7 @@ pub(super) fn unsupported(reached_at: &str, why: &str) -> Box<Diagnostic> {
 /// The label and getter of a cluster-wide setting. All members must agree on its value.
 type Shared = (&'static str, fn(&RunningMember) -> Option<String>);
 
-const SHARED: [Shared; 8] = [
+const SHARED: [Shared; 10] = [
     ("ports", |member| Some(format!("{} and {}", member.ports.client, member.ports.peer))),
     // Root prepares these paths for the service user, who can falsify the flags of its process.
     ("WAL, log or socket paths", |member| {
@@ -108,6 +110,15 @@ const SHARED: [Shared; 8] = [
             true => member.process.kubeadm_dir().map(str::to_owned),
             false => Some(dirs.map(Option::unwrap_or_default).join(", ")),
         }
+    }),
+    ("peer certificate directories or CA files", |member| {
+        let dirs = ["cert-file", "key-file"].map(|flag| member.process.peer_flag(flag).map(parent));
+        let paths = dirs.into_iter().chain([member.process.peer_flag("trusted-ca-file")]);
+        Some(Vec::from_iter(paths.flatten()).join(", "))
+    }),
+    ("intermediate CAs (SHA-256)", |member| {
+        let chains = ["", "peer-"].map(|prefix| bundle::digest(&member.authority(prefix).chain));
+        Some(chains.map(|digest| digest.unwrap_or("none".to_owned())).join(", "))
     }),
     ("binaries", |member| {
         (!member.is_pod()).then(|| format!("{} {}", member.process.executable, member.version))
@@ -145,12 +156,11 @@ pub(super) fn check_all(members: &[RunningMember]) -> Result<(), Box<Diagnostic>
             return Err(refused("Cannot adopt the members together", detail, help));
         }
     }
-    let cas = |member: &RunningMember| {
-        bundle::digest(member.text(member.process.flag("trusted-ca-file")?)?)
+    let differs = |flag: &&str| {
+        different(members, |of| bundle::digest(of.text(of.process.flag(flag)?)?)).is_some()
     };
-    if different(members, cas).is_some() {
-        let paths =
-            |member: &RunningMember| member.process.flag("trusted-ca-file").map(str::to_owned);
+    if let Some(flag) = ["trusted-ca-file", "peer-trusted-ca-file"].into_iter().find(differs) {
+        let paths = |member: &RunningMember| member.process.flag(flag).map(str::to_owned);
         let detail = format!("The trusted CA files differ between hosts:{}", rows(members, paths));
         let help = "If a CA rotation is in progress, finish it first: put all of these \
                     certificates in the file on every host, then restart the members one at a \
@@ -211,14 +221,9 @@ mod tests {
                 "--peer-trusted-ca-file=/pki/b.pem",
                 GROUP,
                 url,
-                "separate client and peer CAs: --trusted-ca-file",
+                "requires systemd and a separate peer certificate",
             ),
-            (
-                "--peer-cert-file=/pki/b.pem",
-                GROUP,
-                url,
-                "separate server and peer certificates: --cert-file",
-            ),
+            ("--peer-cert-file=/pki/b.pem", GROUP, url, "only the certificate or only the key"),
             ("--data-dir=default.etcd", GROUP, url, "no data directory on its host"),
             (
                 "--trusted-ca-file=/$(id)\0--peer-trusted-ca-file=/$(id)",
@@ -282,6 +287,8 @@ mod tests {
             ("listen-metrics-urls", "unix:///root/.ssh/socket"),
             ("cert-file", "/etc/profile.d/m.sh"),
             ("key-file", "/etc/ssl/private/web.key"),
+            ("peer-key-file", "/etc/ssl/private/web.key"),
+            ("peer-trusted-ca-file", "/etc/shadow"),
         ] {
             let mut members = [service("etcd1", CA, UNIT), service("etcd2", CA, UNIT)];
             members[0].process.flags.insert(flag.to_owned(), value.to_owned());

@@ -9,8 +9,8 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use zeroize::Zeroizing;
 
-use crate::etcd::restore::Cluster;
-use crate::etcd::runner;
+use crate::etcd::restore::{Cluster, KnownMember};
+use crate::etcd::runner::{self, systemd::Certificates};
 use crate::etcd::safety::PEER_NAME;
 use crate::etcd::topology::probe;
 use crate::tls::bundle;
@@ -103,7 +103,7 @@ fn issuer<'s>(
     };
     let used = certificates.iter().map(|(_, certificate)| certificate).filter(is_used);
     let newest = used.max_by_key(|certificate| attrs::text(certificate, "not_before"))?;
-    cas.iter().find(|(_, ca)| bundle::trusts(pem(ca), pem(newest)))
+    cas.iter().find(|(_, ca)| pki::has_issued(ca, pem(newest)))
 }
 
 /// Refuses a name that identifies a peer, and warns if a peer port accepts any certificate. Go
@@ -123,5 +123,8 @@ fn check_peer_port(cluster: &Cluster, name: &str) -> Result<Option<Diagnostic>, 
     let detail = "The members also accept this certificate on their peer port.";
     let help = "Set restrict_peers = true in the module: see docs/connect-clients.md.";
     let warning = Diagnostic::warning("Peer port is not restricted", detail).help(help);
-    Ok(allowed.iter().any(String::is_empty).then_some(warning))
+    let shares_ca =
+        |member: &KnownMember| Certificates::of(&member.object).peer_ca_file().is_none();
+    let is_open = allowed.iter().any(String::is_empty) && cluster.members.iter().any(shares_ca);
+    Ok(is_open.then_some(warning))
 }

@@ -33,7 +33,7 @@ use crate::etcd::topology::probe;
 use crate::etcd::{adopt, runner};
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kubelet::failure_log;
-use crate::tls::Certificate;
+use crate::tls::bundle;
 
 const HEARTBEAT: &str = "heartbeat-interval";
 
@@ -282,8 +282,12 @@ impl MemberHost {
             credentials,
             data_dir: member::data_dir(member).ok()?,
             certificates: match Certificates::read(member) {
-                Ok(Certificates { ca_file, cert_file, peer_cert_file, .. }) => {
-                    [ca_file, cert_file].into_iter().chain(peer_cert_file).collect()
+                Ok(Certificates { ca_file, cert_file, peer_cert_file, peer_ca_file, .. }) => {
+                    [ca_file, cert_file]
+                        .into_iter()
+                        .chain(peer_cert_file)
+                        .chain(peer_ca_file)
+                        .collect()
                 }
                 Err(_) => kubeadm_certificates(&Inputs::of(member).certificates_dir()?),
             },
@@ -593,9 +597,7 @@ async fn own_endpoints(look: &dyn Look, host: &Host) -> Result<Vec<String>, Worl
 
 fn expiries(paths: &[String], files: &[Reply]) -> Vec<Expiry> {
     let expiry = |(path, reply): (&String, &Reply)| {
-        let text = adopt::text(Some(reply))?;
-        let not_after = Certificate::from_pem(&text).ok()?.info().ok()?.not_after;
-        Some(Expiry { path: path.clone(), not_after: not_after.unix_timestamp() })
+        Some(Expiry { path: path.clone(), not_after: bundle::expiry(&adopt::text(Some(reply))?)? })
     };
     paths.iter().zip(files).filter_map(expiry).collect()
 }

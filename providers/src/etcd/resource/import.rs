@@ -36,7 +36,11 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
         port_of(first(url)?).filter(|port| *port != configured).map(i64::from)
     };
     // Query the member with the certificates it currently uses.
+    let own = Certificates::of(seen);
     let certificates = [
+        own.peer_cert_file().map(|_| Certificates::peer_cert_file(text("peer-cert-file"))),
+        own.peer_key_file().map(|_| Certificates::peer_key_file(text("peer-key-file"))),
+        own.peer_ca_file().map(|_| Certificates::peer_ca_file(text("peer-trusted-ca-file"))),
         text("trusted-ca-file").map(Certificates::ca_file),
         text("cert-file").map(Certificates::cert_file),
         text("key-file").map(Certificates::key_file),

@@ -26,7 +26,7 @@ use super::interface::{self, Binaries, Flags, Runner, RunnerKind, StartupFile};
 use crate::attrs;
 use crate::attrs::typed::{Attribute as _, Names, attributes};
 use crate::etcd::spec::flags::{EtcdImage, EtcdMember, TlsFiles};
-use crate::etcd::spec::member::{self, Inputs};
+use crate::etcd::spec::member::{self, Inputs, LoadedPeerCas};
 use crate::etcd::spec::settings_file::SettingsFormat;
 use crate::host::{files, unit};
 use crate::kube::release::DATA_DIR;
@@ -76,6 +76,11 @@ attributes! {
         optional peer_cert_file: Option<String> [validated_by(no_path)] = None,
         /// Path of the private key for the peer certificate. Defaults to `key_file`.
         optional peer_key_file: Option<String> [validated_by(no_path)] = None,
+        /// Path of the CA certificate that the member trusts for its peers. Defaults to `ca_file`.
+        optional peer_ca_file: Option<String> [validated_by(no_path)] = None,
+        /// If true, Quorate queries the member with the peer certificate. Otherwise it uses the
+        /// server certificate, which must then allow client authentication.
+        optional query_with_peer_cert: Option<bool> = None,
     }
 }
 
@@ -105,6 +110,7 @@ impl Runner for Systemd {
         let own = Unit::schema()
             .into_iter()
             .chain(Certificates::schema())
+            .chain(LoadedPeerCas::schema())
             .chain(Running::schema())
             .chain(Guard::schema());
         let doc = "An etcd member run by systemd.";
@@ -154,6 +160,7 @@ impl Runner for Systemd {
         let tls = Some(TlsFiles {
             peer_cert: files.peer_cert_file.unwrap_or_else(|| files.cert_file.clone()),
             peer_key: files.peer_key_file.unwrap_or_else(|| files.key_file.clone()),
+            peer_ca: files.peer_ca_file.unwrap_or_else(|| files.ca_file.clone()),
             ca: files.ca_file,
             cert: files.cert_file,
             key: files.key_file,

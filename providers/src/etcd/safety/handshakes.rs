@@ -54,18 +54,20 @@ pub(super) struct Certificates<'m, 'p> {
 }
 
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
-    let all = Certificates::of(model);
-    let rotation = || {
-        (all.untrusted_issuer())
-            .or_else(|| all.lost_authority())
-            .or_else(|| all.unloadable_authority())
-            .or_else(|| all.untrusted_certificate())
-    };
-    (all.restored_with_other_cas())
-        .or_else(|| all.expired_certificate())
-        .or_else(rotation)
+    check_certificates(model)
+        .or_else(|| check_certificates(&model.for_peers()?).map(rotation::of_peer_ca))
         .or_else(|| unrecorded_api_server(model))
         .or_else(|| rejected_peer(model))
+}
+
+fn check_certificates(model: &Model<'_>) -> Option<Diagnostic> {
+    let all = Certificates::of(model);
+    (all.restored_with_other_cas())
+        .or_else(|| all.expired_certificate())
+        .or_else(|| all.untrusted_issuer())
+        .or_else(|| all.lost_authority())
+        .or_else(|| all.unloadable_authority())
+        .or_else(|| all.untrusted_certificate())
 }
 
 impl<'m, 'p> Certificates<'m, 'p> {
@@ -214,7 +216,7 @@ impl<'m, 'p> Certificates<'m, 'p> {
             stopped.filter(|of| of.next.is_some()).flat_map(|of| presented(self.model, of));
         // `-renew-only` skips a certificate without its key, so only this plan can replace it.
         let expired = changed.chain(restarted).find(|of| {
-            is_expired(pem(of.before), self.model.plan.now)
+            pem(of.before).and_then(bundle::expiry).is_some_and(|end| end < self.model.plan.now)
                 && self.can_renew(of)
                 && of.before.and_then(pki::key_problem).is_none()
         })?;

@@ -117,6 +117,18 @@ impl<'p> Model<'p> {
         clusters.zip(clients::by_cluster(&plan.clusters, all)).map(model).collect()
     }
 
+    /// Returns a model of the members' peer ports, if any of them has a CA file of its own.
+    pub fn for_peers(&self) -> Option<Model<'p>> {
+        let mut setups = self.members().flat_map(|of| of.now.iter().chain(&of.next));
+        setups.find(|setup| setup.peer_ca_file.is_some())?;
+        let processes = self.members().map(|of| {
+            let [now, next] = [&of.now, &of.next].map(|setup| setup.as_ref()?.for_peers());
+            Affected::of(Process { name: of.name.clone(), now, next, ..of.process }, self.index)
+        });
+        let (processes, observed) = (processes.collect(), self.observed.clone());
+        Some(Model { processes, observed, clients: Vec::new(), ..*self })
+    }
+
     pub fn members(&self) -> impl Iterator<Item = &Affected<'p>> + Clone {
         self.processes.iter().filter(|process| process.is_member())
     }

@@ -8,9 +8,10 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
 use crate::attrs;
+use crate::attrs::typed::Names;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::data_dir::Data;
-use crate::etcd::spec::member::{Inputs, Lifecycle, LoadedCas};
+use crate::etcd::spec::member::{Inputs, Lifecycle, LoadedCas, LoadedPeerCas};
 use crate::etcd::topology::probe;
 use crate::host::files::is_simulated;
 use crate::host::keep_existing::KeepExistingConfig;
@@ -43,6 +44,10 @@ pub(super) struct Setup<'p> {
     pub files: BTreeSet<String>,
     /// The directory that also holds the certificates of the clients on this host.
     certificates_dir: Option<String>,
+    /// The CA file for peers, if it is not `ca_file`.
+    pub peer_ca_file: Option<String>,
+    /// The peer certificate, if it is not the server certificate.
+    peer_cert_file: Option<String>,
 }
 
 impl<'p> Setup<'p> {
@@ -51,8 +56,15 @@ impl<'p> Setup<'p> {
         let attrs = runner::previous(object).unwrap_or(object);
         let ca_file = probe::credentials(attrs).ca_file;
         let dir = Inputs::of(attrs).certificates_dir();
-        let flags = runner::flags_of(attrs).into_iter().filter(|flag| flag.0.ends_with("-file"));
+        let flags = runner::flags_of(attrs);
+        let peer = |name: &str| {
+            flags.get(&format!("peer-{name}")).filter(|own| Some(*own) != flags.get(name)).cloned()
+        };
+        let [peer_ca_file, peer_cert_file] = ["trusted-ca-file", "cert-file"].map(peer);
+        let flags = flags.into_iter().filter(|flag| flag.0.ends_with("-file"));
         Some(Setup {
+            peer_ca_file,
+            peer_cert_file,
             host: attrs::host(attrs).ok()?,
             attrs,
             loaded: LoadedCas::text(attrs),
@@ -72,16 +84,34 @@ impl<'p> Setup<'p> {
             loaded: attrs::text(object, "etcd_ca_certificate_pem"),
             files: files.into_iter().flatten().collect(),
             certificates_dir: None,
+            peer_ca_file: None,
+            peer_cert_file: None,
         })
     }
 
-    /// Returns true if the process or a client on its host presents a `pki_certificate`.
+    /// Returns a member's setup with only the CA and the certificate of its peer port.
+    pub fn for_peers(&self) -> Option<Setup<'p>> {
+        let peer = probe::peer_credentials(self.attrs)?;
+        let loaded = attrs::text(self.attrs, Names::<LoadedPeerCas>::peer_ca_certificate_pem);
+        Some(Setup {
+            ca_file: peer.ca_file,
+            loaded: if self.peer_ca_file.is_some() { loaded } else { self.loaded },
+            files: [peer.cert_file].into(),
+            certificates_dir: None,
+            peer_ca_file: None,
+            ..self.clone()
+        })
+    }
+
+    /// Returns true if the process or a client on its host presents a `pki_certificate` that must
+    /// verify against `ca_file`.
     pub fn uses(&self, certificate: &Value) -> bool {
         let Some(path) = attrs::text(certificate, "cert_path") else { return false };
         // Other subdirectories belong to other clusters on the host.
         let below =
             self.certificates_dir.as_ref().and_then(|dir| parent(path).strip_prefix(&**dir));
         (self.files.contains(path) || matches!(below, Some("" | "/etcd")))
+            && (self.peer_ca_file.is_none() || self.peer_cert_file.as_deref() != Some(path))
             && attrs::host(certificate).is_ok_and(|host| host == self.host)
     }
 }

@@ -69,8 +69,10 @@ pub struct EtcdMember {
 /// The paths of a member's TLS files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The CA certificate for both clients and peers.
+    /// The CA certificates for clients.
     pub ca: String,
+    /// The CA certificates for peers.
+    pub peer_ca: String,
     /// The server certificate.
     pub cert: String,
     /// The server key.
@@ -244,6 +246,7 @@ impl EtcdMember {
         let file = |file: &str| format!("{}/etcd/{file}", self.certificates_dir);
         let files = self.tls.clone().unwrap_or_else(|| TlsFiles {
             ca: file("ca.crt"),
+            peer_ca: file("ca.crt"),
             cert: file("server.crt"),
             key: file("server.key"),
             peer_cert: file("peer.crt"),
@@ -255,11 +258,11 @@ impl EtcdMember {
             Arg::new("data-dir", self.data_dir.clone()),
             Arg::new("cert-file", files.cert),
             Arg::new("key-file", files.key),
-            Arg::new("trusted-ca-file", files.ca.clone()),
+            Arg::new("trusted-ca-file", files.ca),
             Arg::new("client-cert-auth", "true"),
             Arg::new("peer-cert-file", files.peer_cert),
             Arg::new("peer-key-file", files.peer_key),
-            Arg::new("peer-trusted-ca-file", files.ca),
+            Arg::new("peer-trusted-ca-file", files.peer_ca),
             Arg::new("peer-client-cert-auth", "true"),
             Arg::new("snapshot-count", "10000"),
         ];

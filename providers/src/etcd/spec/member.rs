@@ -90,6 +90,14 @@ impl LoadedCas {
 }
 
 attributes! {
+    /// The peer CA bundle that a member loaded when it last started.
+    pub(crate) struct LoadedPeerCas {
+        /// The content of `peer_ca_file`. It has the same purpose as `ca_certificate_pem`.
+        optional peer_ca_certificate_pem: Given<Option<String>> [bookkeeping().same_when(has_same_cas)] = None,
+    }
+}
+
+attributes! {
     /// The attributes specific to static pods.
     pub(crate) struct Pod {
         /// The kubelet's static pod directory.
@@ -253,9 +261,15 @@ pub(crate) fn restarted_for(prior: &Value, wanted: &Value) -> Option<String> {
         return Some(names.join(","));
     }
     // A CA was replaced under its name. The new one is unknown if this plan creates it.
-    let pem = Names::<LoadedCas>::ca_certificate_pem;
-    let is_replaced = !attrs::is_empty(wanted, pem) && !attrs::same(prior, wanted, &[pem]);
-    match LoadedCas::text(prior).filter(|_| is_replaced).and_then(bundle::digest) {
+    let pems =
+        [Names::<LoadedCas>::ca_certificate_pem, Names::<LoadedPeerCas>::peer_ca_certificate_pem];
+    let is_replaced =
+        |pem: &&str| !attrs::is_empty(wanted, pem) && !attrs::same(prior, wanted, &[pem]);
+    match pems
+        .into_iter()
+        .filter(is_replaced)
+        .find_map(|pem| bundle::digest(attrs::text(prior, pem)?))
+    {
         Some(previous) => Some(format!("{},after-{previous:.8}", names.join(","))),
         None => Lifecycle::of(prior).restarted_for(),
     }

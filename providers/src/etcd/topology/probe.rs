@@ -172,14 +172,16 @@ fn trusted_until(ca_file: Option<&Reply>) -> i64 {
 }
 
 /// Returns the TLS files used to query etcd from the member's host. Without a health check
-/// certificate, this is the server certificate, which must allow client authentication.
+/// certificate, this is the peer or the server certificate, as `query_with_peer_cert` selects.
 pub(crate) fn credentials(object: &Value) -> Credentials {
     if let Some(former) = runner::previous(object) {
         return credentials(former);
     }
     let own = Certificates::of(object);
-    if let (Some(ca_file), Some(cert_file), Some(key_file)) =
-        (own.ca_file(), own.cert_file(), own.key_file())
+    let peer = own.peer_cert_file().zip(own.peer_key_file());
+    let peer = peer.filter(|_| own.query_with_peer_cert() == Some(true));
+    if let (Some(ca_file), Some((cert_file, key_file))) =
+        (own.ca_file(), peer.or_else(|| own.cert_file().zip(own.key_file())))
     {
         return Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false };
     }

@@ -91,7 +91,7 @@ impl Run {
         self.act(Act::LosesState);
         let goal = Desired {
             authorities: vec![AUTHORITIES[0]],
-            ca_certificate: Some(cluster.ca_certificate()),
+            ca_certificate: Some(cluster.authorities().remove(0).certificates),
             ca_key,
             ..self.desired.clone()
         };

@@ -24,6 +24,15 @@ fn unsafe_rotation(detail: String) -> Diagnostic {
     refusal("Cannot rotate the CA in one step", detail, ROTATION_HELP)
 }
 
+/// Adapts an error to a separate peer CA, which has inputs of its own.
+pub(in crate::etcd::safety) fn of_peer_ca(error: Diagnostic) -> Diagnostic {
+    let help = format!(
+        "This concerns the peer CA, whose module inputs begin with peer_. {}",
+        error.help.unwrap_or_default()
+    );
+    Diagnostic { help: Some(help), next: None, ..error }
+}
+
 /// Returns the names of the trusted CAs before and after the plan, if a member's differ.
 pub(in crate::etcd::safety) fn trust_change(model: &Model<'_>) -> Option<[Vec<String>; 2]> {
     let existing = model.members().filter(|of| of.object.before.and(of.object.after).is_some());
