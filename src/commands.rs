@@ -2,6 +2,7 @@
 
 mod adopt;
 mod adopted_configuration;
+mod adoption_check;
 mod apply;
 mod cert;
 pub mod completion;

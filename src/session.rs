@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::{Run, Stop as StopSignal, import_entry};
-use quorate_engine::config::{Builtins, Config, DiskFiles, Missing, load};
+use quorate_engine::config::{Builtins, Config, DiskFiles, MemoryFiles, Missing, load};
 use quorate_engine::config_graph::{ConfigGraph, build};
 use quorate_engine::context::Files;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
@@ -26,6 +26,7 @@ use quorate_engine::state::{
 use quorate_engine::value::{Text, Value};
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::etcd::restore;
+use quorate_providers::modules::builtin_modules;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::login::Login;
@@ -202,6 +203,14 @@ impl Session {
         let disk = Arc::new(context.environment.files());
         let session = Session::of(context, config, variables, disk.clone())?;
         Ok(Session { disk, ..session })
+    }
+
+    /// Reads a generated configuration from memory.
+    pub fn of_files(context: &mut Context, files: MemoryFiles) -> Result<Session, Stop> {
+        let Context { sources, diagnostics, .. } = context;
+        let config = load(".", &files, &builtin_modules(), sources, diagnostics)?;
+        let variables = context.variables(Missing::Reject, &config, &VariableArgs::default())?;
+        Session::of(context, config, variables, Arc::new(files))
     }
 
     /// Recreates the session of a saved plan: its configuration, variables, files and time.

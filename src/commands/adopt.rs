@@ -10,7 +10,7 @@ use super::init;
 use super::initial_configuration::{common_user, create_file};
 use super::migrate::InitArgs;
 use super::status::ssh_host;
-use super::adopted_configuration;
+use super::{adopted_configuration, adoption_check};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
@@ -49,7 +49,7 @@ pub fn run(context: &mut Context, args: &AdoptArgs) -> Result<Exit, Stop> {
     }
     let (id, names) = (&cluster.id, names.join(", "));
     context.ui.line(format_args!("\nThese files describe the running cluster {id}: {names}."))?;
-    context.ui.line("No host was changed, and the first apply will not change any either.\n")?;
+    adoption_check::run(context, files, adopted_configuration::files(&cluster, user, &[]))?;
     init::run(context, &InitArgs { input: true, ..InitArgs::default() })
 }
 

@@ -37,6 +37,8 @@ fn members_without_the_json_gateway_are_managed() {
         workspace.run(&["snapshot", "save", "etcd.db"]).expect_exit(0);
         workspace.run(&["defrag", "-auto-approve"]).expect_exit(0);
         workspace.run(&PLAN).expect_exit(0);
-        Workspace::empty().run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+        let adopted = Workspace::empty().run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+        assert!(adopted.out.contains("to import, 0 to add, 0 to change"), "{}", adopted.out);
+        assert!(adopted.err.contains("Full management changes"), "{}", adopted.err);
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use quorate_engine::diag::Diagnostic;
 
-use super::flags;
 use super::member::{MANIFEST, SNAPSHOTS};
 use super::{RunningCluster, RunningMember, UNIT};
 use crate::etcd::runner::systemd::DROP_IN_HELP;
@@ -107,8 +106,7 @@ impl RunningCluster {
             let pod = pod.and_then(|text| ParsedPod::parse(text).ok());
             let urls = member.process.flag("advertise-client-urls").unwrap_or_default();
             let urls = urls.split(',').skip(1).map(|url| format!("the client URL {url}"));
-            let refused = flags::lint_errors(member).into_iter();
-            pod.iter().flat_map(ParsedPod::extras).chain(urls).chain(refused).collect()
+            pod.iter().flat_map(ParsedPod::extras).chain(urls).collect()
         })?;
         let detail = format!("The module cannot preserve these member settings:{rows}");
         let help = "A member loses these settings only when you remove it from \

@@ -2,16 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::diag::Severity;
 use quorate_engine::value::Value;
 
 use super::RunningMember;
 use crate::etcd::plan::upgrade;
-use crate::etcd::spec::flags::{Arg, EtcdImage, EtcdMember, Peer};
+use crate::etcd::spec::flags::{EtcdImage, EtcdMember, Peer};
 use crate::etcd::spec::lint;
 use crate::etcd::spec::network::url;
 use crate::kube::version::KubernetesVersion;
-use crate::lint::Finding;
 
 /// Flags that are not carried over: they do not describe a running member.
 const IGNORED: [&str; 2] = ["config-file", "initial-cluster-token"];
@@ -81,21 +79,6 @@ fn metrics_urls(members: &[RunningMember]) -> Option<&str> {
 fn custom_metrics_urls(member: &RunningMember) -> Option<&str> {
     let defaults = ["http://127.0.0.1:2381", "http://[::1]:2381"];
     member.process.flag(METRICS).filter(|urls| !defaults.contains(urls))
-}
-
-/// Returns the lint errors that the module would report for a member's flags.
-pub(super) fn lint_errors(member: &RunningMember) -> Vec<String> {
-    let extra = extra_flags(member, true).into_iter();
-    let extra_args = extra.map(|(name, value)| Arg { name, value }).collect();
-    let permitted = LISTENERS.map(str::to_owned);
-    let member = EtcdMember { extra_args, ..default_member(member, true) };
-    let findings = lint::member(&member, &permitted).into_iter();
-    let is_flag_error = |finding: &Finding| {
-        let elsewhere = ["name", "cluster", "image"];
-        finding.severity == Severity::Error
-            && finding.attr.is_none_or(|attr| !elsewhere.contains(&attr))
-    };
-    findings.filter(is_flag_error).map(|finding| finding.detail).collect()
 }
 
 /// Returns the member as the module would configure it by default.

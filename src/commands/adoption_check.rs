@@ -1,0 +1,91 @@
+//! Plans the configuration that `adopt` has written, as it is and without `keep_existing_config`.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::diag::{Diagnostic, Severity};
+use quorate_engine::event::IgnoreEvents;
+use quorate_engine::plan::{Action, Plan, PlanOptions};
+use quorate_engine::state::State;
+
+use super::adopted_configuration::Files;
+use super::reporter::report_unreached;
+use crate::context::{Context, Stop};
+use crate::interrupt::runtime;
+use crate::review::plan_counts;
+use crate::session::Session;
+
+const DETAILS: &str = "Nothing was changed. To see the details, remove the names from \
+                       keep_existing_config and run \"quorate plan\".";
+
+/// Reports what both configurations would change. Fails only if `written` cannot be planned.
+pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), Stop> {
+    let first = plan(context, written).inspect_err(|_| {
+        let detail = "The files were written, but planning them failed. No host was changed.";
+        let help = "Fix the other errors, then run \"quorate init\" and \"quorate plan\".";
+        context.diagnostics.push(Diagnostic::error("Adoption is incomplete", detail).help(help));
+    })?;
+    context.ui.line(format_args!("Plan: {}.", plan_counts(&first)))?;
+    if first.changed_hosts().is_empty() {
+        context.ui.line("No host was changed, and the first apply will not change any either.")?;
+    } else {
+        let detail = format!("Besides the imports, it would:{}", changes(&first));
+        let warning = Diagnostic::warning("The first apply changes hosts", detail);
+        context.diagnostics.push(warning.help("Review them with \"quorate plan\"."));
+    }
+    let earlier = context.diagnostics.len();
+    let second = plan(context, managed);
+    let found = context.diagnostics.split_off(earlier);
+    let (summary, rows) = match second {
+        Ok(second) => {
+            let new = second.warnings.iter().filter(|warning| {
+                first.warnings.iter().all(|known| known.detail != warning.detail)
+            });
+            ("Full management changes the hosts", changes(&second) + &details(new))
+        }
+        Err(Stop::Reported(_)) => {
+            let errors = found.iter().filter(|found| found.severity == Severity::Error);
+            ("The cluster cannot be fully managed yet", details(errors))
+        }
+        Err(other) => return Err(other),
+    };
+    let warning = Diagnostic::warning(summary, format!("Without keep_existing_config:{rows}"));
+    context.diagnostics.extend_with((!rows.is_empty()).then(|| warning.help(DETAILS)));
+    Ok(context.ui.line("")?)
+}
+
+/// Plans the files against an empty state.
+fn plan(context: &mut Context, files: Files) -> Result<Plan, Stop> {
+    let session = Session::of_files(context, files.into_iter().collect())?;
+    let (runtime, _interrupts) = runtime(None, session.hosts.clone())?;
+    let made = runtime.block_on(async {
+        let (state, options) = (State::default(), PlanOptions::default());
+        let made = session.plan(&state, &options, &IgnoreEvents, &mut context.diagnostics).await;
+        session.hosts.close().await;
+        made
+    })?;
+    report_unreached(context, &made.planning.plan);
+    context.diagnostics.reported()?;
+    Ok(made.planning.plan)
+}
+
+/// Lists each kind of change with its hosts, one per line.
+fn changes(plan: &Plan) -> String {
+    let mut rows: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for object in &plan.objects {
+        let steps = object.change.steps();
+        let Some(host) = steps.iter().find_map(|step| step.host.as_ref()) else { continue };
+        let verb = match object.change.action() {
+            _ if !object.change.member_changes().is_empty() => "reconfigure and restart",
+            Action::Create => "create",
+            _ => "change",
+        };
+        let reason = object.change.planned().and_then(|planned| planned.notes.first());
+        let reason = reason.map_or_else(String::new, |reason| format!(" ({reason})"));
+        rows.entry(format!("{verb} {}{reason}", object.addr.block)).or_default().push(&host.name);
+    }
+    rows.iter().map(|(change, hosts)| format!("\n  {change} on {}", hosts.join(", "))).collect()
+}
+
+fn details<'d>(diagnostics: impl Iterator<Item = &'d Diagnostic>) -> String {
+    diagnostics.map(|found| format!("\n  {}: {}", found.summary, found.detail)).collect()
+}
