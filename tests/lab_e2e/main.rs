@@ -33,6 +33,7 @@ mod lifecycle;
 mod live_cluster;
 mod members;
 mod patroni;
+mod pki_layouts;
 mod release;
 mod restore;
 mod rollback;
