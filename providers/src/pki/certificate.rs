@@ -152,31 +152,7 @@ impl Resource for PkiCertificate {
         {
             return Ok(kept);
         }
-        let asked = || request.renew.then(|| "renewed: on request".to_owned());
-        let other_chain = || renewal::other_chain(prior, ca_of(request.config));
-        match renewal::reason(prior, &wanted, request.now).or_else(other_chain).or_else(asked) {
-            // Keep the certificate: members still trust it, and renewal needs the CA key.
-            Some(reason)
-                if has_no_key(request.config)
-                    && renewal::is_same_ca(prior, &wanted)
-                    && !request.renew =>
-            {
-                let warnings = not_issued(request, &wanted, &reason);
-                Ok(Planned { warnings, ..keep_existing::unchanged(request, prior, &[]) })
-            }
-            Some(reason) => {
-                let wanted = renewal::with_previous_address(prior, &wanted);
-                let warnings = import::unproven_names(prior, &wanted).into_iter().collect();
-                let wanted = import::with_own_names(prior, &wanted).unwrap_or(wanted);
-                let planned = issue(request, &host, &wanted)?;
-                let notes = [reason].into_iter().chain(renewal::consequence(&wanted)).collect();
-                Ok(Planned { notes, warnings, ..planned })
-            }
-            None => {
-                let notes = validity::lifetime_note(prior, &wanted).into_iter().collect();
-                Ok(Planned { notes, ..keep(request, &host, wanted)? })
-            }
-        }
+        reissue_or_keep(request, &host, prior, wanted)
     }
 
     fn renews_in_place(&self) -> bool {
@@ -257,6 +233,40 @@ impl Resource for PkiCertificate {
             }
         }
         Ok(Realized { after: described(&after, &certificate, pem, &files)?, steps })
+    }
+}
+
+/// Plans an existing certificate that stays at its path.
+fn reissue_or_keep(
+    request: &PlanRequest<'_>,
+    host: &Host,
+    prior: &Value,
+    wanted: Value,
+) -> Result<Planned, Refusal> {
+    let asked = || request.renew.then(|| "renewed: on request".to_owned());
+    let other_chain = || renewal::other_chain(prior, ca_of(request.config));
+    match renewal::reason(prior, &wanted, request.now).or_else(other_chain).or_else(asked) {
+        // Keep the certificate: members still trust it, and renewal needs the CA key.
+        Some(reason)
+            if has_no_key(request.config)
+                && renewal::is_same_ca(prior, &wanted)
+                && !request.renew =>
+        {
+            let warnings = not_issued(request, &wanted, &reason);
+            Ok(Planned { warnings, ..keep_existing::unchanged(request, prior, &[]) })
+        }
+        Some(reason) => {
+            let wanted = renewal::with_previous_address(prior, &wanted);
+            let warnings = import::unproven_names(prior, &wanted).into_iter().collect();
+            let wanted = import::with_own_names(prior, &wanted).unwrap_or(wanted);
+            let planned = issue(request, host, &wanted)?;
+            let notes = [reason].into_iter().chain(renewal::consequence(&wanted)).collect();
+            Ok(Planned { notes, warnings, ..planned })
+        }
+        None => {
+            let notes = validity::lifetime_note(prior, &wanted).into_iter().collect();
+            Ok(Planned { notes, ..keep(request, host, wanted)? })
+        }
     }
 }
 
