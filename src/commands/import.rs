@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args as ClapArgs;
-use quorate_engine::addr::{InstanceAddr, Mode};
+use quorate_engine::addr::{InstanceAddr, Mode, shell_quoted};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Extent, PlanOptions, Planning, Target};
 use quorate_engine::state::LockedState;
@@ -113,7 +113,7 @@ fn refuse_managed(locked: &LockedState, addr: &InstanceAddr) -> Result<(), Diagn
         "Quorate is already managing an object for {addr}. To import to this address you must \
          first remove the existing object from the state."
     );
-    let help = format!("Run: quorate state rm '{addr}'");
+    let help = format!("Run: quorate state rm {}", shell_quoted(addr));
     let summary = "Resource already managed by Quorate";
     Err(Diagnostic::error(summary, detail).help(help))
 }

@@ -1,7 +1,7 @@
 //! Commands that modify only the state: `state mv`, `state rm`, `taint` and `untaint`.
 
 use clap::Args as ClapArgs;
-use quorate_engine::addr::InstanceAddr;
+use quorate_engine::addr::{InstanceAddr, shell_quoted};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::refactor::in_order;
@@ -98,7 +98,10 @@ fn moves(state: &State, args: &MoveArgs) -> Result<Vec<(InstanceAddr, InstanceAd
                 "Cannot move {from} to {to}: there is already an object at that address in the \
                  state."
             );
-            let help = format!("To remove the existing object first, run: quorate state rm '{to}'");
+            let help = format!(
+                "To remove the existing object first, run: quorate state rm {}",
+                shell_quoted(to)
+            );
             return Err(Diagnostic::error("Invalid target address", detail).help(help));
         }
         moves.push((from, to));

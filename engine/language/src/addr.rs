@@ -199,6 +199,12 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
+/// Returns an address as one shell word, for a command that the user copies from a message. An
+/// instance key can contain any text, and may come from an untrusted state.
+pub fn shell_quoted(addr: impl fmt::Display) -> String {
+    format!("'{}'", addr.to_string().replace('\'', r"'\''"))
+}
+
 /// An error from parsing an address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a resource address: {reason}")]

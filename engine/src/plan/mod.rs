@@ -30,7 +30,7 @@ pub(crate) use targeting::Targeting;
 pub use verify::{ScheduledObject, ScheduledPlan, Verifier};
 pub use waves::Waves;
 
-use crate::addr::{InstanceAddr, Mode};
+use crate::addr::{InstanceAddr, Mode, shell_quoted};
 use crate::diag::Diagnostic;
 use crate::quorum::{MemberChange, Rollout};
 use crate::resource::{Planned, Registry, Rollback};
@@ -339,7 +339,10 @@ impl UnreachableHost {
             }
         }
         let exclude = of(Mode::Data).next().map(|addr| {
-            format!("To plan and apply without contacting this host, add: -exclude='{addr}'")
+            format!(
+                "To plan and apply without contacting this host, add: -exclude={}",
+                shell_quoted(addr)
+            )
         });
         let help = diagnostic.help.take().into_iter().chain(exclude).collect::<Vec<_>>();
         diagnostic.help = (!help.is_empty()).then(|| help.join("\n"));

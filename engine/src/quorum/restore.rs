@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{ObservedCluster, ProbeResult};
-use crate::addr::InstanceAddr;
+use crate::addr::{InstanceAddr, shell_quoted};
 use crate::diag::{Diagnostic, NextStep};
 use crate::plan::Target;
 use crate::resource::Registry;
@@ -129,7 +129,8 @@ impl RestoreRecord {
             self.restore.snapshot.path.display(),
             self.since
         );
-        let help = format!("To review and resume the restore, run: quorate restore -target='{of}'");
+        let of = shell_quoted(of);
+        let help = format!("To review and resume the restore, run: quorate restore -target={of}");
         Diagnostic::external("Unfinished restore", detail).help(help).next(NextStep::Restore)
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_engine::state::Entry;
 use quorate_providers::etcd::adopt::discover;
 use quorate_providers::etcd::simulation::SwappedField;
@@ -191,4 +191,14 @@ async fn removing_a_member_warns_that_its_certificate_stays_valid() {
     let (bench, _, _) = running(3).await;
     let warnings = text(&bench.plan(&hcl(&ALL[..2], "")).await.diagnostics);
     assert!(warnings.contains("The certificates of infra2 are not revoked"), "{warnings}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn address_in_a_suggested_command_is_one_shell_word() {
+    let module = "module \"etcd\" {\n for_each = toset([\"';id;'\"])";
+    let (bench, _, hosts) = created(&hcl(&ALL[..2], "").replace("module \"etcd\" {", module)).await;
+    SERVER.iter().for_each(|path| copy(&hosts[1], &hosts[0], path));
+    let warnings = text(&bench.run("", Goal::RenewOnly, false).await.0.diagnostics);
+    let word = r#"-target='module.etcd["'\'';id;'\''"].pki_certificate.server["infra0"]'"#;
+    assert!(warnings.contains(word), "{warnings}");
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Planner, Request, unreadable};
-use crate::addr::{ConfigAddr, InstanceAddr};
+use crate::addr::{ConfigAddr, InstanceAddr, shell_quoted};
 use crate::config::Config;
 use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::Diagnostic;
@@ -259,8 +259,8 @@ fn explain_refused_replacement(
     let reasons: Vec<String> = because.iter().map(ToString::to_string).collect();
     let cause = format!("{addr} would be replaced because: {}.", reasons.join(", "));
     let remediation = |reason: &ReplaceReason| match reason {
-        ReplaceReason::Tainted => Some(format!("Run: quorate untaint '{addr}'")),
-        ReplaceReason::Requested => Some(format!("Remove -replace='{addr}'.")),
+        ReplaceReason::Tainted => Some(format!("Run: quorate untaint {}", shell_quoted(addr))),
+        ReplaceReason::Requested => Some(format!("Remove -replace={}.", shell_quoted(addr))),
         ReplaceReason::Attribute(_) | ReplaceReason::Type(_) => None,
     };
     let hints: Vec<String> =

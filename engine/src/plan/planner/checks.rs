@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use super::Planner;
-use crate::addr::InstanceAddr;
+use crate::addr::{InstanceAddr, shell_quoted};
 use crate::clock_skew;
 use crate::config_graph::Node;
 use crate::diag::{Diagnostic, Diagnostics};
@@ -164,7 +164,8 @@ impl Planner<'_> {
             object.addr.block == addr.block && object.addr.module == addr.module
         };
         let siblings = objects.iter().filter(same_block).take(MAX_SUGGESTIONS);
-        let options: Vec<_> = siblings.map(|o| format!("  -replace='{}'", o.addr)).collect();
+        let options: Vec<_> =
+            siblings.map(|o| format!("  -replace={}", shell_quoted(&o.addr))).collect();
         let names: Vec<String> = objects.iter().map(|object| object.addr.to_string()).collect();
         let help = match (moved, options.is_empty()) {
             (Some(object), _) => format!("It has moved to {}.", object.addr),

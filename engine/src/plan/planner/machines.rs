@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Planner;
-use crate::addr::InstanceAddr;
+use crate::addr::{InstanceAddr, shell_quoted};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::plan::check::removes_file;
 use crate::plan::{Change, Goal};
@@ -131,7 +131,8 @@ fn unknown_location(addr: &InstanceAddr) -> Diagnostic {
     let help = format!(
         "First apply with the member in the configuration and its host, name, addresses and \
          directories not sensitive. Then remove it and apply again. To keep it running without \
-         Quorate, run `quorate state rm '{addr}'`."
+         Quorate, run `quorate state rm {}`.",
+        shell_quoted(addr)
     );
     Diagnostic::error("Cannot remove member", detail).about(addr.to_string()).help(help)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Planner, Request, Source, unreadable};
-use crate::addr::InstanceAddr;
+use crate::addr::{InstanceAddr, shell_quoted};
 use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::{Configured, Locations};
 use crate::payload::Payload;
@@ -31,7 +31,8 @@ impl Planner<'_> {
             let next = next.or_else(|| Some(Payload::new(NextStep::ApplyObject)));
             let help = format!(
                 "If it is managed by another state, restore that state. Otherwise, to replace it \
-                 and change no member, run: quorate apply -target='{addr}'"
+                 and change no member, run: quorate apply -target={}",
+                shell_quoted(addr)
             );
             let skipped = Diagnostic { next, ..skipped }.help(help);
             self.plan.warnings.push(skipped.about(addr.to_string()));

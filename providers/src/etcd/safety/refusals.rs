@@ -4,7 +4,7 @@ pub(super) mod rotation;
 
 use std::collections::BTreeSet;
 
-use quorate_engine::addr::InstanceAddr;
+use quorate_engine::addr::{InstanceAddr, shell_quoted};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::world::Host;
 
@@ -97,7 +97,8 @@ pub(super) fn kubelet_in_use(
         format!("Removing {kubelet} would stop the kubelet on {host}, which still runs {pod}.");
     let help = format!(
         "Set `manage_kubelet = true` in the module whose pods remain. If something else configures \
-         the kubelet from now on, remove the resource from the state: quorate state rm '{kubelet}'"
+         the kubelet from now on, remove the resource from the state: quorate state rm {}",
+        shell_quoted(kubelet)
     );
     refusal("An etcd pod still needs the kubelet", detail, help)
 }

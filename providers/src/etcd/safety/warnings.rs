@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_engine::addr::shell_quoted;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Op;
 
@@ -101,7 +102,7 @@ fn destroys_adopted_cluster(model: &Model<'_>) -> Option<Diagnostic> {
     };
     let (place, how) = match &*module {
         "" => ("this configuration", " with \"quorate state rm\".".to_owned()),
-        _ => (&*module, format!(" instead: quorate state rm '{module}'")),
+        _ => (&*module, format!(" instead: quorate state rm {}", shell_quoted(&module))),
     };
     let detail =
         format!("The members of {place} were adopted. This plan stops them {consequence}.");
