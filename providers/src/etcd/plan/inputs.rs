@@ -195,10 +195,11 @@ impl<'a> Reader<'a> {
     }
 
     fn status(&self, credentials: &Credentials) -> Ask {
-        // An interrupted run may have moved the member without recording it.
+        // An interrupted run may have moved the member without recording it. A listener without
+        // TLS would not test the certificate.
         let listed = self.member.listed.as_ref().map(|listed| listed.client_url.to_string());
-        let url = listed.filter(|url| !url.is_empty()).or_else(|| probe::client_url(self.attrs));
-        let url = url.unwrap_or_default();
+        let url = listed.filter(|url| url.starts_with("https://"));
+        let url = url.or_else(|| probe::client_url(self.attrs)).unwrap_or_default();
         credentials.ask(&self.host, Call::Status, &url)
     }
 
@@ -218,4 +219,28 @@ fn written(op: &Op) -> Option<&String> {
 fn previous(path: &str) -> String {
     let (dir, name) = path.rsplit_once('/').unwrap_or_default();
     format!("{dir}/.{name}.previous")
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_engine::quorum::Member;
+
+    use super::*;
+
+    #[test]
+    fn certificate_is_checked_only_over_tls() {
+        let attrs = Value::object([("client_url", "https://stored:2379".into())]);
+        for (advertised, expected) in [
+            ("https://moved:2379", "https://moved:2379"),
+            ("http://moved:2378", "https://stored:2379"),
+            ("", "https://stored:2379"),
+        ] {
+            let listed = Some(Member { client_url: advertised.into(), ..Member::default() });
+            let member = &ObservedMember { listed, ..ObservedMember::default() };
+            let [server, peer, client] = [(); 3].map(|()| Credentials::healthcheck("/pki"));
+            let host = crate::testing::host("infra0");
+            let own = Reader { member, attrs: &attrs, host, server, peer, client };
+            assert_eq!(own.status(&own.client), own.client.ask(&own.host, Call::Status, expected));
+        }
+    }
 }
