@@ -282,6 +282,9 @@ fn read<T: Message + Default>(reply: Option<&Reply>) -> Result<T, String> {
     if let Some(denial) = Denial::of(reply) {
         return Err(format!("{DENIES_ACCESS}: {denial}"));
     }
+    if Rejection::of(reply) == Some(Rejection::Learner) {
+        return Err("is a learner, so the query needs a voting member".to_owned());
+    }
     let body = success_body(reply).map_err(|why| format!("cannot be queried: {why}"))?;
     T::decode(body).map_err(|_| NOT_ETCD.to_owned())
 }

@@ -329,7 +329,7 @@ impl ClusterMetrics<'_> {
             |of: &MemberMetrics<'_>| of.now.value("etcd_server_proposals_committed_total");
         let last = self.members.iter().filter_map(committed).max_by(f64::total_cmp)?;
         let behind = last - member.now.value("etcd_server_proposals_applied_total")?;
-        if behind < MAX_APPLY_LAG || !member.status.votes {
+        if behind < MAX_APPLY_LAG {
             return None;
         }
         let detail = format!(

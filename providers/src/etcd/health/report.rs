@@ -76,10 +76,14 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
 /// Reports the users that lack the role `root`. Each host may have its own client certificate.
 async fn missing_permissions(look: &dyn Look, hosts: &[MemberHost]) -> Option<Finding> {
     let ask = async |own: &MemberHost| {
-        let ask = own.credentials.ask(&own.host, Call::Permissions, own.endpoint.as_ref()?);
-        look.ask(&own.host, vec![ask.query]).await.ok()?.pop()
+        let url = own.endpoint.as_ref()?;
+        // A learner serves only its status, which some releases deny too.
+        let asks =
+            [Call::Permissions, Call::Status].map(|of| own.credentials.ask(&own.host, of, url));
+        look.ask(&own.host, asks.map(|ask| ask.query).into()).await.ok()
     };
-    let diagnostic = Denial::finding(join_all(hosts.iter().map(ask)).await.iter().flatten())?;
+    let replies = join_all(hosts.iter().map(ask)).await;
+    let diagnostic = Denial::finding(replies.iter().flatten().flatten())?;
     Some(Finding { name: "permissions_missing", member: None, diagnostic })
 }
 

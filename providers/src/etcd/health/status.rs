@@ -36,6 +36,7 @@ use crate::kubelet::failure_log;
 use crate::tls::bundle;
 
 const HEARTBEAT: &str = "heartbeat-interval";
+const NO_LEADER: &str = "has no leader";
 
 /// A host that runs a member, with the settings needed to query etcd from it.
 #[derive(Clone, Debug)]
@@ -621,7 +622,14 @@ async fn query_members(
     };
     let id = &list.header.cluster_id;
     let status = |listed| member(listed, id, answers(listed).unwrap_or_default());
-    Ok(list.members.iter().map(status).collect())
+    let mut members: Vec<MemberStatus> = list.members.iter().map(status).collect();
+    // A learner never campaigns, so it keeps reporting its last leader after quorum is lost.
+    if !members.iter().any(|member| member.votes && member.is_healthy) {
+        for learner in members.iter_mut().filter(|member| member.is_healthy) {
+            (learner.is_healthy, learner.error) = (false, Some(NO_LEADER.to_owned()));
+        }
+    }
+    Ok(members)
 }
 
 fn member(listed: &ListedMember, cluster: &str, replies: &[Reply]) -> MemberStatus {
@@ -648,7 +656,7 @@ fn member(listed: &ListedMember, cluster: &str, replies: &[Reply]) -> MemberStat
         }
         Ok(status) => status,
     };
-    let has_leader = status.leader.as_ref().map(|_| ()).ok_or_else(|| "has no leader".to_owned());
+    let has_leader = status.leader.as_ref().map(|_| ()).ok_or_else(|| NO_LEADER.to_owned());
     let health = has_leader.and_then(|()| api::health(replies.get(1)));
     MemberStatus {
         is_leader: status.leader.as_ref() == Some(&status.header.member_id),

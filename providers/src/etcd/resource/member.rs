@@ -13,7 +13,7 @@ use quorate_engine::world::{Ask, Op, Reply, Step};
 use super::import;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::api::Credentials;
+use crate::etcd::api::{Credentials, Denial};
 use crate::etcd::plan::{bootstrap_disk, membership, upgrade};
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::runner::{self, Runner, other};
@@ -359,6 +359,8 @@ impl<R: Runner> Membership for MemberType<R> {
         let name = Inputs::of(attrs).name().unwrap_or_default();
         let exited =
             last_log.map(|(last_log, advice)| probe::exited(&name, &last_log, advice.as_ref()));
-        exited.into_iter().chain(routes::warning(attrs, earlier)).collect()
+        // `etcd_cluster` reports the denials of the voters.
+        let denied = Denial::finding(earlier).filter(|_| member::is_learner(attrs));
+        exited.into_iter().chain(denied).chain(routes::warning(attrs, earlier)).collect()
     }
 }

@@ -139,6 +139,8 @@ fn each_finding_names_its_member() {
     assert_eq!((all.len(), all[0].0, all[0].1.as_deref()), (1, "high_peer_latency", Some("a")));
     let (name, member, _) = one("etcd_server_proposals_applied_total 80000\n", |_| ());
     assert_eq!((name, member.as_deref()), ("member_lagging", Some("a")));
+    let as_learner = |cluster: &mut ClusterStatus| cluster.members[0].votes = false;
+    assert_eq!(one("etcd_server_proposals_applied_total 80000\n", as_learner).0, "member_lagging");
     let (name, _, detail) = one("", |cluster| cluster.members[0].quota = Some(110_000_000));
     assert_eq!(name, "nearly_full");
     assert!(detail.contains("has reached 91% of its 110 MB quota"), "{detail}");
