@@ -15,8 +15,8 @@ variable "members" {
     error_message = "A member can have only the attributes address, peer_address, dns_name, peer_dns_name and learner, which is true or false."
   }
   validation {
-    condition     = length(distinct([for member in var.members : try(member.address, member)])) == length(var.members) || !anytrue([for member in var.members : can(member.address)])
-    error_message = "Each member needs its own address."
+    condition     = try(alltrue([for all in [flatten([for member in var.members : distinct(compact([try(member.address, member), try(member.peer_address, null), try(member.dns_name, null), try(member.peer_dns_name, null)]))])] : length(distinct(all)) == length(all)]), true) || !anytrue([for member in var.members : can(member.address)])
+    error_message = "Members cannot share an address or a DNS name. Put a load balancer's name in sans."
   }
 }
 

@@ -1,10 +1,11 @@
 //! Tests clusters with a separate peer network, DNS names, other ports or a permanent learner.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_engine::plan::PlanOptions;
 use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 use quorate_providers::etcd::adopt::{RunningCluster, discover};
 use quorate_providers::etcd::simulation::Simulation;
 use quorate_providers::transport::Hosts;
@@ -20,13 +21,13 @@ use crate::status::status;
 /// The attributes of a member besides `address`. `#` stands for its index.
 const PEER_NETWORK: &str = r#"peer_address = "10.1.0.1#""#;
 const NAME: &str = r#"dns_name = "infra#.example.com""#;
-const BOTH: &str = r#"dns_name = "infra#.example.com", peer_address = "10.1.0.1#", peer_dns_name = "peer#.example.com""#;
-const LEARNER: &str = "learner = true";
-const WITH_LEARNER: [&str; 4] = ["", "", "", LEARNER];
+pub(crate) const BOTH: &str = r#"dns_name = "infra#.example.com", peer_address = "10.1.0.1#", peer_dns_name = "peer#.example.com""#;
+pub(crate) const LEARNER: &str = "learner = true";
+pub(crate) const WITH_LEARNER: [&str; 4] = ["", "", "", LEARNER];
 
 /// Returns a configuration with these members. An empty entry has the short form, and `-` is no
 /// member.
-fn hcl(entries: &[&str], more: &str) -> String {
+pub(crate) fn hcl(entries: &[&str], more: &str) -> String {
     let members = ALL.iter().zip(entries).enumerate().filter(|(_, (_, entry))| **entry != "-");
     let members = members.map(|(index, ((name, at), entry))| match entry.is_empty() {
         true => format!("{name} = {at:?}"),
@@ -192,6 +193,40 @@ async fn learner_does_not_count_toward_quorum() {
     assert!(refused.contains("1 of 3 voting members would be healthy"), "{refused}");
 }
 
+/// Repeats the first status of infra3. A real learner never campaigns, so it keeps its last leader.
+struct WithStaleLearner<'l>(&'l dyn Look, OnceLock<Reply>);
+
+#[async_trait::async_trait]
+impl Look for WithStaleLearner<'_> {
+    async fn ask(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
+        let replies = self.0.ask(host, queries.clone()).await?;
+        let replay = |(query, reply): (&Query, Reply)| match query {
+            Query::Api { request }
+                if request["call"] == "Status"
+                    && request["endpoint"] == "https://10.0.0.9:2379" =>
+            {
+                self.1.get_or_init(|| reply).clone()
+            }
+            _ => reply,
+        };
+        Ok(queries.iter().zip(replies).map(replay).collect())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn learner_is_not_healthy_after_quorum_loss() {
+    let (bench, _, simulation) = created(&hcl(&WITH_LEARNER, "")).await;
+    let look = WithStaleLearner(&*bench.hosts, OnceLock::new());
+    assert!(status(&bench, &look).await.clusters[0].members[3].is_healthy);
+    NAMES[..2].iter().for_each(|name| simulation.kill(name));
+    let learner = status(&bench, &look).await.clusters.remove(0).members.remove(3);
+    assert_eq!((learner.is_healthy, learner.error.as_deref()), (false, Some("has no leader")));
+
+    simulation.kill("infra2");
+    let learner = status(&bench, &look).await.clusters.remove(0).members.remove(3);
+    assert!(learner.error.unwrap().starts_with("is a learner"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn learner_alone_prevents_a_second_bootstrap() {
     let config = hcl(&WITH_LEARNER, "");
@@ -246,9 +281,30 @@ async fn invalid_members_are_rejected() {
         (r#"learner = "no""#, "true or false"),
         (r#"peer_address = "peer0""#, "is not an IP address"),
         (r#"dns_name = "a,b=https://c""#, "DNS name"),
+        (r#"peer_address = "127.0.0.1", peer_dns_name = "a""#, "cannot reach infra0 at 127.0.0.1"),
+        (
+            r#"peer_address = "10.1.0.6", dns_name = "localhost""#,
+            "cannot reach infra0 at localhost",
+        ),
         (LEARNER, "At least one is required"),
     ] {
         let refused = refusal(&bench, &hcl(&[entry], "")).await;
         assert!(refused.contains(expected), "{entry}: {refused}");
+    }
+}
+
+/// With a shared client URL, a health check could reach any member.
+#[tokio::test(start_paused = true)]
+async fn members_cannot_share_an_address_or_a_name() {
+    let (bench, ..) = members::running(1).await;
+    for entries in [
+        [r#"dns_name = "etcd.example.com", peer_address = "10.1.0.1#""#; 2],
+        [r#"peer_dns_name = "peer#.example.com", peer_address = "10.1.0.1""#; 2],
+        ["", r#"learner = true, peer_address = "10.0.0.6""#],
+    ] {
+        for runner in [str::to_owned, with_systemd] {
+            let refused = refusal(&bench, &runner(&hcl(&entries, ""))).await;
+            assert!(refused.contains("cannot share an address or a DNS name"), "{refused}");
+        }
     }
 }

@@ -11,10 +11,10 @@ use crate::rules::is_subdomain;
 ///
 /// kubeadm uses the member name as a node name, so it must be a lowercase RFC 1123 subdomain.
 /// `default` is rejected because etcd gives that name to every unnamed member.
-pub fn member_names(rejects_invalid_and_duplicate_names: &[&str]) -> Vec<Finding> {
+pub fn member_names(names: &[&str]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut seen = BTreeSet::new();
-    for name in rejects_invalid_and_duplicate_names {
+    for name in names {
         if !is_subdomain(name) {
             let detail = format!("`{name}` is not a lowercase RFC 1123 subdomain.");
             let help = "Use lowercase letters, digits, `-` and `.`, as in a hostname.";
@@ -42,7 +42,8 @@ pub fn addresses(members: &[(&str, &str)]) -> Vec<Finding> {
             let detail = format!("{name} is at `{text}`, which is not an IP address or DNS name.");
             findings.push(Finding::error("Invalid member address", detail));
         }
-        if ip.is_some_and(|ip| ip.is_loopback() || ip.is_unspecified() || ip.is_multicast()) {
+        let is_unusable = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified() || ip.is_multicast();
+        if ip.map_or(*text == "localhost", is_unusable) {
             let detail = format!("Other members cannot reach {name} at {address}.");
             findings.push(Finding::error("Unusable member address", detail));
         }

@@ -32,8 +32,11 @@ pub fn has_flag(release: EtcdRelease, flag: &str) -> bool {
 /// `permitted` lists the managed flags in the user's `override_flags`.
 pub fn member(member: &EtcdMember, permitted: &[String]) -> Vec<Finding> {
     let mut findings: Vec<Finding> = about("name", member_names(&[&member.name])).collect();
-    let address = member.advertise_address.to_string();
-    findings.extend(about("cluster", addresses(&[(&member.name, &address)])));
+    let (address, network) = (member.advertise_address, &member.network);
+    let listens = [address].into_iter().chain(network.peer_address).map(|at| at.to_string());
+    for host in listens.chain(network.dns_name.clone()) {
+        findings.extend(about("cluster", addresses(&[(&member.name, &host)])));
+    }
     // A package's version is unknown until it is installed.
     if !member.image.tag.is_empty() {
         findings.extend(about("image", image(member.version, &member.image)));
