@@ -19,23 +19,23 @@ use crate::members::{ALL, NAMES, assert_converges, hcl, with_systemd};
 use crate::{Bench, NOW, text};
 
 const DAY: i64 = 86_400;
-const MEMBER: &str = "/etc/etcd/member.crt";
-const PEER: &str = "/etc/etcd/peer.crt";
-const PEER_CA: &str = "peer_ca_file = \"/etc/etcd/peer-ca.crt\"\n";
+pub(crate) const MEMBER: &str = "/etc/etcd/member.crt";
+pub(crate) const PEER: &str = "/etc/etcd/peer.crt";
+pub(crate) const PEER_CA: &str = "peer_ca_file = \"/etc/etcd/peer-ca.crt\"\n";
 const PEER_FILES: &str =
     "peer_cert_file = \"/etc/etcd/peer.crt\"\n peer_key_file = \"/etc/etcd/peer.key\"\n";
 
 /// A change to the parameters of a CA.
 type Edit = fn(&mut CertificateParams);
 
-struct Ca {
-    pem: String,
+pub(crate) struct Ca {
+    pub pem: String,
     key: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Ca {
-    fn new(name: &str, parent: Option<&Ca>, edit: Edit) -> Ca {
+    pub fn new(name: &str, parent: Option<&Ca>, edit: Edit) -> Ca {
         let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -46,17 +46,17 @@ impl Ca {
     }
 
     /// Returns the module inputs for this CA as an intermediate below `root`, without its key.
-    fn below(&self, root: &Ca, prefix: &str) -> String {
+    pub fn below(&self, root: &Ca, prefix: &str) -> String {
         let (root, chain) = (&root.pem, &self.pem);
         format!("{prefix}ca_certificate_pem = {root:?}\n{prefix}ca_chain_pem = {chain:?}\n")
     }
 
-    fn key(&self, prefix: &str) -> String {
+    pub fn key(&self, prefix: &str) -> String {
         format!("{prefix}ca_private_key_pem = {:?}\n", self.key)
     }
 }
 
-fn constrained(params: &mut CertificateParams) {
+pub(crate) fn constrained(params: &mut CertificateParams) {
     let network = GeneralSubtree::IpAddress(CidrSubnet::from_v4_prefix([10, 0, 0, 0], 24));
     let permitted_subtrees = vec![GeneralSubtree::DnsName("example.com".to_owned()), network];
     params.name_constraints =
@@ -68,27 +68,27 @@ fn services(members: usize, more: &str) -> String {
 }
 
 /// Hosts whose members verify each other's certificates.
-struct Site {
-    bench: Bench,
-    fakes: Fakes,
-    hosts: [Arc<Fake>; 5],
-    simulation: Arc<Simulation>,
+pub(crate) struct Site {
+    pub bench: Bench,
+    pub fakes: Fakes,
+    pub hosts: [Arc<Fake>; 5],
+    pub simulation: Arc<Simulation>,
 }
 
 impl Site {
-    fn new() -> Site {
+    pub fn new() -> Site {
         let (fakes, simulation) = simulated();
         simulation.set_time(NOW);
         let hosts = NAMES.map(|name| healthy_host(&fakes, name));
         Site { bench: Bench::with(Hosts::with_fakes(fakes.clone())), fakes, hosts, simulation }
     }
 
-    fn read(&self, path: &str) -> String {
+    pub fn read(&self, path: &str) -> String {
         self.hosts[0].world().text(path).unwrap().to_owned()
     }
 
     /// Applies a configuration, and returns how many members were started.
-    async fn converge(&self, hcl: &str, members: usize) -> u32 {
+    pub async fn converge(&self, hcl: &str, members: usize) -> u32 {
         let started = self.simulation.started();
         assert_converges(&self.bench, &self.simulation, hcl, &NAMES[..members]).await;
         self.simulation.drop_connections();
@@ -96,13 +96,13 @@ impl Site {
         self.simulation.started() - started
     }
 
-    async fn assert_refused(&self, hcl: &str, expected: &str) {
+    pub async fn assert_refused(&self, hcl: &str, expected: &str) {
         let planned = self.bench.attempt(hcl, PlanOptions::default(), false).await;
         let error = planned.map(|(planned, _)| planned.changes).expect_err(expected);
         assert!(error.contains(expected), "{expected}: {error}");
     }
 
-    fn advance(&mut self, days: i64) {
+    pub fn advance(&mut self, days: i64) {
         self.bench.advance_clock(days * DAY);
         self.simulation.set_time(self.bench.env.now);
     }

@@ -36,7 +36,7 @@ fn from_snapshot(done: BTreeMap<Text, Text>) -> Restore {
     }
 }
 
-fn options(done: BTreeMap<Text, Text>) -> PlanOptions {
+pub(crate) fn options(done: BTreeMap<Text, Text>) -> PlanOptions {
     PlanOptions { restore: Some(Arc::new(from_snapshot(done))), ..PlanOptions::default() }
 }
 

@@ -47,7 +47,7 @@ impl<'r> MemberPlan<'r> {
     }
 
     /// Classifies the cluster and the member's entry in the member list.
-    fn cluster(&self, listed: Option<&Member>) -> Cluster {
+    pub(super) fn cluster(&self, listed: Option<&Member>) -> Cluster {
         let Some(service) = self.request.cluster else { return Cluster::NotQueried };
         match &service.condition {
             ClusterCondition::Restoring(_) => Cluster::Restoring,

@@ -6,11 +6,13 @@ use quorate_engine::resource::{Planned, Refusal, Rollback};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op};
 
+use super::decision_table::Cluster;
 use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
 use crate::etcd::plan::membership::ClusterAtTurn;
 use crate::etcd::plan::{membership, upgrade};
+use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
 use crate::etcd::topology::probe;
@@ -80,7 +82,12 @@ impl MemberPlan<'_> {
         let (_, process) = self.next_process(prior, &planned.after)?;
         // The cluster may have recovered by the time the step runs.
         let change = self.restart_change(None, self.may_reconnect(prior));
-        let all = self.request.cluster.map(|cluster| membership::all_endpoints(&process, cluster));
+        // With a separate peer CA, members keep quorum after the client CA has expired. The first
+        // to restart would report that quorum, and the gate would hold back the others forever.
+        let has_peer_ca = Certificates::of(prior.object).peer_ca_file().is_some();
+        let is_ungated = has_peer_ca && self.cluster(None) == Cluster::Expired;
+        let cluster = self.request.cluster.filter(|_| !is_ungated);
+        let all = cluster.map(|cluster| membership::all_endpoints(&process, cluster));
         let gate = all.and_then(|all| process.until_safe_to_restart(&all, &change, None));
         let steps = gate.into_iter().chain(planned.steps).chain([process.until_started()]);
         Ok(Planned { steps: steps.collect(), ..planned })

@@ -16,7 +16,9 @@ use super::effect::Effect;
 use super::model::{Affected, Model};
 use super::process::Setup;
 use super::refusals::{self, rotation};
-use crate::etcd::runner;
+use crate::attrs::typed::Names;
+use crate::etcd::runner::{self, systemd};
+use crate::etcd::spec::member::LoadedPeerCas;
 use crate::tls::bundle;
 use crate::{attrs, pki};
 
@@ -229,17 +231,32 @@ impl<'m, 'p> Certificates<'m, 'p> {
         let ClusterCondition::Restoring(_) = self.model.observed.condition else { return None };
         let members =
             self.model.members().filter(|of| of.object.before.and(of.object.after).is_some());
-        let mut restored =
-            members.clone().filter(|of| of.now.is_none() && !of.keeps_existing_config());
-        let [_, next] = restored.next()?.ca_names();
+        let restored =
+            members.clone().find(|of| of.now.is_none() && !of.keeps_existing_config())?;
+        let before = members.clone().filter_map(|of| of.object.before);
+        let own = before.clone().map(systemd::Certificates::of);
+        let with_peer_ca = own.filter(|own| own.peer_ca_file().is_some());
+        let paths = BTreeSet::from_iter(with_peer_ca.filter_map(|own| own.peer_cert_file()));
+        let hosts = members.clone().filter_map(|of| of.next.as_ref()).map(|of| &of.host);
+        let (peer, client): (Vec<Object<'_>>, Vec<_>) =
+            hosts.flat_map(|host| self.model.on(host)).partition(|of| {
+                let path = of.before.and_then(|before| attrs::text(before, "cert_path"));
+                path.is_some_and(|path| paths.contains(path))
+            });
+        let can_issue = |all: &[Object<'_>]| {
+            all.iter().any(|of| issuer(of.before).is_some() && self.can_renew(of))
+        };
         // If the members trust different CAs, the longest list covers all certificates.
-        let known = members.clone().map(|of| of.ca_names()[0].clone()).max_by_key(Vec::len)?;
-        let objects =
-            members.filter_map(|of| of.next.as_ref()).flat_map(|of| self.model.on(&of.host));
-        let mut certificates = objects.filter(|of| issuer(of.before).is_some());
-        (BTreeSet::from_iter(&known) != BTreeSet::from_iter(&next)
-            && certificates.any(|of| self.can_renew(of)))
-        .then(|| rotation::restored_with_other_cas(known))
+        let known = members.map(|of| of.ca_names()[0].clone()).max_by_key(Vec::len)?;
+        let [_, next] = restored.ca_names();
+        if BTreeSet::from_iter(&known) != BTreeSet::from_iter(&next) && can_issue(&client) {
+            return Some(rotation::restored_with_other_cas(known));
+        }
+        let (after, cas) =
+            (restored.object.after?, Names::<LoadedPeerCas>::peer_ca_certificate_pem);
+        let is_known = before.into_iter().any(|before| attrs::same(before, after, &[cas]));
+        (!is_known && can_issue(if peer.is_empty() { &client } else { &peer }))
+            .then(rotation::restored_with_other_peer_cas)
     }
 }
 
