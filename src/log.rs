@@ -112,6 +112,9 @@ fn log(event: &Event) {
             let host = step.host.as_ref().map(|host| &*host.name);
             debug!(address = %addr, host, step = %step.op, "step");
         }
+        Event::HostStep { step } => {
+            debug!(host = step.host.as_ref().map(|host| &*host.name), step = %step.op, "step");
+        }
         Event::Waiting { addr, elapsed, .. } => {
             debug!(address = %addr, ms = millis(*elapsed), "waiting");
         }

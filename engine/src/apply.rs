@@ -10,6 +10,7 @@ mod consistency;
 mod finish_run;
 mod flush;
 mod health_check;
+mod host_steps;
 mod maintenance;
 mod prepare;
 mod record_result;
@@ -26,6 +27,7 @@ use std::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
+pub use host_steps::HostSteps;
 pub use maintenance::{Halt, Maintenance};
 pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
 pub use stored::import_entry;

@@ -63,6 +63,12 @@ pub enum Event {
         #[serde(skip)]
         queued: usize,
     },
+    /// A step that belongs to no object started.
+    HostStep {
+        /// The step.
+        #[serde(skip)]
+        step: Step,
+    },
     /// A condition is still not met.
     Waiting {
         /// The object.

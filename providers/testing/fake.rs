@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Content, Expect, FileReply, Op, Query, Reply, Step, StepResults, UnitReply, WantContent,
-    WorldError,
+    Content, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, UnitReply,
+    WantContent, WorldError,
 };
 use serde_json::Value as Json;
 
@@ -272,6 +272,18 @@ impl Fake {
                 Ok(Reply::Processes(vec![]))
             }
             // Only commands use this query, and no resource type does.
+            // Only the uploads of a restore are listed, and only by name.
+            Query::Listing { path } if path == "/var/lib/quorate-restore" => {
+                let names =
+                    world.files.keys().filter_map(|of| of.strip_prefix(&format!("{path}/")));
+                let file = |name: &str| ListedFile {
+                    name: name.into(),
+                    size: 1,
+                    modified: 0,
+                    head: vec![],
+                };
+                Ok(Reply::Listing { files: names.map(file).collect(), free: u64::MAX })
+            }
             Query::Listing { .. } => Ok(Reply::Absent),
             Query::MissingMount { path } => {
                 let missing =

@@ -13,19 +13,19 @@ use quorate_engine::digest::sha256_hex;
 use quorate_engine::plan::Target;
 use quorate_engine::state::{LockedState, State};
 use quorate_engine::value::Value;
-use quorate_engine::world::{LocalFile, Step};
-use quorate_providers::etcd::backup::save::{self, Source};
-use quorate_providers::etcd::backup::snapshot_file::Snapshot;
+use quorate_engine::world::{Host, LocalFile};
+use quorate_providers::etcd::backup::save;
+use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::backup::source::SnapshotSource;
 use quorate_providers::etcd::restore::{
     Cluster, KnownMember, ObservedCluster, Operator, Proposal, Restoring, find_cluster,
 };
 
 use super::apply::{Work, finish};
-use super::maintenance::{Maintenance, print_step};
+use super::maintenance::Maintenance;
 use super::reporter::Reporter;
 use super::resume_hint;
-use super::snapshot::catalog::Catalog;
+use super::snapshot::catalog::{self, Catalog};
 use super::status::recorded_clusters;
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::backend::WORKING_DIR;
@@ -142,7 +142,8 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     outcome?.map_or(Ok(Exit::Success), |outcome| finish(context, work, outcome, &retry))
 }
 
-/// Resolves the given snapshot among those of the cluster, and returns a verified local file.
+/// Resolves the given snapshot among those of the cluster, and downloads it unless it can
+/// stay on its host.
 async fn fetch(
     context: &mut Context,
     session: &Session,
@@ -159,6 +160,9 @@ async fn fetch(
     let (hosts, inputs) = (&*session.hosts, Some(&session.inputs));
     let mut catalog = Catalog { context, hosts, state, clusters, inputs };
     let source = catalog.resolve(given).await?;
+    if let Some(snapshot) = catalog.inspect(&source).await? {
+        return Ok((source, snapshot));
+    }
     catalog.fetch(&source, &session.identity).await.map(|snapshot| (source, snapshot))
 }
 
@@ -167,8 +171,9 @@ impl Operator for Terminal<'_> {
 
     fn approve(&mut self, proposal: &Proposal<'_>, state: &LockedState) -> Result<(), Stop> {
         let (plan, question) = match *proposal {
-            Proposal::Replace { source, found, plan } => {
+            Proposal::Replace { source, found, preparation, plan } => {
                 self.print_snapshot(source, found)?;
+                self.print_preparation(preparation)?;
                 (plan, &RESTORE)
             }
             Proposal::Join { record, found, plan } => {
@@ -194,44 +199,47 @@ impl Operator for Terminal<'_> {
         self.work.interrupts.begin_changes();
     }
 
-    fn step_started(&mut self, step: &Step) {
-        print_step(self.context, step);
-    }
-
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T {
         self.work.reporter.during(jobs, work).await
     }
 
-    fn reopen(&mut self, file: &LocalFile) -> Result<Snapshot, Stop> {
-        Ok(unfinished(file)?)
+    async fn reopen(&mut self, file: &LocalFile, host: Option<&Host>) -> Result<Snapshot, Stop> {
+        let hosts = &self.work.session.hosts;
+        let found = match host {
+            Some(host) => remote::inspect(hosts, host, &file.path.to_string_lossy()).await,
+            None => Snapshot::read(&file.path).ok(),
+        };
+        let found = found.filter(|found| found.sha256 == file.sha256);
+        Ok(found.ok_or_else(|| messages::snapshot_changed(file))?)
+    }
+
+    async fn download(&mut self, host: &Host, snapshot: &Snapshot) -> Result<Snapshot, Stop> {
+        let (hosts, path) = (&self.work.session.hosts, snapshot.path.to_string_lossy());
+        catalog::download_from_host(self.context, hosts, host, &path).await
     }
 
     async fn back_up(&mut self, member: &KnownMember) -> Result<(), Stop> {
-        self.save("former", &member.source(), &member.name).await.map(drop)
+        let name = format!("former-{}.db", stamp(self.work.session.inputs.now));
+        let path = Path::new(WORKING_DIR).join(name);
+        std::fs::create_dir_all(WORKING_DIR)?;
+        save::save(&self.work.session.hosts, &member.source(), &path).await?;
+        Ok(self.context.ui.line(format_args!("  saved {} from {}", path.display(), member.name))?)
     }
 
     async fn recover(
         &mut self,
+        preferred: Option<&str>,
         members: &ObservedCluster,
         locked: &mut LockedState,
     ) -> Result<Snapshot, Stop> {
         let Work { session, interrupts, .. } = *self.work;
         let (hosts, now) = (&*session.hosts, session.inputs.now);
-        rescue::save(self, &mut Maintenance { hosts, interrupts, locked, now }, members).await
+        let maintenance = &mut Maintenance { hosts, interrupts, locked, now };
+        rescue::copy_latest(self, maintenance, members, preferred).await
     }
 }
 
 impl Terminal<'_> {
-    /// Saves a member's snapshot in `.quorate`.
-    async fn save(&mut self, kind: &str, source: &Source, from: &str) -> Result<Snapshot, Stop> {
-        let name = format!("{kind}-{}.db", stamp(self.work.session.inputs.now));
-        let path = Path::new(WORKING_DIR).join(name);
-        std::fs::create_dir_all(WORKING_DIR)?;
-        let saved = save::save(&self.work.session.hosts, source, &path).await?;
-        self.context.ui.line(format_args!("  saved {} from {from}", path.display()))?;
-        Ok(saved)
-    }
-
     fn is_approved(&mut self, question: &Question) -> Result<(), Stop> {
         let name = self.cluster.name.to_string();
         let is_approved = match &self.args.confirm {
@@ -273,19 +281,4 @@ fn read_etcdutl(path: &Path) -> Result<LocalFile, Diagnostic> {
         )
     })?;
     Ok(LocalFile { path: path.to_owned(), size: bytes.len() as u64, sha256: sha256_hex(&bytes) })
-}
-
-/// Reads the snapshot of an interrupted restore.
-fn unfinished(file: &LocalFile) -> Result<Snapshot, Diagnostic> {
-    let LocalFile { path, sha256, .. } = file;
-    let found = Snapshot::read(path).ok().filter(|found| found.sha256 == *sha256);
-    found.ok_or_else(|| {
-        let detail = format!(
-            "The interrupted restore used {}, which is missing or has changed (SHA-256 {sha256}).",
-            path.display()
-        );
-        let help = "Pass the same snapshot again: quorate restore SNAPSHOT. A different \
-                    snapshot restarts the restore on all members.";
-        Diagnostic::error("Snapshot not found", detail).help(help)
-    })
 }

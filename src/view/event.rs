@@ -13,7 +13,7 @@ pub fn sentence(event: &Event) -> String {
         Event::Read { host, took } => format!("{host}: Read complete after {}", seconds(*took)),
         Event::Imported { addr, id } => format!("{addr}: Import complete [id={id}]"),
         Event::Started { addr, action } => format!("{addr}: {}...", words(*action).0),
-        Event::StepStarted { step, .. } => return step_line(step),
+        Event::StepStarted { step, .. } | Event::HostStep { step } => return step_line(step),
         Event::Waiting { addr, why, .. } | Event::Ailing { addr, why } => format!("{addr}: {why}"),
         Event::Finished { addr, action, took } => {
             format!("{addr}: {} complete after {}", words(*action).1, seconds(*took))

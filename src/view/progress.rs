@@ -130,6 +130,7 @@ impl Inner {
                 self.running.insert(addr, running);
             }
             Event::StepStarted { addr, queued, .. } => self.step(&addr, text, queued),
+            Event::HostStep { .. } => self.screen.line(&format!("  {text}")),
             Event::Waiting { addr, why, .. } => self.waiting(&addr, why),
             Event::Ailing { addr, why } => {
                 self.line(&text);

@@ -184,7 +184,7 @@ fn check_catalog(workspace: &Workspace, newest: &str) {
     let asked = workspace.run(&["restore", &format!("{PREFIX}{newest}")]).expect_exit(1);
     assert_prints(&asked, "Anyone who can write to the bucket");
     assert!(downloads(workspace).is_empty());
-    workspace.run_until(&["restore", "latest"], Some("Downloading"), |pid| {
+    workspace.run_until(&["restore", &format!("{PREFIX}{newest}")], Some("Downloading"), |pid| {
         let has_download = |_| {
             std::thread::sleep(Duration::from_millis(10));
             !downloads(workspace).is_empty()

@@ -119,6 +119,26 @@ fn check_second_restore(workspace: &Workspace, restore: &[&str]) {
     assert!(watch.contains("has been compacted"), "{watch}");
 }
 
+/// Restores a snapshot that is on a host, after a damaged copy has been rejected.
+fn check_restore_in_place(workspace: &Workspace, restore: &[&str]) {
+    let mut copy = lab::operator("scp");
+    copy.args(["-qF", &lab::env("LAB_SSH_CONFIG"), restore[1], "h2:/root/etcd.db"]);
+    assert!(copy.status().unwrap().success());
+    let damage = "cp etcd.db bad.db && printf 12345678 | \
+                  dd of=bad.db bs=1 seek=$(($(stat -c %s bad.db) - 8)) conv=notrunc";
+    lab::on("h2", &format!("cd /root && {damage}"));
+    put(&Client::new(), "key/later");
+    let from = |source| workspace.run(&[&["restore", source], &restore[2..]].concat());
+    let refused = from("infra1:/root/bad.db").expect_exit(3);
+    assert!(refused.err.contains("No member or API server was stopped"), "{}", refused.err);
+    assert_cluster_has_keys(workspace, &["key/before", "key/later"]);
+    lab::on("h2", TIDY);
+    let restored = from("infra1:/root/etcd.db").expect_exit(0);
+    assert!(!restored.out.contains("Downloading"), "{}", restored.out);
+    assert!(restored.out.contains("promote infra2"), "{}", restored.out);
+    assert_cluster_has_keys(workspace, &["key/before"]);
+}
+
 fn check_snapshot_restore(release: &Release, is_systemd: bool) {
     lab::reset();
     let workspace = Workspace::new();
@@ -160,6 +180,7 @@ fn check_snapshot_restore(release: &Release, is_systemd: bool) {
     assert_cluster_has_keys(&workspace, &["key/before"]);
 
     check_second_restore(&workspace, &restore);
+    check_restore_in_place(&workspace, &restore);
 
     HOSTS.iter().for_each(|(host, ..)| is_private(host));
     let database;
@@ -194,7 +215,8 @@ fn a_snapshot_restores_the_cluster() {
 }
 
 /// Succeeds if the host has no leftover data copy or temporary etcd process.
-const TIDY: &str = "! test -e /var/lib/etcd/restore && ! systemctl is-active quorate-etcd";
+const TIDY: &str = "! test -e /var/lib/etcd/restore && ! test -e /var/lib/quorate-restore && \
+                    ! systemctl is-active quorate-etcd";
 
 /// Loses a majority of the hosts, and restores the cluster from the survivors with one command.
 fn check_quorum_loss_recovery(members: usize, left: usize) {
@@ -223,6 +245,7 @@ fn check_quorum_loss_recovery(members: usize, left: usize) {
     lab::on("h1", TIDY);
     let result = workspace.run(&["restore", "-confirm=module.etcd", &lab::etcdutl_flag()]);
     assert!(result.out.contains("only the lost members had"), "{}", result.out);
+    assert!(result.out.contains("is restored in place"), "{}", result.out);
     result.expect_exit(if away.is_empty() { 0 } else { 3 });
     if let [host] = away {
         lab::lab(&["boot", host]);

@@ -126,7 +126,7 @@ fn service_user_cannot_become_root() {
     let (snapshot, etcdutl) =
         (save_snapshot(&workspace), format!("-etcdutl={}", binary("etcdutl")));
     let restore = [&RESTORE[..], &[&snapshot, &etcdutl]].concat();
-    for file in [".", "data"] {
+    for file in [".", "prepared", "data"] {
         let attacker = lab::begin("h1", &format!("{AS_ETCD} perl -e '{SWAP}' {file}"));
         workspace.run(&restore);
         assert!(attacker.wait_with_output().unwrap().status.success(), "{file} never appeared");

@@ -12,7 +12,7 @@ use crate::value::Text;
 use crate::world::{Act, Op, Reply, Step, WorldError};
 
 /// Evaluates the condition of an [`Op::Await`] step against the replies to its queries.
-type Evaluate = fn(&Step, &[Reply]) -> WaitStatus;
+pub(super) type Evaluate = fn(&Step, &[Reply]) -> WaitStatus;
 
 /// The inputs and dependencies of a maintenance operation.
 pub struct Maintenance<'a> {
@@ -96,17 +96,8 @@ impl Maintenance<'_> {
             work.begun = index + 1;
             self.journal(Some(&work))?;
             report(Progress::Started(step));
-            if let Op::Await { asks, limit, .. } = &step.op {
-                let (look, stop, secrets) = (self.world, self.stop.clone(), Secrets::default());
-                let (status, report) = (|replies: &[Reply]| evaluate(step, replies), &mut report);
-                let wait = Wait { step, look, stop, secrets, allows_reboot: true, status, report };
-                wait.run(asks, *limit).await.map_err(|error| match error {
-                    WaitError::Interrupted => Halt::Interrupted,
-                    WaitError::Failed { error, .. } => Halt::World(error),
-                })?;
-            } else {
-                self.act(step).await?;
-            }
+            let stop = (self.stop.clone(), Stop::Abort);
+            run_step(self.world, step, stop, evaluate, &mut report).await?;
             work.done = index + 1;
         }
         self.journal(None)?;
@@ -117,16 +108,30 @@ impl Maintenance<'_> {
         let (operation, work) = (self.operation.clone(), work.cloned());
         self.state.record(&[Entry::Maintenance { operation, work }])
     }
+}
 
-    async fn act(&mut self, step: &Step) -> Result<(), Halt> {
-        let Some(host) = &step.host else { return Ok(()) };
-        tokio::select! {
-            done = self.world.act(host, vec![step.op.clone()]) => {
-                done.failed.map_or(Ok(()), |error| Err(Halt::World(error)))
-            }
-            // A step that has already started on the host still runs to completion.
-            () = stopped(&mut self.stop, Stop::Abort) => Err(Halt::Interrupted),
+/// Runs one step. From the given stop level, it is no longer awaited, but it may still complete.
+pub(super) async fn run_step(
+    world: &dyn Act,
+    step: &Step,
+    (mut stop, cancel_at): (watch::Receiver<Stop>, Stop),
+    evaluate: Evaluate,
+    report: impl FnMut(Progress<'_>),
+) -> Result<(), Halt> {
+    if let Op::Await { asks, limit, .. } = &step.op {
+        let (secrets, status) = (Secrets::default(), |replies: &[Reply]| evaluate(step, replies));
+        let wait = Wait { step, look: world, stop, secrets, allows_reboot: true, status, report };
+        return wait.run(asks, *limit).await.map(drop).map_err(|error| match error {
+            WaitError::Interrupted => Halt::Interrupted,
+            WaitError::Failed { error, .. } => Halt::World(error),
+        });
+    }
+    let Some(host) = &step.host else { return Ok(()) };
+    tokio::select! {
+        done = world.act(host, vec![step.op.clone()]) => {
+            done.failed.map_or(Ok(()), |error| Err(Halt::World(error)))
         }
+        () = stopped(&mut stop, cancel_at) => Err(Halt::Interrupted),
     }
 }
 

@@ -18,6 +18,13 @@ use crate::world::LocalFile;
 pub struct Restore {
     /// The snapshot.
     pub snapshot: LocalFile,
+    /// The name of the host that has the snapshot, if it is not a local file. Only the member on
+    /// that host is restored, and the others join it as learners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_host: Option<Text>,
+    /// The hosts that build their data before the plan is applied, by name.
+    #[serde(skip)]
+    pub prepared: BTreeSet<Text>,
     /// The server version that wrote the snapshot, if the snapshot records it.
     pub version: Option<Text>,
     /// The cluster token. It differs from the previous cluster's, so that old and new members never
@@ -43,6 +50,11 @@ impl Restore {
     /// The amount added to the highest known revision on restore, to cover writes that clients saw
     /// but no reachable member reports. See `op-guide/recovery` in the etcd docs.
     pub const REVISION_MARGIN: u64 = 1_000_000_000;
+
+    /// Returns true if the snapshot is a copy of a surviving member's database on its own host.
+    pub fn is_from_survivor(&self) -> bool {
+        self.source_host.is_some() && self.lacks_checksum
+    }
 }
 
 fn revision_margin() -> u64 {

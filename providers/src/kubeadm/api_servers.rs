@@ -15,7 +15,7 @@ use crate::kube::pod::is_stacked;
 use crate::transport::error;
 
 /// The interval between checks for process exit.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The wait for an API server to exit. The kubelet rescans manifests every 20 s, then allows 30 s.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(120);
 

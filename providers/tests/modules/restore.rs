@@ -26,6 +26,8 @@ fn from_snapshot(done: BTreeMap<Text, Text>) -> Restore {
     let snapshot = LocalFile { path: "snapshot.db".into(), size: 1, sha256: "ab".into() };
     Restore {
         snapshot,
+        source_host: None,
+        prepared: [].into(),
         version: None,
         token: "ab-1".into(),
         program: None,

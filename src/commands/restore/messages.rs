@@ -4,12 +4,13 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, Plan};
 use quorate_engine::quorum::RestoreRecord;
-use quorate_engine::world::Host;
+use quorate_engine::world::{Host, LocalFile};
 use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::restore::{ObservedCluster, RestoreSource, Survey};
+use quorate_providers::etcd::restore::{ObservedCluster, Preparation, RestoreSource, Survey};
 use quorate_providers::kubeadm::api_servers::ApiServer;
 
 use super::Terminal;
+use crate::commands::maintenance::print_step;
 use crate::context::Stop;
 use crate::review::plan_counts;
 use crate::text::{clean, rfc3339};
@@ -19,15 +20,21 @@ impl Terminal<'_> {
     pub fn print_snapshot(&mut self, source: &RestoreSource, found: &Survey) -> Result<(), Stop> {
         let RestoreSource { snapshot, earlier, .. } = source;
         let mut page = self.context.ui.page();
-        let from = self.source.clone().unwrap_or(SnapshotSource::File(snapshot.path.clone()));
+        let path = snapshot.path.display().to_string();
+        let from = self.source.clone().unwrap_or(match &snapshot.host {
+            Some(host) => SnapshotSource::Host { host: host.to_string(), path },
+            None => SnapshotSource::File(path.into()),
+        });
         let name = &self.cluster.name;
         page.line_after_gap(clean(&format!("Restore {name} from {from}")))?;
         page.gap()?;
         page.prose(&lost(source, found.members.revision()))?;
         page.line_after_gap(format!("  revision  {}", snapshot.revision))?;
-        let saved = snapshot.saved.map_or_else(|| "unknown".to_owned(), rfc3339);
-        page.line(format!("  saved     {saved}"))?;
-        page.line(format!("  SHA-256   {}", snapshot.sha256))?;
+        if !source.is_rescued {
+            let saved = snapshot.saved.map_or_else(|| "unknown".to_owned(), rfc3339);
+            page.line(format!("  saved     {saved}"))?;
+            page.line(format!("  SHA-256   {}", snapshot.sha256))?;
+        }
         page.gap()?;
         if matches!(from, SnapshotSource::Bucket(_)) {
             page.prose(
@@ -35,7 +42,12 @@ impl Terminal<'_> {
                  its time and revision are what you expect.",
             )?;
         }
-        if !snapshot.has_checksum {
+        if let Some(host) = &snapshot.host {
+            page.prose(&format!(
+                "The member on {host} is restored in place and serves alone. The others then join \
+                 it as learners, one at a time."
+            ))?;
+        } else if !snapshot.has_checksum && !source.is_rescued {
             page.prose(
                 "This file has no checksum because it was copied from a member's data directory. \
                  It may lack the latest writes or be damaged. Check it with `quorate snapshot \
@@ -55,8 +67,8 @@ impl Terminal<'_> {
                      uses this cluster before you continue."
                 .to_owned(),
             false => format!(
-                "These API servers are stopped during the restore: {servers}. Stop any others that \
-                 use this cluster before you continue."
+                "These API servers are stopped once the new data is ready: {servers}. Stop any \
+                 others that use this cluster before you continue."
             ),
         })?;
         if !found.members.unreached.is_empty() {
@@ -66,6 +78,15 @@ impl Terminal<'_> {
                  the hosts are back, \"quorate plan\" shows how to rejoin them.",
                 names(&found.members.unreached)
             ))?;
+        }
+        Ok(())
+    }
+
+    /// With `-verbose`, prints the steps of the first phase.
+    pub fn print_preparation(&mut self, preparation: &Preparation) -> Result<(), Stop> {
+        if self.args.verbose {
+            self.context.ui.line("\nThese steps run first, while the cluster still serves:")?;
+            preparation.steps().for_each(|step| print_step(self.context, step));
         }
         Ok(())
     }
@@ -166,4 +187,15 @@ pub fn still_stopped(servers: &[ApiServer], resume_command: &str) -> Option<Diag
         format!("To resume the restore and then start the API servers, run: {resume_command}");
     let warning = Diagnostic::warning("API servers are stopped", detail).help(help);
     (!servers.is_empty()).then_some(warning)
+}
+
+/// Returns the error for an interrupted restore whose snapshot cannot be read again.
+pub fn snapshot_changed(LocalFile { path, sha256, .. }: &LocalFile) -> Diagnostic {
+    let detail = format!(
+        "The interrupted restore used {}, which is missing or has changed (SHA-256 {sha256}).",
+        path.display()
+    );
+    let help = "Pass the same snapshot again: quorate restore SNAPSHOT. A different snapshot \
+                restarts the restore on all members.";
+    Diagnostic::error("Snapshot not found", detail).help(help)
 }

@@ -3,7 +3,7 @@
 use quorate_engine::apply::Halt;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Host;
-use quorate_providers::etcd::backup::snapshot_file::Snapshot;
+use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::restore::force_new_cluster::{Survivor, SurvivorStatus};
 use quorate_providers::etcd::restore::{Cluster, ObservedCluster, check_disk_space};
 
@@ -12,12 +12,13 @@ use crate::commands::maintenance::Maintenance;
 use crate::context::Stop;
 use crate::ui::READ_COPIES;
 
-/// Starts a temporary etcd on a copy of each surviving member's data, and saves a snapshot of the
-/// one with the highest revision. The copies are removed even on failure.
-pub async fn save(
+/// Starts a temporary etcd on a copy of each surviving member's data, and returns the database with
+/// the highest revision. All other copies are removed, even on failure.
+pub async fn copy_latest(
     run: &mut Terminal<'_>,
     maintenance: &mut Maintenance<'_>,
     before: &ObservedCluster,
+    preferred: Option<&str>,
 ) -> Result<Snapshot, Stop> {
     let state = maintenance.locked.state();
     crate::trust::check_state(run.context, state, &crate::commands::status::members(state))?;
@@ -38,15 +39,19 @@ pub async fn save(
     run.is_approved(&READ_COPIES)?;
     let hosts: Vec<Host> = survivors.iter().map(|survivor| survivor.host.clone()).collect();
     maintenance.begin(&hosts).await?;
-    let saved = latest(run, maintenance, &survivors).await;
-    for survivor in &survivors {
-        if maintenance.clean_up(run.context, &survivor.clean_up()).await.is_err() {
-            run.context.diagnostics.push(left_behind(survivor));
+    let latest = latest(run, maintenance, &survivors, preferred).await;
+    for survivor in survivors {
+        let is_kept = latest.as_ref().is_ok_and(|latest| latest.host == survivor.host);
+        let steps = [survivor.stop(), if is_kept { Vec::new() } else { survivor.remove() }];
+        match maintenance.clean_up(run.context, &steps.concat()).await {
+            Err(halt) if is_kept => return Err(halt.into()),
+            Err(_) => run.context.diagnostics.push(left_behind(survivor)),
+            Ok(()) => {}
         }
     }
-    let saved = saved?;
+    let (latest, hosts) = (latest?, maintenance.hosts);
     run.work.interrupts.end_changes();
-    Ok(saved)
+    Ok(remote::inspect(hosts, &latest.host, &latest.database()).await.ok_or_else(unread)?)
 }
 
 fn survivors<'c>(
@@ -54,7 +59,7 @@ fn survivors<'c>(
     before: &ObservedCluster,
 ) -> Result<Vec<&'c Survivor>, Stop> {
     let has_data = |host: &Host| before.members.iter().any(|m| m.has_data && m.host == *host);
-    // `--force-new-cluster` cannot make a learner the only voter (etcd issue 13213).
+    // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
     let members = cluster.members.iter().filter(|of| !of.is_learner && has_data(&of.host));
     let survivors = members.map(|member| member.survivor.as_ref());
     let survivors: Result<Vec<&Survivor>, _> = survivors.collect();
@@ -81,19 +86,20 @@ fn print_summary(run: &mut Terminal<'_>, space: &[(Host, u64, u64)]) -> Result<(
     }
     page.gap()?;
     Ok(page.prose(
-        "On each host, the member's data is copied and opened by a temporary, isolated etcd. Both \
-         are removed afterwards.",
+        "On each host, the member's data is copied and opened by a temporary, isolated etcd. The \
+         cluster is then restored from the copy with the highest revision.",
     )?)
 }
 
-/// Saves a snapshot of the member with the highest revision.
-async fn latest(
+/// Returns the member with the highest revision.
+async fn latest<'s>(
     run: &mut Terminal<'_>,
     maintenance: &mut Maintenance<'_>,
-    survivors: &[&Survivor],
-) -> Result<Snapshot, Stop> {
+    survivors: &[&'s Survivor],
+    preferred: Option<&str>,
+) -> Result<&'s Survivor, Stop> {
     let (hosts, interrupts) = (maintenance.hosts, run.work.interrupts);
-    let mut latest: Option<(SurvivorStatus, &Survivor)> = None;
+    let mut all: Vec<(SurvivorStatus, &Survivor)> = Vec::new();
     for survivor in survivors.iter().copied() {
         let known = match maintenance.run(run.context, &survivor.start()).await {
             Ok(()) => tokio::select! {
@@ -113,19 +119,16 @@ async fn latest(
         };
         let (name, revision) = (&survivor.name, known.revision);
         run.context.ui.line(format_args!("  {name} is at revision {revision}"))?;
-        match &latest {
-            Some((other, at)) if other.cluster != known.cluster => {
-                return Err(different_clusters(survivor, at).into());
-            }
-            Some((other, _)) if other.revision >= revision => {}
-            _ => latest = Some((known, survivor)),
-        }
+        all.push((known, survivor));
     }
-    let (_, survivor) = latest.ok_or_else(unread)?;
-    let source = survivor.source();
-    tokio::select! {
-        saved = run.save("rescued", &source, &survivor.name) => saved,
-        () = interrupts.stopped() => Err(Stop::Interrupted),
+    let is_preferred = |status: &SurvivorStatus| Some(&*status.cluster) == preferred;
+    if all.iter().any(|(status, _)| is_preferred(status)) {
+        all.retain(|(status, _)| is_preferred(status));
+    }
+    let (best, latest) = all.iter().max_by_key(|(status, _)| status.revision).ok_or_else(unread)?;
+    match all.iter().find(|(status, _)| status.cluster != best.cluster) {
+        Some((_, other)) => Err(different_clusters(latest, other).into()),
+        None => Ok(latest),
     }
 }
 

@@ -11,7 +11,7 @@ use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket};
 use quorate_providers::etcd::backup::download;
 use quorate_providers::etcd::backup::list::SnapshotLocation;
-use quorate_providers::etcd::backup::snapshot_file::{Snapshot, timestamp_in_name};
+use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote, timestamp_in_name};
 use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, latest};
 use quorate_providers::transport::Hosts;
 
@@ -70,16 +70,27 @@ impl Catalog<'_> {
         source: &SnapshotSource,
         identity: &LocalIdentity,
     ) -> Result<Snapshot, Stop> {
-        let path = match source {
-            SnapshotSource::File(path) => return Ok(read_file(path)?),
+        if !matches!(source, SnapshotSource::File(_)) {
+            downloads::remove_unused(self.state);
+        }
+        match source {
+            SnapshotSource::File(path) => Ok(read_file(path)?),
             SnapshotSource::Host { host, path } => {
                 let host = self.member_host(host)?;
-                let (mut file, local) = self.begin(source, timestamp_in_name(path.as_ref()))?;
-                download::from_host(self.hosts, &host, path, &mut file).await.map(|()| local)?
+                download_from_host(self.context, self.hosts, &host, path).await
             }
-            _ => self.download_object(source, identity).await?,
-        };
-        Ok(Snapshot::read_copy(&path, source.to_string().as_ref())?)
+            _ => {
+                let path = self.download_object(source, identity).await?;
+                Ok(Snapshot::read_copy(&path, source.to_string().as_ref())?)
+            }
+        }
+    }
+
+    /// Describes a snapshot without copying it, if it is on a host and has a checksum.
+    pub async fn inspect(&self, source: &SnapshotSource) -> Result<Option<Snapshot>, Stop> {
+        let SnapshotSource::Host { host, path } = source else { return Ok(None) };
+        let found = remote::inspect(self.hosts, &self.member_host(host)?, path).await;
+        Ok(found.filter(|snapshot| snapshot.has_checksum))
     }
 
     async fn download_object(
@@ -97,7 +108,7 @@ impl Catalog<'_> {
         let identity = identity.for_snapshots()?;
         let object = bucket.open(&access_key(&self.context.environment, &bucket)?, entry);
         let object = object.map_err(|error| download::failed(source, &error))?;
-        let (mut file, local) = self.begin(source, Some(entry.saved))?;
+        let (mut file, local) = begin(self.context, source, Some(entry.saved))?;
         download::from_bucket(source, object, identity, &mut file)?;
         Ok(local)
     }
@@ -115,14 +126,30 @@ impl Catalog<'_> {
         trust::check_destinations(self.context, self.inputs.cloned(), &[member], None)?;
         Ok(host)
     }
+}
 
-    fn begin(&mut self, of: &SnapshotSource, saved: Option<i64>) -> Result<(File, PathBuf), Stop> {
-        self.context.ui.line(format_args!("Downloading {of}"))?;
-        self.context.ui.page().flush()?;
-        init::make_dir()?;
-        downloads::remove_unused(self.state);
-        Ok(downloads::create(saved).map_err(|error| download::failed(of, &error))?)
-    }
+/// Copies a snapshot from a host, and verifies it.
+pub async fn download_from_host(
+    context: &mut Context,
+    hosts: &Hosts,
+    host: &Host,
+    path: &str,
+) -> Result<Snapshot, Stop> {
+    let source = SnapshotSource::Host { host: host.to_string(), path: path.to_owned() };
+    let (mut file, local) = begin(context, &source, timestamp_in_name(path.as_ref()))?;
+    download::from_host(hosts, host, path, &mut file).await?;
+    Ok(Snapshot::read_copy(&local, source.to_string().as_ref())?)
+}
+
+fn begin(
+    context: &mut Context,
+    of: &SnapshotSource,
+    saved: Option<i64>,
+) -> Result<(File, PathBuf), Stop> {
+    context.ui.line(format_args!("Downloading {of}"))?;
+    context.ui.page().flush()?;
+    init::make_dir()?;
+    Ok(downloads::create(saved).map_err(|error| download::failed(of, &error))?)
 }
 
 /// Reads the operator's credentials. The `AWS_*` variables may belong to the state backend, so

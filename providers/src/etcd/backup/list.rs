@@ -72,9 +72,7 @@ impl SnapshotLocation {
     async fn entries(&self, hosts: &Hosts, host: &Host, files: &[ListedFile]) -> Vec<CatalogEntry> {
         let paths =
             Vec::from_iter(files.iter().map(|of| format!("{}/{}", self.directory, of.name)));
-        let command = hosts.command(host, remote::SCRIPT).await;
-        let revisions = command.map(|command| remote::revisions(command.into_std(), &paths));
-        let mut revisions = revisions.into_iter().flatten();
+        let mut revisions = remote::revisions(hosts, host, &paths).await.into_iter();
         let entry = |(file, path): (&ListedFile, String)| CatalogEntry {
             saved: timestamp_in_name(path.as_ref()).unwrap_or(file.modified),
             source: SnapshotSource::Host { host: host.to_string(), path },

@@ -1,8 +1,8 @@
-//! A local snapshot file: a member's database followed by its SHA-256. The `db` file in a member's
+//! A snapshot file: a member's database followed by its SHA-256. The `db` file in a member's
 //! data directory is also accepted, although it has no checksum.
 
 mod bolt;
-pub(super) mod remote;
+pub mod remote;
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::digest::{Context, SHA256};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::hex;
+use quorate_engine::world::Host;
 
 use self::bolt::{Database, ReadAt};
 
@@ -26,6 +27,8 @@ const CHUNK_SIZE: usize = 1 << 20;
 pub struct Snapshot {
     /// The file.
     pub path: PathBuf,
+    /// The host that has the file, or `None` if it is local.
+    pub host: Option<Host>,
     /// Its length in bytes.
     pub size: u64,
     /// SHA-256 of the whole file, lower-case hex.
@@ -78,7 +81,7 @@ impl Snapshot {
             .map_err(|error| corrupt(&format!("is not a readable etcd database: {error}")))?;
         let version = version(&database).unwrap_or_default();
         let (path, saved) = (path.to_owned(), timestamp_in_name(path));
-        Ok(Snapshot { path, size, sha256, revision, saved, version, has_checksum })
+        Ok(Snapshot { path, host: None, size, sha256, revision, saved, version, has_checksum })
     }
 
     /// Returns the newest valid snapshot in the same directory as `path`, other than `path`.
@@ -138,7 +141,7 @@ fn revision(database: &Database<impl ReadAt>) -> io::Result<u64> {
     Ok(revision.map_or(1, |bytes| u64::from_be_bytes(*bytes)))
 }
 
-fn version(database: &Database) -> io::Result<Option<String>> {
+fn version(database: &Database<impl ReadAt>) -> io::Result<Option<String>> {
     let Some(bucket) = database.bucket("cluster")? else { return Ok(None) };
     let Some(entry) = database.get(bucket, "clusterVersion")? else { return Ok(None) };
     Ok(String::from_utf8(database.value(&entry)?).ok())

@@ -11,8 +11,8 @@ use quorate_engine::value::Value;
 use super::membership::{self, FirstStart, desired_name};
 use super::{MemberPlan, Prior};
 use crate::attrs;
-use crate::etcd::api::Call;
 use crate::etcd::api::membership::Change;
+use crate::etcd::api::{Call, Endpoints};
 use crate::etcd::spec::flags::ClusterState;
 use crate::etcd::spec::member::is_learner;
 use crate::etcd::topology::probe;
@@ -56,16 +56,19 @@ pub(super) fn beside<'m>(
 }
 
 impl MemberPlan<'_> {
-    /// Plans a learner that joins once the voters have bootstrapped or restored the cluster.
+    /// Plans a member that joins once the others in its `--initial-cluster` have formed a cluster.
     pub(super) fn join_new_cluster(&self) -> FirstStart {
         let (name, peer_url) = (self.member.name.clone(), self.member.peer_url());
         let urls = self.member.initial_cluster.iter().map(|peer| peer.url.clone());
         let others = urls.filter(|url| *url != peer_url).collect();
-        let add = Change::AddLearner { member: name, peer_url, others };
+        let add = Change::AddLearner { member: name.clone(), peer_url: peer_url.clone(), others };
         let mut start =
             FirstStart { state: ClusterState::Existing, ..membership::bootstrap(&self.member) };
         let reached = membership::peers(self.request).filter(|peer| peer.probe.is_some());
-        let voters = reached.filter_map(|peer| peer.desired.as_ref());
+        let is_earlier = |peer: &&ObservedMember| {
+            self.member.initial_cluster.iter().any(|of| Some(&*of.name) == desired_name(peer))
+        };
+        let voters = reached.filter(is_earlier).filter_map(|peer| peer.desired.as_ref());
         let voters: Vec<_> = voters.filter(|voter| !files::is_simulated(voter)).collect();
         let status = |voter: &&Value| {
             let (host, url) = (attrs::host(voter).ok()?, probe::client_url(voter)?);
@@ -73,6 +76,10 @@ impl MemberPlan<'_> {
         };
         let first = self.request.cluster.zip(voters.first());
         if let Some(through) = first.and_then(|(all, of)| membership::endpoints_from(all, of)) {
+            let urls = voters.iter().filter_map(|voter| probe::client_url(voter)).collect();
+            let (through, promote) =
+                (Endpoints { urls, ..through }, Change::Promote { member: name, peer_url });
+            start.after.extend((!self.member.is_learner).then(|| through.step(promote)));
             let formed = wait::until_formed(self.host, voters.iter().filter_map(status).collect());
             start.before = vec![formed, through.step(add)];
             start.moves = vec![membership::join_change(&self.member)];

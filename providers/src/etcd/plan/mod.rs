@@ -16,7 +16,8 @@ mod learner;
 pub(super) mod membership;
 mod preflight;
 mod restart;
-pub(super) mod restore;
+mod restore;
+pub(super) mod restored_data;
 mod rollback;
 pub(super) mod upgrade;
 

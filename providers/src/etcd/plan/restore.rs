@@ -1,76 +1,23 @@
-//! Restores a member from a snapshot, together with all other members that `quorate restore` can
-//! reach.
-//!
-//! The new data directory is built next to the old one while the member may still be running, so a
-//! failed upload or a full disk is detected before anything is stopped.
-//!
-//! The etcd user controls the data directory and could plant links there. So files are uploaded to
-//! a root-owned directory, and every command that writes to the data directory runs as its owner.
-
-use std::time::Duration;
+//! Plans the second phase of a restore for one member: it stops, its data is set aside, and it
+//! starts with the restored data or joins the members that have it.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{ClusterCondition, ObservedCluster, Restore};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Content, Expect, Host, Op, Step};
+use quorate_engine::world::{Op, Step};
 
+use super::restored_data::{RestoredData, gets_snapshot};
 use super::{MemberPlan, Prior, create_and_start, plain};
 use crate::attrs;
 use crate::etcd::plan::decision_table::Case;
-use crate::etcd::plan::{membership, preflight, upgrade};
-use crate::etcd::runner::{self, Binaries};
-use crate::etcd::spec::data_dir;
-use crate::etcd::spec::data_dir::RestorePaths;
+use crate::etcd::plan::{preflight, upgrade};
+use crate::etcd::runner;
+use crate::etcd::spec::data_dir::{self, RestorePaths};
 use crate::etcd::spec::flags::ClusterState;
-use crate::etcd::spec::member::Lifecycle;
+use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::spec::version::EtcdRelease;
-use crate::host::files::{self, WantedFile};
-use crate::host::steps;
-
-/// The timeout for building a data directory from a snapshot.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(1800);
-/// The directory for uploads. Only root can create or change it.
-pub(crate) const STAGING_DIR: &str = "/var/lib/quorate-restore";
-
-/// The executable that runs `snapshot restore`: the member's own, or an uploaded one.
-pub(crate) struct RestoreTool {
-    before: Vec<Step>,
-    /// The absolute path.
-    pub path: String,
-    /// The steps that clean up afterwards.
-    pub after: Vec<Step>,
-}
-
-impl RestoreTool {
-    /// Returns the tool for a planned member.
-    pub fn of(object: &Value, host: &Host, restore: &Restore) -> Result<RestoreTool, Refusal> {
-        if let Some(program) = &restore.program {
-            let path = format!("{STAGING_DIR}/etcdutl");
-            let file = WantedFile::new(&path, 0o755, Content::File(program.clone()));
-            let before = vec![Step::on(host, files::write(&file, Expect::Anything))];
-            return Ok(RestoreTool { before, path, after: vec![remove_staging_dir(host)] });
-        }
-        let runner = runner::of(object);
-        let Binaries { before, directory, after } = runner.binaries(object, host)?;
-        let release = attrs::text(object, runner.version_attr()).and_then(upgrade::release);
-        // etcdctl can restore up to etcd 3.5. From 3.6, it prints its help and exits with status 0.
-        let name = if release.is_some_and(|r| r.minor < 6) { "etcdctl" } else { "etcdutl" };
-        Ok(RestoreTool { before, path: format!("{directory}/{name}"), after })
-    }
-
-    /// Returns steps that fail unless the tool runs and can bump the revision.
-    pub fn test(&self, host: &Host) -> Vec<Step> {
-        let words = [&*self.path, "snapshot", "restore", "--bump-revision=1", "--help"];
-        self.before.iter().cloned().chain([steps::run(host, &words, RESTORE_TIMEOUT)]).collect()
-    }
-}
-
-/// Returns the step that removes the uploaded files.
-pub(crate) fn remove_staging_dir(host: &Host) -> Step {
-    let (path, what) = (STAGING_DIR.to_owned(), "uploaded restore files".to_owned());
-    Step::on(host, Op::RemoveTree { path, what })
-}
+use crate::host::files;
 
 impl MemberPlan<'_> {
     /// Returns true for a new member whose host still has the member that a restore left out.
@@ -109,31 +56,42 @@ impl MemberPlan<'_> {
             attrs::text(self.wanted, self.runner.version_attr()).and_then(upgrade::release);
         check_snapshot_version(release, restore)
             .map_err(|error| Refusal::of(self.runner.version_attr(), error))?;
-        self.member.initial_cluster.retain(|peer| is_reached(service, &peer.name));
-        if self.member.is_learner {
-            return self.restore_learner(prior);
+        let (name, wanted) = (&self.member.name, self.wanted);
+        let rank = |is_initial: bool, name: &str| (!is_initial).then(|| name.to_owned());
+        let own = rank(gets_snapshot(wanted, restore), name);
+        let earlier = reached(service).filter_map(|peer| {
+            let name = member::name(peer).ok()?;
+            let is_earlier = rank(gets_snapshot(peer, restore), &name) <= own;
+            (is_earlier || self.member.is_learner).then_some(name)
+        });
+        let earlier: Vec<String> = earlier.collect();
+        self.member.initial_cluster.retain(|peer| earlier.contains(&peer.name));
+        if own.is_some() {
+            return self.join_restored_cluster(prior);
         }
         // If the member loses its data later, it must not bootstrap a new cluster from its flags,
         // which do not include the restore token.
         self.member.initial_cluster_state = Some(ClusterState::Existing);
-        let mut planned = self.start_again()?;
-        let marker = self.marker(restore)?;
-        let is_restored = restore.done.get(&self.host.name).is_some_and(|found| **found == *marker);
+        let Planned { after, mut steps, .. } = self.start_again()?;
+        let data = RestoredData::of(&after, restore)?;
+        let is_restored =
+            restore.done.get(&self.host.name).is_some_and(|of| **of == *data.marker());
         if !is_restored || prior.is_some_and(|prior| self.needs_new_data(prior)) {
             preflight::check_space_for_copy(self.request.config, &self.member.data_dir)?;
             let dirs = self.runner.directories(self.wanted, self.host)?.len();
-            planned.steps.splice(dirs..dirs, self.replace_data(restore, prior)?);
+            steps.splice(dirs..dirs, self.replace_data(&data, restore, prior)?);
         }
-        Ok(planned)
+        Ok(Planned::new(after, steps))
     }
 
-    /// Stops a permanent learner and sets its data aside. It copies the restored data as it joins.
-    fn restore_learner(mut self, prior: Option<&Prior<'_>>) -> Result<Planned, Refusal> {
+    /// Stops a member and sets its data aside. It copies the restored data as a learner.
+    fn join_restored_cluster(mut self, prior: Option<&Prior<'_>>) -> Result<Planned, Refusal> {
         let first_start = self.join_new_cluster();
         self.set_initial_cluster(&first_start);
         let mut steps =
             runner::stop(self.runner, prior.map_or(self.wanted, |of| of.object), self.host)?;
         steps.extend(self.set_aside_data_dirs(data_dir::PREVIOUS));
+        steps.extend(self.runner.fetch(self.wanted, self.host));
         let planned = self.with_membership_steps(first_start, self.start_again()?)?;
         Ok(Planned { steps: [steps, planned.steps].concat(), ..planned })
     }
@@ -153,108 +111,36 @@ impl MemberPlan<'_> {
         prior.lifecycle.former.is_some() || self.releases(prior.object).is_some_and(is_downgrade)
     }
 
-    /// Builds the new data directory, stops the member and swaps the data in.
+    /// Stops the member and swaps the data in. A host that could not prepare builds it first.
     fn replace_data(
         &self,
+        data: &RestoredData<'_>,
         restore: &Restore,
         prior: Option<&Prior<'_>>,
     ) -> Result<Vec<Step>, Refusal> {
-        let (data_dir, place) = (&self.member.data_dir, RestorePaths::of(&self.member.data_dir));
-        let (path, what) = (place.directory.clone(), "an unfinished restore".to_owned());
-        let owner = self.data_owner()?;
-        let (snapshot, marker) =
-            (format!("{STAGING_DIR}/snapshot.db"), format!("{STAGING_DIR}/token"));
-        let upload = |path: &str, content| {
-            let file = WantedFile {
-                owner: format!("{owner}:{owner}"),
-                ..WantedFile::new(path, 0o600, content)
-            };
-            Step::on(self.host, files::write(&file, Expect::Anything))
-        };
-        let run = |words: &[&str]| steps::run_as(self.host, &owner, words, RESTORE_TIMEOUT);
-        let tool = RestoreTool::of(self.wanted, self.host, restore)?;
-        let mut steps = vec![
-            Step::on(self.host, Op::RemoveTree { path, what }),
-            upload(&snapshot, Content::File(restore.snapshot.clone())),
-        ];
-        steps.extend(tool.before);
-        let flags = self.restore_flags(restore, &place);
-        let words = [&*tool.path, "snapshot", "restore", &snapshot].into_iter();
-        steps.push(run(&words.chain(flags.iter().map(String::as_str)).collect::<Vec<_>>()));
+        let mut steps = Vec::new();
+        if !restore.prepared.contains(&self.host.name) {
+            // The directory may belong to the member's previous user.
+            let path = RestorePaths::of(&data.data_dir).directory;
+            let what = "an unfinished restore".to_owned();
+            steps.push(Step::on(self.host, Op::RemoveTree { path, what }));
+            let tool = data.binaries.clone();
+            steps.extend([tool.before, data.build(false)?, tool.after].concat());
+        }
         let running =
             prior.map(|prior| prior.object).or(self.is_returning().then_some(self.wanted));
-        steps.extend(tool.after.into_iter().filter(|_| restore.program.is_none()));
-        steps.push(files::remove(self.host, &snapshot));
-        steps.push(upload(&marker, Content::Plain(self.marker(restore)?.into_bytes().into())));
         if let Some(running) = running {
             steps.extend(runner::stop(self.runner, running, self.host)?);
         }
-        steps.extend(self.set_aside_data_dirs(data_dir::PREVIOUS));
-        let (from, to) = (format!("{}/member", place.data), format!("{data_dir}/member"));
-        let flags = self.member.flags();
-        if let Some(log) =
-            flags.iter().find(|flag| flag.name == "wal-dir" && !flag.value.is_empty())
-        {
-            // The owner of the data may not be allowed to create the WAL directory.
-            let (path, wal) = (log.value.clone(), format!("{from}/wal"));
-            let (owner, group) = (owner.clone(), owner.clone());
-            steps.push(Step::on(self.host, Op::MakeDir { path, mode: 0o700, owner, group }));
-            steps.push(run(&["cp", "--archive", "--no-target-directory", &wal, &log.value]));
-            steps.push(run(&["rm", "--recursive", &wal]));
-        }
-        steps.push(run(&["mv", "--no-target-directory", &from, &to]));
-        steps.extend([
-            run(&["cp", "--preserve", &marker, &place.token]),
-            remove_staging_dir(self.host),
-        ]);
+        steps.extend(data.swap(self.set_aside_data_dirs(data_dir::PREVIOUS)));
         Ok(steps)
-    }
-
-    /// Returns the user that owns the data directory once the runner has created it.
-    fn data_owner(&self) -> Result<String, Refusal> {
-        let dirs = self.runner.directories(self.wanted, self.host)?;
-        let owner = dirs.into_iter().find_map(|step| match step.op {
-            Op::MakeDir { path, owner, .. } if path == self.member.data_dir => Some(owner),
-            _ => None,
-        });
-        Ok(owner.unwrap_or_else(|| "root".to_owned()))
-    }
-
-    /// Returns the flags of `snapshot restore`.
-    fn restore_flags(&self, restore: &Restore, place: &RestorePaths) -> Vec<String> {
-        let flags = [
-            format!("--name={}", self.member.name),
-            format!("--initial-cluster={}", self.initial_cluster()),
-            format!("--initial-cluster-token={}", restore.token),
-            format!("--initial-advertise-peer-urls={}", self.member.peer_url()),
-            format!("--data-dir={}", place.data),
-            format!("--bump-revision={}", restore.revision_bump),
-            "--mark-compacted".to_owned(),
-        ];
-        let skip_hash_check = restore.lacks_checksum.then(|| "--skip-hash-check".to_owned());
-        flags.into_iter().chain(skip_hash_check).collect()
-    }
-
-    /// Returns the `--initial-cluster` value for the restore.
-    fn initial_cluster(&self) -> String {
-        let all = self.member.initial_cluster.iter().map(ToString::to_string);
-        all.collect::<Vec<_>>().join(",")
-    }
-
-    /// Returns the content of the marker file, which records the settings that the restored data
-    /// depends on.
-    fn marker(&self, restore: &Restore) -> Result<String, Refusal> {
-        let Restore { token, revision_bump, .. } = restore;
-        let (data_dir, owner) = (&self.member.data_dir, self.data_owner()?);
-        Ok(format!("{token}\n{revision_bump}\n{}\n{data_dir}\n{owner}\n", self.initial_cluster()))
     }
 }
 
-/// Returns true if the host of the member with this configured name was reachable. The remaining
-/// members join once they are back.
-fn is_reached(service: &ObservedCluster, name: &str) -> bool {
-    let mut reached = service.members.values().filter(|peer| peer.probe.is_some());
-    reached.any(|peer| membership::desired_name(peer) == Some(name))
+/// Returns the configured members whose hosts were reachable. The others join once they are back.
+fn reached(service: &ObservedCluster) -> impl Iterator<Item = &Value> {
+    let reached = service.members.values().filter(|peer| peer.probe.is_some());
+    reached.filter_map(|peer| peer.desired.as_ref())
 }
 
 /// Rejects a snapshot from a newer minor version, which etcd could not start from.

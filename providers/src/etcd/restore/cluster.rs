@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::{Plan, Target};
+use quorate_engine::plan::{Change, Plan, Target};
 use quorate_engine::quorum::{
     ListEntry, ObservedMember, Restore, RestoreRecord, group_into_clusters, match_members,
 };
 use quorate_engine::resource::Registry;
 use quorate_engine::state::State;
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::Op;
+use quorate_engine::world::{Op, Step};
 
 use super::{KnownMember, ObservedCluster, cluster_id};
 use crate::etcd::api::{ListedMember, MemberList};
-use crate::etcd::spec::member::is_learner;
+use crate::etcd::plan::restored_data::gets_snapshot;
 use crate::etcd::topology::probe;
 
 /// A cluster in the state.
@@ -59,15 +59,28 @@ impl Cluster {
         list.members.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(entry, _)| entry)
     }
 
-    /// Returns the members that a plan restores. A learner joins them afterwards.
+    /// Returns the members of a plan, each with whether the plan sets its data aside.
     pub(super) fn planned_members<'p>(
         &self,
         plan: &'p Plan,
         registry: &Registry,
-    ) -> Vec<&'p Value> {
+    ) -> Vec<(&'p Value, bool)> {
         let objects = plan.objects.iter().filter(|object| self.contains(&object.addr));
         let members = objects.filter(|object| registry.membership(&object.addr).is_some());
-        members.filter_map(|object| object.change.after()).filter(|of| !is_learner(of)).collect()
+        let sets_aside = |step: &&Step| matches!(step.op, Op::SetAside { .. });
+        let member = |of: &'p Change| Some((of.after()?, of.steps().iter().any(sets_aside)));
+        members.filter_map(|object| member(&object.change)).collect()
+    }
+
+    /// Returns the members that start with the snapshot. The others join them afterwards.
+    pub(super) fn initial_members<'p>(
+        &self,
+        plan: &'p Plan,
+        registry: &Registry,
+        restore: &Restore,
+    ) -> Vec<&'p Value> {
+        let members = self.planned_members(plan, registry).into_iter().map(|(member, _)| member);
+        members.filter(|member| gets_snapshot(member, restore)).collect()
     }
 
     /// Returns true if a plan continues the restored cluster `id`: a majority is already restored,
@@ -79,10 +92,12 @@ impl Cluster {
         plan: &Plan,
         registry: &Registry,
     ) -> bool {
-        let members = self.planned_members(plan, registry);
+        let members = self.initial_members(plan, registry, restore);
         let steps = plan.objects.iter().flat_map(|object| object.change.steps());
         let mut replaced = steps.filter(|step| matches!(step.op, Op::SetAside { .. }));
-        *restored_id(&members, &restore.token) == *id
+        // A member that was restored alone may list others, which would lose their data here.
+        restore.source_host.is_none()
+            && *restored_id(&members, &restore.token) == *id
             && restore.done.len() * 2 > members.len()
             && !replaced.any(|step| step.host.iter().any(|on| restore.done.contains_key(&on.name)))
     }

@@ -78,7 +78,11 @@ impl RestoreAction {
             _ => Serving::Other,
         };
         let has_begun = record.is_some_and(|record| before.has_begun(record));
-        let action = decide(earlier, given, serves, has_begun);
+        let is_outdated = given == Given::None && record.is_some_and(|of| !before.can_repeat(of));
+        let action = match decide(earlier, given, serves, has_begun) {
+            RestoreAction::Resume if is_outdated => RestoreAction::FromSurvivors,
+            action => action,
+        };
         tracing::trace!(target: "decision_table", "restore: {action:?}");
         action
     }
@@ -111,6 +115,8 @@ mod tests {
         let snapshot = LocalFile { path: "a.db".into(), size: 1, sha256: "aa".to_owned() };
         let restore = Restore {
             snapshot,
+            source_host: None,
+            prepared: Default::default(),
             version: None,
             token: "word".into(),
             program: None,
@@ -138,8 +144,7 @@ mod tests {
             host: Host { name: "h".into(), connection: "{}".into() },
             has_data: true,
             endpoint_status: Some(status).filter(|_| !cluster.is_empty()),
-            free: None,
-            staging_free: None,
+            has_restore_dir: true,
             denial: None,
             list: None,
             marker: Some(marker.into()).filter(|_| !marker.is_empty()),
@@ -155,7 +160,16 @@ mod tests {
         let given = member("", "word");
         let forgotten = member("old", "word");
         let second = Some(RestoreRecord { follows_unfinished: true, ..record(false) });
+        let mut in_place = record(false);
+        in_place.restore.source_host = Some("h".into());
+        let (in_place, wiped) =
+            (Some(in_place), ObservedMember { has_restore_dir: false, ..down.clone() });
         let rows = [
+            // A member that was restored alone may have accepted writes.
+            (&in_place, None, vec![&given, &down], RestoreAction::FromSurvivors),
+            (&in_place, None, vec![&down, &down], RestoreAction::Resume),
+            (&in_place, None, vec![&wiped], RestoreAction::FromSurvivors),
+            (&in_place, None, vec![&new, &down], RestoreAction::Join),
             // Leftover markers do not reopen a finished restore: the same file starts a new one.
             (&over, Some("aa"), vec![&new, &new, &cleaned], RestoreAction::FromSnapshot),
             (&None, Some("aa"), vec![&forgotten, &old], RestoreAction::FromSnapshot),

@@ -1,5 +1,6 @@
 //! Recovers the data of a surviving member after quorum loss. A temporary single-member etcd runs
-//! on a copy of the data until a snapshot is saved. Neither the member nor its data is modified.
+//! on a copy of the data, and applies its log to the copy's database, which then serves as the
+//! snapshot. Neither the member nor its data is modified.
 //!
 //! `--force-new-cluster` drops log entries that may be uncommitted
 //! (`server/etcdserver/bootstrap.go`). What remains is a prefix of one shared history, so the
@@ -11,9 +12,9 @@ use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, WorldError};
 
+use super::preparation::WAL_BYTES;
 use crate::attrs;
 use crate::etcd::api::{self, Call, Credentials, Denial};
-use crate::etcd::backup::save::Source;
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, systemd};
 use crate::etcd::spec::data_dir::RestorePaths;
@@ -23,6 +24,7 @@ use crate::etcd::topology::probe;
 
 use crate::host::{steps, unit};
 use crate::transport::error;
+use crate::transport::path::parent;
 
 /// The transient systemd unit that runs the temporary etcd.
 const UNIT: &str = "quorate-etcd.service";
@@ -37,9 +39,7 @@ const COPY: [&str; 5] =
 const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The timeout for etcd to load its data.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
-/// The bytes that etcd needs for its WAL, in addition to the copy.
-const WAL_BYTES: u64 = 200_000_000;
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PASSWORD_HELP: &str = "Neither the member nor its data was changed. Roles cannot be granted \
     without quorum, so set QUORATE_ETCD_USER and QUORATE_ETCD_PASSWORD to a user that has the role \
     root, and run the command again.";
@@ -80,7 +80,7 @@ impl Survivor {
         let (host, name, data_dir) =
             (attrs::host(object)?, member::name(object)?, member::data_dir(object)?);
         let (credentials, by) = (probe::credentials(object), runner::of(object));
-        let (dir, binaries) = (RestorePaths::of(&data_dir).directory, by.binaries(object, &host)?);
+        let (dir, binaries) = (RestorePaths::of(&data_dir).copy, by.binaries(object, &host)?);
         let member = format!("{dir}/member");
         let log = runner::wal_dir(by, object).filter(|log| !log.is_empty());
         let log = log.map(|log| [log, format!("{member}/wal")]);
@@ -119,33 +119,32 @@ impl Survivor {
             let words = COPY.into_iter().chain([from.as_str(), to.as_str()]);
             steps::run_as(&self.host, &self.user, &words.collect::<Vec<_>>(), COPY_TIMEOUT)
         };
-        let (path, owner, group) = (self.directory.clone(), self.user.clone(), self.user.clone());
-        let directory = Step::on(&self.host, Op::MakeDir { path, mode: 0o700, owner, group });
+        let directory = ["mkdir", "--parents", "--mode=0700", &self.directory];
+        let directory = steps::run_as(&self.host, &self.user, &directory, COPY_TIMEOUT);
         let stop = unit::unit(&self.host, UNIT, UnitVerb::Stop);
-        let mut steps = vec![stop, self.remove(), directory];
+        let mut steps = [vec![stop], self.remove(), vec![directory]].concat();
         steps.extend(self.copies.iter().map(copy));
         steps.extend(self.binaries.before.iter().cloned());
         steps.push(steps::run(&self.host, &self.command, START_TIMEOUT));
         steps
     }
 
-    /// Returns the steps that stop the temporary etcd and delete the copy.
-    pub fn clean_up(&self) -> Vec<Step> {
-        let mut steps = vec![unit::unit(&self.host, UNIT, UnitVerb::Stop)];
-        steps.extend(self.binaries.after.iter().cloned());
-        steps.push(self.remove());
-        steps
+    /// Returns the steps that stop the temporary etcd, which commits its database as it exits.
+    pub fn stop(&self) -> Vec<Step> {
+        let stop = unit::unit(&self.host, UNIT, UnitVerb::Stop);
+        [stop].into_iter().chain(self.binaries.after.clone()).collect()
     }
 
-    fn remove(&self) -> Step {
+    /// Returns the steps that delete the copy.
+    pub fn remove(&self) -> Vec<Step> {
         let (path, what) = (self.directory.clone(), format!("a copy of the data of {}", self.name));
-        Step::on(&self.host, Op::RemoveTree { path, what })
+        let empty = Op::RemoveDir { path: parent(&path).to_owned() };
+        [Op::RemoveTree { path, what }, empty].map(|op| Step::on(&self.host, op)).into()
     }
 
-    /// Returns the source for saving a snapshot from the temporary etcd.
-    pub fn source(&self) -> Source {
-        let (host, endpoint) = (self.host.clone(), self.endpoint.clone());
-        Source { host, endpoint, credentials: self.credentials.clone() }
+    /// Returns the path of the copy's database.
+    pub fn database(&self) -> String {
+        format!("{}/member/snap/db", self.directory)
     }
 
     /// Returns the bytes needed for the copy and its etcd, and the bytes free on the data disk.

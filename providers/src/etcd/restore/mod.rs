@@ -5,7 +5,9 @@ mod decision_table;
 pub mod force_new_cluster;
 mod operator;
 mod preflight;
+mod preparation;
 mod sequence;
+mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,12 +24,13 @@ pub use cluster::{Cluster, find as find_cluster};
 pub use decision_table::RestoreAction;
 pub use operator::{Operator, Proposal, RestoreSource};
 pub use preflight::check_disk_space;
+pub use preparation::Preparation;
 pub use sequence::{OPERATION, Restoring, Survey};
 
 use self::force_new_cluster::Survivor;
 use super::api::{self, Call, Credentials, Rejection};
 use super::backup::save::Source;
-use super::plan::restore::{STAGING_DIR, remove_staging_dir};
+use super::plan::restored_data::remove_staging_dir;
 use super::plan::upgrade;
 use super::runner;
 use super::spec::data_dir::RestorePaths;
@@ -35,7 +38,7 @@ use super::spec::member;
 use super::spec::version::EtcdRelease;
 use super::topology::probe;
 use crate::attrs;
-use crate::transport::{error, path};
+use crate::transport::error;
 
 /// Returns true if a release supports `--bump-revision`, which keeps clients from seeing reused
 /// revisions. (etcd: CHANGELOG-3.4.md, 3.4.27; CHANGELOG-3.5.md, 3.5.10)
@@ -110,21 +113,16 @@ impl KnownMember {
     }
 
     async fn ask(&self, look: &dyn Look) -> Result<ObservedMember, WorldError> {
-        let (path, content) = (RestorePaths::of(&self.data_dir).token, WantContent::Always);
-        let calls = [Call::Status, Call::Health, Call::LocalMembers]
-            .map(|call| self.credentials.ask(&self.host, call, &self.client_url).query);
-        let data = Query::Directory { path: format!("{}/member", self.data_dir) };
-        let disks = [&*self.data_dir, path::parent(STAGING_DIR)]
-            .map(|path| Query::Listing { path: path.to_owned() });
-        let queries = [Query::File { path, content }, data].into_iter().chain(calls);
-        let queries = queries.chain(disks).collect();
-        let replies = look.ask(&self.host, queries).await?;
+        let RestorePaths { token, directory, .. } = RestorePaths::of(&self.data_dir);
+        let files = [
+            Query::File { path: token, content: WantContent::Always },
+            Query::Directory { path: format!("{}/member", self.data_dir) },
+            Query::Directory { path: directory },
+        ];
+        let calls = [Call::Status, Call::Health, Call::LocalMembers].map(|call| self.query(call));
+        let replies = look.ask(&self.host, [files, calls].concat()).await?;
         let marker = match replies.first() {
             Some(Reply::File(file)) => file.content.as_deref().map(String::from_utf8_lossy),
-            _ => None,
-        };
-        let free = |index: usize| match replies.get(index) {
-            Some(Reply::Listing { free, .. }) => Some(*free),
             _ => None,
         };
         Ok(ObservedMember {
@@ -132,18 +130,22 @@ impl KnownMember {
             host: self.host.clone(),
             marker: marker.map(|marker| Text::from(&*marker)),
             has_data: matches!(replies.get(1), Some(Reply::Directory { .. })),
-            endpoint_status: api::status(replies.get(2)).ok().map(|status| EndpointStatus {
-                cluster: status.header.cluster_id.into(),
-                revision: status.header.revision,
-                // A learner keeps reporting its last leader after quorum is lost.
-                has_quorum: api::health(replies.get(3)).is_ok()
-                    && replies.get(3).and_then(Rejection::of) != Some(Rejection::Learner),
-            }),
-            list: api::members(replies.get(4)).ok(),
-            free: free(5),
-            staging_free: free(6),
-            denial: api::Denial::finding(replies.get(2)),
+            has_restore_dir: matches!(replies.get(2), Some(Reply::Directory { .. })),
+            endpoint_status: EndpointStatus::of(replies.get(3), replies.get(4)),
+            list: api::members(replies.get(5)).ok(),
+            denial: api::Denial::finding(replies.get(3)),
         })
+    }
+
+    /// Queries only etcd. Returns `None` if the member or its host is unreachable.
+    async fn status(&self, look: &dyn Look) -> Option<EndpointStatus> {
+        let calls = [Call::Status, Call::Health].map(|call| self.query(call));
+        let replies = look.ask(&self.host, calls.into()).await.ok()?;
+        EndpointStatus::of(replies.first(), replies.get(1))
+    }
+
+    fn query(&self, call: Call) -> Query {
+        self.credentials.ask(&self.host, call, &self.client_url).query
     }
 
     /// Returns the steps that remove the restore's files from the host.
@@ -165,10 +167,8 @@ pub struct ObservedMember {
     pub has_data: bool,
     /// The status that the member reports, or `None` if it is unreachable.
     pub endpoint_status: Option<EndpointStatus>,
-    /// The free bytes on the data directory's file system, if the directory exists.
-    pub free: Option<u64>,
-    /// The free bytes on the file system that receives the snapshot.
-    staging_free: Option<u64>,
+    /// True if the host has the files of a restore that has not finished.
+    has_restore_dir: bool,
     /// The finding if the member denies access to its status.
     denial: Option<Diagnostic>,
     /// The member list, if the member reports it.
@@ -186,6 +186,17 @@ pub struct EndpointStatus {
     pub revision: u64,
     /// True if the cluster serves reads and writes.
     pub has_quorum: bool,
+}
+
+impl EndpointStatus {
+    fn of(status: Option<&Reply>, health: Option<&Reply>) -> Option<EndpointStatus> {
+        let header = api::status(status).ok()?.header;
+        // A learner keeps reporting its last leader after quorum is lost.
+        let has_quorum = api::health(health).is_ok()
+            && health.and_then(Rejection::of) != Some(Rejection::Learner);
+        let (cluster, revision) = (header.cluster_id.into(), header.revision);
+        Some(EndpointStatus { cluster, revision, has_quorum })
+    }
 }
 
 impl ObservedMember {
@@ -257,6 +268,14 @@ impl ObservedCluster {
         record.follows_unfinished
             || self.serving().contains(&record.service)
             || !self.done(record).is_empty()
+    }
+
+    /// Returns true if the snapshot of an unfinished restore is still the data to continue with. A
+    /// member that is restored alone accepts writes as soon as it starts.
+    fn can_repeat(&self, record: &RestoreRecord) -> bool {
+        let Some(source) = &record.restore.source_host else { return true };
+        self.members.iter().any(|member| member.host.name == *source && member.has_restore_dir)
+            && !self.members.iter().any(|member| member.is_restored_by(record))
     }
 
     /// Returns the members that belong to a cluster other than the restored one.

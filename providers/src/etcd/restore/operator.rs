@@ -5,13 +5,13 @@ use quorate_engine::diag::{Diagnostic, Reported};
 use quorate_engine::plan::Plan;
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::LockedState;
-use quorate_engine::world::{LocalFile, Step};
+use quorate_engine::world::{Host, LocalFile};
 
-use super::{KnownMember, ObservedCluster, Survey};
+use super::{KnownMember, ObservedCluster, Preparation, Survey};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::kubeadm::api_servers::ApiServer;
 
-/// The snapshot that all members are restored from.
+/// The snapshot that the cluster is restored from.
 pub struct RestoreSource {
     /// The file.
     pub snapshot: Snapshot,
@@ -25,7 +25,12 @@ pub struct RestoreSource {
 #[expect(missing_docs, reason = "the types document the fields")]
 pub enum Proposal<'a> {
     /// Replaces the data of all reachable members.
-    Replace { source: &'a RestoreSource, found: &'a Survey, plan: &'a Plan },
+    Replace {
+        source: &'a RestoreSource,
+        found: &'a Survey,
+        preparation: &'a Preparation,
+        plan: &'a Plan,
+    },
     /// Finishes a restore. Members with another cluster's data rejoin without it.
     Join { record: &'a RestoreRecord, found: &'a Survey, plan: &'a Plan },
     /// Keeps the cluster as it is, and starts the API servers that an earlier run stopped.
@@ -45,21 +50,28 @@ pub trait Operator {
     /// Announces that hosts may be changed from now on.
     fn begin_changes(&mut self);
 
-    /// Reports a step that is not part of the plan.
-    fn step_started(&mut self, step: &Step);
-
     /// Awaits `work`, which consists of `jobs` changes, and reports its progress.
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T;
 
-    /// Reads the snapshot of an interrupted restore.
-    fn reopen(&mut self, file: &LocalFile) -> Result<Snapshot, Self::Error>;
+    /// Reads the snapshot of an interrupted restore, which is on `host` or else local.
+    async fn reopen(
+        &mut self,
+        file: &LocalFile,
+        host: Option<&Host>,
+    ) -> Result<Snapshot, Self::Error>;
+
+    /// Copies a snapshot from a host whose member cannot be restored in place.
+    async fn download(&mut self, host: &Host, snapshot: &Snapshot)
+    -> Result<Snapshot, Self::Error>;
 
     /// Saves a snapshot of a running member whose data is about to be set aside.
     async fn back_up(&mut self, member: &KnownMember) -> Result<(), Self::Error>;
 
-    /// Saves a snapshot of the surviving members' data, without changing any member.
+    /// Leaves a copy of the most recent surviving database on its host, without changing any
+    /// member. Survivors of the `preferred` cluster, if there are any, rule out the others.
     async fn recover(
         &mut self,
+        preferred: Option<&str>,
         members: &ObservedCluster,
         state: &mut LockedState,
     ) -> Result<Snapshot, Self::Error>;

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::apply::Halt;
 use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::observe::join_all;
 use quorate_engine::plan::Plan;
 use quorate_engine::quorum::Restore;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Op, Reply, Step, WorldError};
+use quorate_engine::world::{Host, Look, Reply, WorldError};
 
 use super::{Cluster, KnownMember, ObservedCluster};
 use crate::etcd::api::{self, Call, is_certificate_error};
-use crate::etcd::plan::restore::RestoreTool;
+use crate::etcd::plan::restored_data::STAGING_DIR;
 
 const ETCDUTL_HELP: &str = "Run the command again with -etcdutl=FILE, where FILE is the etcdutl of \
                             etcd 3.5.10 or later, built for the hosts. It is part of every etcd \
@@ -84,23 +83,16 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     running.max_by_key(|reply| api::members(Some(reply)).is_ok())
 }
 
-/// The steps that test the restore tool on one host, and the steps that clean up.
-type ToolCheck = (Vec<Step>, Vec<Step>);
-
-/// Returns, for each host, the steps that test the restore tool and the steps that clean up. A tool
-/// that the plan has yet to install is checked only by its version.
-pub(super) fn tool_checks(
+/// Fails unless there are initial `members`, and their tools can bump the revision.
+pub(super) fn check_tool_versions(
     cluster: &Cluster,
-    plan: &Plan,
     members: &[&Value],
     restore: &Restore,
-) -> Result<Vec<ToolCheck>, Diagnostic> {
+) -> Result<(), Diagnostic> {
     if members.is_empty() {
         return Err(no_member_restorable());
     }
-    let mut checks = Vec::new();
-    for member in members.iter().filter_map(|member| Some((*member, KnownMember::of(member)?))) {
-        let (object, KnownMember { name, host, release, .. }) = member;
+    for KnownMember { name, release, .. } in members.iter().filter_map(|of| KnownMember::of(of)) {
         // The version of a package is unknown until it is installed.
         let release = release.or_else(|| cluster.members.iter().find_map(|known| known.release));
         if let Some(old) =
@@ -113,28 +105,35 @@ pub(super) fn tool_checks(
             );
             return Err(Diagnostic::error("Cannot bump the revision", detail).help(ETCDUTL_HELP));
         }
-        let Ok(tool) = RestoreTool::of(object, &host, restore) else { continue };
-        let installs = |step: &Step| match &step.op {
-            Op::WriteFile { path, .. } => *path == tool.path,
-            op => matches!(op, Op::InstallPackages { .. }),
-        };
-        let mut steps = plan.objects.iter().flat_map(|object| object.change.steps());
-        if restore.program.is_some()
-            || !steps.any(|s| s.host.as_ref() == Some(&host) && installs(s))
-        {
-            checks.push((tool.test(&host), tool.after));
-        }
     }
-    Ok(checks)
+    Ok(())
 }
 
-/// Explains a failed test of the restore tool.
-pub(super) fn unusable_tool(halt: Halt) -> Halt {
-    let Halt::World(error) = halt else { return halt };
+/// Explains a failure in the first phase, which `is_tool` if the test of the restore tool failed.
+pub(super) fn not_prepared(error: WorldError, is_tool: bool) -> WorldError {
     let detail = format!("{}\nNo member or API server was stopped.", error.detail.trim_end());
-    let help = error.help.iter().map(String::as_str).chain([ETCDUTL_HELP]).collect::<Vec<_>>();
-    let (summary, help) = ("Cannot run the restore tool", Some(help.join("\n")));
-    Halt::World(WorldError { summary, detail, help, ..error })
+    let (summary, next) = match is_tool {
+        true => ("Cannot run the restore tool", ETCDUTL_HELP),
+        false => ("Cannot prepare the restore", "Fix the cause, and run the command again."),
+    };
+    let help = error.help.iter().map(String::as_str).chain([next]).collect::<Vec<_>>();
+    WorldError { summary, detail, help: Some(help.join("\n")), ..error }
+}
+
+/// Returns the warning about the files of a restore that ended in its first phase.
+pub(super) fn files_kept(uploads: &[Host], has_data: bool) -> Diagnostic {
+    let hosts = Vec::from_iter(uploads.iter().map(Host::to_string)).join(", ");
+    let uploads = format!(
+        " Finished uploads stay in {STAGING_DIR} on {hosts}, so that the next run skips them."
+    );
+    let data = " The directory `restore` in each data directory may hold a copy of the snapshot.";
+    let detail = format!(
+        "The restore ended before it stopped a member or an API server.{}{}",
+        if hosts.is_empty() { "" } else { &uploads },
+        if has_data { data } else { "" }
+    );
+    let help = "If you do not run the command again, delete these files to free their disk space.";
+    Diagnostic::warning("Temporary restore files kept", detail).help(help)
 }
 
 /// Returns the warning for a host whose temporary files could not be removed.
@@ -170,22 +169,6 @@ pub(super) fn recovery_refused(before: &ObservedCluster) -> Diagnostic {
     let help = "Run \"quorate apply\" to repair the other members. To restore a snapshot anyway: \
                 quorate restore FILE";
     Diagnostic::error("The cluster has quorum", detail).help(help)
-}
-
-/// Fails if the restore could fill the disk of a running member.
-pub(super) fn check_space_for_snapshot(
-    before: &ObservedCluster,
-    size: u64,
-) -> Result<(), Diagnostic> {
-    // The snapshot, the database restored from it, and two WAL files.
-    let needed = 2 * size + 200_000_000;
-    let members = before.members.iter();
-    let space = members.filter_map(|member| Some((member.host.clone(), needed, member.free?)));
-    let uploads = before
-        .members
-        .iter()
-        .filter_map(|member| Some((member.host.clone(), size, member.staging_free?)));
-    check_disk_space(&space.chain(uploads).collect::<Vec<_>>())
 }
 
 /// Fails if a host lacks free disk space. Each entry is `(host, needed bytes, free bytes)`.

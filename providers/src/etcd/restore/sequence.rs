@@ -1,9 +1,9 @@
-//! The sequence of `quorate restore`: probe, plan, approve, revalidate, stop the API servers,
-//! apply, and start them again. An interrupted restore resumes from the record in the state.
+//! The sequence of `quorate restore`: probe, plan, approve, prepare the hosts, revalidate, and
+//! switch to the restored data. An interrupted switch resumes from the record in the state.
 
 use std::collections::BTreeSet;
 
-use quorate_engine::apply::{Halt, Maintenance, Outcome, Revalidated, Run, apply, revalidate};
+use quorate_engine::apply::{Halt, HostSteps, Outcome, Revalidated, Run, Stop, revalidate};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
 use quorate_engine::observe::ObserveContext;
 use quorate_engine::observed::Observed;
@@ -12,12 +12,13 @@ use quorate_engine::prepare::prepare;
 use quorate_engine::quorum::{Restore, RestoreRecord};
 use quorate_engine::state::{Entry, LockedState, rfc3339};
 use quorate_engine::value::Text;
-use quorate_engine::world::{Host, LocalFile, Step};
+use quorate_engine::world::{Host, LocalFile, Step, WorldError};
 
 use super::cluster::{self, Cluster};
 use super::operator::{Operator, Proposal, RestoreSource};
-use super::{ObservedCluster, RestoreAction, observe_members, preflight, wait_until_serving};
+use super::{ObservedCluster, Preparation, RestoreAction, Survivor, observe_members, preflight};
 use crate::etcd::backup::snapshot_file::Snapshot;
+use crate::etcd::wait;
 use crate::kubeadm::api_servers::{self, ApiServer};
 
 /// The name under which the journal records steps that are not part of the plan.
@@ -93,7 +94,7 @@ impl<O: Operator> Restoring<'_, O> {
         Survey { members, api_servers, action }
     }
 
-    /// Restores all reachable members from a snapshot.
+    /// Replaces the data of all reachable members.
     async fn replace(
         &mut self,
         found: &Survey,
@@ -101,11 +102,30 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<Outcome, O::Error> {
         preflight::check_no_split(&*self.run.world, self.cluster, &found.members, None).await?;
         let mut source = self.source(found).await?;
-        preflight::check_space_for_snapshot(&found.members, source.snapshot.size)?;
-        let (restore, prepared) = self.plan_restore(&mut source, found).await?;
+        let copy = source.snapshot.host.clone().filter(|_| source.is_rescued);
+        let (plan, record) = match self.prepare_switch(&mut source, found, last).await {
+            Ok(prepared) => prepared,
+            Err(error) => return self.remove_copy(copy).await.and(Err(error)),
+        };
+        // This record keeps other plans from changing the members.
+        self.record(Some(record.clone()))?;
+        let source = record.restore.source_host.as_deref();
+        let stop = source.map(|source| self.stop_joining_members(plan.plan(), source));
+        self.switch(plan, (&found.api_servers, stop.unwrap_or_default()), &record).await
+    }
+
+    /// Does everything that needs no downtime.
+    async fn prepare_switch(
+        &mut self,
+        source: &mut RestoreSource,
+        found: &Survey,
+        last: Option<&RestoreRecord>,
+    ) -> Result<(Revalidated, RestoreRecord), O::Error> {
+        let (restore, prepared, mut preparation) = self.plan_restore(source, found).await?;
         let (plan, registry) = (&prepared.0.0.plan, &self.run.inputs.registry);
-        let members = self.cluster.planned_members(plan, registry);
-        let tools = preflight::tool_checks(self.cluster, plan, &members, &restore)?;
+        let members = self.cluster.initial_members(plan, registry, &restore);
+        preflight::check_tool_versions(self.cluster, &members, &restore)?;
+        preflight::check_disk_space(&preparation.space)?;
         let record = RestoreRecord {
             service: cluster::restored_id(&members, &restore.token),
             restore,
@@ -115,55 +135,95 @@ impl<O: Operator> Restoring<'_, O> {
             excluded: self.cluster.excluded(&found.members, last),
             previous: last.and_then(RestoreRecord::last_finished).map(Box::new),
         };
-        self.operator.approve(&Proposal::Replace { source: &source, found, plan }, self.state)?;
-        let (plan, now) = self.revalidate(prepared, found).await?;
-        preflight::check_no_split(&*self.run.world, self.cluster, &now, Some(plan.plan())).await?;
+        let proposal = Proposal::Replace { source, found, preparation: &preparation, plan };
+        self.operator.approve(&proposal, self.state)?;
         self.operator.begin_changes();
-        for (check, clean_up) in tools {
-            let checked = self.steps(&check, false).await;
-            let cleaned = self.steps(&clean_up, true).await;
-            checked.map_err(preflight::unusable_tool).and(cleaned)?;
+        let ready = async {
+            self.prepare_hosts(&mut preparation).await?;
+            // The transfer can take hours, so the plan is checked afterwards.
+            let (plan, now) = self.revalidate(prepared, found).await?;
+            let look = &*self.run.world;
+            preflight::check_no_split(look, self.cluster, &now, Some(plan.plan())).await?;
+            let is_running = *self.run.stop.borrow() == Stop::Run;
+            if is_running { Ok(plan) } else { Err(O::Error::from(Halt::Interrupted)) }
+        };
+        match ready.await {
+            Ok(plan) => Ok((plan, record)),
+            Err(error) => self.discard(preparation).await.and(Err(error)),
         }
-        // This record keeps other plans from changing the members.
-        self.record(Some(record.clone()))?;
-        self.execute(plan, &found.api_servers, &record).await
     }
 
-    /// Plans the restore. An interrupted restore that cannot resume is dropped from `source`, so
-    /// that all members get a new token and a higher revision.
+    /// Plans both phases. The plan is repeated if it shows that a host cannot build its data in
+    /// advance, or that an interrupted restore cannot resume. All members then get a new token and
+    /// a higher revision.
     async fn plan_restore(
         &mut self,
         source: &mut RestoreSource,
         found: &Survey,
-    ) -> Result<(Restore, Prepared), O::Error> {
+    ) -> Result<(Restore, Prepared, Preparation), O::Error> {
+        let mut ready =
+            BTreeSet::from_iter(found.members.members.iter().map(|m| m.host.name.clone()));
         loop {
-            let restore = self.parameters(source, &found.members);
+            let restore = self.parameters(source, &found.members, ready.clone());
             let options = PlanOptions { restore: Some(restore.clone().into()), ..<_>::default() };
             let prepared = self.plan(options, &found.api_servers).await?;
             let (plan, registry) = (&prepared.0.0.plan, &self.run.inputs.registry);
+            let members = self.cluster.planned_members(plan, registry).into_iter();
+            let members = Vec::from_iter(members.filter(|of| of.1).map(|(member, _)| member));
+            let preparation = Preparation::of(&*self.run.world, plan, &members, &restore).await?;
+            ready.retain(|host| !preparation.unready.contains(host));
             let resumes = |id: &str| self.cluster.resumes(id, &restore, plan, registry);
-            if source.earlier.take_if(|earlier| !resumes(&earlier.service)).is_none() {
-                return Ok((restore, prepared));
+            if source.earlier.take_if(|earlier| !resumes(&earlier.service)).is_some() {
+                continue;
+            }
+            let has_voter = !self.cluster.initial_members(plan, registry, &restore).is_empty();
+            let host = source.snapshot.host.as_ref();
+            if let Some(host) = host.filter(|host| !has_voter || !ready.contains(&host.name)) {
+                source.snapshot = self.operator.download(host, &source.snapshot).await?;
+            } else if ready == restore.prepared {
+                return Ok((restore, prepared, preparation));
             }
         }
     }
 
     /// Picks the data to restore: the given snapshot, an interrupted restore's, or a survivor's.
     async fn source(&mut self, found: &Survey) -> Result<RestoreSource, O::Error> {
-        let earlier = self.recorded().filter(|_| found.action == RestoreAction::Resume).cloned();
+        let unfinished = self.recorded().filter(|record| !record.is_over).cloned();
+        let earlier = unfinished.clone().filter(|_| found.action == RestoreAction::Resume);
         let snapshot = match (self.snapshot.clone(), &earlier) {
             (Some(given), _) => given,
-            (None, Some(record)) => self.operator.reopen(&record.restore.snapshot)?,
-            (None, None) => self.operator.recover(&found.members, self.state).await?,
+            (None, Some(RestoreRecord { restore, .. })) => {
+                let mut hosts = found.members.members.iter().map(|member| &member.host);
+                let host = hosts.find(|host| restore.source_host.as_ref() == Some(&host.name));
+                self.operator.reopen(&restore.snapshot, host).await?
+            }
+            (None, None) => {
+                let preferred = unfinished.as_ref().map(|record| &*record.service);
+                self.operator.recover(preferred, &found.members, self.state).await?
+            }
         };
         let is_rescued = found.action == RestoreAction::FromSurvivors;
         Ok(RestoreSource { snapshot, earlier, is_rescued })
     }
 
+    /// Removes the copy of a survivor's data that the restore did not use.
+    async fn remove_copy(&mut self, host: Option<Host>) -> Result<(), O::Error> {
+        let mut members = self.cluster.members.iter();
+        let Some(member) = members.find(|of| Some(&of.host) == host.as_ref()) else {
+            return Ok(());
+        };
+        self.clean_up(member.survivor.iter().flat_map(Survivor::remove).collect()).await
+    }
+
     /// Returns the restore parameters. A resumed restore keeps its token and its revision, and
     /// skips the members that are already restored.
-    fn parameters(&self, source: &RestoreSource, before: &ObservedCluster) -> Restore {
-        let Snapshot { path, size, sha256, version, has_checksum, revision, .. } =
+    fn parameters(
+        &self,
+        source: &RestoreSource,
+        before: &ObservedCluster,
+        prepared: BTreeSet<Text>,
+    ) -> Restore {
+        let Snapshot { path, host, size, sha256, version, has_checksum, revision, .. } =
             source.snapshot.clone();
         let known = self.cluster.recorded_revision(self.state.state(), &self.run.inputs.registry);
         let highest = revision.max(known).max(before.revision().unwrap_or_default());
@@ -182,6 +242,8 @@ impl<O: Operator> Restoring<'_, O> {
             lacks_checksum: !has_checksum,
             done: source.earlier.as_ref().map(|record| before.done(record)).unwrap_or_default(),
             snapshot: LocalFile { path, size, sha256 },
+            source_host: host.map(|host| host.name),
+            prepared,
             // The program runs as root, so it never comes from the state.
             program: self.etcdutl.clone(),
         }
@@ -207,7 +269,7 @@ impl<O: Operator> Restoring<'_, O> {
         if let Some((_, member)) = revisions.max_by_key(|(revision, _)| *revision) {
             self.operator.back_up(member).await?;
         }
-        self.execute(plan, &servers, &record).await
+        self.switch(plan, (&servers, Vec::new()), &record).await
     }
 
     /// Abandons a restore that changed no member, and starts the API servers that it stopped.
@@ -281,109 +343,55 @@ impl<O: Operator> Restoring<'_, O> {
         } else {
             return Ok(now.members);
         };
-        let detail = format!("{change} while the restore awaited approval. Nothing was changed.");
+        let detail = format!("{change} since the restore was planned. Nothing was changed.");
         let help = "Check `quorate status` before you run the command again.";
         Err(Diagnostic::external("Plan is stale", detail).help(help))
     }
 
-    /// Stops the API servers, applies the plan, and starts them once the cluster is restored.
-    async fn execute(
+    /// Journals steps that are not part of the plan. They are canceled from the stop level given.
+    pub(super) fn journal(&mut self, steps: Vec<Step>, cancel_at: Stop) -> Result<HostSteps, Halt> {
+        let operation = (OPERATION, self.run.inputs.now);
+        Ok(HostSteps::journal(self.state, operation, steps, wait::awaited, cancel_at)?)
+    }
+
+    /// Runs steps on all their hosts at once, and returns the hosts that did not finish.
+    pub(super) async fn on_hosts(
         &mut self,
-        plan: Revalidated,
-        servers: &[ApiServer],
-        record: &RestoreRecord,
-    ) -> Result<Outcome, O::Error> {
-        self.stopped = servers.to_vec();
-        if let Err(halt) = self.stop_servers(servers).await {
-            self.try_abandon(record).await?;
-            return Err(halt.into());
-        }
-        let jobs = plan.plan().job_count();
-        let changed: Vec<Host> = plan.plan().changed_hosts().into_iter().cloned().collect();
-        let outcome = self.operator.during(jobs, apply(self.run.clone(), plan, self.state)).await;
-        if !outcome.is_complete() || outcome.interrupted {
-            if let Err(error) = self.try_abandon(record).await {
-                outcome.failed.into_iter().for_each(|(_, why)| self.diagnostics.push(why));
-                return Err(error);
-            }
-            return Ok(outcome);
-        }
-        let (look, mut members) = (&*self.run.world, self.cluster_now()?.members);
-        let unreached = observe_members(look, &members).await.unreached;
-        // A host that the plan left out still has the previous cluster, even if it is back now.
-        members.retain(|member| {
-            !unreached.contains(&member.host)
-                && !member.is_learner
-                && (changed.contains(&member.host) || !record.excluded.contains(&member.address))
+        steps: Vec<Step>,
+        cancel_at: Stop,
+    ) -> Result<Vec<(Host, Halt)>, Halt> {
+        let steps = self.journal(steps, cancel_at)?;
+        Ok(self.operator.during(0, steps.run(&self.run)).await)
+    }
+
+    /// Reports each failure as `explain` words it, and fails if there is any.
+    pub(super) fn report(
+        &mut self,
+        failed: Vec<(Host, Halt)>,
+        explain: impl Fn(WorldError) -> WorldError,
+    ) -> Result<(), O::Error> {
+        let errors = failed.into_iter().map(|(_, halt)| match halt {
+            Halt::World(error) => self.diagnostics.error(explain(error).diagnostic()).into(),
+            other => other.into(),
         });
-        let wait = wait_until_serving(look, &members, &record.service);
-        self.operator.during(0, wait).await.map_err(Halt::World)?;
-        let finished = |record| RestoreRecord { is_over: true, previous: None, ..record };
-        self.end(self.recorded().cloned().map(finished)).await?;
-        Ok(outcome)
+        errors.collect::<Vec<O::Error>>().pop().map_or(Ok(()), Err)
     }
 
-    /// Abandons the restore if the original cluster is intact and serving. Otherwise, the API
-    /// servers stay stopped.
-    async fn try_abandon(&mut self, record: &RestoreRecord) -> Result<(), O::Error> {
-        // The members that this run added may have been restored too.
-        let now = observe_members(&*self.run.world, &self.cluster_now()?.members).await;
-        if record.is_over || now.has_begun(record) || now.serving().is_empty() {
-            return Ok(());
-        }
-        self.end(record.last_finished()).await
-    }
-
-    /// Starts the API servers, records the result, and removes the temporary files from the hosts.
-    /// A failed removal is only a warning.
-    async fn end(&mut self, record: Option<RestoreRecord>) -> Result<(), O::Error> {
-        self.start_servers().await?;
-        self.record(record)?;
-        for member in self.cluster_now()?.members {
-            match self.steps(&member.clean_up(), true).await {
-                Err(Halt::World(error)) => self.diagnostics.push(preflight::left_behind(&error)),
-                Err(Halt::Store(error)) => return Err(Halt::Store(error).into()),
-                Ok(()) | Err(Halt::Interrupted) => {}
+    /// Removes temporary files, and ends the operation. A failed removal is only a warning.
+    pub(super) async fn clean_up(&mut self, steps: Vec<Step>) -> Result<(), O::Error> {
+        for (_, halt) in self.on_hosts(steps, Stop::Abort).await? {
+            if let Halt::World(error) = halt {
+                self.diagnostics.push(preflight::left_behind(&error));
             }
         }
-        Ok(self.save(Entry::Maintenance { operation: OPERATION.into(), work: None })?)
+        Ok(self.clear_journal()?)
     }
 
-    async fn stop_servers(&mut self, servers: &[ApiServer]) -> Result<(), Halt> {
-        self.steps(&servers.iter().flat_map(ApiServer::stop).collect::<Vec<_>>(), false).await?;
-        for server in servers {
-            server.wait_for_exit(&*self.run.world).await.map_err(Halt::World)?;
-        }
-        Ok(())
+    pub(super) fn clear_journal(&mut self) -> Result<(), Halt> {
+        self.save(Entry::Maintenance { operation: OPERATION.into(), work: None })
     }
 
-    /// Tries to start each API server, even if another one fails.
-    async fn start_servers(&mut self) -> Result<(), O::Error> {
-        let mut result = Ok(());
-        for server in std::mem::take(&mut self.stopped) {
-            let Err(halt) = self.steps(&server.start(), true).await else { continue };
-            self.stopped.push(server);
-            result = Err(match halt {
-                Halt::World(error) => self.diagnostics.error(error.diagnostic()).into(),
-                other => other.into(),
-            });
-        }
-        result
-    }
-
-    /// Runs steps that are not part of the plan. Cleanup steps run even after an interrupt.
-    async fn steps(&mut self, steps: &[Step], is_cleanup: bool) -> Result<(), Halt> {
-        let (world, now, stop) = (&*self.run.world, self.run.inputs.now, self.run.stop.clone());
-        let operation = OPERATION.into();
-        let mut maintenance = Maintenance { operation, world, state: self.state, now, stop };
-        let print = |step: &Step| self.operator.step_started(step);
-        match is_cleanup {
-            true => maintenance.clean_up(steps, print).await,
-            false => maintenance.run(steps, print).await,
-        }
-    }
-
-    fn cluster_now(&self) -> Result<Cluster, Diagnostic> {
+    pub(super) fn cluster_now(&self) -> Result<Cluster, Diagnostic> {
         cluster::find(self.state.state(), &self.run.inputs.registry, &self.cluster.targets)
     }
 
@@ -392,7 +400,7 @@ impl<O: Operator> Restoring<'_, O> {
         self.state.state().restores.get(&*self.cluster.name.to_string())
     }
 
-    fn record(&mut self, record: Option<RestoreRecord>) -> Result<(), Halt> {
+    pub(super) fn record(&mut self, record: Option<RestoreRecord>) -> Result<(), Halt> {
         let of = self.cluster.name.to_string().into();
         self.save(Entry::Restore { of, record: record.map(Box::new) })
     }

@@ -137,8 +137,12 @@ pub(crate) fn in_use(host: &Host, data_dir: &str) -> Refusal {
 pub(crate) struct RestorePaths {
     /// The parent of the other paths. It is kept until the whole cluster is restored.
     pub directory: String,
-    /// The new data directory.
+    /// The new data directory while the member may still keep its current data.
+    pub prepared: String,
+    /// The new data directory once the switch has begun. The host then counts as having data.
     pub data: String,
+    /// The data directory of the temporary etcd that recovers a surviving member's data.
+    pub copy: String,
     /// The marker file written once the member has its new data. Its first line is the restore
     /// token.
     pub token: String,
@@ -148,6 +152,12 @@ impl RestorePaths {
     pub fn of(data_dir: &str) -> RestorePaths {
         let dir = format!("{data_dir}/restore");
         let within = |name: &str| format!("{dir}/{name}");
-        RestorePaths { data: within("data"), token: within("token"), directory: dir }
+        RestorePaths {
+            prepared: within("prepared"),
+            data: within("data"),
+            copy: within("copy"),
+            token: within("token"),
+            directory: dir,
+        }
     }
 }

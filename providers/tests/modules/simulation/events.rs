@@ -302,9 +302,15 @@ impl Run {
     async fn restore_with_faults(&mut self, rng: &mut Rng) -> Result<(), String> {
         self.snapshots += 1;
         let (faults, (bound, killed)) = (self.maybe_inject_fault(rng), time_limit(rng));
-        self.log(format!("restore a snapshot{faults}{killed}"));
+        let hosts = self.desired.members.values().map(|(host, _)| *host);
+        let mut hosts = hosts.filter(|host| !self.is_unreachable(*host));
+        self.snapshot_host = hosts.nth(self.steps() % 6);
+        let place = self.snapshot_host.map(|host| format!(" on h{host}")).unwrap_or_default();
+        self.log(format!("restore a snapshot{place}{faults}{killed}"));
         self.abandon_unreachable_hosts();
-        self.restore_from(Some(self.snapshot()), bound).await.map(drop)
+        let result = self.restore_from(Some(self.snapshot()), bound).await;
+        self.snapshot_host = None;
+        result.map(drop)
     }
 
     /// A majority appears permanently lost, then returns after the minority has been restored.

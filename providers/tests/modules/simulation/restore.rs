@@ -8,7 +8,7 @@ use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::event::IgnoreEvents;
 use quorate_engine::state::LockedState;
-use quorate_engine::world::{LocalFile, Step};
+use quorate_engine::world::{Host, LocalFile};
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::restore::{
     KnownMember, ObservedCluster, Operator, Proposal, Restoring, find_cluster,
@@ -61,9 +61,9 @@ impl From<Halt> for Failure {
     }
 }
 
-fn snapshot(sha256: String) -> Snapshot {
+fn snapshot(sha256: String, host: Option<Host>) -> Snapshot {
     let (path, saved, version) = ("snapshot.db".into(), None, None);
-    Snapshot { path, size: 1, sha256, revision: 0, saved, has_checksum: true, version }
+    Snapshot { path, host, size: 1, sha256, revision: 0, saved, has_checksum: true, version }
 }
 
 impl Operator for Scripted<'_> {
@@ -86,8 +86,6 @@ impl Operator for Scripted<'_> {
 
     fn begin_changes(&mut self) {}
 
-    fn step_started(&mut self, _: &Step) {}
-
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T {
         for (host, fault) in self.session.faults.extract_if(.., |_| jobs > 0) {
             self.run.hosts[host].world().fault = Some(fault);
@@ -95,8 +93,12 @@ impl Operator for Scripted<'_> {
         work.await
     }
 
-    fn reopen(&mut self, file: &LocalFile) -> Result<Snapshot, Failure> {
-        Ok(snapshot(file.sha256.clone()))
+    async fn reopen(&mut self, file: &LocalFile, host: Option<&Host>) -> Result<Snapshot, Failure> {
+        Ok(snapshot(file.sha256.clone(), host.cloned()))
+    }
+
+    async fn download(&mut self, _: &Host, from: &Snapshot) -> Result<Snapshot, Failure> {
+        Ok(Snapshot { host: None, ..from.clone() })
     }
 
     async fn back_up(&mut self, _: &KnownMember) -> Result<(), Failure> {
@@ -105,10 +107,13 @@ impl Operator for Scripted<'_> {
 
     async fn recover(
         &mut self,
-        _: &ObservedCluster,
+        _: Option<&str>,
+        observed: &ObservedCluster,
         _: &mut LockedState,
     ) -> Result<Snapshot, Failure> {
-        Ok(snapshot(self.run.snapshot()))
+        // Without a survivor, the operator falls back on a local snapshot.
+        let host = observed.members.iter().find(|of| of.has_data).map(|of| of.host.clone());
+        Ok(Snapshot { has_checksum: host.is_none(), ..snapshot(self.run.snapshot(), host) })
     }
 }
 
@@ -120,7 +125,12 @@ impl Run {
         let reachable = (0..self.hosts.len()).filter(|host| !self.is_unreachable(*host));
         let faults = reachable.filter_map(|n| Some((n, self.hosts[n].world().fault.take()?)));
         let session = Session { faults: faults.collect(), ..Session::default() };
-        self.checked_restore(Some(self.snapshot()), FOREVER, session).await
+        let has_faults = !session.faults.is_empty();
+        let result = self.checked_restore(Some(self.snapshot()), FOREVER, session).await?;
+        match has_faults && result.status == ApplyStatus::Complete {
+            true => Err("the restore ended before its scheduled fault".to_owned()),
+            false => Ok(result),
+        }
     }
 
     /// Powers off the unreachable hosts. They are wiped when they return.
@@ -227,6 +237,9 @@ async fn run_command(operator: Scripted<'_>, given: Option<String>) -> ApplyStat
             return ApplyStatus::Refused;
         }
     };
+    let name = operator.run.snapshot_host.map(|host| format!("h{host}"));
+    let mut hosts = cluster.members.iter().map(|member| member.host.clone());
+    let host = hosts.find(|host| Some(&*host.name) == name.as_deref());
     let mut restoring = Restoring {
         run: apply::Run {
             inputs: &inputs,
@@ -239,7 +252,7 @@ async fn run_command(operator: Scripted<'_>, given: Option<String>) -> ApplyStat
         },
         state: &mut state,
         cluster: &cluster,
-        snapshot: given.map(snapshot),
+        snapshot: given.map(|sha256| snapshot(sha256, host)),
         etcdutl: None,
         operator,
         diagnostics: Diagnostics::default(),

@@ -78,6 +78,8 @@ pub(super) struct Run {
     /// The file systems that hosts booted without.
     pub unmounted: BTreeMap<usize, Disk>,
     pub snapshots: u32,
+    /// The host that has the snapshot, or `None` for a local file.
+    pub snapshot_host: Option<usize>,
     /// A stale copy of the state, as another operator might have.
     pub old_state: Option<StateFiles>,
     /// The state after the last apply with that copy, which alone records what that apply did.
@@ -123,6 +125,7 @@ impl Run {
             stopped: BTreeMap::new(),
             unmounted: BTreeMap::new(),
             snapshots,
+            snapshot_host: None,
             old_state: None,
             other_state: None,
             has_diverged_states: false,

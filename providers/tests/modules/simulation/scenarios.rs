@@ -9,6 +9,7 @@ mod lying_member;
 mod member_inputs;
 mod missing_data;
 mod outdated_state;
+mod restore_phases;
 mod restore_safety;
 mod restores;
 mod rolling;
@@ -396,7 +397,7 @@ async fn member_keeps_id_when_name_address_and_runtime_change() {
 /// `keep_existing_config`. The plan reports that it is not running.
 #[tokio::test(start_paused = true)]
 async fn stopped_member_cannot_keep_existing_config() {
-    for step in 13..20 {
+    for step in [7, 11, 13, 15, 17] {
         let trace = SharedTrace::default();
         let mut run = Run::new(3, true, 0, trace.clone());
         run.apply(PlanOptions::default(), FOREVER).await.unwrap();

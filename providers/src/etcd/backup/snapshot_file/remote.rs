@@ -1,35 +1,86 @@
-//! Reads the revisions of snapshots on a host, by fetching only the few pages that lead to them.
+//! Inspects snapshots on a host, by fetching only the few pages that lead to their revisions.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
+use quorate_engine::digest::sha256_hex;
+use quorate_engine::world::Host;
+
 use super::bolt::{Database, ReadAt};
+use super::{CHECKSUM_LEN, SECTOR, Snapshot, timestamp_in_name};
+use crate::transport::{Hosts, sh};
 
 const BLOCK_SIZE: u64 = 16_384;
 
 /// Answers each line `BLOCK PATH` with a line that contains that block of the file.
-pub const SCRIPT: &str = r#"while read -r block path; do
+const SCRIPT: &str = r#"while read -r block path; do
     dd if="$path" bs=16384 skip="$block" count=1 | base64 -w 0; echo
 done"#;
 
-/// Returns the revision of each file, or `None` if it is unreadable. `command` runs [`SCRIPT`].
-pub fn revisions(mut command: Command, paths: &[String]) -> Vec<Option<u64>> {
+/// Returns the revision of each file, or `None` if it is unreadable.
+pub async fn revisions(hosts: &Hosts, host: &Host, paths: &[String]) -> Vec<Option<u64>> {
+    read(hosts, host, paths, |database| super::revision(database).ok()).await
+}
+
+/// Describes a snapshot that stays on its host. Its checksum is not verified. Returns `None` if the
+/// file is not a readable database.
+///
+/// A file without a checksum is not hashed either, because the cluster is down while a survivor's
+/// database is inspected. Its `sha256` then covers only its size and revision.
+pub async fn inspect(hosts: &Hosts, host: &Host, path: &str) -> Option<Snapshot> {
+    let details = |of: &Database<RemoteFile<'_>>| {
+        Some((super::revision(of).ok()?, super::version(of).ok()?, of.size))
+    };
+    let (revision, version, used) =
+        read(hosts, host, &[path.to_owned()], details).await.pop()??;
+    let file = sh::quote(path);
+    let script = format!(
+        "s=$(stat -Lc %s -- {file}) && echo $s && \
+         if [ $((s % {SECTOR})) = {CHECKSUM_LEN} ]; then sha256sum <{file}; fi"
+    );
+    let output =
+        hosts.command(host, &script).await.ok()?.stdin(Stdio::null()).output().await.ok()?;
+    let text = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
+    let mut words = text.split_whitespace();
+    let size = words.next()?.parse().ok().filter(|size| *size >= used)?;
+    let sha256 = words.next().filter(|word| word.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    Some(Snapshot {
+        path: path.into(),
+        host: Some(host.clone()),
+        size,
+        sha256: sha256.map_or(sha256_hex(format!("{size} {revision}").as_bytes()), str::to_owned),
+        revision,
+        saved: timestamp_in_name(path.as_ref()),
+        has_checksum: sha256.is_some(),
+        version,
+    })
+}
+
+/// Opens each file over one connection. Blocks the calling thread.
+async fn read<T>(
+    hosts: &Hosts,
+    host: &Host,
+    paths: &[String],
+    read: impl Fn(&Database<RemoteFile<'_>>) -> Option<T>,
+) -> Vec<Option<T>> {
+    let Ok(mut command) = hosts.command(host, SCRIPT).await.map(|of| of.into_std()) else {
+        return Vec::new();
+    };
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     let Ok(child) = command.spawn() else { return Vec::new() };
     let child = RefCell::new(child);
-    let revision = |path: &String| {
+    let one = |path: &String| {
         let file = RemoteFile { child: &child, path, cached: RefCell::default() };
-        let file = Some(file).filter(|_| !path.contains('\n'))?;
-        super::revision(&Database::open(file).ok()??).ok()
+        read(&Database::open(Some(file).filter(|_| !path.contains('\n'))?).ok()??)
     };
-    let revisions = paths.iter().map(revision).collect();
+    let results = paths.iter().map(one).collect();
     // The script exits at the end of its input.
     let _ = child.into_inner().wait_with_output();
-    revisions
+    results
 }
 
 struct RemoteFile<'a> {

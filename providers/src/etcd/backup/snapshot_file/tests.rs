@@ -102,8 +102,8 @@ fn reader_never_panics_or_loops_on_corrupt_input() {
     assert!(misread > 100, "{misread}");
 }
 
-#[test]
-fn revisions_are_read_through_the_script_on_a_host() {
+#[tokio::test]
+async fn snapshots_are_inspected_on_a_host() {
     let dir = tempfile::tempdir().unwrap();
     let files = [("cut", &SAVED[..5000]), ("line\nbreak", SAVED), ("it's a\\.db", SAVED)];
     let mut paths = vec!["/absent".to_owned()];
@@ -111,7 +111,14 @@ fn revisions_are_read_through_the_script_on_a_host() {
         std::fs::write(dir.path().join(name), content).unwrap();
         paths.push(dir.path().join(name).display().to_string());
     }
-    let mut shell = std::process::Command::new("sh");
-    shell.args(["-c", remote::SCRIPT]);
-    assert_eq!(remote::revisions(shell, &paths), [None, None, None, Some(152)]);
+    let connection = r#"{"name":"h","transport":"local"}"#.into();
+    let (hosts, host) = (crate::transport::Hosts::default(), Host { name: "h".into(), connection });
+    assert_eq!(remote::revisions(&hosts, &host, &paths).await, [None, None, None, Some(152)]);
+    let local = Snapshot::read(paths[3].as_ref()).unwrap();
+    let expected = Snapshot { host: Some(host.clone()), ..local };
+    assert_eq!(remote::inspect(&hosts, &host, &paths[3]).await, Some(expected));
+    assert_eq!(remote::inspect(&hosts, &host, &paths[1]).await, None);
+    std::fs::write(&paths[3], &SAVED[..SAVED.len() - 32]).unwrap();
+    let database = remote::inspect(&hosts, &host, &paths[3]).await.unwrap();
+    assert_eq!((database.has_checksum, database.revision), (false, 152));
 }

@@ -11,7 +11,7 @@ async fn plan_detects_restore_with_one_of_two_members_done() {
             run.desired.members.remove("m1");
             run.converge().await?;
             run.snapshots = 1;
-            run.hosts[2].fault(7, HostFault::Drop);
+            run.hosts[2].fault(2, HostFault::Drop);
             run.restore().await?;
             run.converge().await
         })
@@ -27,7 +27,7 @@ async fn plan_detects_restore_with_two_of_three_members_done() {
             run.desired.is_systemd = true;
             run.converge().await?;
             run.snapshots = 1;
-            run.hosts[1].fault(8, HostFault::Drop);
+            run.hosts[1].fault(3, HostFault::Drop);
             run.restore().await?;
             run.converge().await
         })
@@ -129,7 +129,7 @@ async fn restore_resumes_with_fewer_members() {
     let mut run = Run::new(5, true, 0, trace.clone());
     run.apply(PlanOptions::default(), FOREVER).await.unwrap();
     run.snapshots = 1;
-    run.hosts[3].fault(14, HostFault::Fail);
+    run.hosts[3].fault(6, HostFault::Fail);
     run.restore().await.unwrap();
     run.simulation.remove_by_hand("m0");
     run.wait();
@@ -166,7 +166,7 @@ async fn a_member_that_was_half_renamed_joins_after_a_restore() {
         run.desired.members.insert("other".to_owned(), placement);
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
         run.snapshots = 1;
-        run.hosts[2].fault(10, HostFault::Drop);
+        run.hosts[2].fault(1, HostFault::Drop);
         run.restore().await.unwrap();
         assert_eq!(run.converge().await, Ok(()), "{seconds} {}", trace.lock().unwrap().text);
     }
@@ -196,7 +196,7 @@ async fn a_restore_keeps_the_cas() {
     scenario(3, |run| {
         Box::pin(async move {
             run.snapshots = 1;
-            run.hosts[2].fault(10, HostFault::Drop);
+            run.hosts[2].fault(1, HostFault::Drop);
             run.restore().await?;
             run.desired.authorities = vec![AUTHORITIES[1]];
             run.converge().await
@@ -231,7 +231,7 @@ async fn partial_plan_cannot_bypass_unfinished_restore() {
             run.desired.is_systemd = true;
             run.converge().await?;
             run.snapshots = 1;
-            run.hosts[1].fault(9, HostFault::Fail);
+            run.hosts[1].fault(4, HostFault::Fail);
             run.restore().await?;
             run.desired.authorities.push("ca-2027");
             let result = run.apply(exclude(&run.desired.addr_of("m0")), FOREVER).await?;
@@ -268,7 +268,7 @@ async fn restore_resumes_before_version_changes() {
     scenario(3, |run| {
         Box::pin(async move {
             run.snapshots = 1;
-            run.hosts[2].fault(16, HostFault::Drop);
+            run.hosts[2].fault(8, HostFault::Drop);
             run.restore().await?;
             run.desired.release = 1;
             run.converge().await
@@ -300,7 +300,7 @@ async fn restored_member_runs_under_one_runtime_only() {
     scenario(2, |run| {
         Box::pin(async move {
             run.snapshots = 1;
-            run.hosts[0].fault(16, HostFault::Fail);
+            run.hosts[0].fault(9, HostFault::Fail);
             run.restore().await?;
             run.desired.is_systemd = true;
             run.converge().await?;
@@ -319,7 +319,7 @@ async fn a_restored_member_moves_before_it_starts() {
     scenario(3, |run| {
         Box::pin(async move {
             run.snapshots = 1;
-            run.hosts[2].fault(17, HostFault::DiskFull);
+            run.hosts[2].fault(8, HostFault::DiskFull);
             run.restore().await?;
             run.desired.members.get_mut("m2").unwrap().1 = "10.1.0.12".to_owned();
             run.converge().await
@@ -337,7 +337,7 @@ async fn restore_resumes_with_older_version() {
             run.desired.release = 1;
             run.converge().await?;
             run.snapshots = 1;
-            run.hosts[0].fault(10, HostFault::DiskFull);
+            run.hosts[0].fault(0, HostFault::Fail);
             run.restore().await?;
             run.desired.release = 0;
             run.advance_days(400).await;
@@ -356,11 +356,10 @@ async fn restore_resumes_with_reordered_cas() {
             run.apply(PlanOptions::default(), FOREVER).await?;
             run.kill_host(1);
             run.desired.authorities.rotate_left(1);
-            for after in [99, 8] {
-                run.snapshots += 1;
-                run.hosts[2].fault(after, HostFault::Drop);
-                run.restore().await?;
-            }
+            run.restore().await?;
+            run.snapshots += 1;
+            run.hosts[2].fault(1, HostFault::Drop);
+            run.restore().await?;
             run.converge().await
         })
     })
@@ -406,7 +405,7 @@ async fn a_member_joins_after_a_restore_that_skipped_a_minor() {
         Box::pin(async move {
             run.desired.release = 2;
             run.snapshots = 1;
-            run.hosts[2].fault(10, HostFault::Drop);
+            run.hosts[2].fault(1, HostFault::Drop);
             run.restore().await?;
             run.converge().await
         })
@@ -419,7 +418,7 @@ async fn no_single_member_is_destroyed_during_a_restore() {
     scenario(3, |run| {
         Box::pin(async move {
             run.snapshots = 1;
-            run.hosts[2].fault(16, HostFault::Drop);
+            run.hosts[2].fault(6, HostFault::Drop);
             run.restore().await?;
             let one = PlanOptions { goal: Goal::Destroy, ..target(&run.desired.addr_of("m2")) };
             assert_refused(run, one, "Unfinished restore").await?;

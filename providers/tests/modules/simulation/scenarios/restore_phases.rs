@@ -1,0 +1,121 @@
+//! The two phases of a restore, and the restore of a snapshot that stays on its host.
+
+use quorate_engine::world::{Content, Op};
+use quorate_providers::etcd::simulation::API_SERVER;
+
+use super::*;
+
+fn uploads(run: &Run, host: usize) -> usize {
+    let is_upload = |op: &&Op| matches!(op, Op::WriteFile { content: Content::File(file), .. } if file.path.ends_with("snapshot.db"));
+    run.hosts[host].world().done.iter().filter(is_upload).count()
+}
+
+fn api_server_was_stopped(run: &Run, host: usize) -> bool {
+    let is_stop = |op: &Op| matches!(op, Op::RemoveFile { path, .. } if path == API_SERVER);
+    run.hosts[host].world().done.iter().any(is_stop)
+}
+
+/// Each step of one host fails in turn, until the failure reaches the second phase.
+#[tokio::test(start_paused = true)]
+async fn failure_while_preparing_stops_nothing_and_repeats_no_finished_upload() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            if !run.desired.is_systemd {
+                run.add_control_planes(7..8).await?;
+            }
+            let (running, mut failures) = (run.simulation.running(), 0);
+            loop {
+                run.hosts[1].fault(failures, HostFault::Fail);
+                let result = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+                if !text(&result.diagnostics).contains("No member or API server was stopped") {
+                    break;
+                }
+                assert_eq!(run.simulation.running(), running);
+                assert!(!api_server_was_stopped(run, 7));
+                assert!(run.bench.lock().state().restores.is_empty());
+                assert!(run.bench.lock().state().maintenance.is_empty());
+                let is_built = |path: &String| path.starts_with("/var/lib/etcd/restore");
+                assert!(!run.hosts.iter().any(|host| host.world().files.keys().any(is_built)));
+                failures += 1;
+            }
+            assert!(failures >= 8, "{failures}");
+            assert_eq!([0, 2].map(|host| uploads(run, host)), [1, 1]);
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_servers_start_at_quorum_although_a_member_fails() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.add_control_planes(7..8).await?;
+            // The member has stopped by then.
+            run.hosts[2].fault(5, HostFault::Fail);
+            assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
+            assert!(api_server_was_stopped(run, 7));
+            assert_eq!(run.simulation.api_servers().get("h7"), Some(&true));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_on_a_host_is_restored_there_and_the_others_join() {
+    on_both_runtimes(5, |run| {
+        Box::pin(async move {
+            run.snapshot_host = Some(2);
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            assert_eq!(run.simulation.voters(), ["m0", "m1", "m2", "m3", "m4"]);
+            let builds = |host: usize| {
+                run.hosts[host].world().done.iter().any(|op| op.to_string().contains("--mark-comp"))
+            };
+            assert_eq!(Vec::from_iter((0..5).filter(|host| builds(*host))), [2]);
+            assert!((0..5).all(|host| uploads(run, host) == 0));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_on_a_host_that_loses_its_member_is_uploaded() {
+    scenario(4, |run| {
+        Box::pin(async move {
+            run.desired.members.remove("m3");
+            run.snapshot_host = Some(3);
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            assert_eq!([0, 1, 2, 3].map(|host| uploads(run, host)), [1, 1, 1, 0]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// The first restored member accepts writes while the others are still joining.
+#[tokio::test(start_paused = true)]
+async fn interrupted_restore_in_place_keeps_later_writes() {
+    let mut resumed_while_serving = 0;
+    for (index, seconds) in (30..190).step_by(13).enumerate() {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(3, index % 2 == 0, 0, trace.clone());
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let previous = run.simulation.clusters();
+        run.snapshot_host = Some(1);
+        run.restore_from(Some(run.snapshot()), Duration::from_secs(seconds)).await.unwrap();
+        run.simulation.write();
+        let served = run.simulation.served_revision();
+        let is_unfinished = run.bench.lock().state().restores.values().any(|of| !of.is_over);
+        let is_serving = served.is_some() && run.simulation.clusters() != previous;
+        let restored = run.simulation.clusters();
+        assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
+        assert_eq!(run.simulation.voters(), ["m0", "m1", "m2"]);
+        if is_serving && is_unfinished {
+            assert_eq!(run.simulation.clusters(), restored, "{}", trace.lock().unwrap().text);
+            resumed_while_serving += 1;
+        }
+    }
+    assert!(resumed_while_serving > 0);
+}
