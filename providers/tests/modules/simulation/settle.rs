@@ -200,6 +200,11 @@ impl Run {
             NextStep::AddMember => {
                 // Add a temporary member, alongside both the existing and the desired one.
                 let (mut grown, mut next) = (applied, now);
+                let voters = self.simulation.voters();
+                // A partial apply may have changed the members since the last complete one.
+                if !grown.members.keys().eq(&voters) && next.members.keys().eq(&voters) {
+                    grown.members.clone_from(&next.members);
+                }
                 let mut all = grown.clone();
                 all.members.extend(next.members.clone());
                 let name = all.add(&mut Rng(7));
