@@ -39,7 +39,15 @@ pub(in crate::etcd::safety) fn of_peer_ca(error: Diagnostic) -> Diagnostic {
 /// Returns the names of the trusted CAs before and after the plan, if a member's differ.
 pub(in crate::etcd::safety) fn trust_change(model: &Model<'_>) -> Option<[Vec<String>; 2]> {
     let existing = model.members().filter(|of| of.object.before.and(of.object.after).is_some());
-    existing.map(|member| member.ca_names()).find(|[before, after]| before != after)
+    let mut names = Vec::from_iter(existing.map(|member| member.ca_names()));
+    if names.is_empty() {
+        // All members are replaced, so compare those that leave with those that join.
+        let any = |side: usize| {
+            model.members().map(|of| of.ca_names()[side].clone()).find(|all| !all.is_empty())
+        };
+        names.extend(any(0).zip(any(1)).map(<[_; 2]>::from));
+    }
+    names.into_iter().find(|[before, after]| before != after)
 }
 
 /// Returns the step that trusts the CAs of both lists. The first CA issues the certificates.
