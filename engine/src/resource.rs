@@ -292,9 +292,9 @@ pub trait Resource: Send + Sync {
         None
     }
 
-    /// Reconstructs the configuration of a stored object, if it can be renewed without the current
-    /// configuration. `seen` is the object on its host, which may now be a different machine, and
-    /// `used` holds its dependencies.
+    /// Reconstructs the attributes and the configuration of a stored object, if it can be renewed
+    /// without the current configuration. `seen` is the object on its host, which may now be a
+    /// different machine. `used` holds its dependencies, and `now` is in Unix seconds.
     ///
     /// # Errors
     /// Returns a warning if this type supports renewal but this object cannot be renewed.
@@ -303,7 +303,8 @@ pub trait Resource: Send + Sync {
         _object: &Value,
         _seen: &Value,
         _used: &[Value],
-    ) -> Result<Option<Value>, Diagnostic> {
+        _now: i64,
+    ) -> Result<Option<(Value, Value)>, Diagnostic> {
         Ok(None)
     }
 

@@ -172,7 +172,8 @@ impl Resource for PkiCertificate {
         object: &Value,
         seen: &Value,
         used: &[Value],
-    ) -> Result<Option<Value>, Diagnostic> {
+        now: i64,
+    ) -> Result<Option<(Value, Value)>, Diagnostic> {
         let subject = |object: &Value| {
             let pem = Made::of(object).certificate_pem()?;
             Some(Certificate::from_pem(&pem).ok()?.info().ok()?.subject)
@@ -192,9 +193,8 @@ impl Resource for PkiCertificate {
             return Err(not_renewed(object, "lacks names or the issuer that the state records")
                 .next(NextStep::RestoreState));
         };
-        if !import::holds_key(seen) {
-            return Err(not_renewed(object, "has no matching key with the recorded owner"));
-        }
+        let renewed = import::renewable(object, seen, now)
+            .ok_or_else(|| not_renewed(object, "has no matching key with the recorded owner"))?;
         // Several intermediate CAs can have the same root.
         let known = used.iter().filter(|ca| pem(ca) == pem(own));
         let known = known.min_by_key(|ca| renewal::other_chain(seen, ca).is_some()).cloned();
@@ -202,7 +202,8 @@ impl Resource for PkiCertificate {
             known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
         // Only the CA that signed the names may sign them again. With any other key, signing fails.
         let ca = attrs::with(&ca, [(Names::<Ca>::certificate_pem, issuer.to_pem().into())]);
-        Ok(Some(attrs::with(object, [(Names::<Signed>::ca, ca)])))
+        let config = attrs::with(&renewed, [(Names::<Signed>::ca, ca)]);
+        Ok(Some((renewed, config)))
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {

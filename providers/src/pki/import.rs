@@ -70,6 +70,20 @@ pub(super) fn holds_key(seen: &Value) -> bool {
         && place.owner().is_none_or(|owner| owner == "root" || Some(owner) == found)
 }
 
+/// Returns the object to renew, provided that the host [`holds_key`]. During a change of user, the
+/// key does not have its recorded owner yet. An expired certificate blocks that change, so it is
+/// renewed for the key's current owner.
+pub(super) fn renewable(object: &Value, seen: &Value, now: i64) -> Option<Value> {
+    if holds_key(seen) {
+        return Some(object.clone());
+    }
+    let info = Certificate::from_pem(&Made::of(seen).certificate_pem()?).ok()?.info().ok()?;
+    let user = files::known_user(seen, &Place::of(seen).key_path()?)?;
+    let owner = [Place::owner(user), Place::group("root".to_owned())];
+    let is_expired = info.not_after.unix_timestamp() < now;
+    (is_expired && holds_key(&attrs::with(seen, owner.clone()))).then(|| attrs::with(object, owner))
+}
+
 /// Fills in an object from its certificate. Attributes that differ take the certificate's values,
 /// so that the plan shows them as changes.
 pub(super) fn described(seen: &Value) -> Result<Value, Refusal> {

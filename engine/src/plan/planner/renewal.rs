@@ -24,7 +24,8 @@ impl Planner<'_> {
         let value = value.map_err(|error| unreadable(addr, &error))?;
         let used = self.stored.iter().filter(|(of, _)| stored.depends_on.contains(&of.config()));
         let used: Vec<Value> = used.filter_map(|(of, stored)| stored.value(of, registry)).collect();
-        let raw = resource.recorded_config(&value, seen, &used).unwrap_or_else(|skipped| {
+        let recorded = resource.recorded_config(&value, seen, &used, self.inputs.now);
+        let recorded = recorded.unwrap_or_else(|skipped| {
             // An interrupted run explains the difference, so no other state needs to be restored.
             let next = skipped.next.clone().filter(|_| !stored.status.is_in_flight());
             // A full plan is refused while a member's certificate is expired.
@@ -38,9 +39,9 @@ impl Planner<'_> {
             self.plan.warnings.push(skipped.about(addr.to_string()));
             None
         });
-        let Some(raw) = raw else { return Ok(()) };
+        let Some((typed, raw)) = recorded else { return Ok(()) };
         let places = Arc::new(Locations::none(addr.config()));
-        let recorded = Configured { raw, typed: value, places };
+        let recorded = Configured { raw, typed, places };
         let (now, prior) = (self.inputs.now, Some(seen.clone()));
         let in_flight = stored.status.is_in_flight();
         let request = Request { prior, in_flight, now, ..Request::default() };

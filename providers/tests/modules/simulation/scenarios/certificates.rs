@@ -327,24 +327,6 @@ async fn renewal_reports_skipped_certificates() {
     .await;
 }
 
-/// The certificate records the next user, but its key stays with the one that the member runs as.
-#[tokio::test(start_paused = true)]
-async fn certificate_that_expires_during_a_change_of_user_is_replaced_as_advised() {
-    scenario_from(
-        1,
-        |desired| desired.is_systemd = true,
-        |run| {
-            Box::pin(async move {
-                run.desired.user = Some("kv");
-                run.apply(target("module.etcd.pki_certificate.member"), FOREVER).await?;
-                run.advance_days(400).await;
-                run.converge().await
-            })
-        },
-    )
-    .await;
-}
-
 /// The recorded endpoints are outdated and no member responds, but a renewal removes no endpoint.
 #[tokio::test(start_paused = true)]
 async fn renewal_is_not_blamed_for_an_earlier_move() {
@@ -357,6 +339,46 @@ async fn renewal_is_not_blamed_for_an_earlier_move() {
             let result = run.apply(Goal::RenewOnly.into(), FOREVER).await?;
             assert_ne!(result.status, ApplyStatus::Refused, "{}", text(&result.diagnostics));
             Ok(())
+        })
+    })
+    .await;
+}
+
+/// The state records the next user, but the key stays with the user that the member runs as.
+#[tokio::test(start_paused = true)]
+async fn expired_certificate_is_renewed_for_the_current_owner_of_its_key() {
+    scenario_from(
+        1,
+        |desired| desired.is_systemd = true,
+        |run| {
+            Box::pin(async move {
+                let key = |run: &Run| run.hosts[0].world().files["/etc/etcd/member.key"].clone();
+                run.desired.user = Some("kv");
+                run.apply(target("module.etcd.pki_certificate.member"), FOREVER).await?;
+                let before = key(run);
+                assert_ne!(before.owner, "kv");
+                run.advance_days(400).await;
+                run.apply(Goal::RenewOnly.into(), FOREVER).await?;
+                assert_ne!(key(run).content, before.content);
+                assert_eq!(key(run).owner, before.owner);
+                run.converge().await
+            })
+        },
+    )
+    .await;
+}
+
+/// No member exists both before and after the plan.
+#[tokio::test(start_paused = true)]
+async fn ca_rotation_while_all_members_are_replaced_has_a_next_step() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            run.desired.authorities.push("ca-2027");
+            run.converge().await?;
+            run.desired.members = [("m2".to_owned(), placement(2))].into();
+            run.apply(target("module.etcd.host_file.ca[\"m2\"]"), FOREVER).await?;
+            run.desired.authorities = vec!["ca-2027"];
+            run.converge().await
         })
     })
     .await;
