@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::bytes::BufMut as _;
 use quorate_engine::world::Reply;
 use rustls::ClientConfig;
-use tokio::io::AsyncBufReadExt as _;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tonic::body::Body;
 use tonic::client::{Grpc, GrpcService};
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -22,6 +22,9 @@ use tonic::{IntoRequest, Request, Status, Streaming};
 use super::error::chain;
 use super::http::{self, Endpoint, HttpError};
 use super::machine::Stream;
+
+/// The size of one read from the stream. rustls alone would read a snapshot 4 kB at a time.
+const READ_SIZE: usize = 128 << 10;
 
 /// An HTTP/2 connection to a gRPC server. It closes when it and its calls are dropped.
 ///
@@ -37,7 +40,8 @@ impl Channel {
     ) -> Result<Channel, HttpError> {
         if let Some(mut client) = client {
             Arc::make_mut(&mut client).alpn_protocols = vec![b"h2".to_vec()];
-            let mut secured = http::secure(stream, endpoint, client).await?;
+            let buffered = Box::new(BufReader::with_capacity(READ_SIZE, stream));
+            let mut secured = http::secure(buffered, endpoint, client).await?;
             // In TLS 1.3, a certificate alert follows the handshake, and the HTTP/2 client would
             // report only a closed connection. Go servers send their settings first, so read those.
             match secured.fill_buf().await {

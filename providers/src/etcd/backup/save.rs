@@ -10,7 +10,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Host, Reply};
 use tempfile::NamedTempFile;
 
-use super::snapshot_file::Snapshot;
+use super::snapshot_file::{Digests, Snapshot};
 use crate::etcd::api::client::Session;
 use crate::etcd::api::etcdserverpb::SnapshotResponse;
 use crate::etcd::api::{self, Credentials, Denial};
@@ -45,9 +45,9 @@ pub async fn save(
         return Err(write_error(io::ErrorKind::AlreadyExists.into()));
     }
     let mut part = temp_file_for(path).map_err(write_error)?;
-    receive(hosts, source, part.as_file_mut(), path).await?;
+    let digests = receive(hosts, source, part.as_file_mut(), path).await?;
     part.as_file().sync_all().map_err(write_error)?;
-    let snapshot = Snapshot::read(part.path());
+    let snapshot = Snapshot::verify(part.path(), part.path(), |_, _| Ok(digests));
     let snapshot = snapshot.map_err(|why| save_error(source, why.detail.trim_end_matches('.')))?;
     if !snapshot.has_checksum {
         return Err(save_error(source, "the stream ended before the checksum"));
@@ -65,24 +65,27 @@ fn temp_file_for(path: &Path) -> io::Result<NamedTempFile> {
     tempfile::Builder::new().prefix(&prefix).suffix(".part").tempfile_in(dir)
 }
 
+/// Writes the snapshot to `part`, and hashes it on the way.
 async fn receive(
     hosts: &Hosts,
     source: &Source,
     part: &mut std::fs::File,
     path: &Path,
-) -> Result<(), Box<Diagnostic>> {
+) -> Result<Digests, Box<Diagnostic>> {
     let caller = hosts.connect(&source.host).map_err(|error| Box::new(error.diagnostic()))?;
     let session = Session { caller: &caller, credentials: &source.credentials };
     let chunks = session.snapshot(&source.endpoint, CHUNK_TIMEOUT).await;
     let request_error = |failure| request_error(source, &failure);
     let mut chunks =
         chunks.map_err(|error| Box::new(error.diagnostic()))?.map_err(request_error)?;
+    let mut digests = Digests::new();
     while let Some(chunk) = chunks.next().await.map_err(request_error)? {
         let chunk = SnapshotResponse::decode(chunk);
         let chunk = chunk.map_err(|_| save_error(source, "the response is not from etcd"))?;
         part.write_all(&chunk.blob).map_err(|error| write_error(path, &error))?;
+        digests.update(&chunk.blob);
     }
-    Ok(())
+    Ok(digests)
 }
 
 fn request_error(source: &Source, failure: &Reply) -> Box<Diagnostic> {

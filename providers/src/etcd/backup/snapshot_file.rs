@@ -20,7 +20,7 @@ const CHECKSUM_LEN: u64 = 32;
 /// A database's size is always a multiple of this.
 const SECTOR: u64 = 512;
 /// The read buffer size.
-const CHUNK_SIZE: usize = 1 << 20;
+const CHUNK_SIZE: usize = 64 << 10;
 
 /// A complete snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +58,15 @@ impl Snapshot {
     /// # Errors
     /// Fails if the file is unreadable, not a snapshot, truncated or corrupt.
     pub fn read_copy(path: &Path, original: &Path) -> Result<Snapshot, Box<Diagnostic>> {
+        Snapshot::verify(path, original, Digests::of)
+    }
+
+    /// Verifies a file. `digests` gets the open file and its size, once it looks like a snapshot.
+    pub(super) fn verify(
+        path: &Path,
+        original: &Path,
+        digests: impl FnOnce(File, u64) -> io::Result<Digests>,
+    ) -> Result<Snapshot, Box<Diagnostic>> {
         let corrupt = |why: &str| corrupt(original, why);
         let read_error = |error| read_error(path, &error);
         let file = File::open(path).map_err(read_error)?;
@@ -72,7 +81,7 @@ impl Snapshot {
         }
         // etcd uses the same test (`etcdutl/snapshot/v3_snapshot.go`).
         let has_checksum = size % SECTOR == CHECKSUM_LEN;
-        let (checksum_matches, sha256) = digests(file, size).map_err(read_error)?;
+        let (checksum_matches, sha256) = digests(file, size).map_err(read_error)?.finish();
         if has_checksum && !checksum_matches {
             return Err(corrupt("does not match its checksum"));
         }
@@ -112,22 +121,42 @@ pub fn is_complete(head: &[u8], size: u64) -> bool {
         .is_some_and(|recorded| size >= recorded.saturating_add(CHECKSUM_LEN))
 }
 
-/// Returns whether the trailing checksum matches, and the SHA-256 of the whole file.
-fn digests(mut file: File, size: u64) -> io::Result<(bool, String)> {
-    let mut context = Context::new(&SHA256);
-    let mut chunk = vec![0; CHUNK_SIZE];
-    let mut content = (&mut file).take(size - CHECKSUM_LEN);
-    loop {
-        match content.read(&mut chunk)? {
-            0 => break,
-            read => context.update(&chunk[..read]),
+/// Computes the checksum of a database and the SHA-256 of its snapshot file in one pass.
+pub(super) struct Digests {
+    context: Context,
+    /// The last bytes so far. They are not hashed yet, because they may be the checksum.
+    tail: Vec<u8>,
+}
+
+impl Digests {
+    pub fn new() -> Digests {
+        Digests { context: Context::new(&SHA256), tail: Vec::new() }
+    }
+
+    fn of(file: File, size: u64) -> io::Result<Digests> {
+        let (mut digests, mut file, mut chunk) =
+            (Digests::new(), file.take(size), vec![0; CHUNK_SIZE]);
+        loop {
+            match file.read(&mut chunk)? {
+                0 => return Ok(digests),
+                read => digests.update(&chunk[..read]),
+            }
         }
     }
-    let content = context.clone().finish();
-    let mut last = Vec::new();
-    file.take(CHECKSUM_LEN).read_to_end(&mut last)?;
-    context.update(&last);
-    Ok((content.as_ref() == last, hex(context.finish().as_ref())))
+
+    /// Adds the next bytes of the file.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.tail.extend_from_slice(bytes);
+        let content = self.tail.len().saturating_sub(CHECKSUM_LEN as usize);
+        self.context.update(self.tail.drain(..content).as_slice());
+    }
+
+    /// Returns whether the trailing checksum matches, and the SHA-256 of the whole file.
+    fn finish(mut self) -> (bool, String) {
+        let content = self.context.clone().finish();
+        self.context.update(&self.tail);
+        (content.as_ref() == self.tail, hex(self.context.finish().as_ref()))
+    }
 }
 
 /// Returns the last revision. Each key in the `key` bucket is a main revision and a sub revision.

@@ -122,3 +122,12 @@ async fn snapshots_are_inspected_on_a_host() {
     let database = remote::inspect(&hosts, &host, &paths[3]).await.unwrap();
     assert_eq!((database.has_checksum, database.revision), (false, 152));
 }
+
+#[test]
+fn digests_do_not_depend_on_the_size_of_the_chunks() {
+    for size in [1, 31, 32, 33, 4096, SAVED.len() - 1, SAVED.len()] {
+        let mut digests = Digests::new();
+        SAVED.chunks(size).for_each(|chunk| digests.update(chunk));
+        assert_eq!(digests.finish(), (true, sha256_hex(SAVED)), "{size}");
+    }
+}
