@@ -81,12 +81,12 @@ pub fn registry() -> Registry {
     registry
 }
 
-/// Creates the host connection pool, which caches the versions found on the hosts.
+/// Creates the host connection pool, which caches the versions and digests of their binaries.
 fn hosts() -> Hosts {
-    let versions = Path::new(WORKING_DIR).join("versions.json");
+    let cache = Path::new(WORKING_DIR).join("host-binaries.json");
     let no_persist = std::env::var_os("QUORATE_SSH_PERSIST").is_some_and(|value| value == "0");
     let logins = if no_persist { SshPersistence::PerCommand } else { SshPersistence::Persist };
-    Hosts::new(&versions, Arc::new(ServiceClients), logins).with_login(etcd_login())
+    Hosts::new(&cache, Arc::new(ServiceClients), logins).with_login(etcd_login())
 }
 
 /// Returns the etcd user and password from the environment, if either is set.

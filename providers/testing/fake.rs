@@ -106,6 +106,14 @@ pub enum HostFault {
     Unreachable,
 }
 
+/// Returns the bytes that a step writes. Simulated snapshots have no file, and are empty.
+fn bytes_of(content: &Content) -> Option<Vec<u8>> {
+    match content {
+        Content::File(file) => Some(std::fs::read(&file.path).unwrap_or_default()),
+        _ => content.bytes().map(<[u8]>::to_vec),
+    }
+}
+
 /// The contents of a host, which tests can read and change.
 #[derive(Clone, Default)]
 pub struct World {
@@ -498,11 +506,9 @@ impl World {
 
     fn check(&self, op: &Op) -> Result<(), StepError> {
         let (path, expect, new) = match op {
-            // Uploads of local files have no precondition.
-            Op::WriteFile { content: Content::File(_), .. } => return Ok(()),
             Op::WriteFile { path, expect, content, .. } => {
                 let later = || StepError::Failed("its content is not known".to_owned());
-                (path, expect, Some(content.bytes().ok_or_else(later)?))
+                (path, expect, Some(bytes_of(content).ok_or_else(later)?))
             }
             Op::RemoveFile { path, expect } => (path, expect, None),
             _ => return Ok(()),
@@ -514,7 +520,7 @@ impl World {
             }
             (Expect::Sha256(_) | Expect::Present, None) => new.is_none(),
             (Expect::Present, Some(_)) => true,
-            (_, Some(file)) if new == Some(&file.content) => true,
+            (_, Some(file)) if new.as_ref() == Some(&file.content) => true,
             (Expect::AbsentOrSame, Some(_)) => false,
             (Expect::AbsentOrCommentsOnly, Some(file)) => sets_nothing(&file.content),
             (Expect::Sha256(sha256), Some(file)) => *sha256 == sha256_hex(&file.content),
@@ -525,7 +531,7 @@ impl World {
     fn apply(&mut self, op: &Op) -> Result<Reply, StepError> {
         match op {
             Op::WriteFile { path, mode, owner, group, content, .. } => {
-                let content = content.bytes().unwrap_or_default().to_vec();
+                let content = bytes_of(content).unwrap_or_default();
                 let (owner, group) = (owner.clone(), group.clone());
                 return self.write_file(path, FakeFile { mode: *mode, owner, group, content });
             }

@@ -102,10 +102,11 @@ impl World {
     pub(super) fn validate(&self, ops: &[Op], at: usize) -> Result<(), String> {
         let Op::Validate { path, prints, .. } = &ops[at] else { return Ok(()) };
         let staged = ops[at..].iter().find_map(|op| match op {
-            Op::WriteFile { path: new, content, .. } if new == path => content.bytes(),
+            Op::WriteFile { path: new, content, .. } if new == path => super::bytes_of(content),
             _ => None,
         });
-        let text = staged.map(String::from_utf8_lossy).or(self.text(path).map(Into::into));
+        let text =
+            staged.as_deref().map(String::from_utf8_lossy).or(self.text(path).map(Into::into));
         let text = text.unwrap_or_default();
         let output = text.strip_prefix("etcd ").map(|version| format!("etcd Version: {version}"));
         match output.zip(prints.as_ref()) {

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use clap::{Args as ClapArgs, ValueHint};
 use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
-use quorate_engine::digest::sha256_hex;
 use quorate_engine::plan::Target;
 use quorate_engine::state::{LockedState, State};
 use quorate_engine::value::Value;
@@ -20,6 +19,7 @@ use quorate_providers::etcd::backup::source::SnapshotSource;
 use quorate_providers::etcd::restore::{
     Cluster, KnownMember, ObservedCluster, Operator, Proposal, Restoring, find_cluster,
 };
+use quorate_providers::transport::local::local_file;
 
 use super::apply::{Work, finish};
 use super::maintenance::Maintenance;
@@ -274,11 +274,8 @@ impl Terminal<'_> {
 
 /// Reads the size and checksum of the `etcdutl` binary.
 fn read_etcdutl(path: &Path) -> Result<LocalFile, Diagnostic> {
-    let bytes = std::fs::read(path).map_err(|error| {
-        Diagnostic::error(
-            "Cannot read etcdutl",
-            format!("Reading {} failed: {error}.", path.display()),
-        )
-    })?;
-    Ok(LocalFile { path: path.to_owned(), size: bytes.len() as u64, sha256: sha256_hex(&bytes) })
+    local_file(path).map_err(|error| {
+        let detail = format!("Reading {} failed: {error}.", path.display());
+        Diagnostic::error("Cannot read etcdutl", detail)
+    })
 }

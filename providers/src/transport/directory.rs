@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{
-    Expect, FileReply, Op, Query, Reply, StepResults, WantContent, WorldError,
+    Content, Expect, FileReply, Op, Query, Reply, StepResults, WantContent, WorldError,
 };
 use tempfile::NamedTempFile;
 use time::OffsetDateTime;
@@ -172,7 +172,7 @@ impl Directory {
                     Some(staged) => staged,
                     none => none.insert(self.stage_all(ops, at)?),
                 };
-                self.check(path, expect, content.bytes())?;
+                self.check(path, expect, content.sha256())?;
                 let place = self.place(path)?;
                 let (file, made) = staged.remove(path).ok_or_else(|| failed(missing()))?;
                 file.persist(&place).map_err(|e| failed(e.error))?;
@@ -211,9 +211,8 @@ impl Directory {
         for (at, op) in ops.iter().enumerate().skip(from) {
             let Op::WriteFile { path, mode, owner, group, content, expect } = op else { continue };
             let failed = |e: io::Error| self.failed(&op.to_string(), &e);
-            let content = content.bytes().ok_or_else(|| failed(missing()))?;
             if untouched_before(ops, at) {
-                self.check(path, expect, Some(content))?;
+                self.check(path, expect, content.sha256())?;
             }
             let place = self.place(path)?;
             let made = self.make_parents(&place).map_err(failed)?;
@@ -282,7 +281,7 @@ impl Directory {
     }
 
     /// Checks the precondition for changing a path.
-    fn check(&self, path: &str, expect: &Expect, new: Option<&[u8]>) -> Result<(), WorldError> {
+    fn check(&self, path: &str, expect: &Expect, new: Option<String>) -> Result<(), WorldError> {
         if *expect == Expect::Anything {
             return Ok(());
         }
@@ -295,7 +294,7 @@ impl Directory {
                 _ => Ok(()),
             },
             (_, Err(error)) => Err(self.failed(&format!("read {path}"), &error)),
-            (_, Ok(found)) if new == Some(&found[..]) => Ok(()),
+            (_, Ok(found)) if new == Some(sha256_hex(&found)) => Ok(()),
             (Expect::Sha256(sha256), Ok(found)) if *sha256 == sha256_hex(&found) => Ok(()),
             (Expect::Present, Ok(_)) => Ok(()),
             (Expect::AbsentOrCommentsOnly, Ok(found)) if sets_nothing(&found) => Ok(()),
@@ -309,7 +308,7 @@ fn stage(
     place: &Path,
     mode: u32,
     owner: (&str, &str),
-    content: &[u8],
+    content: &Content,
 ) -> io::Result<NamedTempFile> {
     if !place.components().all(|part| matches!(part, Component::Normal(_) | Component::RootDir)) {
         return Err(io::Error::other(format!("{} is not a plain path", place.display())));
@@ -323,7 +322,10 @@ fn stage(
     }
     let (dir, name) = (staged.parent().unwrap_or(place), staged.file_name().unwrap_or_default());
     let mut file = tempfile::Builder::new().prefix(name).rand_bytes(0).tempfile_in(dir)?;
-    file.write_all(content)?;
+    match content {
+        Content::File(local) => drop(io::copy(&mut File::open(&local.path)?, &mut file)?),
+        _ => file.write_all(content.bytes().ok_or_else(missing)?)?,
+    }
     // Best effort: chown needs privileges, and the user may not exist on this machine.
     let _ = chown_by_name(file.path(), owner);
     file.as_file().set_permissions(Permissions::from_mode(mode))?;

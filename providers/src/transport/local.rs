@@ -1,11 +1,13 @@
 //! Runs scripts on this machine.
 
 use std::io;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use quorate_engine::world::{Op, Query, StepResults, WorldError};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use quorate_engine::digest::sha256_of;
+use quorate_engine::world::{LocalFile, Op, Query, StepResults, WorldError};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 use zeroize::Zeroizing;
@@ -79,6 +81,21 @@ impl Machine for LocalShell {
 const MAX_STDOUT: usize = 64 << 20;
 /// The maximum size of stderr that is kept for error messages.
 const MAX_STDERR: usize = 64 << 10;
+/// The size of one read from a local file. Each read is a task on another thread.
+const UPLOAD_CHUNK: usize = 256 << 10;
+
+/// Reads the size and SHA-256 of a file to upload.
+///
+/// # Errors
+/// Fails if the file is unreadable, or is not a regular file and so cannot be read again.
+pub fn local_file(path: &Path) -> io::Result<LocalFile> {
+    let metadata = path.metadata()?;
+    if !metadata.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    let sha256 = sha256_of(std::fs::File::open(path)?)?;
+    Ok(LocalFile { path: path.to_owned(), size: metadata.len(), sha256 })
+}
 
 /// Sends a script and reads its output, within the request's timeout.
 pub async fn communicate(
@@ -117,9 +134,10 @@ async fn send(request: &Request, stdin: &mut (impl AsyncWrite + Unpin)) -> io::R
     let mut sent = 0;
     for (at, file) in &request.files {
         stdin.write_all(&request.input[sent..*at]).await?;
-        let bytes = tokio::fs::File::open(&file.path).await?;
+        let bytes =
+            BufReader::with_capacity(UPLOAD_CHUNK, tokio::fs::File::open(&file.path).await?);
         // If the file has shrunk, the host would read the following input as part of it.
-        if tokio::io::copy(&mut bytes.take(file.size), stdin).await? < file.size {
+        if tokio::io::copy_buf(&mut bytes.take(file.size), stdin).await? < file.size {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         sent = *at;

@@ -1,6 +1,7 @@
 //! Transports to hosts, which implement [`Look`] and [`Act`].
 
 mod batching;
+pub mod binary_cache;
 pub mod connection;
 pub mod directory;
 pub mod directory_owners;
@@ -21,7 +22,6 @@ pub mod sh;
 pub mod shell;
 pub mod ssh;
 pub(crate) mod tls_client;
-pub mod versions;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -32,6 +32,7 @@ use quorate_engine::state::Holder;
 use quorate_engine::world::{Act, Host, Look, Op, Query, Reply, StepResults, WorldError};
 
 use self::batching::HostBatcher;
+use self::binary_cache::BinaryCache;
 use self::connection::{Connection, Transport, is_ssh_word};
 use self::directory::Directory;
 use self::local::LocalShell;
@@ -40,7 +41,6 @@ use self::machine::{LockHolder, Machine};
 use self::services::{Caller, Clients, ServiceApi, is_service_query};
 use self::shell::Scripts;
 use self::ssh::{SshPersistence, SshShell};
-use self::versions::Versions;
 
 /// The batcher of each host, or the error from opening its transport.
 type Batchers = HashMap<Host, Result<Arc<HostBatcher>, WorldError>>;
@@ -66,7 +66,7 @@ pub struct Hosts {
     clients: Arc<Clients>,
     /// The hosts that this run has locked.
     locked: tokio::sync::Mutex<Vec<Host>>,
-    versions: Arc<Versions>,
+    binaries: Arc<BinaryCache>,
     api: Option<Arc<dyn ServiceApi>>,
     login: Option<Arc<Login>>,
     persistence: SshPersistence,
@@ -77,10 +77,10 @@ pub struct Hosts {
 
 impl Hosts {
     /// Returns an empty set of connections. `api` handles calls to replicated services. The file
-    /// `versions` caches the versions of binaries on hosts between runs.
-    pub fn new(versions: &Path, api: Arc<dyn ServiceApi>, persistence: SshPersistence) -> Hosts {
-        let versions = Arc::new(Versions::load(versions));
-        Hosts { versions, api: Some(api), persistence, ..Hosts::default() }
+    /// `cache` keeps the versions and digests of binaries on hosts between runs.
+    pub fn new(cache: &Path, api: Arc<dyn ServiceApi>, persistence: SshPersistence) -> Hosts {
+        let binaries = Arc::new(BinaryCache::load(cache));
+        Hosts { binaries, api: Some(api), persistence, ..Hosts::default() }
     }
 
     /// Uses a password for the services that deny access to the client certificate.
@@ -127,11 +127,11 @@ impl Hosts {
         Ok(())
     }
 
-    /// Closes all connections except persistent SSH connections, and saves the version cache.
+    /// Closes all connections except persistent SSH connections, and saves the binary cache.
     pub async fn close(&self) {
         let opened: Vec<_> = self.all_batchers().values().flatten().cloned().collect();
         join_all(opened.iter().map(|batcher| batcher.machine.close())).await;
-        self.versions.save();
+        self.binaries.save();
     }
 
     /// Closes all connections immediately, because the process is about to exit.
@@ -184,8 +184,8 @@ impl Hosts {
         self.permit.iter().try_for_each(|permit| permit(&connection))?;
         let Connection { name, root, transport, .. } = connection.clone();
         tracing::info!(host = %name, ?transport, "connecting");
-        let (root, versions) = (root.unwrap_or_default(), self.versions.clone());
-        let scripts = Scripts { name, root, versions };
+        let (root, binaries) = (root.unwrap_or_default(), self.binaries.clone());
+        let scripts = Scripts { name, root, binaries };
         Ok(match transport {
             Transport::Directory => Arc::new(Directory::open(&scripts.name, &scripts.root)?),
             Transport::Local => Arc::new(LocalShell { scripts, sudo: connection.sudo }),

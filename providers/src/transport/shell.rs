@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorate_engine::world::{Op, Query, StepResults, WorldError};
 
+use super::binary_cache::BinaryCache;
 use super::error;
 use super::machine::Answers;
 use super::script::{Answer, Request, act, ask};
-use super::versions::Versions;
 
 /// A transport that can run scripts.
 #[async_trait::async_trait]
@@ -22,8 +22,8 @@ pub struct Scripts {
     pub name: String,
     /// The prefix of every path; empty on a real host.
     pub root: String,
-    /// The cached versions of binaries.
-    pub versions: Arc<Versions>,
+    /// The cached versions and digests of binaries.
+    pub binaries: Arc<BinaryCache>,
 }
 
 impl Scripts {

@@ -338,7 +338,7 @@ fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
         *owner = "daemon".to_owned();
     }
     let (name, prefix) = ("h1".to_owned(), root.path().display().to_string());
-    let scripts = super::shell::Scripts { name, root: prefix, versions: Arc::default() };
+    let scripts = super::shell::Scripts { name, root: prefix, binaries: Arc::default() };
     let input = super::script::act::request(&scripts, &[vec![op]]).input;
     let (script, content) = input.split_at(input.len() - "content.\n".len());
     let mut sh = Command::new("sh");
@@ -585,4 +585,63 @@ async fn hard_link_follows_no_directory_link_that_another_user_can_replace() {
     assert_eq!(hosts.act(&host, link("/shared/pki")).await.failed.is_some(), is_root);
     assert!(hosts.act(&host, link("/private")).await.failed.is_none());
     assert_eq!(std::fs::read_to_string(private.join("copy")).unwrap(), "secret");
+}
+
+#[tokio::test]
+async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change() {
+    use std::os::unix::fs::PermissionsExt as _;
+    if me().0 != "root" {
+        return;
+    }
+    let root = tempfile::tempdir().unwrap();
+    let (cache, host) = (root.path().join("cache.json"), host(Transport::Local, root.path()));
+    let [old, new] = [1, 2].map(|byte| vec![byte; 2 << 20]);
+    let files = [("a binary", 0o755), ("shared", 0o775), ("secret", 0o600), ("recent", 0o755)];
+    for (name, mode) in files {
+        if name == "recent" {
+            std::thread::sleep(std::time::Duration::from_secs(2));
+        }
+        let path = root.path().join(name);
+        std::fs::write(&path, &old).unwrap();
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
+    }
+    let digests = async || {
+        let hosts = Hosts { binaries: Arc::new(super::BinaryCache::load(&cache)), ..hosts() };
+        let query =
+            |(name, _)| Query::File { path: format!("/{name}"), content: WantContent::Never };
+        let replies = hosts.ask(&host, files.map(query).into()).await.unwrap();
+        hosts.close().await;
+        let digest = |reply| if let Reply::File(file) = reply { file.sha256 } else { panic!() };
+        replies.into_iter().map(digest).collect::<Vec<_>>()
+    };
+    let hashed = &*sha256_hex(&old);
+    assert_eq!(digests().await, [hashed; 4]);
+    let marked = std::fs::read_to_string(&cache).unwrap().replace(hashed, "cached");
+    std::fs::write(&cache, marked).unwrap();
+    assert_eq!(digests().await, ["cached", hashed, hashed, hashed]);
+
+    let binary = root.path().join("a binary");
+    let modified = binary.metadata().unwrap().modified().unwrap();
+    std::fs::write(&binary, &new).unwrap();
+    std::fs::File::open(&binary).unwrap().set_modified(modified).unwrap();
+    assert_eq!(digests().await[0], sha256_hex(&new));
+}
+
+#[tokio::test]
+async fn local_file_is_uploaded_unless_it_has_changed() {
+    let (root, source) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let bytes: Vec<u8> = (0..251).cycle().take(600_000).collect();
+    std::fs::write(&source, &bytes).unwrap();
+    let mut op = write("/binary", 0o755, b"", Expect::Anything);
+    if let Op::WriteFile { content, .. } = &mut op {
+        *content = Content::File(super::local::local_file(source.path()).unwrap());
+    }
+    assert!(hosts.act(&host, vec![op.clone()]).await.failed.is_none());
+    for changed in [vec![0; 600_000], vec![0; 10]] {
+        std::fs::write(&source, changed).unwrap();
+        assert!(hosts.act(&host, vec![op.clone()]).await.failed.is_some());
+        assert_eq!(std::fs::read(root.path().join("binary")).unwrap(), bytes);
+    }
+    assert!(super::local::local_file("/dev/zero".as_ref()).is_err());
 }

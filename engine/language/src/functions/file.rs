@@ -9,7 +9,6 @@ use globset::GlobBuilder;
 use super::encoding::sha512_hex;
 use super::signature::{Call, Function, FunctionError, Outcome, Param, Shape};
 use crate::context::FileError;
-use crate::digest::sha256_hex;
 use crate::value::{Type, Value};
 
 const PATH: &[Param] = &[Param::new("path", Shape::String)];
@@ -32,9 +31,11 @@ pub const TABLE: &[Function] = &[
     Function::new("fileexists", PATH, Shape::Bool, |c| match c.ambient.files.read(c.text(0)?) {
         Ok(_) => Ok(true.into()),
         Err(FileError::Absent(_)) => Ok(false.into()),
-        Err(unreadable) => Err(FunctionError::at(0, unreadable.to_string())),
+        Err(error) => Err(unreadable(error)),
     }),
-    Function::new("filesha256", PATH, Shape::String, |c| Ok(sha256_hex(&bytes(c)?).into())),
+    Function::new("filesha256", PATH, Shape::String, |c| {
+        Ok(c.ambient.files.sha256(c.text(0)?).map_err(unreadable)?.into())
+    }),
     Function::new("filesha512", PATH, Shape::String, |c| Ok(sha512_hex(&bytes(c)?).into())),
     Function::new(
         "fileset",
@@ -46,16 +47,18 @@ pub const TABLE: &[Function] = &[
 
 /// Returns the contents of the file named by the first argument.
 pub fn bytes(call: &Call) -> Result<Arc<[u8]>, FunctionError> {
-    call.ambient.files.read(call.text(0)?).map_err(|error| {
-        let remark = match error {
-            FileError::Absent(_) => {
-                "; this function works only with files that are part of the configuration, not \
-                 with files that a resource will create"
-            }
-            FileError::Unreadable(..) => "",
-        };
-        FunctionError::at(0, format!("{error}{remark}"))
-    })
+    call.ambient.files.read(call.text(0)?).map_err(unreadable)
+}
+
+fn unreadable(error: FileError) -> FunctionError {
+    let remark = match error {
+        FileError::Absent(_) => {
+            "; this function works only with files that are part of the configuration, not with \
+             files that a resource will create"
+        }
+        FileError::Unreadable(..) => "",
+    };
+    FunctionError::at(0, format!("{error}{remark}"))
 }
 
 /// Returns the contents of the file named by the first argument, as a string.
@@ -75,7 +78,7 @@ fn fileset(call: &Call) -> Outcome {
     let found = match call.ambient.files.list(call.text(0)?) {
         Ok(found) => found,
         Err(FileError::Absent(_)) => Vec::new(),
-        Err(unreadable) => return Err(FunctionError::at(0, unreadable.to_string())),
+        Err(error) => return Err(unreadable(error)),
     };
     let matching = found.into_iter().filter(|path| pattern.is_match(path));
     Ok(Value::set(Type::String, matching.map(Value::from)))

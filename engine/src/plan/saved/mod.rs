@@ -86,6 +86,9 @@ struct Texts {
     config: BTreeMap<String, String>,
     /// The files that functions read, in Base64.
     files: BTreeMap<String, String>,
+    /// The results of `filesha256`.
+    #[serde(default)]
+    digests: BTreeMap<String, String>,
 }
 
 /// Identifies the state that a plan was created from.
@@ -151,13 +154,12 @@ fn split_by_secrecy(inputs: &Inputs, files: &FileSnapshot, secrets: &[Value]) ->
     let sources = sources.map(|source| (source.name.to_string(), source.text.to_string()));
     let (hidden, config) =
         sources.partition(|(_, text)| secrets.iter().any(|secret| occurs_in(secret, text)));
-    let contents = files.contents.iter();
+    let (contents, digests) = (files.contents.iter(), files.digests.clone());
     let files = contents.map(|(path, bytes)| (path.clone(), STANDARD.encode(bytes))).collect();
-    let (files, hidden_files) = match secrets.is_empty() && !mentions_secrets(inputs) {
-        true => (files, BTreeMap::new()),
-        false => (BTreeMap::new(), files),
-    };
-    (Texts { config, files }, Texts { config: hidden, files: hidden_files })
+    match secrets.is_empty() && !mentions_secrets(inputs) {
+        true => (Texts { config, files, digests }, Texts { config: hidden, ..Texts::default() }),
+        false => (Texts { config, ..Texts::default() }, Texts { config: hidden, files, digests }),
+    }
 }
 
 /// Returns true if any part of `value` occurs in `text`.
@@ -182,8 +184,8 @@ fn mentions_secrets(inputs: &Inputs) -> bool {
 impl Sealed {
     /// Returns the plaintext to seal, or `None` if there are no secrets.
     fn text(&self) -> serde_json::Result<Option<Zeroizing<Vec<u8>>>> {
-        let Sealed { secrets, texts: Texts { config, files } } = self;
-        if secrets.is_empty() && config.is_empty() && files.is_empty() {
+        let Sealed { secrets, texts: Texts { config, files, digests } } = self;
+        if secrets.is_empty() && config.is_empty() && files.is_empty() && digests.is_empty() {
             return Ok(None);
         }
         with_plaintext_secrets(|| serde_json::to_vec(self)).map(|text| Some(Zeroizing::new(text)))
@@ -265,10 +267,11 @@ impl Saved {
         };
         let contents = texts.files.iter().chain(&sealed.texts.files).map(file);
         let contents = contents.collect::<Option<_>>().ok_or(PlanFileError::Malformed("files"))?;
+        let digests = texts.digests.clone().into_iter().chain(sealed.texts.digests).collect();
         let config = texts.config.iter().chain(&sealed.texts.config);
         Ok(SavedInputs {
             config: config.map(|(path, text)| (path, text.as_str())).collect(),
-            files: FileSnapshot { contents, listings: listings.clone() },
+            files: FileSnapshot { contents, digests, listings: listings.clone() },
             variables,
             observed,
             options: part(&plan["options"], "options")?,

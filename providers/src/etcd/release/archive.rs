@@ -1,7 +1,7 @@
 //! Reads the binaries from a release archive. No path in the archive is used to write a file.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::path::{Component, Path};
 
 use flate2::read::GzDecoder;
@@ -9,12 +9,16 @@ use flate2::read::GzDecoder;
 use super::Release;
 use super::download::MAX_SIZE;
 
-/// Returns the contents of the release's binaries by name.
-pub(super) fn binaries(release: &Release, bytes: &[u8]) -> io::Result<BTreeMap<String, Vec<u8>>> {
+/// Streams the name and content of each binary to `consume`, and returns the results by name.
+pub(super) fn binaries<T>(
+    release: &Release,
+    bytes: &[u8],
+    consume: impl Fn(&str, &mut dyn Read) -> io::Result<T>,
+) -> io::Result<BTreeMap<String, T>> {
     let mut archive = tar::Archive::new(GzDecoder::new(bytes).take(MAX_SIZE));
     let mut found = BTreeMap::new();
     for entry in archive.entries()? {
-        let mut entry = entry?;
+        let entry = entry?;
         let path = entry.path()?.into_owned();
         if path.has_root() || path.components().any(|part| part == Component::ParentDir) {
             return Err(io::Error::other(format!("its entry {path:?} leaves the archive")));
@@ -23,11 +27,12 @@ pub(super) fn binaries(release: &Release, bytes: &[u8]) -> io::Result<BTreeMap<S
         if let Some(name) = release.binaries().iter().find(is_at)
             && entry.header().entry_type().is_file()
         {
-            let mut content = Vec::new();
-            if entry.read_to_end(&mut content)? as u64 != entry.size() {
+            let size = entry.size();
+            let mut content = entry.take(size);
+            found.insert(name.to_string(), consume(name, &mut content)?);
+            if content.limit() > 0 {
                 return Err(io::Error::other(format!("its entry {path:?} is truncated")));
             }
-            found.insert(name.to_string(), content);
         }
     }
     match release.binaries().iter().find(|name| !found.contains_key(**name)) {

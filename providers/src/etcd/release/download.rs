@@ -26,8 +26,14 @@ pub(super) fn get(location: &str, progress: Progress<'_>) -> Result<Vec<u8>, Str
 
 /// Reads a local file, up to the maximum size.
 pub(super) fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_SIZE).read_to_end(&mut bytes).map(|_| bytes)
+    let file = File::open(path)?;
+    let mut bytes = buffer_for(file.metadata()?.len());
+    file.take(MAX_SIZE).read_to_end(&mut bytes).map(|_| bytes)
+}
+
+/// Allocates a buffer at once, because growing it would take up to three times the memory.
+fn buffer_for(size: u64) -> Vec<u8> {
+    Vec::with_capacity(size.min(MAX_SIZE) as usize)
 }
 
 /// Downloads a URL. The client follows redirects and honors the proxy variables.
@@ -44,7 +50,8 @@ async fn http_get(url: &str, progress: Progress<'_>) -> Result<Vec<u8>, String> 
     if !response.status().is_success() {
         return Err(format!("the server responded with {}", response.status()));
     }
-    let (total, mut bytes) = (response.content_length(), Vec::new());
+    let total = response.content_length();
+    let mut bytes = buffer_for(total.unwrap_or(0));
     let broken = |size, error| format!("the transfer broke off after {size} bytes: {error}");
     while let Some(chunk) = response.chunk().await.map_err(|e| broken(bytes.len(), reason(e)))? {
         bytes.extend_from_slice(&chunk);

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
-use std::io::{self, Write as _};
+use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::digest::sha256_hex;
+use quorate_engine::digest::{sha256_hex, sha256_of};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Change, Plan, PlannedObject};
 
@@ -30,6 +30,8 @@ pub enum DownloadEvent<'e> {
     Locked(&'e str),
 }
 
+/// The checksums of the binaries of a release, by name.
+type BinarySums = BTreeMap<String, String>;
 type Permit = Box<dyn Fn(&str) -> Result<(), Diagnostic> + Send + Sync>;
 type Report = Box<dyn Fn(DownloadEvent<'_>) + Send + Sync>;
 
@@ -43,7 +45,7 @@ pub struct ReleaseStore {
     /// also serializes changes of the lock file.
     failed: Mutex<BTreeMap<String, Diagnostic>>,
     /// The checksums of the binaries that this run has extracted, by release and binary.
-    extracted: Mutex<BTreeMap<String, BTreeMap<String, String>>>,
+    extracted: Mutex<BTreeMap<String, BinarySums>>,
     /// True if a release may be read during apply, after which nothing else would extract it.
     has_deferred_reads: AtomicBool,
 }
@@ -127,7 +129,8 @@ impl ReleaseStore {
         let binaries =
             self.extract(release, lock.0.get(&release.archive()).ok_or_else(unlisted)?)?;
         lock.add(binaries.into_iter().map(|(binary, sum)| (format!("{name}/{binary}"), sum)));
-        write(Path::new(".").join(LOCK_FILE), lock.lock_text().as_bytes(), 0o644)?;
+        let path = Path::new(".").join(LOCK_FILE);
+        write(&path, lock.lock_text().as_bytes(), 0o644).map_err(|error| unsaved(&path, &error))?;
         (self.report)(DownloadEvent::Locked(&name));
         lock.of(release).ok_or_else(unlisted)
     }
@@ -147,7 +150,7 @@ impl ReleaseStore {
     }
 
     /// Extracts the archive with this checksum, and returns the checksums of its binaries.
-    fn extract(&self, release: &Release, sum: &str) -> Result<Vec<(String, String)>, Diagnostic> {
+    fn extract(&self, release: &Release, sum: &str) -> Result<BinarySums, Diagnostic> {
         let location = release.location(&release.archive());
         let cached = self.cache.as_ref().map(|cache| cache.join(release.archive()));
         let bytes = match cached.as_ref().and_then(|path| read_verified(path, sum)) {
@@ -158,22 +161,21 @@ impl ReleaseStore {
             }
         };
         verify(&location, &sha256_hex(&bytes), sum)?;
-        let binaries = archive::binaries(release, &bytes);
-        let binaries = binaries.map_err(|error| invalid(&location, &error.to_string()))?;
+        // This first pass validates the whole archive before any file is written.
+        let sums = archive::binaries(release, &bytes, |_, content| sha256_of(content));
+        let sums = sums.map_err(|error| invalid(&location, &error.to_string()))?;
         // Without a writable cache, the next working directory downloads the archive again.
-        let _ = cached.map(|path| write(path, &bytes, 0o644));
+        let _ = cached.map(|path| write(&path, &bytes[..], 0o644));
         let directory = PathBuf::from(release.directory());
         // A checkout could contain a link to any directory of this machine.
         if let Some(link) = directory.ancestors().find(|path| path.is_symlink()) {
             let detail = format!("{} is a symbolic link. No host was changed.", link.display());
             return Err(Diagnostic::error("Cannot extract etcd", detail).help("Remove the link."));
         }
-        let save = |(name, content): (String, Vec<u8>)| {
-            write(directory.join(&name), &content, 0o755).map(|()| (name, sha256_hex(&content)))
-        };
-        let sums: Vec<_> = binaries.into_iter().map(save).collect::<Result<_, _>>()?;
+        archive::binaries(release, &bytes, |name, new| write(&directory.join(name), new, 0o755))
+            .map_err(|error| unsaved(&directory, &error))?;
         let mut extracted = self.extracted.lock().unwrap_or_else(PoisonError::into_inner);
-        extracted.insert(release.name(), sums.iter().cloned().collect());
+        extracted.insert(release.name(), sums.clone());
         Ok(sums)
     }
 
@@ -226,17 +228,17 @@ fn invalid(location: &str, reason: &str) -> Diagnostic {
 }
 
 /// Replaces a file atomically, and creates its directory if necessary.
-fn write(path: PathBuf, bytes: &[u8], mode: u32) -> Result<(), Diagnostic> {
-    let replace = |dir: &Path| {
-        fs::create_dir_all(dir)?;
-        let mut file = tempfile::NamedTempFile::new_in(dir)?;
-        file.write_all(bytes)?;
-        file.as_file().set_permissions(Permissions::from_mode(mode))?;
-        file.as_file().sync_all()?;
-        file.persist(&path).map(drop).map_err(io::Error::from)
-    };
-    path.parent().map_or(Ok(()), replace).map_err(|error| {
-        let detail = format!("Writing {} failed: {error}. No host was changed.", path.display());
-        Diagnostic::external("Cannot save the etcd release", detail)
-    })
+fn write(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()> {
+    let dir = path.parent().unwrap_or(path);
+    fs::create_dir_all(dir)?;
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    io::copy(&mut content, &mut file)?;
+    file.as_file().set_permissions(Permissions::from_mode(mode))?;
+    file.as_file().sync_all()?;
+    file.persist(path).map(drop).map_err(io::Error::from)
+}
+
+fn unsaved(path: &Path, error: &io::Error) -> Diagnostic {
+    let detail = format!("Writing {} failed: {error}. No host was changed.", path.display());
+    Diagnostic::external("Cannot save the etcd release", detail)
 }

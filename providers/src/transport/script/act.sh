@@ -122,7 +122,7 @@ stage() {
 }
 is_same() {
     e=$(sha256sum <"$1")
-    [ "${e%% *}" = "$2" ] || fail x 'The file changed after it was read for the plan.'
+    [ "${e%% *}" = "$2" ] || fail x 'The local file changed after its checksum was verified.'
 }
 # Succeeds if a file contains only comments and blank lines.
 unset_in() { [ -z "$(sed '/^[[:space:]]*$/d; /^[[:space:]]*#/d' "$1")" ]; }

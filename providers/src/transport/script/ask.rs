@@ -77,11 +77,12 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
         commands.push(format!("{begin}{patterns}}}\nprocesses"));
     }
     if queries.contains(&Query::Facts) {
-        commands.push(format!("{FACTS}K={}\nfacts", scripts.versions.words(&scripts.name)));
+        commands.push(format!("{FACTS}facts"));
     }
     // Read logs last, so that they cover a unit that has just exited.
     commands.extend(logs);
-    let script = format!("{HEAD}{PATHS}{LIBRARY}{}\nprintf '@end\\n'\n", commands.join("\n"));
+    let (cached, commands) = (scripts.binaries.words(&scripts.name), commands.join("\n"));
+    let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
     Request::new(&script, &[], Duration::from_secs(60))
 }
 
@@ -119,11 +120,12 @@ pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<An
         let detail = format!("{host}: {why}.\n{}", error::last_lines(&answer.stderr));
         return Err(error::world("Connection lost", detail.trim_end(), "Nothing was changed."));
     }
-    let found = ScriptOutput::read(&lines, &scripts.root);
+    let mut found = ScriptOutput::read(&lines, &scripts.root);
+    found.resolve_digests(scripts);
     let reply = |(index, query)| match query {
         &Query::Facts => match facts::timed_out_command(&found.facts) {
             Some(command) => Err(error::command_timed_out(host, command)),
-            None => Ok(Reply::Value(facts::value(&found.facts, host, &scripts.versions))),
+            None => Ok(Reply::Value(facts::value(&found.facts, host, &scripts.binaries))),
         },
         query => found.reply(host, index, query),
     };
@@ -135,7 +137,9 @@ pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<An
 struct ScriptOutput<'a> {
     /// The mode, owner and group of each path.
     stats: BTreeMap<&'a str, (u32, Account, Account)>,
-    digests: BTreeMap<&'a str, &'a str>,
+    digests: BTreeMap<&'a str, String>,
+    /// The identity of each binary whose digest is cached, or may be, by its path with the root.
+    identities: BTreeMap<&'a str, &'a str>,
     contents: BTreeMap<&'a str, &'a str>,
     entries: BTreeMap<&'a str, u64>,
     /// Why a path could not be read: `a` for absent, `p` for permission denied.
@@ -206,6 +210,16 @@ impl<'a> ScriptOutput<'a> {
         found
     }
 
+    /// Caches the digests of the binaries that the script hashed, and fills in those of the others.
+    fn resolve_digests(&mut self, Scripts { name, root, binaries }: &Scripts) {
+        for (binary, identity) in &self.identities {
+            let digest =
+                self.digests.entry(binary.strip_prefix(root).unwrap_or(binary)).or_default();
+            *digest = binaries.resolve(name, binary, identity, digest);
+        }
+        self.digests.retain(|_, digest| !digest.is_empty());
+    }
+
     fn unit(&mut self, lines: &mut Vec<&'a str>) {
         let unit: BTreeMap<_, _> = lines.drain(..).filter_map(|l| l.split_once('=')).collect();
         if let Some(id) = unit.get("Id") {
@@ -227,7 +241,7 @@ impl<'a> ScriptOutput<'a> {
                 self.stats.insert(path.strip_prefix(root)?, (mode, account(owner), account(group)));
             }
             ("@sha", digest) if digest.len() == 64 => {
-                self.digests.insert(inside(rest.strip_prefix(' ')?), digest);
+                self.digests.insert(inside(rest.strip_prefix(' ')?), digest.to_owned());
             }
             (_, "u") => self.users.push(rest.parse().ok()?),
             (_, "a" | "p") => drop(self.unread.insert(inside(rest), kind)),
@@ -235,6 +249,7 @@ impl<'a> ScriptOutput<'a> {
                 let (first, second) = rest.split_once(' ')?;
                 match kind {
                     "c" => drop(self.contents.insert(inside(second), first)),
+                    "i" => drop(self.identities.insert(second, first)),
                     "n" => drop(self.entries.insert(inside(second), first.parse().unwrap_or(0))),
                     "q" => self.processes.push((first.parse().ok()?, second.parse().ok()?)),
                     "f" => drop(self.free.insert(first.parse().ok()?, second.parse().ok()?)),
@@ -329,7 +344,7 @@ impl<'a> ScriptOutput<'a> {
         };
         let content = self.contents.get(path).and_then(|content| decode(content));
         // The file may have changed between hashing and reading, so hash the content if present.
-        let sha256 = content.as_deref().map_or_else(|| (*digest).to_owned(), sha256_hex);
+        let sha256 = content.as_deref().map_or_else(|| digest.clone(), sha256_hex);
         let wanted = want.wants(&sha256);
         if wanted && content.is_none() {
             return Err(self.read_error(host, path, "file"));

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::value::{Type, Value};
 
 use super::decode;
-use crate::transport::versions::Versions;
+use crate::transport::binary_cache::BinaryCache;
 
 /// containerd's configuration file. Its content is used only if containerd does not report its own.
 const CONTAINERD: &str = "/etc/containerd/config.toml";
@@ -18,7 +18,7 @@ pub fn timed_out_command<'a>(lines: &[&'a str]) -> Option<&'a str> {
 }
 
 /// The facts as one object.
-pub fn value(lines: &[&str], host: &str, versions: &Versions) -> Value {
+pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
     let files = lines.first().and_then(|line| decode(line)).unwrap_or_default();
     let mut files = files_of(&String::from_utf8_lossy(&files));
     let dump = lines.iter().find_map(|line| decode(line.strip_prefix("containerd ")?));
@@ -33,7 +33,7 @@ pub fn value(lines: &[&str], host: &str, versions: &Versions) -> Value {
     let version_of = |program: &str| {
         let line = first(program);
         let (identity, printed) = line.split_once(' ').unwrap_or((&line, ""));
-        versions.resolve(host, program, identity, version(printed))
+        binaries.resolve(host, program, identity, version(printed))
     };
     let sockets = decode(&first("listeners")).unwrap_or_default();
     let sockets = String::from_utf8_lossy(&sockets);
