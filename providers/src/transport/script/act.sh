@@ -279,10 +279,12 @@ pull_image() {
     esac
     fail x "The image is not on the host and could not be fetched: $e"
 }
+# `systemctl enable` reloads systemd even if it changes nothing, so it is skipped in that case.
 unit() {
-    case $2,$(systemctl show -p LoadState -p ActiveState -- "$3" 2>/dev/null | sort) in
-    disable,*LoadState=not-found) return 0 ;;
-    stop,ActiveState=inactive*LoadState=not-found) return 0 ;;
+    case $2,$(systemctl show -p LoadState -p ActiveState -p UnitFileState -- "$3" 2>/dev/null | sort) in
+    disable,*LoadState=not-found*) return 0 ;;
+    stop,ActiveState=inactive*LoadState=not-found*) return 0 ;;
+    enable,*UnitFileState=enabled) [ ! -e "/etc/systemd/system/multi-user.target.wants/$3" ] || return 0 ;;
     esac
     run "$1" systemctl "$2" -- "$3"
 }
