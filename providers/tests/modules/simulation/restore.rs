@@ -25,6 +25,7 @@ use crate::text;
 #[derive(Default)]
 struct Session {
     diagnostics: Diagnostics,
+    is_approved: bool,
     replaces_data: bool,
     is_resumed: bool,
     is_abandoned: bool,
@@ -80,6 +81,7 @@ impl Operator for Scripted<'_> {
         if let Some(event) = self.run.bench.before_apply.lock().unwrap().take() {
             event();
         }
+        self.session.is_approved = true;
         self.approved.notify_one();
         Ok(())
     }
@@ -181,7 +183,8 @@ impl Run {
             status = run_command(operator, given) => status,
             () = async { approved.notified().await; tokio::time::sleep(time_limit).await } => ApplyStatus::Partial,
         };
-        let has_changed = self.steps() != before.steps;
+        // Before the approval, the only steps remove the copy of a survivor's data.
+        let has_changed = session.is_approved && self.steps() != before.steps;
         let status = match status {
             ApplyStatus::Refused if has_changed => ApplyStatus::Partial,
             status => status,
