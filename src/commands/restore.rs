@@ -10,6 +10,7 @@ use clap::{Args as ClapArgs, ValueHint};
 use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::Target;
+use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::{LockedState, State};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, LocalFile};
@@ -35,6 +36,7 @@ use crate::exit::Exit;
 use crate::interrupt::runtime;
 use crate::session::Session;
 use crate::text::{shell_word, stamp};
+use crate::trust;
 use crate::ui::{JOIN, KEEP_CLUSTER, Question, RESTORE};
 use crate::view::progress::Command;
 
@@ -203,10 +205,21 @@ impl Operator for Terminal<'_> {
         self.work.reporter.during(jobs, work).await
     }
 
-    async fn reopen(&mut self, file: &LocalFile, host: Option<&Host>) -> Result<Snapshot, Stop> {
-        let hosts = &self.work.session.hosts;
-        let found = match host {
-            Some(host) => remote::inspect(hosts, host, &file.path.to_string_lossy()).await,
+    async fn reopen(
+        &mut self,
+        file: &LocalFile,
+        member: Option<&KnownMember>,
+        state: &LockedState,
+    ) -> Result<Snapshot, Stop> {
+        let Session { hosts, inputs, .. } = self.work.session;
+        let found = match member {
+            Some(KnownMember { host, object, .. }) => {
+                // Only the state names this host, and its data replaces that of the cluster.
+                let sources = std::slice::from_ref(object);
+                trust::check_state(self.context, state.state(), sources)?;
+                trust::check_destinations(self.context, Some(inputs.clone()), sources, None)?;
+                remote::inspect(hosts, host, &file.path.to_string_lossy()).await
+            }
             None => Snapshot::read(&file.path).ok(),
         };
         let found = found.filter(|found| found.sha256 == file.sha256);
@@ -228,14 +241,14 @@ impl Operator for Terminal<'_> {
 
     async fn recover(
         &mut self,
-        preferred: Option<&str>,
+        unfinished: Option<&RestoreRecord>,
         members: &ObservedCluster,
         locked: &mut LockedState,
     ) -> Result<Snapshot, Stop> {
         let Work { session, interrupts, .. } = *self.work;
         let (hosts, now) = (&*session.hosts, session.inputs.now);
         let maintenance = &mut Maintenance { hosts, interrupts, locked, now };
-        rescue::copy_latest(self, maintenance, members, preferred).await
+        rescue::copy_latest(self, maintenance, members, unfinished).await
     }
 }
 

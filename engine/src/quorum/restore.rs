@@ -78,6 +78,9 @@ pub struct RestoreRecord {
     /// data. The old cluster then cannot resume, even before this restore has changed a member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_unfinished: bool,
+    /// True if the restored cluster was seen with quorum before the restore finished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_served: bool,
     /// The addresses of the hosts that the restore left out and that have not rejoined. They still
     /// have the files and data of the previous cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]

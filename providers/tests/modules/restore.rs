@@ -54,6 +54,7 @@ fn record(bench: &Bench, initial_members: usize, is_over: bool) -> RestoreRecord
         since,
         is_over,
         follows_unfinished: false,
+        has_served: false,
         excluded: [].into(),
         previous: None,
     };

@@ -44,8 +44,8 @@ impl Terminal<'_> {
         }
         if let Some(host) = &snapshot.host {
             page.prose(&format!(
-                "The member on {host} is restored in place and serves alone. The others then join \
-                 it as learners, one at a time."
+                "The member on {host} is restored in place, as a single-member cluster. The other \
+                 members then join it as learners, one at a time."
             ))?;
         } else if !snapshot.has_checksum && !source.is_rescued {
             page.prose(
@@ -134,14 +134,15 @@ impl Terminal<'_> {
             self.cluster.name
         ))?;
         page.gap()?;
-        Ok(page.prose(&match servers.is_empty() {
+        page.prose(&match servers.is_empty() {
             true => "The unfinished restore will be aborted.".to_owned(),
             false => format!(
                 "The unfinished restore will be aborted, and the API servers that it stopped will \
                  be started again: {}.",
                 names(servers.iter().map(|server| &server.host))
             ),
-        })?)
+        })?;
+        Ok(page.prose("Afterwards, run `quorate apply` to start any member that it stopped.")?)
     }
 
     /// Prints the plan's totals, or the whole plan with `-verbose`.

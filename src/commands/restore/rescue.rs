@@ -2,6 +2,7 @@
 
 use quorate_engine::apply::Halt;
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::restore::force_new_cluster::{Survivor, SurvivorStatus};
@@ -18,7 +19,7 @@ pub async fn copy_latest(
     run: &mut Terminal<'_>,
     maintenance: &mut Maintenance<'_>,
     before: &ObservedCluster,
-    preferred: Option<&str>,
+    unfinished: Option<&RestoreRecord>,
 ) -> Result<Snapshot, Stop> {
     let state = maintenance.locked.state();
     crate::trust::check_state(run.context, state, &crate::commands::status::members(state))?;
@@ -39,7 +40,8 @@ pub async fn copy_latest(
     run.is_approved(&READ_COPIES)?;
     let hosts: Vec<Host> = survivors.iter().map(|survivor| survivor.host.clone()).collect();
     maintenance.begin(&hosts).await?;
-    let latest = latest(run, maintenance, &survivors, preferred).await;
+    let latest =
+        latest(run, maintenance, &survivors, unfinished.map(|record| (record, before))).await;
     for survivor in survivors {
         let is_kept = latest.as_ref().is_ok_and(|latest| latest.host == survivor.host);
         let steps = [survivor.stop(), if is_kept { Vec::new() } else { survivor.remove() }];
@@ -96,7 +98,7 @@ async fn latest<'s>(
     run: &mut Terminal<'_>,
     maintenance: &mut Maintenance<'_>,
     survivors: &[&'s Survivor],
-    preferred: Option<&str>,
+    unfinished: Option<(&RestoreRecord, &ObservedCluster)>,
 ) -> Result<&'s Survivor, Stop> {
     let (hosts, interrupts) = (maintenance.hosts, run.work.interrupts);
     let mut all: Vec<(SurvivorStatus, &Survivor)> = Vec::new();
@@ -121,15 +123,31 @@ async fn latest<'s>(
         run.context.ui.line(format_args!("  {name} is at revision {revision}"))?;
         all.push((known, survivor));
     }
-    let is_preferred = |status: &SurvivorStatus| Some(&*status.cluster) == preferred;
-    if all.iter().any(|(status, _)| is_preferred(status)) {
-        all.retain(|(status, _)| is_preferred(status));
+    if let Some((record, before)) = unfinished {
+        let is_restored = |(status, _): &(SurvivorStatus, _)| *status.cluster == *record.service;
+        if all.iter().any(is_restored) || !before.done(record).is_empty() {
+            all.retain(is_restored);
+        } else {
+            run.context.diagnostics.push(predates(record));
+        }
     }
     let (best, latest) = all.iter().max_by_key(|(status, _)| status.revision).ok_or_else(unread)?;
     match all.iter().find(|(status, _)| status.cluster != best.cluster) {
         Some((_, other)) => Err(different_clusters(latest, other).into()),
         None => Ok(latest),
     }
+}
+
+/// Warns that no survivor has the data of an unfinished restore.
+fn predates(record: &RestoreRecord) -> Diagnostic {
+    let detail = format!(
+        "The restore that started at {} did not finish, and no reachable member has its data. \
+         Continuing undoes that restore, and loses any writes made since.",
+        record.since
+    );
+    let help = "Bring the restored member's host back, or power it off and restore the snapshot \
+                again: quorate restore FILE";
+    Diagnostic::warning("The surviving data predates the last restore", detail).help(help)
 }
 
 fn left_behind(survivor: &Survivor) -> Diagnostic {

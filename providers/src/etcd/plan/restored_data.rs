@@ -22,6 +22,12 @@ use crate::host::steps;
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The directory for uploads. Only root can create or change it.
 pub(crate) const STAGING_DIR: &str = "/var/lib/quorate-restore";
+/// Checks that file `$1` has SHA-256 `$0` and ends with its own checksum. Root must do this before
+/// the etcd user gets the copy, because the original may have been a link to any file.
+const VERIFY: &str = concat!(
+    r#"echo "$0  $1" | sha256sum -c && sum=$(tail -c 32 "$1" | od -vAn -tx1 | tr -dc 0-9a-f) && "#,
+    r#"{ head -c -32 "$1" | sha256sum | grep -q "^$sum " || ! echo "The checksum is wrong."; }"#,
+);
 
 /// Returns true if a planned member is restored from the snapshot. The others join as learners.
 pub(crate) fn gets_snapshot(object: &Value, restore: &Restore) -> bool {
@@ -99,10 +105,9 @@ impl<'a> RestoredData<'a> {
         match &self.restore.source_host {
             None => vec![self.write(&staged, 0o600, Content::File(file.clone()))],
             Some(_) if self.restore.is_from_survivor() => Vec::new(),
-            // Another user may have replaced the original with a link to a file of root.
             Some(_) => vec![
                 run(&["install", "-DTm600", "--", &file.path.to_string_lossy(), &staged]),
-                run(&["sh", "-c", r#"echo "$0  $1" | sha256sum -c"#, &file.sha256, &staged]),
+                run(&["sh", "-c", VERIFY, &file.sha256, &staged]),
             ],
         }
     }

@@ -131,6 +131,7 @@ mod tests {
             since: String::new(),
             is_over,
             follows_unfinished: false,
+            has_served: false,
             excluded: Default::default(),
             previous: None,
         }
@@ -144,7 +145,7 @@ mod tests {
             host: Host { name: "h".into(), connection: "{}".into() },
             has_data: true,
             endpoint_status: Some(status).filter(|_| !cluster.is_empty()),
-            has_restore_dir: true,
+            has_data_dir: true,
             denial: None,
             list: None,
             marker: Some(marker.into()).filter(|_| !marker.is_empty()),
@@ -163,7 +164,7 @@ mod tests {
         let mut in_place = record(false);
         in_place.restore.source_host = Some("h".into());
         let (in_place, wiped) =
-            (Some(in_place), ObservedMember { has_restore_dir: false, ..down.clone() });
+            (Some(in_place), ObservedMember { has_data_dir: false, ..down.clone() });
         let rows = [
             // A member that was restored alone may have accepted writes.
             (&in_place, None, vec![&given, &down], RestoreAction::FromSurvivors),

@@ -113,11 +113,13 @@ impl KnownMember {
     }
 
     async fn ask(&self, look: &dyn Look) -> Result<ObservedMember, WorldError> {
-        let RestorePaths { token, directory, .. } = RestorePaths::of(&self.data_dir);
         let files = [
-            Query::File { path: token, content: WantContent::Always },
+            Query::File {
+                path: RestorePaths::of(&self.data_dir).token,
+                content: WantContent::Always,
+            },
             Query::Directory { path: format!("{}/member", self.data_dir) },
-            Query::Directory { path: directory },
+            Query::Directory { path: self.data_dir.clone() },
         ];
         let calls = [Call::Status, Call::Health, Call::LocalMembers].map(|call| self.query(call));
         let replies = look.ask(&self.host, [files, calls].concat()).await?;
@@ -130,7 +132,7 @@ impl KnownMember {
             host: self.host.clone(),
             marker: marker.map(|marker| Text::from(&*marker)),
             has_data: matches!(replies.get(1), Some(Reply::Directory { .. })),
-            has_restore_dir: matches!(replies.get(2), Some(Reply::Directory { .. })),
+            has_data_dir: matches!(replies.get(2), Some(Reply::Directory { .. })),
             endpoint_status: EndpointStatus::of(replies.get(3), replies.get(4)),
             list: api::members(replies.get(5)).ok(),
             denial: api::Denial::finding(replies.get(3)),
@@ -167,8 +169,8 @@ pub struct ObservedMember {
     pub has_data: bool,
     /// The status that the member reports, or `None` if it is unreachable.
     pub endpoint_status: Option<EndpointStatus>,
-    /// True if the host has the files of a restore that has not finished.
-    has_restore_dir: bool,
+    /// True if the data directory exists, with or without member data.
+    has_data_dir: bool,
     /// The finding if the member denies access to its status.
     denial: Option<Diagnostic>,
     /// The member list, if the member reports it.
@@ -271,10 +273,10 @@ impl ObservedCluster {
     }
 
     /// Returns true if the snapshot of an unfinished restore is still the data to continue with. A
-    /// member that is restored alone accepts writes as soon as it starts.
+    /// member that is restored in place accepts writes as soon as it starts.
     fn can_repeat(&self, record: &RestoreRecord) -> bool {
         let Some(source) = &record.restore.source_host else { return true };
-        self.members.iter().any(|member| member.host.name == *source && member.has_restore_dir)
+        self.members.iter().any(|member| member.host.name == *source && member.has_data_dir)
             && !self.members.iter().any(|member| member.is_restored_by(record))
     }
 

@@ -19,6 +19,8 @@ pub struct RestoreSource {
     pub earlier: Option<RestoreRecord>,
     /// True if the snapshot was recovered from a surviving member.
     pub is_rescued: bool,
+    /// The host on which that recovery left a copy of the data.
+    pub(super) copy: Option<Host>,
 }
 
 /// A change that awaits approval.
@@ -53,11 +55,12 @@ pub trait Operator {
     /// Awaits `work`, which consists of `jobs` changes, and reports its progress.
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T;
 
-    /// Reads the snapshot of an interrupted restore, which is on `host` or else local.
+    /// Reads the snapshot of an interrupted restore, which is on a member's host or else local.
     async fn reopen(
         &mut self,
         file: &LocalFile,
-        host: Option<&Host>,
+        member: Option<&KnownMember>,
+        state: &LockedState,
     ) -> Result<Snapshot, Self::Error>;
 
     /// Copies a snapshot from a host whose member cannot be restored in place.
@@ -68,10 +71,10 @@ pub trait Operator {
     async fn back_up(&mut self, member: &KnownMember) -> Result<(), Self::Error>;
 
     /// Leaves a copy of the most recent surviving database on its host, without changing any
-    /// member. Survivors of the `preferred` cluster, if there are any, rule out the others.
+    /// member. Survivors of an `unfinished` restore rule out those of other clusters.
     async fn recover(
         &mut self,
-        preferred: Option<&str>,
+        unfinished: Option<&RestoreRecord>,
         members: &ObservedCluster,
         state: &mut LockedState,
     ) -> Result<Snapshot, Self::Error>;

@@ -7,7 +7,7 @@ use quorate_engine::observe::join_all;
 use quorate_engine::plan::Plan;
 use quorate_engine::quorum::Restore;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Reply, WorldError};
+use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
 use super::{Cluster, KnownMember, ObservedCluster};
 use crate::etcd::api::{self, Call, is_certificate_error};
@@ -112,7 +112,7 @@ pub(super) fn check_tool_versions(
 /// Explains a failure in the first phase, which `is_tool` if the test of the restore tool failed.
 pub(super) fn not_prepared(error: WorldError, is_tool: bool) -> WorldError {
     let detail = format!("{}\nNo member or API server was stopped.", error.detail.trim_end());
-    let (summary, next) = match is_tool {
+    let (summary, next) = match is_tool && error.effect == FailureEffect::NotDone {
         true => ("Cannot run the restore tool", ETCDUTL_HELP),
         false => ("Cannot prepare the restore", "Fix the cause, and run the command again."),
     };

@@ -9,7 +9,7 @@ use quorate_engine::observe::join_all;
 use quorate_engine::plan::Plan;
 use quorate_engine::quorum::Restore;
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, WorldError};
+use quorate_engine::world::{FailureEffect, Host, Look, Op, Query, Reply, Step, WorldError};
 
 use super::{Operator, Restoring, preflight};
 use crate::etcd::plan::restored_data::{
@@ -113,8 +113,8 @@ impl Preparation {
         has_data_dir: bool,
     ) -> Result<(), Diagnostic> {
         let is_upload = restore.source_host.is_none();
-        // Quorate has checked the local file against its checksum, and the upload against the file.
-        let is_verified = is_upload && !transfer.is_empty();
+        // A transfer verifies the file. One from an earlier run may have changed since.
+        let is_verified = !transfer.is_empty();
         self.checks.extend((!transfer.is_empty()).then(|| remove_staging_dir(&data.host)));
         self.uploads.extend(is_upload.then(|| data.host.clone()));
         self.work.extend(transfer);
@@ -159,9 +159,13 @@ impl<O: Operator> Restoring<'_, O> {
             failed = self.on_hosts(steps.work.clone(), Stop::Finish).await?;
         }
         failed.extend(self.on_hosts(steps.release.clone(), Stop::Finish).await?);
-        // The cause may be a full disk or a damaged upload.
+        // Keep no upload that never started, or that may be damaged or have filled the disk.
         let is_broken = |host: &Host| {
-            is_tool || failed.iter().any(|(of, halt)| of == host && matches!(halt, Halt::World(_)))
+            let is_refused = |halt: &Halt| matches!(halt, Halt::World(error) if error.effect == FailureEffect::NotDone);
+            match is_tool {
+                true => steps.checks.contains(&remove_staging_dir(host)),
+                false => failed.iter().any(|(of, halt)| of == host && is_refused(halt)),
+            }
         };
         steps.uploads.retain(|host| !is_broken(host));
         let unused = hosts.iter().filter(|host| !steps.uploads.contains(host));
@@ -173,7 +177,9 @@ impl<O: Operator> Restoring<'_, O> {
     /// still be busy, so their files stay.
     pub(super) async fn discard(&mut self, steps: Preparation) -> Result<(), O::Error> {
         let is_left = !self.on_hosts(steps.discard, Stop::Finish).await?.is_empty();
-        if is_left || !steps.uploads.is_empty() {
+        // An unfinished restore needs its files, and removes them when it ends.
+        let is_unfinished = self.recorded().is_some_and(|record| !record.is_over);
+        if !is_unfinished && (is_left || !steps.uploads.is_empty()) {
             self.diagnostics.push(preflight::files_kept(&steps.uploads, is_left));
         }
         Ok(self.clear_journal()?)

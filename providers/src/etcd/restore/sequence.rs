@@ -63,10 +63,10 @@ impl<O: Operator> Restoring<'_, O> {
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
         let found = self.survey().await;
         preflight::check_access(&found.members)?;
-        let is_stopped = found.api_servers.iter().any(|server| server.is_stopped);
+        self.stopped = found.api_servers.iter().filter(|s| s.is_stopped).cloned().collect();
         let outcome = match (found.action, self.recorded().cloned()) {
             (RestoreAction::Join, Some(record)) => self.join(&found, record).await?,
-            (RestoreAction::Nothing, _) if !is_stopped => {
+            (RestoreAction::Nothing, _) if self.stopped.is_empty() => {
                 return Err(preflight::recovery_refused(&found.members).into());
             }
             (RestoreAction::Nothing | RestoreAction::Abandon, _) => {
@@ -102,16 +102,14 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<Outcome, O::Error> {
         preflight::check_no_split(&*self.run.world, self.cluster, &found.members, None).await?;
         let mut source = self.source(found).await?;
-        let copy = source.snapshot.host.clone().filter(|_| source.is_rescued);
         let (plan, record) = match self.prepare_switch(&mut source, found, last).await {
             Ok(prepared) => prepared,
-            Err(error) => return self.remove_copy(copy).await.and(Err(error)),
+            Err(error) => return self.remove_copy(source.copy).await.and(Err(error)),
         };
         // This record keeps other plans from changing the members.
         self.record(Some(record.clone()))?;
-        let source = record.restore.source_host.as_deref();
-        let stop = source.map(|source| self.stop_joining_members(plan.plan(), source));
-        self.switch(plan, (&found.api_servers, stop.unwrap_or_default()), &record).await
+        let stop = self.stop_other_members(plan.plan(), &record.restore);
+        self.switch(plan, (&found.api_servers, stop), &record).await
     }
 
     /// Does everything that needs no downtime.
@@ -131,6 +129,7 @@ impl<O: Operator> Restoring<'_, O> {
             restore,
             since: rfc3339(self.run.inputs.now),
             is_over: false,
+            has_served: source.earlier.as_ref().is_some_and(|earlier| earlier.has_served),
             follows_unfinished: last.is_some_and(|r| !r.is_over && found.members.has_begun(r)),
             excluded: self.cluster.excluded(&found.members, last),
             previous: last.and_then(RestoreRecord::last_finished).map(Box::new),
@@ -173,7 +172,10 @@ impl<O: Operator> Restoring<'_, O> {
             let preparation = Preparation::of(&*self.run.world, plan, &members, &restore).await?;
             ready.retain(|host| !preparation.unready.contains(host));
             let resumes = |id: &str| self.cluster.resumes(id, &restore, plan, registry);
-            if source.earlier.take_if(|earlier| !resumes(&earlier.service)).is_some() {
+            if let Some(earlier) = source.earlier.take_if(|earlier| !resumes(&earlier.service)) {
+                if earlier.has_served && self.snapshot.is_none() && !restore.done.is_empty() {
+                    *source = self.recover(Some(&earlier), found).await?;
+                }
                 continue;
             }
             let has_voter = !self.cluster.initial_members(plan, registry, &restore).is_empty();
@@ -190,20 +192,33 @@ impl<O: Operator> Restoring<'_, O> {
     async fn source(&mut self, found: &Survey) -> Result<RestoreSource, O::Error> {
         let unfinished = self.recorded().filter(|record| !record.is_over).cloned();
         let earlier = unfinished.clone().filter(|_| found.action == RestoreAction::Resume);
-        let snapshot = match (self.snapshot.clone(), &earlier) {
-            (Some(given), _) => given,
+        let known = match (self.snapshot.clone(), &earlier) {
             (None, Some(RestoreRecord { restore, .. })) => {
-                let mut hosts = found.members.members.iter().map(|member| &member.host);
-                let host = hosts.find(|host| restore.source_host.as_ref() == Some(&host.name));
-                self.operator.reopen(&restore.snapshot, host).await?
+                let mut members = self.cluster.members.iter();
+                let on = members.find(|of| restore.source_host.as_ref() == Some(&of.host.name));
+                match self.operator.reopen(&restore.snapshot, on, self.state).await {
+                    // The survivor's data can be copied again.
+                    Err(_) if restore.is_from_survivor() => None,
+                    reopened => Some(reopened?),
+                }
             }
-            (None, None) => {
-                let preferred = unfinished.as_ref().map(|record| &*record.service);
-                self.operator.recover(preferred, &found.members, self.state).await?
-            }
+            (given, _) => given,
         };
-        let is_rescued = found.action == RestoreAction::FromSurvivors;
-        Ok(RestoreSource { snapshot, earlier, is_rescued })
+        match known {
+            Some(snapshot) => {
+                Ok(RestoreSource { snapshot, earlier, is_rescued: false, copy: None })
+            }
+            None => self.recover(unfinished.as_ref(), found).await,
+        }
+    }
+
+    async fn recover(
+        &mut self,
+        unfinished: Option<&RestoreRecord>,
+        found: &Survey,
+    ) -> Result<RestoreSource, O::Error> {
+        let snapshot = self.operator.recover(unfinished, &found.members, self.state).await?;
+        Ok(RestoreSource { copy: snapshot.host.clone(), snapshot, earlier: None, is_rescued: true })
     }
 
     /// Removes the copy of a survivor's data that the restore did not use.
@@ -274,7 +289,6 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Abandons a restore that changed no member, and starts the API servers that it stopped.
     async fn abandon(&mut self, found: &Survey) -> Result<(), O::Error> {
-        self.stopped = found.api_servers.iter().filter(|s| s.is_stopped).cloned().collect();
         self.operator.approve(&Proposal::Abandon { stopped: &self.stopped }, self.state)?;
         self.probe_again(found).await?;
         self.operator.begin_changes();

@@ -6,11 +6,12 @@ use std::time::Duration;
 use quorate_engine::apply::{Halt, HostSteps, Outcome, Revalidated, Run, Stop, apply};
 use quorate_engine::observe::join_all;
 use quorate_engine::plan::{Plan, PlannedObject};
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::{Restore, RestoreRecord};
 use quorate_engine::world::{Host, Op, Step};
 use tokio::sync::watch;
 
 use super::{KnownMember, Operator, Restoring, observe_members, wait_until_serving};
+use crate::attrs;
 use crate::etcd::runner;
 use crate::kubeadm::api_servers::ApiServer;
 
@@ -27,10 +28,13 @@ impl<O: Operator> Restoring<'_, O> {
         record: &RestoreRecord,
     ) -> Result<Outcome, O::Error> {
         self.stopped = servers.to_vec();
-        if let Err(error) = self.stop(stop).await {
+        if let Err(error) = self.stop_servers().await {
             self.try_abandon(record).await?;
             return Err(error);
         }
+        // A member that still serves may be about to exit, so a failure here abandons nothing.
+        let failed = self.on_hosts(stop, Stop::Finish).await?;
+        self.report(failed, |error| error)?;
         let changed: Vec<Host> = plan.plan().changed_hosts().into_iter().cloned().collect();
         let outcome = self.apply_and_start_servers(plan, &record.service).await?;
         if !outcome.is_complete() || outcome.interrupted {
@@ -55,26 +59,26 @@ impl<O: Operator> Restoring<'_, O> {
         Ok(outcome)
     }
 
-    /// Returns the steps that stop the members on the plan's hosts, except on `source`. Members
-    /// join one at a time, and those that wait must not keep the previous cluster's quorum.
-    pub(super) fn stop_joining_members(&self, plan: &Plan, source: &str) -> Vec<Step> {
+    /// Returns the steps that stop the members that the plan removes or joins later. They must not
+    /// keep the previous cluster's quorum while the restored one starts.
+    pub(super) fn stop_other_members(&self, plan: &Plan, restore: &Restore) -> Vec<Step> {
+        let initial = self.cluster.initial_members(plan, &self.run.inputs.registry, restore);
+        let initial = Vec::from_iter(initial.iter().filter_map(|of| attrs::host(of).ok()));
         let changed = plan.changed_hosts();
-        let is_changed =
-            |member: &&KnownMember| changed.iter().any(|on| on.name == member.host.name);
-        let members = self.cluster.members.iter().filter(|member| *member.host.name != *source);
-        let stop =
-            |of: &KnownMember| runner::stop(runner::of(&of.object), &of.object, &of.host).ok();
-        members.filter(is_changed).filter_map(stop).flatten().collect()
+        let is_other = |KnownMember { host, .. }: &&KnownMember| {
+            changed.iter().any(|on| on.name == host.name)
+                && initial.iter().all(|on| on.name != host.name)
+        };
+        let stop = |of: &KnownMember| runner::stop(runner::of(&of.object), &of.object, &of.host);
+        self.cluster.members.iter().filter(is_other).flat_map(stop).flatten().collect()
     }
 
-    async fn stop(&mut self, members: Vec<Step>) -> Result<(), O::Error> {
+    async fn stop_servers(&mut self) -> Result<(), O::Error> {
         let servers = self.stopped.iter().flat_map(ApiServer::stop).collect();
         let failed = self.on_hosts(servers, Stop::Finish).await?;
         self.report(failed, |error| error)?;
         let exits = self.stopped.iter().map(|server| server.wait_for_exit(&*self.run.world));
-        join_all(exits).await.into_iter().try_for_each(|exit| exit.map_err(Halt::World))?;
-        let failed = self.on_hosts(members, Stop::Finish).await?;
-        self.report(failed, |error| error)
+        Ok(join_all(exits).await.into_iter().try_for_each(|exit| exit.map_err(Halt::World))?)
     }
 
     /// Applies the plan. An API server whose files the plan may change is left to [`Self::end`].
@@ -111,11 +115,15 @@ impl<O: Operator> Restoring<'_, O> {
         Ok(outcome)
     }
 
-    /// Abandons the restore if the original cluster is intact and serving. Otherwise, the API
-    /// servers stay stopped.
+    /// After a failure, abandons the restore if the original cluster is intact and serving. If the
+    /// restored one serves, records that its data is newer than the snapshot.
     async fn try_abandon(&mut self, record: &RestoreRecord) -> Result<(), O::Error> {
         // The members that this run added may have been restored too.
         let now = observe_members(&*self.run.world, &self.cluster_now()?.members).await;
+        if !record.is_over && now.serving().contains(&record.service) {
+            let served = |record| RestoreRecord { has_served: true, ..record };
+            return Ok(self.record(self.recorded().cloned().map(served))?);
+        }
         if record.is_over || now.has_begun(record) || now.serving().is_empty() {
             return Ok(());
         }

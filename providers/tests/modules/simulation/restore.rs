@@ -7,6 +7,7 @@ use quorate_engine::apply::{self, Halt, Stop};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::event::IgnoreEvents;
+use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::LockedState;
 use quorate_engine::world::{Host, LocalFile};
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
@@ -95,8 +96,13 @@ impl Operator for Scripted<'_> {
         work.await
     }
 
-    async fn reopen(&mut self, file: &LocalFile, host: Option<&Host>) -> Result<Snapshot, Failure> {
-        Ok(snapshot(file.sha256.clone(), host.cloned()))
+    async fn reopen(
+        &mut self,
+        file: &LocalFile,
+        member: Option<&KnownMember>,
+        _: &LockedState,
+    ) -> Result<Snapshot, Failure> {
+        Ok(snapshot(file.sha256.clone(), member.map(|member| member.host.clone())))
     }
 
     async fn download(&mut self, _: &Host, from: &Snapshot) -> Result<Snapshot, Failure> {
@@ -109,7 +115,7 @@ impl Operator for Scripted<'_> {
 
     async fn recover(
         &mut self,
-        _: Option<&str>,
+        _: Option<&RestoreRecord>,
         observed: &ObservedCluster,
         _: &mut LockedState,
     ) -> Result<Snapshot, Failure> {

@@ -119,3 +119,18 @@ async fn interrupted_restore_in_place_keeps_later_writes() {
     }
     assert!(resumed_while_serving > 0);
 }
+
+/// The two removed members have the previous cluster's quorum.
+#[tokio::test(start_paused = true)]
+async fn removed_members_stop_before_the_restored_cluster_starts() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.desired.members.retain(|name, _| name == "m0");
+            run.hosts[0].fault(0, HostFault::Fail);
+            assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
+            assert_eq!(Vec::from_iter(run.simulation.running().keys()), ["h0"]);
+            run.converge().await
+        })
+    })
+    .await;
+}

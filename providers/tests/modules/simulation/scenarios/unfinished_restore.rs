@@ -37,9 +37,13 @@ async fn restore_resumes_only_if_a_majority_keeps_its_data() {
         let (first, seen) = (record(&run), run.simulation.served_revision());
         run.advance_days(400).await;
         change(&mut run);
+        // Only a copy of a survivor's data gets the new checksum.
+        run.snapshots += 1;
         let result = run.restore_from(None, FOREVER).await.unwrap();
         assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
         assert_eq!(record(&run).restore.token == first.restore.token, resumes);
+        let is_recovered = record(&run).restore.snapshot.sha256 == run.snapshot();
+        assert_eq!(is_recovered, !resumes);
         assert!(run.simulation.served_revision() >= seen, "{seen:?}");
     }
 }
