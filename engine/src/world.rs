@@ -708,6 +708,18 @@ pub struct StepResults {
     pub failed: Option<WorldError>,
 }
 
+/// How far a host has got with a list of steps.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    /// The number of steps that have completed.
+    pub done: usize,
+    /// The local file that was last being sent to the host, and the number of bytes sent.
+    pub upload: Option<(LocalFile, u64)>,
+}
+
+/// The shared [`Position`] of a list of steps, which a transport updates while they run.
+pub type Tracker = tokio::sync::watch::Sender<Position>;
+
 /// Read-only access to hosts.
 #[async_trait::async_trait]
 pub trait Look: Send + Sync {
@@ -722,6 +734,11 @@ pub trait Act: Look {
     /// failure. Never receives [`Op::Compute`] or [`Op::Await`]. Calls made while a round trip to
     /// the same host is in progress are batched into the next one.
     async fn act(&self, host: &Host, ops: Vec<Op>) -> StepResults;
+
+    /// Like [`Act::act`], and keeps `tracker` up to date if the transport can.
+    async fn act_tracked(&self, host: &Host, ops: Vec<Op>, _tracker: Tracker) -> StepResults {
+        self.act(host, ops).await
+    }
 
     /// Locks hosts against other runs until the connections close. Locking them again has no
     /// effect.

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Content, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, UnitReply,
+    Content, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, Tracker, UnitReply,
     WantContent, WorldError,
 };
 use serde_json::Value as Json;
@@ -650,7 +650,7 @@ impl Machine for Fake {
         Ok(queries.iter().map(|query| self.answer(query)).collect())
     }
 
-    async fn act(&self, objects: &[Vec<Op>]) -> Vec<StepResults> {
+    async fn act(&self, objects: &[Vec<Op>], _: &[Tracker]) -> Vec<StepResults> {
         match self.reachable() {
             Ok(()) => objects.iter().map(|ops| self.run(ops)).collect(),
             Err(error) => none_done(objects, &error),

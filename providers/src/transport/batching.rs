@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_engine::world::{Op, Query, Reply, StepResults, WorldError};
+use quorate_engine::world::{Op, Query, Reply, StepResults, Tracker, WorldError};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::error;
@@ -23,7 +23,7 @@ pub struct HostBatcher {
     pub machine: Arc<dyn Machine>,
     round_trips: AtomicUsize,
     asks: Mutex<Calls<Vec<Query>, Result<Answers, WorldError>>>,
-    acts: Mutex<Calls<Vec<Op>, StepResults>>,
+    acts: Mutex<Calls<(Vec<Op>, Tracker), StepResults>>,
     at_once: Semaphore,
     /// The parent directories created for files. The lock is held while steps run.
     acting: tokio::sync::Mutex<BTreeSet<String>>,
@@ -66,16 +66,17 @@ impl HostBatcher {
     }
 
     /// Runs the steps of one object, in one round trip with those of other waiting objects.
-    pub async fn act(self: Arc<Self>, ops: Vec<Op>) -> StepResults {
-        let outcome = enqueue(&self.acts, ops);
+    pub async fn act(self: Arc<Self>, ops: Vec<Op>, tracker: Tracker) -> StepResults {
+        let outcome = enqueue(&self.acts, (ops, tracker));
         tokio::spawn(async move {
             let mut made = self.acting.lock().await;
             let Ok(_permit) = self.at_once.acquire().await else { return };
             let calls = take(&self.acts);
             if !calls.is_empty() {
                 self.round_trips.fetch_add(1, Ordering::Relaxed);
-                let (objects, callers): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
-                let outcomes = self.machine.act(&objects).await;
+                let ((objects, trackers), callers): ((Vec<_>, Vec<_>), Vec<_>) =
+                    calls.into_iter().unzip();
+                let outcomes = self.machine.act(&objects, &trackers).await;
                 for ((caller, mut outcome), ops) in callers.into_iter().zip(outcomes).zip(&objects)
                 {
                     share_directories(&mut made, ops, &mut outcome.replies);

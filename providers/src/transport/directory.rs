@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{
-    Content, Expect, FileReply, Op, Query, Reply, StepResults, WantContent, WorldError,
+    Content, Expect, FileReply, Op, Query, Reply, StepResults, Tracker, WantContent, WorldError,
 };
 use tempfile::NamedTempFile;
 use time::OffsetDateTime;
@@ -366,7 +366,7 @@ impl Machine for Directory {
         Ok(queries.iter().map(|query| self.answer(query)).collect())
     }
 
-    async fn act(&self, objects: &[Vec<Op>]) -> Vec<StepResults> {
+    async fn act(&self, objects: &[Vec<Op>], _: &[Tracker]) -> Vec<StepResults> {
         // A failure here surfaces at the first write.
         let _ = fs::create_dir_all(&self.root);
         objects.iter().map(|ops| self.run(ops)).collect()

@@ -6,15 +6,15 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use quorate_engine::digest::sha256_of;
-use quorate_engine::world::{LocalFile, Op, Query, StepResults, WorldError};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use quorate_engine::world::{LocalFile, Op, Query, StepResults, Tracker, WorldError};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 use zeroize::Zeroizing;
 
 use super::error;
 use super::machine::{Answers, Machine, Stream};
-use super::script::{Answer, Request, arguments, inline_arguments};
+use super::script::{Answer, Request, act, arguments, inline_arguments};
 use super::shell::{Scripts, Shell};
 
 /// The connect timeout. A firewall may drop packets silently.
@@ -62,8 +62,8 @@ impl Machine for LocalShell {
         self.scripts.ask(self, queries).await
     }
 
-    async fn act(&self, objects: &[Vec<Op>]) -> Vec<StepResults> {
-        self.scripts.act(self, objects).await
+    async fn act(&self, objects: &[Vec<Op>], trackers: &[Tracker]) -> Vec<StepResults> {
+        self.scripts.act(self, objects, trackers).await
     }
 
     async fn command(&self, script: &str) -> Result<std::process::Command, WorldError> {
@@ -116,8 +116,8 @@ pub async fn communicate(
         Ok(())
     };
     let all = async {
-        let read = drain(stdout, &mut answer.output, MAX_STDOUT);
-        tokio::try_join!(send, read, drain(stderr, &mut stderr_bytes, MAX_STDERR))
+        let read = drain(stdout, &mut answer.output, MAX_STDOUT, &request.trackers);
+        tokio::try_join!(send, read, drain(stderr, &mut stderr_bytes, MAX_STDERR, &[]))
     };
     let result = tokio::time::timeout(request.limit, all).await;
     answer.stderr = String::from_utf8_lossy(&stderr_bytes).into_owned();
@@ -134,11 +134,18 @@ async fn send(request: &Request, stdin: &mut (impl AsyncWrite + Unpin)) -> io::R
     let mut sent = 0;
     for (at, file) in &request.files {
         stdin.write_all(&request.input[sent..*at]).await?;
-        let bytes =
-            BufReader::with_capacity(UPLOAD_CHUNK, tokio::fs::File::open(&file.path).await?);
-        // If the file has shrunk, the host would read the following input as part of it.
-        if tokio::io::copy_buf(&mut bytes.take(file.size), stdin).await? < file.size {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+        let (mut bytes, mut done) = (tokio::fs::File::open(&file.path).await?.take(file.size), 0);
+        let mut chunk = Zeroizing::new(vec![0; UPLOAD_CHUNK]);
+        while done < file.size {
+            // If the file has shrunk, the host would read the following input as part of it.
+            let length @ 1.. = bytes.read(&mut chunk).await? else {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            };
+            stdin.write_all(&chunk[..length]).await?;
+            done += length as u64;
+            for tracker in &request.trackers {
+                tracker.send_modify(|at| at.upload = Some((file.clone(), done)));
+            }
         }
         sent = *at;
     }
@@ -153,10 +160,14 @@ async fn drain(
     from: Option<impl AsyncRead + Unpin>,
     into: &mut Vec<u8>,
     most: usize,
+    trackers: &[Tracker],
 ) -> Result<(), OutputTooLarge> {
     let Some(mut from) = from else { return Ok(()) };
     // A read error counts as EOF. The script's last line shows whether the output is complete.
-    let _ = (&mut from).take(most as u64).read_to_end(into).await;
+    let mut kept = (&mut from).take(most as u64);
+    while kept.read_buf(into).await.is_ok_and(|length| length > 0) {
+        act::track(trackers, into);
+    }
     let mut rest = from.take((MAX_STDOUT - most) as u64 + 1);
     let _ = tokio::io::copy(&mut rest, &mut tokio::io::sink()).await;
     if rest.limit() == 0 { Err(OutputTooLarge) } else { Ok(()) }
@@ -173,6 +184,7 @@ mod tests {
         let request = Request {
             input: Zeroizing::default(),
             files: Vec::new(),
+            trackers: Vec::new(),
             limit: Duration::from_secs(60),
         };
         let short = || Some(&b"short"[..]);

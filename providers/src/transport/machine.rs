@@ -2,7 +2,7 @@
 
 use std::io;
 
-use quorate_engine::world::{Op, Query, Reply, StepResults, WorldError};
+use quorate_engine::world::{Op, Query, Reply, StepResults, Tracker, WorldError};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A byte stream to a port as seen from a host.
@@ -31,7 +31,8 @@ pub trait Machine: Send + Sync {
     async fn ask(&self, queries: &[Query]) -> Result<Answers, WorldError>;
 
     /// Runs the steps of several objects in one round trip. A failure stops only its own object.
-    async fn act(&self, objects: &[Vec<Op>]) -> Vec<StepResults>;
+    /// Each object has a tracker.
+    async fn act(&self, objects: &[Vec<Op>], trackers: &[Tracker]) -> Vec<StepResults>;
 
     /// Connects to a port from the host. Fails with `ConnectionRefused` if nothing listens.
     async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>>;

@@ -29,7 +29,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::observe::join_all;
 use quorate_engine::state::Holder;
-use quorate_engine::world::{Act, Host, Look, Op, Query, Reply, StepResults, WorldError};
+use quorate_engine::world::{Act, Host, Look, Op, Query, Reply, StepResults, Tracker, WorldError};
 
 use self::batching::HostBatcher;
 use self::binary_cache::BinaryCache;
@@ -233,6 +233,10 @@ impl Act for Hosts {
     }
 
     async fn act(&self, host: &Host, ops: Vec<Op>) -> StepResults {
+        self.act_tracked(host, ops, Tracker::default()).await
+    }
+
+    async fn act_tracked(&self, host: &Host, ops: Vec<Op>, tracker: Tracker) -> StepResults {
         tracing::debug!(host = %host.name, steps = ops.len(), "running steps");
         self.clients.forget(host, &ops);
         let caller = match self.connect(host) {
@@ -246,7 +250,7 @@ impl Act for Hosts {
                     Err(error) => StepResults { replies: vec![], failed: Some(error) },
                 }
             }
-            _ => caller.batcher.act(ops).await,
+            _ => caller.batcher.act(ops, tracker).await,
         }
     }
 }

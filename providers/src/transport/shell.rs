@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::world::{Op, Query, StepResults, WorldError};
+use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 
 use super::binary_cache::BinaryCache;
 use super::error;
@@ -34,7 +34,12 @@ impl Scripts {
     }
 
     /// Runs the steps of several objects, in a single script unless it aborts.
-    pub async fn act(&self, shell: &impl Shell, objects: &[Vec<Op>]) -> Vec<StepResults> {
+    pub async fn act(
+        &self,
+        shell: &impl Shell,
+        objects: &[Vec<Op>],
+        trackers: &[Tracker],
+    ) -> Vec<StepResults> {
         let refused = |ops: &Vec<Op>| {
             let error = ops.iter().find_map(|op| act::check(&self.name, op).err())?;
             Some(StepResults { replies: vec![], failed: Some(error) })
@@ -43,7 +48,7 @@ impl Scripts {
         // A script aborts if it loses its position in the stream of files. Objects that it had not
         // started are sent again. Every round yields at least one more outcome.
         while outcomes.iter().any(Option::is_none) {
-            self.round(shell, objects, &mut outcomes).await;
+            self.round(shell, objects, trackers, &mut outcomes).await;
         }
         outcomes.into_iter().flatten().collect()
     }
@@ -53,12 +58,14 @@ impl Scripts {
         &self,
         shell: &impl Shell,
         objects: &[Vec<Op>],
+        trackers: &[Tracker],
         outcomes: &mut [Option<StepResults>],
     ) {
         let pending: Vec<_> = (0..objects.len()).filter(|i| outcomes[*i].is_none()).collect();
         let wanted: Vec<_> = pending.iter().map(|i| objects[*i].clone()).collect();
         let failed = |error| Some(StepResults { replies: vec![], failed: Some(error) });
-        let answer = match shell.run(act::request(self, &wanted)).await {
+        let trackers = pending.iter().map(|i| trackers[*i].clone()).collect();
+        let answer = match shell.run(Request { trackers, ..act::request(self, &wanted) }).await {
             Ok(answer) => answer,
             Err(error) => return pending.iter().for_each(|i| outcomes[*i] = failed(error.clone())),
         };

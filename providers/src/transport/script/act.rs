@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_engine::world::{Content, Expect, Op, Reply, StepResults, WorldError};
+use quorate_engine::world::{Content, Expect, Op, Reply, StepResults, Tracker, WorldError};
 
 use super::{Answer, HEAD, PATHS, Request, body, decode};
 use crate::rules::no_account;
@@ -293,6 +293,18 @@ pub fn parse(scripts: &Scripts, objects: &[Vec<Op>], answer: &Answer) -> Vec<Opt
         last.failed = Some(error::lost(&scripts.name, step, answer));
     }
     outcomes
+}
+
+/// Updates each object's tracker from the output that has arrived so far.
+pub fn track(trackers: &[Tracker], output: &[u8]) {
+    if trackers.is_empty() {
+        return;
+    }
+    let lines = output.split(|byte| *byte == b'\n').skip_while(|line| *line != b"@quorate act");
+    let lines: Vec<&[u8]> = lines.collect();
+    for (tracker, own) in trackers.iter().zip(lines.split(|line| line.starts_with(b"o ")).skip(1)) {
+        tracker.send_modify(|at| at.done = own.iter().filter(|line| **line == b"d").count());
+    }
 }
 
 /// Reads the results of one object's steps.

@@ -11,7 +11,7 @@ pub mod facts;
 
 use std::time::Duration;
 
-use quorate_engine::world::{Content, LocalFile};
+use quorate_engine::world::{Content, LocalFile, Tracker};
 use zeroize::Zeroizing;
 
 use super::error::last_lines;
@@ -56,6 +56,8 @@ pub struct Request {
     pub files: Vec<(usize, LocalFile)>,
     /// The time limit.
     pub limit: Duration,
+    /// The tracker of each object whose steps the script runs.
+    pub trackers: Vec<Tracker>,
 }
 
 /// The output, as far as it was received.
@@ -100,7 +102,7 @@ impl Request {
             input.extend_from_slice(in_memory(part));
             input.extend_from_slice(b".\n");
         }
-        Request { input, files, limit }
+        Request { input, files, limit, trackers: Vec::new() }
     }
 }
 

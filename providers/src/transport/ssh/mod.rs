@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use openssh::{ForwardType, OwningCommand, Session, Socket, Stdio};
-use quorate_engine::world::{Op, Query, StepResults, WorldError};
+use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 use tempfile::TempDir;
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, OnceCell, oneshot};
@@ -267,8 +267,8 @@ impl Machine for SshShell {
         self.scripts.ask(self, queries).await
     }
 
-    async fn act(&self, objects: &[Vec<Op>]) -> Vec<StepResults> {
-        self.scripts.act(self, objects).await
+    async fn act(&self, objects: &[Vec<Op>], trackers: &[Tracker]) -> Vec<StepResults> {
+        self.scripts.act(self, objects, trackers).await
     }
 
     async fn dial(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
