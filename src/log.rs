@@ -118,6 +118,9 @@ fn log(event: &Event) {
         Event::Waiting { addr, elapsed, .. } => {
             debug!(address = %addr, ms = millis(*elapsed), "waiting");
         }
+        Event::Working { addr, activity } => debug!(address = %addr, activity.what, "working"),
+        Event::HostWorking { host, activity } => debug!(%host, activity.what, "working"),
+        Event::RollingBack { addr, .. } => warn!(address = %addr, "rolling back"),
         Event::Ailing { addr, .. } => warn!(address = %addr, "error while waiting"),
         Event::Finished { addr, action, took, .. } => {
             info!(address = %addr, ?action, ms = millis(*took), "done");

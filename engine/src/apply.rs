@@ -5,6 +5,7 @@
 //! dependent job starts. The coordinator applies state-only changes itself and flushes them in
 //! batches.
 
+mod batch;
 mod begin;
 mod consistency;
 mod finish_run;
@@ -28,7 +29,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 pub use host_steps::HostSteps;
-pub use maintenance::{Halt, Maintenance};
+pub use maintenance::{Conditions, Halt, Maintenance};
 pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
 pub use stored::import_entry;
 pub use wait::Progress;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
+use crate::activity::Activity;
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::plan::Action;
@@ -50,8 +51,7 @@ pub enum Event {
         /// The action on the object.
         action: Action,
     },
-    /// A step started. Of several steps that are sent to a host together, only the first is
-    /// reported at once. The others are reported when the host has run them.
+    /// A step started. Steps that a host runs in quick succession are reported together.
     StepStarted {
         /// The object.
         #[serde(rename = "address")]
@@ -59,9 +59,32 @@ pub enum Event {
         /// The step.
         #[serde(skip)]
         step: Step,
-        /// The number of steps that were sent together with this one and run after it.
-        #[serde(skip)]
-        queued: usize,
+    },
+    /// The transfer or the work of an [`Event::HostStep`] has advanced.
+    HostWorking {
+        /// The host.
+        #[serde(serialize_with = "name")]
+        host: Host,
+        /// The latest measurement.
+        #[serde(flatten)]
+        activity: Activity,
+    },
+    /// A transfer, or the work that a step waits for, has advanced.
+    Working {
+        /// The object.
+        #[serde(rename = "address")]
+        addr: InstanceAddr,
+        /// The latest measurement.
+        #[serde(flatten)]
+        activity: Activity,
+    },
+    /// A step failed, and the change is being rolled back.
+    RollingBack {
+        /// The object.
+        #[serde(rename = "address")]
+        addr: InstanceAddr,
+        /// The failure.
+        why: String,
     },
     /// A step that belongs to no object started.
     HostStep {

@@ -16,6 +16,7 @@
 // This crate's clippy.toml lists the disallowed items. Tests may use the file system.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
+pub mod activity;
 pub mod apply;
 pub mod builtin;
 pub mod clock_skew;

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use crate::activity::Activity;
 use crate::addr::{BlockAddr, InstanceAddr, Mode};
 use crate::diag::Diagnostic;
 use crate::plan::Verifier;
@@ -211,8 +212,7 @@ pub enum WaitStatus {
     Met,
     /// The condition is not met yet. The reason is shown during the wait and on timeout.
     Pending(String),
-    /// The condition is waiting on a slow operation that finishes by itself. This time does not
-    /// count toward the timeout.
+    /// The step only lets work finish. It waits while there is progress, and then succeeds.
     Busy(String),
     /// The condition is not met yet, and an error may prevent it permanently. The error is reported
     /// immediately.
@@ -344,6 +344,12 @@ pub trait Resource: Send + Sync {
     /// steps.
     fn realize(&self, request: RealizeRequest, _env: &dyn Env) -> Result<Realized, Refusal> {
         Ok(Realized { after: request.planned.after, steps: request.planned.steps })
+    }
+
+    /// Interprets the replies to one group of a wait's `progress` queries. Returns `None` if the
+    /// process does no work that could meet the condition.
+    fn activity(&self, _replies: &[Reply]) -> Option<Activity> {
+        None
     }
 
     /// Evaluates the condition of an [`crate::world::Op::Await`] step against the latest replies.

@@ -151,6 +151,14 @@ pub enum Query {
         /// The absolute path.
         path: String,
     },
+    /// The work of the process that holds a lock on a file. Returns [`Reply::Usage`], or `Absent`
+    /// if there is no such process.
+    Usage {
+        /// The absolute path of the locked file.
+        path: String,
+        /// A glob for the path of an open file to measure, as the process sees it.
+        open: String,
+    },
     /// The mount point that `/etc/fstab` or a mount unit configures at or above a path, if nothing
     /// is mounted there. Answered with [`Reply::Value`], or `Absent` if no mount is missing.
     MissingMount {
@@ -250,6 +258,8 @@ pub enum Reply {
     Unit(UnitReply),
     /// The ids of the matching processes.
     Processes(Vec<u32>),
+    /// The work that a process has done.
+    Usage(Usage),
     /// A few log lines, oldest first. Long lines are truncated.
     Log {
         /// Errors of the unit.
@@ -279,6 +289,21 @@ pub enum Reply {
     Failed(String),
     /// A structured reply.
     Value(Value),
+}
+
+/// The work that a process has done since it started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// The process ID.
+    pub pid: u64,
+    /// The inode of the locked file, which changes when the file is replaced.
+    pub inode: u64,
+    /// The CPU time.
+    pub cpu: Duration,
+    /// The bytes read from storage.
+    pub read: u64,
+    /// The path and size of the matching open file that was written last.
+    pub open: Option<(String, u64)>,
 }
 
 /// A user or group of a host.
@@ -544,7 +569,11 @@ pub enum Op {
         what: String,
         /// The queries to poll.
         asks: Vec<Ask>,
-        /// The timeout.
+        /// The queries that measure the progress of each process that the condition depends on. See
+        /// [`crate::resource::Resource::activity`].
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        progress: Vec<Vec<Ask>>,
+        /// The timeout, which starts again with any progress.
         limit: Duration,
     },
 }
@@ -629,8 +658,9 @@ impl fmt::Display for Op {
                 f.write_str(&argv.iter().map(word).collect::<Vec<_>>().join(" "))
             }
             Op::Compute { what } | Op::Call { what, .. } => f.write_str(what),
-            Op::Await { what, limit, .. } => {
-                write!(f, "wait until {what} (at most {} s)", limit.as_secs())
+            Op::Await { what, limit, progress, .. } => {
+                let idle = if progress.is_empty() { "" } else { " without progress" };
+                write!(f, "wait until {what} (at most {} s{idle})", limit.as_secs())
             }
         }
     }

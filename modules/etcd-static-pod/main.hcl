@@ -190,6 +190,7 @@ resource "etcd_static_pod" "member" {
   override_flags       = var.override_flags
   pod_name             = var.name == "etcd" ? null : var.name
   manifests_dir        = var.manifests_dir
+  wait_timeout         = var.wait_timeout
   keep_data            = var.keep_data
   keep_existing_config = contains(var.keep_existing_config, each.key) ? true : null
 

@@ -260,6 +260,12 @@ variable "data_dir" {
   description = "The etcd data directory on each host. Defaults to /var/lib/NAME."
 }
 
+variable "wait_timeout" {
+  type        = number
+  default     = null
+  description = "The timeout of every wait for a member, in seconds without progress. By default, it is 30 to 300, depending on the wait. More than 240 also extends the kubelet's startup probe, which restarts the members."
+}
+
 variable "keep_data" {
   type        = bool
   default     = false

@@ -405,6 +405,12 @@ variable "data_dir" {
   description = "The etcd data directory on each host."
 }
 
+variable "wait_timeout" {
+  type        = number
+  default     = null
+  description = "The timeout of every wait for a member, in seconds without progress. By default, it is 30 to 300, depending on the wait."
+}
+
 variable "keep_data" {
   type        = bool
   default     = false

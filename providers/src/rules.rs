@@ -48,6 +48,13 @@ pub fn is_unit_word(word: &str) -> bool {
     !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:@=,+".contains(c))
 }
 
+/// Validates a timeout in seconds.
+pub fn no_timeout(value: &Value) -> Option<String> {
+    let Value::Number(seconds) = value.bare() else { return None };
+    let is_valid = seconds.as_i64().is_some_and(|seconds| (10..=86_400).contains(&seconds));
+    (!is_valid).then(|| "the timeout must be a whole number of seconds from 10 to 86400".to_owned())
+}
+
 /// Validates a file mode.
 pub fn no_mode(value: &Value) -> Option<String> {
     let given = value.as_str().filter(|text| octal(text).is_none())?;

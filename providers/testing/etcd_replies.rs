@@ -44,6 +44,7 @@ impl Status {
             version: version.to_owned(),
             storage_version: String::new(),
             downgrade_info: pb::DowngradeInfo::default(),
+            raft_index: 0,
             db_size: 0,
             db_size_in_use: 0,
             errors: Vec::new(),
@@ -54,6 +55,7 @@ impl Status {
         reply(&pb::StatusResponse {
             header: self.header.encode(),
             version: self.version,
+            raft_index: self.raft_index,
             db_size: self.db_size.cast_signed(),
             leader: self.leader.as_deref().map_or(0, numeric_id),
             errors: self.errors,

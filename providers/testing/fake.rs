@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Content, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, Tracker, UnitReply,
-    WantContent, WorldError,
+    Content, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, Tracker,
+    UnitReply, WantContent, WorldError,
 };
 use serde_json::Value as Json;
 
@@ -255,7 +255,7 @@ impl Fake {
                 let version = world.packages.get(name);
                 Ok(version.map_or(Reply::Absent, |version| Reply::Value(version.as_str().into())))
             }
-            Query::PackageCandidate { .. } => Ok(Reply::Absent),
+            Query::PackageCandidate { .. } | Query::Usage { .. } => Ok(Reply::Absent),
             Query::PackageHold { name } => {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
             }

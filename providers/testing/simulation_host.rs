@@ -62,6 +62,10 @@ impl Inner {
             Query::Locked { path } => {
                 pids(&|process| *path == format!("{}/member/snap/db", process.data_dir))
             }
+            Query::Usage { path, .. } => {
+                let uses = |of: &&Process| *path == format!("{}/member/snap/db", of.data_dir);
+                own_processes.clone().map(|(_, of)| of).find(uses).map(|of| self.usage(of))
+            }
             Query::File { path, .. } if path == BOOT_ID => {
                 let boots = self.boots.get(host).copied().unwrap_or_default();
                 Some(reply(format!("{host}-{boots}\n").into_bytes()))

@@ -56,6 +56,7 @@ impl Inner {
             data_dir,
             revision,
             pid,
+            since: tokio::time::Instant::now(),
             spec,
             flags,
             version,

@@ -11,7 +11,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::refresh_remarks;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Goal, PlanOptions, Planning, Schedule};
-use quorate_engine::state::LockedState;
+use quorate_engine::state::{LockedState, Status, Stored};
 
 use tokio::runtime::Runtime;
 
@@ -221,8 +221,12 @@ impl Work<'_> {
         runtime.shutdown_background();
         let (config, dir) = (&self.session.inputs.config, context.chdir.as_deref());
         let is_saved = args.file.is_some();
+        // Once the old object is gone, a plain apply resumes the creation of its replacement.
+        let (mut work, objects) = (args.work.clone(), &locked.state().objects);
+        let is_old = |stored: &Stored| stored.status != Status::Creating;
+        work.options.replace.retain(|addr| objects.get(addr).is_some_and(is_old));
         let resume_command =
-            resume_hint::command(self.command, is_saved, &args.work, dir, config, &outcome);
+            resume_hint::command(self.command, is_saved, &work, dir, config, &outcome);
         let exit = finish(context, self, outcome, &resume_command)?;
         if !args.json {
             new_ca::print_next_steps(context, self.session, locked, &cas)?;

@@ -3,7 +3,7 @@
 
 use std::io::Write as _;
 
-use quorate_engine::apply::{Halt, Maintenance as Journalled};
+use quorate_engine::apply::{Halt, Maintenance as Journalled, Progress};
 use quorate_engine::state::LockedState;
 use quorate_engine::world::{Host, Step};
 use quorate_providers::transport::Hosts;
@@ -11,6 +11,8 @@ use quorate_providers::transport::Hosts;
 use crate::context::{Context, Stop};
 use crate::interrupt::Interrupts;
 use crate::review::step_line;
+use crate::text::clean;
+use crate::view::meter::Ticker;
 use quorate_engine::world::Act as _;
 
 /// Runs the approved steps of a maintenance command.
@@ -32,12 +34,12 @@ impl Maintenance<'_> {
 
     /// Runs the steps in order until one fails or the user interrupts.
     pub async fn run(&mut self, context: &mut Context, steps: &[Step]) -> Result<(), Halt> {
-        self.journaled().run(steps, |step| print_step(context, step)).await
+        self.journaled().run(steps, printer(context)).await
     }
 
     /// Runs cleanup steps, even after an interrupt.
     pub async fn clean_up(&mut self, context: &mut Context, steps: &[Step]) -> Result<(), Halt> {
-        self.journaled().clean_up(steps, |step| print_step(context, step)).await
+        self.journaled().clean_up(steps, printer(context)).await
     }
 
     /// Returns the engine's runner for these hosts and this state.
@@ -52,8 +54,21 @@ impl Maintenance<'_> {
     }
 }
 
-/// Prints a step as it starts. Write errors are ignored so that they cannot abort the run.
-pub fn print_step(context: &mut Context, step: &Step) {
-    let _ = context.ui.line(format_args!("  {}", step_line(step)));
-    let _ = context.ui.out.flush();
+/// Returns a function that prints the progress of steps. It ignores write errors so that they
+/// cannot abort the run.
+pub fn printer(context: &mut Context) -> impl FnMut(Progress<'_>) {
+    let mut ticker = Ticker::default();
+    move |progress| {
+        let line = match progress {
+            Progress::Working(activity) => return ticker.show(activity),
+            Progress::Started(step) => step_line(step),
+            Progress::Waiting(why, took) => {
+                format!("  waiting for {} s: {}", took.as_secs(), clean(&why))
+            }
+            Progress::Failing(why) => format!("  {}", clean(&why)),
+        };
+        ticker = Ticker::default();
+        let _ = context.ui.line(format_args!("  {line}"));
+        let _ = context.ui.out.flush();
+    }
 }

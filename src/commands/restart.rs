@@ -1,17 +1,15 @@
 //! The commands `quorate restart` and `quorate reboot`: their flags and output. The sequence is in
 //! [`quorate_providers::etcd::rolling`].
 
-use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
-use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_providers::etcd::restore::find_cluster;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
-use super::maintenance::{Maintenance, print_step};
+use super::maintenance::{Maintenance, printer};
 use crate::args::{LockArgs, duration};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
@@ -88,8 +86,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         interrupts.begin_changes();
         let members = count(plan.turns.len(), "member");
         let mut maintenance = Maintenance { hosts, interrupts, locked: &mut locked, now };
-        let report = |progress: Progress<'_>| print_progress(context, progress);
-        plan.run::<Stop>(maintenance.journaled(), &registry, report).await?;
+        plan.run::<Stop>(maintenance.journaled(), &registry, printer(context)).await?;
         context.ui.line(format_args!("\nThe rolling {command} of {members} is complete."))?;
         Ok(Exit::Success)
     })
@@ -116,15 +113,4 @@ fn print_plan(context: &mut Context, plan: &Plan) -> Result<(), Stop> {
     context.diagnostics.extend_with(downtime.map(|why| Diagnostic::warning("Downtime", why)));
     context.report_warnings();
     Ok(())
-}
-
-/// Prints the progress. Write errors are ignored so that they cannot abort the run.
-fn print_progress(context: &mut Context, progress: Progress<'_>) {
-    let line = match progress {
-        Progress::Started(step) => return print_step(context, step),
-        Progress::Waiting(why, elapsed) => format!("waiting for {} s: {why}", elapsed.as_secs()),
-        Progress::Failing(why) => why,
-    };
-    let _ = context.ui.line(format_args!("    {}", clean(&line)));
-    let _ = context.ui.out.flush();
 }

@@ -38,6 +38,7 @@ use crate::session::Session;
 use crate::text::{shell_word, stamp};
 use crate::trust;
 use crate::ui::{JOIN, KEEP_CLUSTER, Question, RESTORE};
+use crate::view::meter::ticker;
 use crate::view::progress::Command;
 
 /// The number of concurrent operations, as in `apply`.
@@ -235,7 +236,7 @@ impl Operator for Terminal<'_> {
         let name = format!("former-{}.db", stamp(self.work.session.inputs.now));
         let path = Path::new(WORKING_DIR).join(name);
         std::fs::create_dir_all(WORKING_DIR)?;
-        save::save(&self.work.session.hosts, &member.source(), &path).await?;
+        save::save(&self.work.session.hosts, &member.source(), &path, ticker()).await?;
         Ok(self.context.ui.line(format_args!("  saved {} from {}", path.display(), member.name))?)
     }
 

@@ -27,6 +27,7 @@ use crate::exit::Exit;
 use crate::identity::now;
 use crate::session::{lock_state, with_hosts};
 use crate::text::{clean, rfc3339, stamp};
+use crate::view::meter::ticker;
 use crate::{backend, downloads, trust};
 
 /// The subcommands of `snapshot`.
@@ -84,7 +85,7 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
         // Dropping the future removes the partial file.
         interrupts.begin_changes();
         tokio::select! {
-            saved = save::save(hosts, &source, &file) => Ok(saved?),
+            saved = save::save(hosts, &source, &file, ticker()) => Ok(saved?),
             () = interrupts.stopped() => Err(Stop::Interrupted),
         }
     })?;

@@ -15,6 +15,9 @@ pub fn sentence(event: &Event) -> String {
         Event::Started { addr, action } => format!("{addr}: {}...", words(*action).0),
         Event::StepStarted { step, .. } | Event::HostStep { step } => return step_line(step),
         Event::Waiting { addr, why, .. } | Event::Ailing { addr, why } => format!("{addr}: {why}"),
+        Event::Working { addr, activity } => format!("{addr}: {}", activity.what),
+        Event::HostWorking { host, activity } => format!("{host}: {}", activity.what),
+        Event::RollingBack { addr, why } => format!("{addr}: Rolling back. {why}"),
         Event::Finished { addr, action, took } => {
             format!("{addr}: {} complete after {}", words(*action).1, seconds(*took))
         }

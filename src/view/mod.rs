@@ -6,6 +6,7 @@ pub mod event;
 pub mod html;
 pub mod json;
 pub mod markdown;
+pub mod meter;
 pub mod notice;
 pub mod page;
 pub mod plan;

@@ -10,6 +10,7 @@ use std::io::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use quorate_engine::activity::Activity;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::event::{Event, Events};
 use quorate_engine::plan::Action;
@@ -17,14 +18,16 @@ use quorate_engine::world::Host;
 use unicode_width::UnicodeWidthStr as _;
 
 use super::event::{sentence, words};
+use super::meter::Meter;
 use super::page::{Page, Tone, ViewOptions};
 use crate::text::{clean, seconds};
 
+pub(super) use screen::row;
 use screen::{Live, Screen};
 pub use summary::{Command, headline, write_summary};
 
 /// The interval between "Still creating..." lines for an object.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Receives engine events and prints those that are relevant to the user.
 pub struct Progress(Mutex<Inner>);
@@ -38,6 +41,8 @@ struct Inner {
     finished: usize,
     running: BTreeMap<InstanceAddr, Running>,
     announced: BTreeSet<Host>,
+    /// The long steps outside any object, each with its row and the time of its last line.
+    hosts: BTreeMap<Host, (Meter, String, Instant)>,
 }
 
 /// A running operation on one object.
@@ -48,6 +53,7 @@ struct Running {
     reported: Instant,
     step: Option<String>,
     why: Option<String>,
+    meter: Meter,
 }
 
 impl Progress {
@@ -70,6 +76,7 @@ impl Progress {
             finished: 0,
             running: BTreeMap::new(),
             announced: BTreeSet::new(),
+            hosts: BTreeMap::new(),
         }))
     }
 
@@ -83,6 +90,7 @@ impl Progress {
     pub fn end(&self) {
         let mut inner = self.lock();
         inner.running.clear();
+        inner.hosts.clear();
         if let Screen::Live(live) = &mut inner.screen {
             live.clear();
         }
@@ -121,16 +129,27 @@ impl Inner {
                 }
             }
             Event::Read { .. } => {}
-            Event::Imported { .. } => self.line(&text),
+            Event::Imported { .. } | Event::RollingBack { .. } => self.line(&text),
             Event::Started { addr, action } => {
                 if !self.screen.is_live() {
                     self.line(&text);
                 }
-                let running = Running { action, since: now, reported: now, step: None, why: None };
+                let (step, why, meter) = Default::default();
+                let running = Running { action, since: now, reported: now, step, why, meter };
                 self.running.insert(addr, running);
             }
-            Event::StepStarted { addr, queued, .. } => self.step(&addr, text, queued),
-            Event::HostStep { .. } => self.screen.line(&format!("  {text}")),
+            Event::StepStarted { addr, .. } => self.step(&addr, text),
+            Event::HostStep { step } => {
+                self.hosts.retain(|host, _| step.host.as_ref() != Some(host));
+                self.screen.line(&format!("  {text}"));
+            }
+            Event::HostWorking { host, activity } => self.host_working(host, &activity, now),
+            Event::Working { addr, activity } => {
+                if let Some(running) = self.running.get_mut(&addr) {
+                    let text = running.meter.describe(&activity, now, self.screen.is_live());
+                    (running.step, running.why) = (Some(text), None);
+                }
+            }
             Event::Waiting { addr, why, .. } => self.waiting(&addr, why),
             Event::Ailing { addr, why } => {
                 self.line(&text);
@@ -154,9 +173,9 @@ impl Inner {
     fn show(&mut self, now: Instant) {
         let Screen::Live(live) = &mut self.screen else { return };
         let row = |(addr, running): (&InstanceAddr, &Running)| {
-            (addr.clone(), running.row(addr, now, self.options))
+            (addr.to_string(), running.row(addr, now, self.options))
         };
-        let rows: Vec<_> = self.running.iter().map(row).collect();
+        let mut rows: Vec<_> = self.running.iter().map(row).collect();
         let left = self.to_do.saturating_sub(self.finished + rows.len());
         let sentence = match (self.to_do, rows.len()) {
             (0, _) => String::new(),
@@ -164,20 +183,27 @@ impl Inner {
                 format!("  {} of {all} done, {running} running, {left} pending", self.finished)
             }
         };
+        rows.extend(self.hosts.iter().map(|(host, (_, row, _))| (host.to_string(), row.clone())));
         live.show(&rows, sentence);
     }
 
-    fn step(&mut self, addr: &InstanceAddr, text: String, queued: usize) {
+    fn step(&mut self, addr: &InstanceAddr, text: String) {
         if !self.screen.is_live() {
             self.screen.line(&format!("  {text}"));
         }
         if let Some(running) = self.running.get_mut(addr) {
-            // The host does not report which step of a batch it has reached.
-            let text = match queued {
-                0 => text,
-                _ => format!("running {} steps, starting with {text}", queued + 1),
-            };
             (running.step, running.why) = (Some(text), None);
+        }
+    }
+
+    fn host_working(&mut self, host: Host, activity: &Activity, now: Instant) {
+        let first = || (Meter::default(), String::new(), now);
+        let (meter, row, reported) = self.hosts.entry(host.clone()).or_insert_with(first);
+        let text = format!("  {host}: {}", meter.describe(activity, now, self.screen.is_live()));
+        *row = clean(&text).into_owned();
+        if !self.screen.is_live() && now.saturating_duration_since(*reported) >= REPORT_INTERVAL {
+            *reported = now;
+            self.screen.line(row);
         }
     }
 

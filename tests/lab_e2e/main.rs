@@ -43,6 +43,7 @@ mod secrets;
 mod security;
 mod simulation;
 mod slow_hosts;
+mod slow_members;
 mod snapshots;
 mod ssh_connections;
 mod timing;

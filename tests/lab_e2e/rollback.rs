@@ -58,6 +58,7 @@ fn member_is_rolled_back_or_recreated() {
         workspace.edit(version, &broken);
         let failed = workspace.run(&APPLY).expect_exit(3);
         assert!(failed.err.contains("The change was rolled back"), "{}", failed.err);
+        assert!(failed.out.contains("Rolling back. The step"), "{}", failed.out);
         workspace.edit(&broken, version);
     });
     workspace.run(&APPLY).expect_exit(0);

@@ -1,18 +1,32 @@
 //! Runs steps that are not tied to an object, such as defragmentation. As during apply, the journal
 //! records which steps have started.
 
+use std::cell::RefCell;
+
 use tokio::sync::watch;
 
 use super::wait::{Progress, Wait, WaitError};
-use super::{Stop, stopped};
+use super::{Stop, batch, stopped};
+use crate::activity::Activity;
 use crate::resource::WaitStatus;
 use crate::sensitive::Secrets;
 use crate::state::{Entry, LockedState, StepProgress, StoreError};
 use crate::value::Text;
 use crate::world::{Act, Op, Reply, Step, WorldError};
 
-/// Evaluates the condition of an [`Op::Await`] step against the replies to its queries.
-pub(super) type Evaluate = fn(&Step, &[Reply]) -> WaitStatus;
+/// Interprets the replies to the queries of [`Op::Await`] steps.
+#[derive(Clone, Copy)]
+pub struct Conditions {
+    /// See [`crate::resource::Resource::wait_status`].
+    pub status: fn(&Step, &[Reply]) -> WaitStatus,
+    /// See [`crate::resource::Resource::activity`].
+    pub activity: fn(&[Reply]) -> Option<Activity>,
+}
+
+const NO_WAITS: Conditions = Conditions {
+    status: |_, _| WaitStatus::Failed("this operation cannot evaluate conditions".to_owned()),
+    activity: |_| None,
+};
 
 /// The inputs and dependencies of a maintenance operation.
 pub struct Maintenance<'a> {
@@ -46,27 +60,31 @@ impl From<StoreError> for Halt {
 }
 
 impl Maintenance<'_> {
-    /// Runs steps in order, calling `on_start` before each. Stops at the first failure, and starts
-    /// no step after an interrupt.
+    /// Runs steps in order, and reports their progress. Stops at the first failure, and starts no
+    /// step after an interrupt.
     ///
     /// # Errors
     /// Fails unless all steps completed. The state keeps the progress until the operation succeeds.
-    pub async fn run(&mut self, steps: &[Step], on_start: impl FnMut(&Step)) -> Result<(), Halt> {
-        self.run_until(steps, Stop::Finish, no_waits, starts(on_start)).await
+    pub async fn run(
+        &mut self,
+        steps: &[Step],
+        report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        self.run_until(steps, Stop::Finish, NO_WAITS, report).await
     }
 
-    /// Like [`Maintenance::run`], for steps that include waits, which `evaluate` decides. During a
-    /// wait, a host may be unreachable until the timeout.
+    /// Like [`Maintenance::run`], for steps that include waits, which `conditions` decides. During
+    /// a wait, a host may be unreachable until the timeout.
     ///
     /// # Errors
     /// See [`Maintenance::run`].
     pub async fn run_with_waits(
         &mut self,
         steps: &[Step],
-        evaluate: Evaluate,
+        conditions: Conditions,
         report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
-        self.run_until(steps, Stop::Finish, evaluate, report).await
+        self.run_until(steps, Stop::Finish, conditions, report).await
     }
 
     /// Runs cleanup steps. They run even after an interrupt, unless the operation was aborted.
@@ -76,16 +94,16 @@ impl Maintenance<'_> {
     pub async fn clean_up(
         &mut self,
         steps: &[Step],
-        on_start: impl FnMut(&Step),
+        report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
-        self.run_until(steps, Stop::Abort, no_waits, starts(on_start)).await
+        self.run_until(steps, Stop::Abort, NO_WAITS, report).await
     }
 
     async fn run_until(
         &mut self,
         steps: &[Step],
         until: Stop,
-        evaluate: Evaluate,
+        conditions: Conditions,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
         let mut work = StepProgress::begin(steps, 0, self.now);
@@ -95,9 +113,8 @@ impl Maintenance<'_> {
             }
             work.begun = index + 1;
             self.journal(Some(&work))?;
-            report(Progress::Started(step));
             let stop = (self.stop.clone(), Stop::Abort);
-            run_step(self.world, step, stop, evaluate, &mut report).await?;
+            run_step(self.world, step, stop, conditions, &mut report).await?;
             work.done = index + 1;
         }
         self.journal(None)?;
@@ -115,34 +132,30 @@ pub(super) async fn run_step(
     world: &dyn Act,
     step: &Step,
     (mut stop, cancel_at): (watch::Receiver<Stop>, Stop),
-    evaluate: Evaluate,
-    report: impl FnMut(Progress<'_>),
+    conditions: Conditions,
+    mut report: impl FnMut(Progress<'_>),
 ) -> Result<(), Halt> {
-    if let Op::Await { asks, limit, .. } = &step.op {
-        let (secrets, status) = (Secrets::default(), |replies: &[Reply]| evaluate(step, replies));
-        let wait = Wait { step, look: world, stop, secrets, allows_reboot: true, status, report };
-        return wait.run(asks, *limit).await.map(drop).map_err(|error| match error {
+    if let Op::Await { .. } = &step.op {
+        report(Progress::Started(step));
+        let (look, secrets, shared) = (world, Secrets::default(), RefCell::new(report));
+        let status = |replies: &[Reply]| (conditions.status)(step, replies);
+        let report = |progress: Progress<'_>| shared.borrow_mut()(progress);
+        let activity = &conditions.activity;
+        let wait =
+            Wait { step, look, stop, secrets, allows_reboot: true, status, activity, report };
+        return wait.run().await.map(drop).map_err(|error| match error {
             WaitError::Interrupted => Halt::Interrupted,
             WaitError::Failed { error, .. } => Halt::World(error),
         });
     }
-    let Some(host) = &step.host else { return Ok(()) };
+    let Some(host) = &step.host else {
+        report(Progress::Started(step));
+        return Ok(());
+    };
     tokio::select! {
-        done = world.act(host, vec![step.op.clone()]) => {
+        done = batch::run(world, host, std::slice::from_ref(step), report) => {
             done.failed.map_or(Ok(()), |error| Err(Halt::World(error)))
         }
         () = stopped(&mut stop, cancel_at) => Err(Halt::Interrupted),
-    }
-}
-
-fn no_waits(_: &Step, _: &[Reply]) -> WaitStatus {
-    WaitStatus::Failed("this operation cannot evaluate conditions".to_owned())
-}
-
-fn starts(mut on_start: impl FnMut(&Step)) -> impl FnMut(Progress<'_>) {
-    move |progress| {
-        if let Progress::Started(step) = progress {
-            on_start(step);
-        }
     }
 }

@@ -1,7 +1,6 @@
 //! Runs the steps of one object's change in order.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -152,7 +151,7 @@ impl Task {
         let approved = request.planned.steps.clone();
         let rollback = request.planned.rollback.clone();
         let computes = approved.iter().filter(|step| matches!(step.op, Op::Compute { .. }));
-        computes.for_each(|step| self.report_start(step, 0));
+        computes.for_each(|step| self.report(Progress::Started(step)));
         let (kind, env) = (resource.clone(), self.env.clone());
         // Key generation is slow and must not block the coordinator.
         let realized = tokio::task::spawn_blocking(move || kind.realize(request, &*env)).await;
@@ -182,6 +181,8 @@ impl Task {
     ) -> Diagnostic {
         let rollback = rollback.filter(|undo| self.is_refused && undo.covers.contains(&self.done));
         let Some(Rollback { steps, .. }) = rollback else { return failure };
+        let why = failure.detail.lines().next().unwrap_or_default().to_owned();
+        self.events.emit(Event::RollingBack { addr: self.addr.clone(), why });
         // The journal already marks the object as changing.
         let place = (self.done, std::mem::replace(&mut self.begun, usize::MAX));
         let outcome = self.steps(resource, after, &steps).await;
@@ -212,9 +213,14 @@ impl Task {
         result.map_err(|refusal| configured.refused(refusal, &self.addr))
     }
 
-    fn report_start(&self, step: &Step, queued: usize) {
-        let (addr, step) = (self.addr.clone(), step.clone());
-        self.events.emit(Event::StepStarted { addr, step, queued });
+    fn report(&self, progress: Progress<'_>) {
+        let addr = self.addr.clone();
+        self.events.emit(match progress {
+            Progress::Started(step) => Event::StepStarted { addr, step: step.clone() },
+            Progress::Working(activity) => Event::Working { addr, activity },
+            Progress::Waiting(why, elapsed) => Event::Waiting { addr, why, elapsed },
+            Progress::Failing(why) => Event::Ailing { addr, why },
+        });
     }
 
     /// Runs steps in order. Consecutive steps on the same host are sent as one batch.
@@ -232,10 +238,10 @@ impl Task {
                     self.done += 1;
                     replies.push(Vec::new());
                 }
-                (Op::Await { asks, limit, .. }, _) => {
+                (Op::Await { .. }, _) => {
                     self.journal_intent(1).await?;
-                    self.report_start(step, 0);
-                    replies.push(self.wait(resource, after, step, asks, *limit).await?);
+                    self.report(Progress::Started(step));
+                    replies.push(self.wait(resource, after, step).await?);
                     self.done += 1;
                 }
                 (Op::Call { .. }, Some(host)) => {
@@ -262,24 +268,18 @@ impl Task {
         resource: &dyn Resource,
         after: &Value,
         step: &Step,
-        asks: &[Ask],
-        limit: Duration,
     ) -> Result<Vec<Reply>, Diagnostic> {
         let status = |replies: &[Reply]| {
             let check = self.reader.as_ref().and_then(|reader| reader.check_status(step, replies));
             check.unwrap_or_else(|| resource.wait_status(after, step, replies))
         };
-        let addr = || self.addr.clone();
-        let report = |progress: Progress<'_>| match progress {
-            Progress::Started(_) => {}
-            Progress::Failing(why) => self.events.emit(Event::Ailing { addr: addr(), why }),
-            Progress::Waiting(why, elapsed) => {
-                self.events.emit(Event::Waiting { addr: addr(), why, elapsed });
-            }
-        };
+        let report = |progress: Progress<'_>| self.report(progress);
+        let activity = &|replies: &[Reply]| resource.activity(replies);
         let (look, stop, secrets) = (&*self.world, self.stop.clone(), Secrets::of(after));
-        let wait = Wait { step, look, stop, secrets, allows_reboot: false, status, report };
-        wait.run(asks, limit).await.map_err(|error| match error {
+        let wait =
+            Wait { step, look, stop, secrets, allows_reboot: false, status, activity, report };
+        let result = wait.run().await;
+        result.map_err(|error| match error {
             WaitError::Interrupted => was_interrupted(step),
             WaitError::Failed { error, is_refused } => {
                 self.is_refused = is_refused;
@@ -309,13 +309,8 @@ impl Task {
     }
 
     async fn act(&mut self, host: &Host, steps: &[Step]) -> Result<Vec<Vec<Reply>>, Diagnostic> {
-        steps.iter().take(1).for_each(|step| self.report_start(step, steps.len() - 1));
         let earlier = std::mem::replace(&mut self.touched, true);
-        let ops = steps.iter().map(|step| step.op.clone()).collect();
-        let acted = self.world.act(host, ops).await;
-        // Each successful step was followed by the start of the next.
-        let followers = steps.iter().skip(1).take(acted.replies.len());
-        followers.for_each(|step| self.report_start(step, 0));
+        let acted = super::batch::run(&*self.world, host, steps, |at| self.report(at)).await;
         let (done, rest) = steps.split_at(acted.replies.len().min(steps.len()));
         self.done += done.len();
         match acted.failed {

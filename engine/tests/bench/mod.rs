@@ -210,6 +210,7 @@ impl Resource for Toy {
             expect: Expect::Anything,
         };
         let wait = Op::Await {
+            progress: Vec::new(),
             condition: serde_json::Value::Null,
             what: "it is so".into(),
             asks: Resource::look(self, &after),

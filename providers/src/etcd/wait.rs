@@ -4,19 +4,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use quorate_engine::apply::Conditions;
 use quorate_engine::quorum::{
     Cluster, ClusterCondition, MemberChange, MemberChangeKind, MemberIdentity, MemberReport,
     MemberView, ProbeResult, UnsafeChange,
 };
 use quorate_engine::resource::WaitStatus;
-use quorate_engine::value::Text;
+use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::activity;
 use super::api::view::{cluster_version, metric, view};
 use super::api::{self, Call, Credentials, Endpoints, Status};
 use super::spec::data_dir;
+use super::spec::member::wait_timeout;
 use super::spec::version::EtcdRelease;
 use crate::kubelet::failure_log;
 
@@ -24,6 +27,8 @@ use crate::kubelet::failure_log;
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a restart. It was measured at 1.4 s, but an image pull may come first.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a restart is delayed for a member whose work makes no progress.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a process to exit. The kubelet's grace period is 30 s.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for a member's first start, which may include an image pull.
@@ -59,6 +64,8 @@ enum Condition {
     Started { member: String },
     /// The member responds to status requests, which learners also do.
     Responds { member: String },
+    /// The member does no work that a restart would discard, or that work has stalled.
+    Idle { member: String },
     /// The member's process has exited.
     Exited { member: String },
     /// The cluster version is not above this minor version, so a member can still start with it.
@@ -110,6 +117,7 @@ impl fmt::Display for Condition {
             }
             Condition::Started { member } => write!(f, "{member} has started"),
             Condition::Responds { member } => write!(f, "{member} responds"),
+            Condition::Idle { member } => write!(f, "{member} is not loading or receiving data"),
             Condition::Exited { member } => write!(f, "{member} has exited"),
             Condition::ClusterVersion { minor } => {
                 write!(f, "the other members confirm that the cluster version is still {minor}")
@@ -121,7 +129,16 @@ impl fmt::Display for Condition {
 impl Condition {
     fn step(&self, host: &Host, asks: Vec<Ask>, limit: Duration) -> Step {
         let (condition, what) = (json!(self), self.to_string());
-        Step::on(host, Op::Await { condition, what, asks, limit })
+        Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })
+    }
+}
+
+/// Replaces the timeout of each wait with the member's `wait_timeout`, if that is set.
+pub(super) fn set_timeouts<'s>(member: &Value, steps: impl IntoIterator<Item = &'s mut Step>) {
+    for step in steps {
+        if let (Op::Await { limit, .. }, Some(timeout)) = (&mut step.op, wait_timeout(member)) {
+            *limit = timeout;
+        }
     }
 }
 
@@ -168,6 +185,10 @@ pub(super) struct Probe {
     pub health_url: Option<String>,
     /// A request to the member's peer URL, sent as another member would.
     pub as_peer: Ask,
+    /// The member's data directory.
+    pub data_dir: String,
+    /// The client URLs of the other serving members.
+    pub peers: Vec<String>,
 }
 
 impl Probe {
@@ -204,9 +225,9 @@ impl Probe {
         self.until(&Condition::Healthy { member: self.name.clone(), old, was })
     }
 
-    /// Verifies that the member uses this data directory.
-    pub fn verify_data_dir(&self, data_dir: &str) -> Step {
-        let (member, data_dir) = (self.name.clone(), data_dir.to_owned());
+    /// Verifies that the member uses its configured data directory.
+    pub fn verify_data_dir(&self) -> Step {
+        let (member, data_dir) = (self.name.clone(), self.data_dir.clone());
         let asks = vec![Ask { host: self.host.clone(), query: data_dir::lock(&data_dir) }];
         Condition::UsesDataDir { member, data_dir }.step(&self.host, asks, QUORUM_TIMEOUT)
     }
@@ -221,18 +242,36 @@ impl Probe {
         self.until(&Condition::Responds { member: self.name.clone() })
     }
 
+    /// Lets the member finish loading its data, receiving a snapshot or catching up.
+    pub fn until_idle(self) -> Step {
+        let idle = Condition::Idle { member: self.name.clone() };
+        self.with_progress(idle.step(&self.host, self.activity(), STALL_TIMEOUT))
+    }
+
+    fn activity(&self) -> Vec<Ask> {
+        let status = |url: &String| self.credentials.ask(&self.host, Call::Status, url).query;
+        let peers = self.peers.iter().map(status);
+        activity::asks(&self.host, &self.data_dir, self.health_url.as_deref(), peers)
+    }
+
+    fn with_progress(&self, mut step: Step) -> Step {
+        if let Op::Await { progress, .. } = &mut step.op {
+            progress.push(self.activity());
+        }
+        step
+    }
+
     fn until(&self, condition: &Condition) -> Step {
         let calls = [Call::Status, Call::Health].into_iter();
         let calls = calls.filter(|_| !matches!(condition, Condition::Started { .. }));
         let calls =
             calls.map(|call| self.credentials.ask(&self.host, call, &self.client_url).query);
-        let health = self.health_url.clone().map(|url| Query::Http { url });
         let queries = [self.process.clone()].into_iter().chain(calls).chain([self.log.clone()]);
-        let queries = queries.chain(health);
         let asks = queries.map(|query| Ask { host: self.host.clone(), query });
         let is_to_serve = matches!(condition, Condition::Healthy { .. });
         let asks = asks.chain(is_to_serve.then(|| self.as_peer.clone()));
-        condition.step(&self.host, asks.collect(), RESTART_TIMEOUT)
+        let step = condition.step(&self.host, asks.collect(), RESTART_TIMEOUT);
+        if matches!(condition, Condition::Started { .. }) { step } else { self.with_progress(step) }
     }
 }
 
@@ -303,6 +342,9 @@ pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     })
 }
 
+/// Evaluates these waits outside a plan of objects.
+pub(super) const CONDITIONS: Conditions = Conditions { status: awaited, activity: activity::of };
+
 /// Evaluates the condition of a wait step against the replies.
 pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
@@ -337,6 +379,9 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
             ClusterCondition::MemberListMismatch(lists) => Err(disagreement(&lists)),
             _ => Ok(()),
         },
+        Ok(Condition::Idle { .. }) => {
+            return activity::of(replies).map_or(WaitStatus::Met, |it| WaitStatus::Busy(it.what));
+        }
         Ok(Condition::Exited { .. }) => match replies.first() {
             Some(Reply::Processes(numbers)) if numbers.is_empty() => Ok(()),
             _ => Err("etcd is still running".to_owned()),
@@ -358,20 +403,7 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
         Ok(Condition::Started { .. } | Condition::Guarded) => runs(replies),
     };
     let awaited = found.map_or_else(WaitStatus::Pending, |()| WaitStatus::Met);
-    match failure_log::explained(awaited, step, replies) {
-        WaitStatus::Pending(why) if is_loading(step, replies) => {
-            WaitStatus::Busy(format!("it may still be loading its data ({why})"))
-        }
-        awaited => awaited,
-    }
-}
-
-/// Returns true if the process is running but does not serve `/health` yet. etcd serves it once its
-/// data is loaded, with or without quorum (etcd: server/embed/etcd.go, `StartEtcd`).
-fn is_loading(step: &Step, replies: &[Reply]) -> bool {
-    let Op::Await { asks, .. } = &step.op else { return false };
-    let health = asks.iter().zip(replies).find(|(ask, _)| matches!(ask.query, Query::Http { .. }));
-    health.is_some_and(|(_, reply)| *reply == Reply::Absent) && runs(replies).is_ok()
+    failure_log::explained(awaited, step, replies)
 }
 
 fn check_cluster_version(minor: &str, replies: &[Reply]) -> WaitStatus {

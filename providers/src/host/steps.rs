@@ -25,7 +25,16 @@ pub(crate) fn run_as(host: &Host, user: &str, words: &[impl AsRef<str>], limit: 
 
 /// Returns a step that polls `asks` until the resource type accepts the replies.
 pub(crate) fn wait(host: &Host, what: &str, asks: Vec<Ask>, limit: Duration) -> Step {
-    Step::on(host, Op::Await { condition: Json::Null, what: what.to_owned(), asks, limit })
+    Step::on(
+        host,
+        Op::Await {
+            condition: Json::Null,
+            what: what.to_owned(),
+            asks,
+            progress: Vec::new(),
+            limit,
+        },
+    )
 }
 
 /// Returns the final replies of the last step, if it was a wait.

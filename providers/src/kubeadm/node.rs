@@ -145,7 +145,10 @@ pub(super) fn process_since(host: &Host, arguments: &[&str], file: Option<&str>)
 
 fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration) -> Step {
     let asks = vec![process(host, arguments)];
-    Step::on(host, Op::Await { condition: serde_json::Value::Null, what, asks, limit })
+    Step::on(
+        host,
+        Op::Await { condition: serde_json::Value::Null, what, asks, progress: Vec::new(), limit },
+    )
 }
 
 /// Waits for the kubeadm process of an interrupted run, which keeps running on the host.

@@ -53,7 +53,7 @@ pub(crate) fn until_ready(host: &Host) -> Step {
 
 fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
     let (condition, what) = (condition.into(), what.to_owned());
-    Step::on(host, Op::Await { condition, what, asks, limit: LIMIT })
+    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT })
 }
 
 /// Returns true if a step is one of this module's waits.

@@ -194,7 +194,13 @@ mod tests {
         let asks =
             [query(None), query(None)].map(|query| Ask { host: host.clone(), query }).to_vec();
         let (what, limit) = (String::new(), Duration::ZERO);
-        let step = Step::local(Op::Await { condition: serde_json::Value::Null, what, asks, limit });
+        let step = Step::local(Op::Await {
+            condition: serde_json::Value::Null,
+            what,
+            asks,
+            progress: Vec::new(),
+            limit,
+        });
         explained(WaitStatus::Pending("no answer".to_owned()), &step, &[Reply::Absent, log])
     }
 

@@ -116,6 +116,7 @@ impl Directory {
             | Query::User { .. }
             | Query::MissingMount { .. }
             | Query::RaftLog { .. }
+            | Query::Usage { .. }
             | Query::Http { .. }
             | Query::Api { .. } => Ok(Reply::Absent),
         }

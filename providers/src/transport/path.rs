@@ -63,6 +63,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     | Query::Listing { path }
     | Query::Readers { path, .. }
     | Query::Locked { path }
+    | Query::Usage { path, .. }
     | Query::MissingMount { path }
     | Query::RaftLog { path }) = query
     else {

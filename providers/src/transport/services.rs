@@ -262,7 +262,11 @@ mod tests {
             Ok(Vec::new())
         }
 
-        async fn act(&self, _: &[Vec<Op>]) -> Vec<StepResults> {
+        async fn act(
+            &self,
+            _: &[Vec<Op>],
+            _: &[quorate_engine::world::Tracker],
+        ) -> Vec<StepResults> {
             Vec::new()
         }
 

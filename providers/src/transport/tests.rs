@@ -645,3 +645,23 @@ async fn local_file_is_uploaded_unless_it_has_changed() {
     }
     assert!(super::local::local_file("/dev/zero".as_ref()).is_err());
 }
+
+#[tokio::test]
+async fn tracker_follows_the_steps_and_the_upload_of_a_running_script() {
+    let dir = tempfile::tempdir().unwrap();
+    let (hosts, host) = (hosts(), host(Transport::Local, dir.path()));
+    let path = dir.path().join("source");
+    std::fs::write(&path, b"content").unwrap();
+    let sha256 = quorate_engine::digest::sha256_hex(b"content");
+    let file = quorate_engine::world::LocalFile { path, size: 7, sha256 };
+    let mut upload = write("/a", 0o644, b"", Expect::Anything);
+    let Op::WriteFile { content, .. } = &mut upload else { panic!("not a write") };
+    *content = Content::File(file.clone());
+    let argv = vec!["sleep".to_owned(), "2".to_owned()];
+    let ops = vec![upload, Op::Run { argv, limit: std::time::Duration::from_secs(30) }];
+    let (tracker, mut position) = tokio::sync::watch::channel(Default::default());
+    tokio::select! {
+        acted = hosts.act_tracked(&host, ops, tracker) => panic!("not tracked: {acted:?}"),
+        at = position.wait_for(|at| at.done == 1) => assert_eq!(at.unwrap().upload, Some((file, 7))),
+    }
+}

@@ -1,6 +1,7 @@
 //! Restore summaries and errors: the source of the data, the writes that are lost, and the API
 //! servers that are stopped.
 
+use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, Plan};
 use quorate_engine::quorum::RestoreRecord;
@@ -10,7 +11,7 @@ use quorate_providers::etcd::restore::{ObservedCluster, Preparation, RestoreSour
 use quorate_providers::kubeadm::api_servers::ApiServer;
 
 use super::Terminal;
-use crate::commands::maintenance::print_step;
+use crate::commands::maintenance::printer;
 use crate::context::Stop;
 use crate::review::plan_counts;
 use crate::text::{clean, rfc3339};
@@ -86,7 +87,7 @@ impl Terminal<'_> {
     pub fn print_preparation(&mut self, preparation: &Preparation) -> Result<(), Stop> {
         if self.args.verbose {
             self.context.ui.line("\nThese steps run first, while the cluster still serves:")?;
-            preparation.steps().for_each(|step| print_step(self.context, step));
+            preparation.steps().map(Progress::Started).for_each(printer(self.context));
         }
         Ok(())
     }

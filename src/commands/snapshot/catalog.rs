@@ -19,6 +19,7 @@ use crate::commands::{init, status};
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
 use crate::identity::LocalIdentity;
+use crate::view::meter::ticker;
 use crate::{downloads, trust};
 
 /// The scheduled snapshots of the clusters in the state.
@@ -109,6 +110,7 @@ impl Catalog<'_> {
         let object = bucket.open(&access_key(&self.context.environment, &bucket)?, entry);
         let object = object.map_err(|error| download::failed(source, &error))?;
         let (mut file, local) = begin(self.context, source, Some(entry.saved))?;
+        let object = download::measured(object, Some(entry.size), ticker());
         download::from_bucket(source, object, identity, &mut file)?;
         Ok(local)
     }
@@ -137,7 +139,7 @@ pub async fn download_from_host(
 ) -> Result<Snapshot, Stop> {
     let source = SnapshotSource::Host { host: host.to_string(), path: path.to_owned() };
     let (mut file, local) = begin(context, &source, timestamp_in_name(path.as_ref()))?;
-    download::from_host(hosts, host, path, &mut file).await?;
+    download::from_host(hosts, host, path, &mut file, ticker()).await?;
     Ok(Snapshot::read_copy(&local, source.to_string().as_ref())?)
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
-use quorate_engine::addr::InstanceAddr;
 
 /// The maximum number of live rows. More would push the plan off the screen.
 const ROWS: usize = 12;
@@ -45,7 +44,7 @@ impl Screen {
 pub struct Live {
     all: MultiProgress,
     last: ProgressBar,
-    rows: BTreeMap<InstanceAddr, ProgressBar>,
+    rows: BTreeMap<String, ProgressBar>,
 }
 
 impl Live {
@@ -62,7 +61,7 @@ impl Live {
     }
 
     /// Shows one row per running operation, followed by `sentence`.
-    pub fn show(&mut self, running: &[(InstanceAddr, String)], sentence: String) {
+    pub fn show(&mut self, running: &[(String, String)], sentence: String) {
         let shown = &running[..running.len().min(ROWS)];
         self.rows.retain(|addr, bar| {
             let is_shown = shown.iter().any(|(shown, _)| shown == addr);
@@ -93,7 +92,8 @@ impl Live {
     }
 }
 
-fn row() -> ProgressBar {
+/// Returns a row that is cut off at the width of the terminal, and erased when it is dropped.
+pub fn row() -> ProgressBar {
     let style =
         ProgressStyle::with_template("{wide_msg}").unwrap_or(ProgressStyle::default_spinner());
     ProgressBar::new_spinner().with_style(style)
@@ -105,8 +105,8 @@ mod tests {
 
     use super::*;
 
-    fn rows(count: usize) -> Vec<(InstanceAddr, String)> {
-        let row = |n: usize| (format!("a.b[{n}]").parse().unwrap(), format!("row {n}"));
+    fn rows(count: usize) -> Vec<(String, String)> {
+        let row = |n: usize| (format!("a.b[{n}]"), format!("row {n}"));
         (0..count).map(row).collect()
     }
 

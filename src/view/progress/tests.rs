@@ -61,7 +61,7 @@ fn events_are_printed_like_terraforms() {
         Event::Read { host: host(), took: Duration::ZERO },
         Event::Reading { host: host(), queries: 1 },
         started("pki_ca.etcd", Action::Create),
-        Event::StepStarted { addr: addr("pki_ca.etcd"), step, queued: 0 },
+        Event::StepStarted { addr: addr("pki_ca.etcd"), step },
         finished("pki_ca.etcd", Action::Create, 0),
         started("host_file.a", Action::Update),
         finished("host_file.a", Action::Update, 65),
@@ -124,16 +124,40 @@ etcd_cluster.main: Still creating... [20s elapsed]: infra1 is unreachable
 }
 
 #[test]
-fn slow_batch_is_not_attributed_to_one_of_its_steps() {
+fn periodic_line_shows_the_transfer_and_then_the_next_step() {
     let out = Shared::default();
     let progress = Progress::new(out.clone(), PLAIN);
     let start = Instant::now();
+    let after = |seconds| start + Duration::from_secs(seconds);
     progress.lock().take(started("a.b", Action::Update), start);
-    let step = Step::on(&host(), Op::DaemonReload);
-    progress.emit(Event::StepStarted { addr: addr("a.b"), step, queued: 18 });
-    progress.tick(start + Duration::from_secs(10));
-    let expected = "elapsed]: running 19 steps, starting with infra0: systemctl daemon-reload\n";
-    assert!(out.text().ends_with(expected), "{}", out.text());
+    for (seconds, done) in [(1, 10_000_000), (3, 30_000_000)] {
+        let activity = Activity::transfer("uploading /a", done, Some(90_000_000));
+        progress.lock().take(Event::Working { addr: addr("a.b"), activity }, after(seconds));
+    }
+    progress.tick(after(10));
+    progress
+        .emit(Event::StepStarted { addr: addr("a.b"), step: Step::on(&host(), Op::DaemonReload) });
+    progress.tick(after(20));
+    progress.emit(Event::RollingBack { addr: addr("a.b"), why: "It failed.".to_owned() });
+    let expected = "a.b: Modifying...
+a.b: Still modifying... [10s elapsed]: uploading /a: 30 MB of 90 MB, 10 MB/s, 6s left
+  infra0: systemctl daemon-reload
+a.b: Still modifying... [20s elapsed]: infra0: systemctl daemon-reload
+a.b: Rolling back. It failed.
+";
+    assert_eq!(out.text(), expected);
+}
+
+#[test]
+fn upload_outside_an_object_gets_periodic_lines() {
+    let (out, start) = (Shared::default(), Instant::now());
+    let progress = Progress::new(out.clone(), PLAIN);
+    for seconds in 0..15 {
+        let activity = Activity::transfer("uploading /a", seconds * 10_000_000, Some(200_000_000));
+        let event = Event::HostWorking { host: host(), activity };
+        progress.lock().take(event, start + Duration::from_secs(seconds));
+    }
+    assert_eq!(out.text(), "  infra0: uploading /a: 100 MB of 200 MB, 10 MB/s, 10s left\n");
 }
 
 #[test]
@@ -202,6 +226,7 @@ fn long_address_is_shortened_to_keep_the_step_visible() {
     let long = "module.production_cluster.module.etcd.etcd_static_pod.member[\"infra0\"]";
     let now = Instant::now();
     let running = Running {
+        meter: Meter::default(),
         action: Action::Update,
         since: now,
         reported: now,

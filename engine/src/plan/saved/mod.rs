@@ -331,7 +331,13 @@ mod tests {
         let wait = |condition: &str, url: &str| {
             let query = Query::Http { url: url.to_owned() };
             let asks = vec![Ask { host: host.clone(), query }];
-            Op::Await { condition: json!(condition), what: what(), asks, limit: Duration::ZERO }
+            Op::Await {
+                condition: json!(condition),
+                what: what(),
+                asks,
+                progress: Vec::new(),
+                limit: Duration::ZERO,
+            }
         };
         let all = [call("a"), call("b"), wait("a", "a"), wait("b", "a"), wait("a", "b")];
         let written: BTreeSet<String> =

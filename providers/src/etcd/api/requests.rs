@@ -87,6 +87,8 @@ pub struct Status {
     pub header: Header,
     /// The ID of the leader, or `None` if the member has no leader.
     pub leader: Option<String>,
+    /// The index of the last log entry that the member knows to be committed.
+    pub raft_index: u64,
     pub version: String,
     /// The storage version, such as `3.6.0`. Empty before etcd 3.6.
     pub storage_version: String,
@@ -198,6 +200,7 @@ pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
     Ok(Status {
         header: Header::of(status.header)?,
         leader: (status.leader != 0).then(|| hex(status.leader)),
+        raft_index: status.raft_index,
         version: status.version,
         storage_version: status.storage_version,
         downgrade_info: status.downgrade_info.unwrap_or_default(),

@@ -4,6 +4,7 @@ use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write};
 use std::process::Stdio;
 
 use flate2::read::MultiGzDecoder;
+use quorate_engine::activity::Activity;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Host;
 
@@ -14,6 +15,27 @@ use crate::transport::{Hosts, error, sh};
 /// The size of one request to a bucket.
 const BUFFER_SIZE: usize = 4 << 20;
 
+/// Returns a reader that reports how many of `total` bytes were read from `inner`.
+pub fn measured(inner: impl Read, total: Option<u64>, report: impl FnMut(Activity)) -> impl Read {
+    Measured { inner, done: 0, total, report }
+}
+
+struct Measured<R, F> {
+    inner: R,
+    done: u64,
+    total: Option<u64>,
+    report: F,
+}
+
+impl<R: Read, F: FnMut(Activity)> Read for Measured<R, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.inner.read(buffer)?;
+        self.done += length as u64;
+        (self.report)(Activity::transfer("downloading", self.done, self.total));
+        Ok(length)
+    }
+}
+
 /// Copies a file from a host. Blocks the calling thread.
 ///
 /// # Errors
@@ -23,14 +45,20 @@ pub async fn from_host(
     host: &Host,
     path: &str,
     file: &mut impl Write,
+    report: impl FnMut(Activity),
 ) -> Result<(), Diagnostic> {
     let source = SnapshotSource::Host { host: host.to_string(), path: path.to_owned() };
     let failed = |error| failed(&source, &error);
-    let command = hosts.command(host, &sh::join(["cat", "--", path])).await;
+    let script = format!("stat -L -c %s -- {0} 2>/dev/null || echo; cat -- {0}", sh::quote(path));
+    let command = hosts.command(host, &script).await;
     let mut command = command.map_err(|error| error.diagnostic())?.into_std();
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(failed)?;
-    let copied = child.stdout.take().map(|mut content| io::copy(&mut content, file));
+    let copied = child.stdout.take().map(BufReader::new).map(|mut content| {
+        let mut size = String::new();
+        content.by_ref().take(32).read_line(&mut size)?;
+        io::copy(&mut measured(content, size.trim().parse().ok(), report), file)
+    });
     let output = child.wait_with_output().map_err(failed)?;
     copied.transpose().map_err(failed)?;
     if output.status.success() {

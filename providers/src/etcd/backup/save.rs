@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use prost::Message as _;
+use quorate_engine::activity::Activity;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Host, Reply};
 use tempfile::NamedTempFile;
@@ -39,13 +40,14 @@ pub async fn save(
     hosts: &Hosts,
     source: &Source,
     path: &Path,
+    report: impl FnMut(Activity),
 ) -> Result<Snapshot, Box<Diagnostic>> {
     let write_error = |error| write_error(path, &error);
     if path.symlink_metadata().is_ok() {
         return Err(write_error(io::ErrorKind::AlreadyExists.into()));
     }
     let mut part = temp_file_for(path).map_err(write_error)?;
-    let digests = receive(hosts, source, part.as_file_mut(), path).await?;
+    let digests = receive(hosts, source, part.as_file_mut(), path, report).await?;
     part.as_file().sync_all().map_err(write_error)?;
     let snapshot = Snapshot::verify(part.path(), part.path(), |_, _| Ok(digests));
     let snapshot = snapshot.map_err(|why| save_error(source, why.detail.trim_end_matches('.')))?;
@@ -71,6 +73,7 @@ async fn receive(
     source: &Source,
     part: &mut std::fs::File,
     path: &Path,
+    mut report: impl FnMut(Activity),
 ) -> Result<Digests, Box<Diagnostic>> {
     let caller = hosts.connect(&source.host).map_err(|error| Box::new(error.diagnostic()))?;
     let session = Session { caller: &caller, credentials: &source.credentials };
@@ -79,9 +82,13 @@ async fn receive(
     let mut chunks =
         chunks.map_err(|error| Box::new(error.diagnostic()))?.map_err(request_error)?;
     let mut digests = Digests::new();
+    let mut done = 0;
     while let Some(chunk) = chunks.next().await.map_err(request_error)? {
         let chunk = SnapshotResponse::decode(chunk);
         let chunk = chunk.map_err(|_| save_error(source, "the response is not from etcd"))?;
+        done += chunk.blob.len() as u64;
+        let total = done.checked_add(chunk.remaining_bytes);
+        report(Activity::transfer("saving the snapshot", done, total));
         part.write_all(&chunk.blob).map_err(|error| write_error(path, &error))?;
         digests.update(&chunk.blob);
     }

@@ -14,6 +14,7 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
+use super::diagnosis::size;
 use crate::advice::Advice;
 use crate::attrs;
 use crate::attrs::typed::Names;
@@ -30,7 +31,7 @@ use crate::etcd::spec::data_dir;
 use crate::etcd::spec::flags::{POD_NAME, Ports, host_of, https};
 use crate::etcd::spec::member::{self, Inputs};
 use crate::etcd::topology::probe;
-use crate::etcd::{adopt, runner};
+use crate::etcd::{activity, adopt, runner};
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kubelet::failure_log;
 use crate::tls::bundle;
@@ -415,16 +416,23 @@ struct HostReport {
     members: Vec<MemberStatus>,
     exit_log: Option<(String, Option<Advice>)>,
     missing_mount: Option<String>,
+    /// The bytes of a snapshot that the member has received so far.
+    received: Option<u64>,
 }
 
 impl HostReport {
+    /// Describes a member that is receiving a snapshot, during which it answers no requests.
+    fn receiving(&self) -> Option<String> {
+        self.received.map(|bytes| format!("is receiving a snapshot ({} so far)", size(bytes)))
+    }
+
     /// Returns the member's status from its host and the state alone.
     fn fallback_status(&self) -> MemberStatus {
         MemberStatus {
             name: self.member_host.name.clone(),
             client_url: self.member_host.endpoint.clone().unwrap_or_default(),
             location: Some(self.member_host.location()),
-            error: self.list.as_ref().err().cloned(),
+            error: self.receiving().or_else(|| self.list.clone().err()),
             certificates: self.certificates.clone(),
             exit_log: self.exit_log.clone(),
             missing_mount: self.missing_mount.clone(),
@@ -444,6 +452,7 @@ impl HostReport {
             member.location = host.map(MemberHost::location);
             let Some(own) = all.iter().find(|of| of.member_host.is_of(member)) else { continue };
             member.certificates.clone_from(&own.certificates);
+            member.error = own.receiving().or(member.error.take());
             member.exit_log.clone_from(&own.exit_log);
             member.missing_mount.clone_from(&own.missing_mount);
         }
@@ -545,7 +554,13 @@ async fn query_host(
     let credentials = &member_host.credentials;
     let views =
         endpoints.iter().map(|at| credentials.ask(&member_host.host, Call::LocalMembers, at).query);
-    let replies = look.ask(&member_host.host, files.chain(views).collect()).await?;
+    let usage = activity::usage(&member_host.data_dir);
+    let mut replies =
+        look.ask(&member_host.host, files.chain(views).chain([usage]).collect()).await?;
+    let received = match replies.pop() {
+        Some(Reply::Usage(usage)) => usage.open.map(|(_, size)| size),
+        _ => None,
+    };
     let (files, views) = replies.split_at(member_host.certificates.len().min(replies.len()));
     let lists = views.iter().map(|view| api::members(Some(view)));
     // Prefer a member list, then a rejected request, which is more informative than a closed port.
@@ -563,7 +578,7 @@ async fn query_host(
         Ok(list) => (query_members(look, &member_host, list).await?, (None, None)),
         Err(_) => (Vec::new(), query_exit(look, &member_host).await?),
     };
-    Ok(HostReport { member_host, certificates, list, members, exit_log, missing_mount })
+    Ok(HostReport { member_host, certificates, list, members, exit_log, missing_mount, received })
 }
 
 /// Returns the last fatal log message of a member that has exited, and any missing data mount.

@@ -38,7 +38,7 @@ pub(super) fn add_steps(request: &PlanRequest<'_>, host: &Host, mut planned: Pla
 }
 
 /// Inserts a step, and keeps the rollback covering the same steps.
-fn insert(planned: &mut Planned, at: usize, step: Step) {
+pub(super) fn insert(planned: &mut Planned, at: usize, step: Step) {
     planned.steps.insert(at, step);
     if let Some(rollback) = &mut planned.rollback {
         rollback.covers.start += usize::from(at <= rollback.covers.start);

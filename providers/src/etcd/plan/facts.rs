@@ -152,22 +152,33 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns true if the member already runs as configured. Render errors are reported on write.
     pub(super) fn is_up_to_date(&self, prior: &Prior<'_>) -> bool {
+        // An interrupted run may have written the files without restarting the unit.
+        let is_in_doubt = self.request.in_flight && self.runner.state().is_some();
+        self.has_current_files(prior) && (files::is_simulated(prior.object) || !is_in_doubt)
+    }
+
+    /// Returns true for a learner that runs as configured and follows a leader.
+    pub(super) fn is_joining(&self, prior: &Prior<'_>) -> bool {
+        let probe = self.request.member.and_then(|own| own.probe.as_ref());
+        probe.is_some_and(ProbeResult::has_leader) && self.has_current_files(prior)
+    }
+
+    /// Returns true if the member's files are as configured, and its unit, if any, is running.
+    fn has_current_files(&self, prior: &Prior<'_>) -> bool {
         let Ok(texts) = self.runner.render(&self.member, self.wanted) else { return false };
         let mut both = self.parts.iter().zip(&texts);
         let files_match = both.all(|(part, text)| {
             let known = attrs::text(prior.object, part.attr);
             known.is_some_and(|known| self.runner.is_same(known, text))
         });
-        let runs_current_files =
-            files::is_simulated(prior.object) || self.runs_current_files(prior.object);
-        prior.lifecycle.former.is_none() && files_match && runs_current_files
+        let is_running = files::is_simulated(prior.object) || self.is_running(prior.object);
+        prior.lifecycle.former.is_none() && files_match && is_running
     }
 
-    /// Returns true if the process is known to be running with the current files.
-    fn runs_current_files(&self, prior: &Value) -> bool {
+    /// Returns true if the process is running with the configured version, if the runner tells.
+    fn is_running(&self, prior: &Value) -> bool {
         self.runner.state().is_none_or(|(attr, well)| {
-            !self.request.in_flight
-                && attrs::text(prior, attr) == Some(well)
+            attrs::text(prior, attr) == Some(well)
                 && attrs::same(prior, self.wanted, &[self.runner.version_attr()])
         })
     }

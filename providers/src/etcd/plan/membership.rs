@@ -268,6 +268,13 @@ pub(crate) fn all_endpoints(on: &Probe, service: &ObservedCluster) -> Endpoints 
     Endpoints { host, credentials, urls: client_urls(service) }
 }
 
+/// Returns the client URLs of the serving members other than `name`.
+pub(crate) fn serving_peers(service: Option<&ObservedCluster>, name: &str) -> Vec<String> {
+    let members = service.and_then(ObservedCluster::running).into_iter().flat_map(|of| &of.members);
+    let others = members.filter(|member| member.is_serving() && *member.name != *name);
+    others.map(|member| member.client_url.to_string()).collect()
+}
+
 /// Returns the releases of the other reachable members, and the cluster version.
 pub(crate) fn peer_versions(request: &PlanRequest<'_>) -> PeerVersions {
     request.cluster.map_or(PeerVersions::NotQueried, |cluster| PeerVersions::Running {

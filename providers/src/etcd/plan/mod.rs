@@ -26,7 +26,7 @@ use quorate_engine::quorum::{Member, MemberChange, MemberChangeKind, ObservedClu
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::schema::{Role, Schema};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Content, Host, Step};
+use quorate_engine::world::{Content, Host, Step, UnitVerb};
 
 use self::decision_table::Case;
 use self::membership::{ClusterAtTurn, FirstStart};
@@ -41,7 +41,7 @@ use super::wait;
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::host::files::{self, WantedFile, plan_files};
-use crate::host::keep_existing;
+use crate::host::{keep_existing, unit};
 use crate::lint;
 
 /// A member's URLs, which are derived from its other attributes.
@@ -49,7 +49,8 @@ const URLS: [&str; 3] =
     [Names::<Lifecycle>::client_url, Names::<Lifecycle>::peer_url, Names::<Lifecycle>::health_url];
 
 /// Attributes that follow the configuration even with `keep_existing_config`.
-const AS_CONFIGURED: [&str; 2] = [Names::<Inputs>::cluster, Names::<Lifecycle>::keep_data];
+const AS_CONFIGURED: [&str; 3] =
+    [Names::<Inputs>::cluster, Names::<Inputs>::wait_timeout, Names::<Lifecycle>::keep_data];
 
 /// Plans a new or existing member.
 pub(super) fn plan(
@@ -79,7 +80,10 @@ pub(super) fn plan(
         false => plan_known(runner, request, &host),
     }?;
     let planned = before_start::add_steps(request, &host, planned);
-    bootstrap::with_drop_in(runner, request, &host, planned)
+    let mut planned = bootstrap::with_drop_in(runner, request, &host, planned)?;
+    let rollback = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
+    wait::set_timeouts(request.proposed, planned.steps.iter_mut().chain(rollback));
+    Ok(planned)
 }
 
 /// Plans a member whose settings are known.
@@ -262,7 +266,8 @@ impl MemberPlan<'_> {
         let warning =
             if case.keeps_the_member() { stays.check_in_place_change(prior, case)? } else { None };
         let lost = stays.lost_data_warning(facts);
-        let planned = match case {
+        let idle = stays.until_idle(prior, case)?;
+        let mut planned = match case {
             Case::Restore => self.restore(Some(prior)),
             Case::Bootstrap | Case::RefuseBootstrap | Case::StartAsListed | Case::Join => {
                 self.bootstrap_or_join(case, None)
@@ -287,6 +292,7 @@ impl MemberPlan<'_> {
             Case::RefuseRebootstrap => Err(stays.cannot_rejoin()),
             Case::RefuseChange => Err(stays.unknown_status("was not changed")),
         }?;
+        idle.into_iter().for_each(|idle| before_start::insert(&mut planned, 0, idle));
         let warnings = warning.into_iter().chain(lost).collect();
         Ok(Planned { warnings, ..planned })
     }
@@ -439,8 +445,16 @@ impl MemberPlan<'_> {
         let next = membership::join_change(configured);
         let first_start =
             MemberPlan { member: configured.clone(), ..self }.join(service, vec![next])?;
-        self.set_initial_cluster(&first_start);
-        let planned = self.run(prior)?;
+        let planned = if self.is_joining(prior) {
+            self.unchanged(prior)?
+        } else {
+            self.set_initial_cluster(&first_start);
+            // Stop first, so that a learner never runs with other files than those on its host.
+            let unit = systemd::unit_of(prior.object).filter(|_| prior.lifecycle.former.is_none());
+            let stop = unit.map(|name| unit::unit(self.host, name, UnitVerb::Stop));
+            let planned = self.run(prior)?;
+            Planned { steps: stop.into_iter().chain(planned.steps).collect(), ..planned }
+        };
         let after = attrs::with(&planned.after, [Lifecycle::data(Data::Present)]);
         self.with_membership_steps(first_start, Planned { after, ..planned })
     }
@@ -630,13 +644,12 @@ impl MemberPlan<'_> {
     }
 
     /// Plans a member whose files are up to date. Wrong file modes are repaired without a restart.
-    /// After an interrupted run, the plan also waits until the member is healthy.
-    fn keep(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
+    fn unchanged(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let has_mode = |part: &StartupFile| {
             files::has_mode_and_owner(prior.object, &part.path, part.mode, &part.owner)
         };
         let has_modes = self.parts.iter().all(has_mode);
-        let mut planned = match known_contents(self.parts, prior.object).filter(|_| has_modes) {
+        Ok(match known_contents(self.parts, prior.object).filter(|_| has_modes) {
             Some(texts) => {
                 let after = attrs::with(
                     &self.planned_object(&texts),
@@ -645,7 +658,12 @@ impl MemberPlan<'_> {
                 Planned::new(files::unchanged(&after, prior.object), Vec::new())
             }
             None => self.write(prior)?,
-        };
+        })
+    }
+
+    /// Leaves a member running. After an interrupted run, the plan waits until it is healthy.
+    fn keep(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
+        let mut planned = self.unchanged(prior)?;
         if let Some(service) = self.request.cluster.filter(|_| self.drops_a_member(prior)) {
             let missing = membership::remove_unstarted_initial_members(&self.member.name, service);
             planned.steps.extend(missing);

@@ -1,12 +1,12 @@
 //! Restarts a member and checks that the process responding is the new one.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::quorum::{ClusterCondition, ObservedCluster};
+use quorate_engine::quorum::{ClusterCondition, ObservedCluster, ProbeResult};
 use quorate_engine::resource::{Planned, Refusal, Rollback};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Op};
+use quorate_engine::world::{Ask, Op, Step};
 
-use super::decision_table::Cluster;
+use super::decision_table::{Case, Cluster};
 use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
@@ -51,7 +51,7 @@ impl MemberPlan<'_> {
         let mut steps = self.prepull_image(prior.object, service);
         let change = self.restart_change(Some(known), self.may_reconnect(prior));
         steps.extend(membership::before_restart(&change, known, &process, &at, first));
-        steps.extend(known.healthy.then(|| process.verify_data_dir(&self.member.data_dir)));
+        steps.extend(known.healthy.then(|| process.verify_data_dir()));
         // A failed write leaves the file unchanged, so it needs no rollback.
         let written =
             planned.steps.iter().take_while(|step| matches!(step.op, Op::WriteFile { .. }));
@@ -91,6 +91,23 @@ impl MemberPlan<'_> {
         let gate = all.and_then(|all| process.until_safe_to_restart(&all, &change, None));
         let steps = gate.into_iter().chain(planned.steps).chain([process.until_started()]);
         Ok(Planned { steps: steps.collect(), ..planned })
+    }
+
+    /// Returns the wait that precedes stopping a member that has data but does not respond. It may
+    /// be loading or receiving data, which it would have to repeat.
+    pub(super) fn until_idle(
+        &self,
+        prior: &Prior<'_>,
+        case: Case,
+    ) -> Result<Option<Step>, Refusal> {
+        let probe = self.request.member.and_then(|own| own.probe.as_ref());
+        let is_silent = matches!(probe, Some(ProbeResult::Down | ProbeResult::QueryFailed { .. }));
+        let stops = match case {
+            Case::ResumeJoin => !self.is_joining(prior),
+            Case::Rejoin => !self.joins_without_its_data(),
+            _ => matches!(case, Case::Restart | Case::StartAlone),
+        };
+        (is_silent && stops).then(|| self.probe(None).map(Probe::until_idle)).transpose()
     }
 
     /// Returns true if the restart changes how the member connects to its peers. After an
@@ -220,6 +237,8 @@ impl MemberPlan<'_> {
             log: self.runner.log(self.wanted)?,
             health_url: member::health_url(&self.member),
             as_peer: self.as_peer(),
+            data_dir: self.member.data_dir.clone(),
+            peers: membership::serving_peers(self.request.cluster, &self.member.name),
         })
     }
 }

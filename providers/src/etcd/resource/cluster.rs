@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use quorate_engine::activity::Activity;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{ObservedCluster, ProbeResult};
 use quorate_engine::resource::{
@@ -25,6 +26,7 @@ use serde::Deserialize as _;
 use crate::advice::Advice;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes, record};
+use crate::etcd::activity;
 use crate::etcd::api::alarm::Alarm;
 use crate::etcd::api::{self, Call, Credentials, ListedMember, MemberList, Request, Status};
 use crate::etcd::spec::flags::POD_NAME;
@@ -231,6 +233,10 @@ impl Resource for EtcdCluster {
         true
     }
 
+    fn activity(&self, replies: &[Reply]) -> Option<Activity> {
+        activity::of(replies)
+    }
+
     fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
         let awaited = match agreement(&queried(after), replies) {
             Ok(agreement) => match Cluster::of(after).cluster_id() {
@@ -418,7 +424,14 @@ fn wait(
     };
     let asks: Vec<Ask> = asks.collect();
     let condition = serde_json::Value::Null;
-    (!asks.is_empty()).then(|| Step::local(Op::Await { condition, what, asks, limit }))
+    let timeouts = members.iter().filter_map(|of| member::wait_timeout(configured(config, of)?));
+    let limit = timeouts.max().unwrap_or(limit);
+    let progress = members.iter().filter_map(|of| {
+        let data_dir = member::data_dir(configured(config, of)?).ok()?;
+        Some(activity::asks(&of.host, &data_dir, of.health_url.as_deref(), []))
+    });
+    let progress = progress.collect();
+    (!asks.is_empty()).then(|| Step::local(Op::Await { condition, what, asks, progress, limit }))
 }
 
 /// Probes the next member's peer URL from each member's host. etcd itself takes half a minute to

@@ -1,6 +1,7 @@
 //! The resource type for members, generic over the runner.
 
 use crate::etcd::plan::inputs::Reader;
+use quorate_engine::activity::Activity;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberKey, Membership, ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{
@@ -20,7 +21,7 @@ use crate::etcd::runner::{self, Runner, other};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle, RunnerSwitch};
 use crate::etcd::topology::{probe, routes};
-use crate::etcd::{plan, wait};
+use crate::etcd::{activity, plan, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
 use crate::import_id;
@@ -80,6 +81,7 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
         steps.extend(data_dir::set_aside(&host, &path, wal_dir, data_dir::PREVIOUS));
     }
     steps.extend(files::remove_created_dirs(prior, &host));
+    wait::set_timeouts(prior, &mut steps);
     Ok(steps)
 }
 
@@ -266,6 +268,10 @@ impl<R: Runner> Resource for MemberType<R> {
 
     fn membership(&self) -> Option<&dyn Membership> {
         Some(self)
+    }
+
+    fn activity(&self, replies: &[Reply]) -> Option<Activity> {
+        activity::of(replies)
     }
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {

@@ -365,7 +365,7 @@ impl<O: Operator> Restoring<'_, O> {
     /// Journals steps that are not part of the plan. They are canceled from the stop level given.
     pub(super) fn journal(&mut self, steps: Vec<Step>, cancel_at: Stop) -> Result<HostSteps, Halt> {
         let operation = (OPERATION, self.run.inputs.now);
-        Ok(HostSteps::journal(self.state, operation, steps, wait::awaited, cancel_at)?)
+        Ok(HostSteps::journal(self.state, operation, steps, wait::CONDITIONS, cancel_at)?)
     }
 
     /// Runs steps on all their hosts at once, and returns the hosts that did not finish.

@@ -23,7 +23,7 @@ pub use plan::{Plan, plan};
 pub use turn::{BOOT_ID, Turn};
 
 use crate::transport::error;
-use turn::evaluate;
+use turn::WAITS;
 
 /// The arguments of `quorate restart` or `quorate reboot`.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +73,7 @@ impl Plan {
             let result = self.take_turn(&turn, &mut maintenance, &mut report).await;
             result.map_err(|halt| self.stopped_at(&turn, halt))?;
         }
-        maintenance.run_with_waits(&self.health_check, evaluate, report).await?;
+        maintenance.run_with_waits(&self.health_check, WAITS, report).await?;
         Ok(self.save(None, &mut maintenance)?)
     }
 
@@ -84,9 +84,9 @@ impl Plan {
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
         if turn.is_done {
-            return maintenance.run_with_waits(&turn.verify, evaluate, report).await;
+            return maintenance.run_with_waits(&turn.verify, WAITS, report).await;
         }
-        maintenance.run_with_waits(&turn.prepare, evaluate, &mut report).await?;
+        maintenance.run_with_waits(&turn.prepare, WAITS, &mut report).await?;
         // An incarnation from the plan could have ended since, which would pass for the restart.
         let previous = turn.method.incarnation(maintenance.world, &turn.host).await;
         let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
@@ -94,18 +94,18 @@ impl Plan {
         self.record.previous.insert(turn.member.clone(), previous.clone());
         self.save(Some(self.record.clone()), maintenance)?;
         let [restart, proof] = turn.method.steps(&turn.host, &previous);
-        match maintenance.run_with_waits(&[restart], evaluate, &mut report).await {
+        match maintenance.run_with_waits(&[restart], WAITS, &mut report).await {
             // A reboot may close the connection before the result arrives.
             Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {}
             result => result?,
         }
-        match maintenance.run_with_waits(&[proof], evaluate, &mut report).await {
+        match maintenance.run_with_waits(&[proof], WAITS, &mut report).await {
             Err(Halt::World(error)) if self.request.reboot.is_some() => {
                 return Err(Halt::World(WorldError { summary: "Host did not come back", ..error }));
             }
             result => result?,
         }
-        maintenance.run_with_waits(&turn.verify, evaluate, report).await
+        maintenance.run_with_waits(&turn.verify, WAITS, report).await
     }
 
     fn save(&self, record: Option<RestartRecord>, on: &mut Maintenance<'_>) -> Result<(), Halt> {

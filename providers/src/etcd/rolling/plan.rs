@@ -19,6 +19,7 @@ use super::{Request, preflight, safety};
 use crate::attrs;
 use crate::etcd::plan::membership::unknown_status;
 use crate::etcd::restore::{Cluster, KnownMember};
+use crate::etcd::wait;
 use crate::kubeadm::{api_servers, restart};
 
 /// How long an unfinished run can be resumed, in seconds. A later run starts over, so that the next
@@ -210,6 +211,7 @@ impl Planner<'_> {
         if let Some(command) = reboot.and_then(|reboot| reboot.before.as_ref()) {
             prepare.extend([before_command(host, command)].into_iter().chain(gates));
         }
+        wait::set_timeouts(&member.known.object, &mut prepare);
         let method = Method::of(&member.known.object, reboot)?;
         Ok(Turn {
             member: member.known.name.clone(),

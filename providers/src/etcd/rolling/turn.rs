@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::apply::Conditions;
 use quorate_engine::quorum::{
     Member, MemberChange, MemberChangeKind, ObservedCluster, ProbeResult,
 };
@@ -16,8 +17,9 @@ use serde_json::json;
 
 use super::Reboot;
 use crate::attrs;
+use crate::etcd::activity;
 use crate::etcd::api::Call;
-use crate::etcd::plan::membership::{ClusterAtTurn, before_restart};
+use crate::etcd::plan::membership::{ClusterAtTurn, before_restart, serving_peers};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::data_dir;
 use crate::etcd::spec::member::{self, Lifecycle};
@@ -106,7 +108,7 @@ impl Method {
             Method::Process { .. } => ("a new etcd process runs".to_owned(), PROCESS_TIMEOUT),
         };
         let (condition, asks) = (json!({ ENDED: previous }), vec![steps::ask(host, self.query())]);
-        [restart, Step::on(host, Op::Await { condition, what, asks, limit })]
+        [restart, Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })]
     }
 }
 
@@ -119,7 +121,9 @@ fn incarnation(replies: &[Reply]) -> Option<Text> {
 }
 
 /// Evaluates any wait of a turn.
-pub(super) fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
+pub(super) const WAITS: Conditions = Conditions { status: evaluate, activity: activity::of };
+
+fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
     match (condition[ENDED].as_str(), incarnation(replies)) {
         (None, _) if kubeadm::restart::is_wait(step) => kubeadm::restart::awaited(step, replies),
@@ -159,18 +163,22 @@ impl ListedObject<'_> {
     }
 
     pub fn verify_data_dir(&self) -> Result<Step, Refusal> {
-        Ok(self.queries()?.verify_data_dir(&member::data_dir(self.object)?))
+        Ok(self.queries()?.verify_data_dir())
     }
 
     /// Waits until the member is healthy, with the IDs and at least the revision that it had.
     pub fn until_healthy(&self) -> Result<Step, Refusal> {
-        let was = match self.probe {
+        let queries = self.queries()?;
+        let mut step = match self.probe {
             // A learner serves no linearizable reads.
-            _ if !self.listed.is_voter => return Ok(self.queries()?.until_responding()),
-            Some(ProbeResult::Responding(view)) => Some(Identity::of(view)),
-            _ => None,
+            _ if !self.listed.is_voter => queries.until_responding(),
+            Some(ProbeResult::Responding(view)) => {
+                queries.until_restarted(None, Some(Identity::of(view)))
+            }
+            _ => queries.until_healthy(),
         };
-        Ok(self.queries()?.until_restarted(None, was))
+        wait::set_timeouts(self.object, [&mut step]);
+        Ok(step)
     }
 
     /// Builds the health queries without the member's settings, which may be sealed in the state.
@@ -188,6 +196,19 @@ impl ListedObject<'_> {
         };
         let (name, log) = (self.listed.name.to_string(), runner::of(object).log(object)?);
         let health_url = Lifecycle::of(object).health_url();
-        Ok(Probe { name, client_url, host, credentials, process, log, health_url, as_peer })
+        let (data_dir, peers) =
+            (member::data_dir(object)?, serving_peers(Some(self.cluster), &name));
+        Ok(Probe {
+            name,
+            client_url,
+            host,
+            credentials,
+            process,
+            log,
+            health_url,
+            as_peer,
+            data_dir,
+            peers,
+        })
     }
 }

@@ -48,6 +48,8 @@ pub struct EtcdMember {
     /// Whether the member also listens for clients on loopback. kubeadm does by default; the
     /// external etcd guide does not.
     pub listens_on_loopback: bool,
+    /// The time that the kubelet must at least give the member to start.
+    pub wait_timeout: Option<std::time::Duration>,
     /// `--listen-metrics-urls`, loopback by default. The probes use the first URL.
     pub metrics_urls: Vec<String>,
     /// An absolute path without a trailing slash.
@@ -152,6 +154,7 @@ impl EtcdMember {
             initial_cluster: vec![Peer::at(name, advertise_address, Ports::default().peer)],
             initial_cluster_state: None,
             listens_on_loopback: true,
+            wait_timeout: None,
             metrics_urls: Vec::new(),
             data_dir: DATA_DIR.to_owned(),
             certificates_dir: CERTIFICATES_DIR.to_owned(),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::ObservedCluster;
@@ -19,7 +20,7 @@ use crate::kube::kubelet::MANIFESTS_DIR;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kube::version::KubernetesVersion;
 use crate::lint::{Finding, about};
-use crate::rules::{no_lines, no_path, no_subdomain, no_variables};
+use crate::rules::{no_lines, no_path, no_subdomain, no_timeout, no_variables};
 use crate::tls::bundle;
 
 attributes! {
@@ -70,6 +71,10 @@ attributes! {
         optional extra_envs: BTreeMap<String, String> [validated_by(no_variables).may_be_sensitive()] = [],
         /// The flags in `extra_args` that are allowed to override other attributes.
         optional override_flags: Vec<String> [unordered()] = [],
+        /// The timeout of every wait for the member, in seconds without progress. By default, it is
+        /// 30 to 300, depending on the wait. More than 240 also extends a static pod's startup
+        /// probe, which restarts the member.
+        optional wait_timeout: Option<i64> [validated_by(no_timeout)] = None,
     }
 }
 
@@ -225,6 +230,7 @@ pub(crate) fn of(
         network,
         is_learner,
         ports,
+        wait_timeout: wait_timeout(object),
         listens_on_loopback: inputs.listen_on_loopback,
         metrics_urls: inputs.metrics_urls,
         data_dir: inputs.data_dir,
@@ -232,6 +238,11 @@ pub(crate) fn of(
         extra_args: args(&inputs.extra_args),
         ..EtcdMember::initial(version, &name, advertised, &peers)
     })
+}
+
+/// Returns a member's `wait_timeout`, if it is set.
+pub(crate) fn wait_timeout(object: &Value) -> Option<Duration> {
+    Inputs::of(object).wait_timeout()?.try_into().ok().map(Duration::from_secs)
 }
 
 /// Returns true if two lists name the same CAs, in any order. An empty list matches any single CA,

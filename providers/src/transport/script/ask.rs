@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{
-    Account, FileReply, ListedFile, Query, Reply, UnitReply, WantContent, WorldError,
+    Account, FileReply, ListedFile, Query, Reply, UnitReply, Usage, WantContent, WorldError,
 };
 
 use super::{Answer, HEAD, PATHS, Request, body, decode, facts};
@@ -49,6 +49,9 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             }
             Query::RaftLog { path } => commands.push(format!("raft_log {index} {}", word(path))),
             Query::Locked { path } => commands.push(format!("holders {index} {}", word(path))),
+            Query::Usage { path, open } => {
+                commands.push(format!("usage {index} {} {}", word(path), sh::quote(open)));
+            }
             Query::Executable { name } => {
                 commands.push(format!("program {index} {}", sh::quote(name)));
             }
@@ -170,6 +173,17 @@ fn listed_file(text: &str) -> Option<ListedFile> {
     let modified = parts.next()?.split('.').next()?.parse().ok()?;
     let head = decode(parts.next()?.strip_prefix('=')?)?;
     Some(ListedFile { name: parts.next()?.to_owned(), size, modified, head })
+}
+
+/// Parses the output of `usage`. Linux reports CPU time in ticks of 10 ms (proc_pid_stat(5)).
+fn usage(encoded: &str) -> Option<Usage> {
+    let text = String::from_utf8(decode(encoded)?).ok()?;
+    let mut words = text.splitn(7, ' ');
+    let mut number = || words.next()?.parse::<u64>().ok();
+    let (pid, ticks) = (number()?, number()?.saturating_add(number()?));
+    let (read, inode, size) = (number()?, number()?, number());
+    let cpu = Duration::from_millis(ticks.saturating_mul(10));
+    Some(Usage { pid, inode, cpu, read, open: words.next().map(str::to_owned).zip(size) })
 }
 
 /// Parses an account from `stat`: `alice:1000`, or `UNKNOWN:1000` if it has no name.
@@ -317,6 +331,11 @@ impl<'a> ScriptOutput<'a> {
             Query::RaftLog { .. } | Query::PackageHold { .. } => {
                 Ok(self.values.get(&index).map_or(Reply::Absent, |_| Reply::Done))
             }
+            Query::Usage { .. } => Ok(self
+                .values
+                .get(&index)
+                .and_then(|text| usage(text))
+                .map_or(Reply::Absent, Reply::Usage)),
             Query::Listing { .. } => Ok(self.listing(index)),
             Query::Facts | Query::Http { .. } | Query::Api { .. } => {
                 Err(error::world("Unsupported query", format!("{host}: {query:?}"), ""))

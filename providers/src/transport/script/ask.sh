@@ -183,6 +183,18 @@ holders() {
         if [ "$(find -L "/proc/$p/fd" -maxdepth 1 -samefile "$2" 2>/dev/null)" ]; then printf 'q %s %s\n' "$1" "$p"; fi
     done
 }
+# Prints the ID, CPU ticks and bytes read of the process that holds a lock on file $2, the inode of
+# that file, and the size and path of its newest open file that matches $3.
+usage() {
+    p=$(holders "$1" "$2")
+    p=${p##* }
+    [ -n "$p" ] || return 0
+    a=$(sed -n 's/^read_bytes: //p' "/proc/$p/io")
+    a="$p $(sed 's/.*) //' "/proc/$p/stat" | cut -d ' ' -f 12,13) ${a:-0} $(stat -L -c %i -- "$2")"
+    f=$(find "/proc/$p/fd" -lname "$3" -exec ls -tL {} + | head -n 1)
+    if [ -n "$f" ]; then a="$a $(stat -L -c %s "$f") $(readlink "$f")"; fi
+    printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
+} 2>/dev/null
 # Prints the last 400 lines that match, oldest first. Without -r, systemd 252 prints the first 400.
 journal() { journalctl -o cat --no-pager -r -n 400 "$@" | tac; }
 # Prints the log lines that show why unit $2 exited or why kubelet did not start static pod $3, and

@@ -169,6 +169,7 @@ pub fn wait(host: &str, what: &str) -> Step {
     on(
         host,
         Op::Await {
+            progress: Vec::new(),
             condition: serde_json::Value::Null,
             what: what.into(),
             asks: vec![],

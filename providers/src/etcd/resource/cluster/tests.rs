@@ -48,7 +48,7 @@ fn cluster_is_created_once_all_members_agree() {
     let planned = plan(&EtcdCluster::default(), &config(host_value), None).unwrap();
     assert_eq!(
         lines(&planned.steps),
-        ["wait until all 2 members respond and form one cluster (at most 300 s)"]
+        ["wait until all 2 members respond and form one cluster (at most 300 s without progress)"]
     );
     let Op::Await { asks, .. } = &planned.steps[0].op else { panic!("expected a wait step") };
     // Per member: status, member list, peer probe, and logs.

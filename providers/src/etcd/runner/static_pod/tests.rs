@@ -107,7 +107,7 @@ const GATED: [&str; 5] = [
     "transfer leadership away from infra0 if it is the leader",
     "wait until infra0 is confirmed to use /var/lib/etcd (at most 30 s)",
     "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
-    "wait until infra0 is healthy again (at most 120 s)",
+    "wait until infra0 is healthy again (at most 120 s without progress)",
 ];
 
 #[test]
@@ -218,19 +218,20 @@ fn change_is_gated_on_quorum_and_health() {
 
 #[test]
 fn restart_of_a_down_member_is_gated_in_case_it_recovers() {
+    let idle = "wait until infra0 is not loading or receiving data (at most 30 s without progress)";
     let gate =
         "wait until infra0 is confirmed down, or the cluster has quorum without it (at most 30 s)";
     let created = created();
     for reply in [Reply::Absent, file_reply(b"apiVersion: v1\n", 0o600)] {
         let down = seen(&created, reply, directory(1));
         let planned = plan_in(&running([false, true, true]), &config(), Some(&down)).unwrap();
-        assert_eq!(lines(&planned.steps), [gate, GATED[3], GATED[4]]);
+        assert_eq!(lines(&planned.steps), [idle, gate, GATED[3], GATED[4]]);
         let silent = ClusterCondition::Down(vec!["infra0".into()]);
         let service = ObservedCluster { condition: silent, ..running([false; 3]) };
         let planned = plan_in(&service, &config(), Some(&down)).unwrap();
         assert_eq!(
             lines(&planned.steps),
-            [GATED[3], "wait until infra0 has started (at most 120 s)"],
+            [idle, GATED[3], "wait until infra0 has started (at most 120 s)"],
             "no member responds without a quorum"
         );
     }
@@ -268,9 +269,9 @@ fn new_member_joins_the_running_cluster() {
             "create directory /etc/kubernetes/manifests (0700)",
             "create directory /var/lib/etcd (0700)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
-            "wait until infra3 responds (at most 120 s)",
+            "wait until infra3 responds (at most 120 s without progress)",
             "promote infra3 once it has caught up",
-            "wait until infra3 is healthy again (at most 120 s)",
+            "wait until infra3 is healthy again (at most 120 s without progress)",
         ]
     );
     assert_eq!(moves(&planned), [MemberChangeKind::Join]);

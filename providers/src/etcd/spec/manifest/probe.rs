@@ -48,8 +48,9 @@ pub(super) fn probes(member: &EtcdMember) -> [Value; 3] {
         ("/health", "/health")
     };
     let readiness = has(&LIVEZ).then(|| probe(startup, 3, None, 1));
-    // The kubelet gives etcd four minutes to start.
-    [probe(liveness, 8, Some(10), 10), json!(readiness), probe(startup, 24, Some(10), 10)]
+    // The kubelet gives etcd four minutes to start, and then kills it even if it makes progress.
+    let failures = member.wait_timeout.unwrap_or_default().as_secs().div_ceil(10).max(24);
+    [probe(liveness, 8, Some(10), 10), json!(readiness), probe(startup, failures, Some(10), 10)]
 }
 
 /// Host, port and scheme that the probes use.
