@@ -1,23 +1,27 @@
 //! Plans the second phase of a restore for one member: it stops, its data is set aside, and it
 //! starts with the restored data or joins the members that have it.
 
+use std::time::Duration;
+
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{ClusterCondition, ObservedCluster, Restore};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Op, Step};
+use quorate_engine::world::{Op, Step, UnitVerb};
 
 use super::restored_data::{RestoredData, gets_snapshot};
-use super::{MemberPlan, Prior, create_and_start, plain};
+use super::{MemberPlan, Prior, create_and_start, known_contents, plain};
 use crate::attrs;
 use crate::etcd::plan::decision_table::Case;
 use crate::etcd::plan::{preflight, upgrade};
-use crate::etcd::runner;
+use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::data_dir::{self, RestorePaths};
 use crate::etcd::spec::flags::ClusterState;
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::spec::version::EtcdRelease;
-use crate::host::files;
+use crate::host::{files, steps, unit};
+
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl MemberPlan<'_> {
     /// Returns true for a new member whose host still has the member that a restore left out.
@@ -130,10 +134,26 @@ impl MemberPlan<'_> {
         let running =
             prior.map(|prior| prior.object).or(self.is_returning().then_some(self.wanted));
         if let Some(running) = running {
-            steps.extend(runner::stop(self.runner, running, self.host)?);
+            let stop = || runner::stop(self.runner, running, self.host);
+            steps.extend(self.kill(running).map_or_else(stop, Ok)?);
         }
         steps.extend(data.swap(self.set_aside_data_dirs(data_dir::PREVIOUS)));
         Ok(steps)
+    }
+
+    /// Returns steps that kill a member and keep its unit, if the unit cannot start without data
+    /// and needs no other change. A leader that exits normally waits for seconds to hand over to
+    /// members that are exiting too, and each removal of a unit reloads systemd.
+    fn kill(&self, running: &Value) -> Option<Vec<Step>> {
+        let name = systemd::unit_of(running).filter(|_| runner::has_bootstrap_guard(running))?;
+        let texts = self.runner.render(&self.member, self.wanted).ok()?;
+        let unit = known_contents(self.parts, running)?.pop();
+        let words = ["sh", "-c", r#"systemctl kill --signal=KILL "$0" || true"#, name];
+        let steps = [
+            steps::run(self.host, &words, KILL_TIMEOUT),
+            unit::unit(self.host, name, UnitVerb::Stop),
+        ];
+        (runner::previous(running).is_none() && unit.as_ref() == texts.last()).then(|| steps.into())
     }
 }
 

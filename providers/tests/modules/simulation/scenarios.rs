@@ -397,7 +397,7 @@ async fn member_keeps_id_when_name_address_and_runtime_change() {
 /// `keep_existing_config`. The plan reports that it is not running.
 #[tokio::test(start_paused = true)]
 async fn stopped_member_cannot_keep_existing_config() {
-    for step in [7, 11, 13, 15, 17] {
+    for step in [2, 6, 8, 10, 12] {
         let trace = SharedTrace::default();
         let mut run = Run::new(3, true, 0, trace.clone());
         run.apply(PlanOptions::default(), FOREVER).await.unwrap();
