@@ -48,6 +48,17 @@ def run(*command, **options):
     return done.stdout.decode()
 
 
+def traced(*command, **options):
+    """Runs a command that must succeed, and prints each line of its output with a timestamp."""
+    streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    start, words = now(), [str(word) for word in command]
+    with subprocess.Popen(words, text=True, **streams, **options) as process:
+        for line in process.stdout:
+            print(f"{now() - start:7.2f} s  {line}", end="", file=sys.stderr)
+    if process.returncode:
+        raise RuntimeError(f"{command} exited with status {process.returncode}")
+
+
 def timed(action, *arguments):
     start = now()
     action(*arguments)
@@ -126,6 +137,7 @@ class Workspace:
     """A Quorate configuration. `peaks` has the peak memory in MB of every command so far."""
 
     peaks = []
+    is_traced = False
 
     def __init__(self, lab, binary, name, members=MEMBERS):
         self.lab, self.binary, self.members, self.dir = lab, binary, members, lab.work / name
@@ -156,10 +168,10 @@ module "etcd" {{
         names = ("HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "XDG_RUNTIME_DIR")
         environment = os.environ | dict.fromkeys(names, str(work))
         measure = ("/usr/bin/time", "-f", "%M", "-o", work / "peak")
-        output = run(*measure, self.binary, *arguments, cwd=self.dir, env=environment)
+        run_command = traced if self.is_traced else run
+        run_command(*measure, self.binary, *arguments, cwd=self.dir, env=environment)
         peak = int((work / "peak").read_text()) * 1024 / 1e6
         self.peaks.append((peak, f"{arguments[0]} in {self.dir.name}"))
-        return output
 
 
 class Cluster(Workspace):
@@ -447,6 +459,7 @@ def arguments():
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"{', '.join(ROWS)} (default: all)")
     parser.add_argument("--size", type=int, default=1100, help="in MB (default: 1100)")
     parser.add_argument("--quorate", type=pathlib.Path, help="default: a release build")
+    parser.add_argument("--trace", action="store_true", help="show where the time goes")
     given = parser.parse_args()
     if unknown := set(given.rows) - set(ROWS):
         parser.error(f"unknown rows: {', '.join(unknown)}")
@@ -466,6 +479,7 @@ def main():
             lab.up()
             cluster = Cluster(lab, given.quorate.resolve(), "binaries")
             seconds = timed(cluster.create, given.size)
+            Workspace.is_traced = given.trace
             megabytes = cluster.snapshot.stat().st_size / 1e6
             print(f"Database: {megabytes:.0f} MB, set up in {seconds:.0f} s\n")
             print("| Operation | Quorate | Baseline | Ratio | Goal | Met |")
