@@ -37,8 +37,10 @@ fn members_without_the_json_gateway_are_managed() {
         workspace.run(&["snapshot", "save", "etcd.db"]).expect_exit(0);
         workspace.run(&["defrag", "-auto-approve"]).expect_exit(0);
         workspace.run(&PLAN).expect_exit(0);
+        // Only full management would write this file again.
+        lab::on("h1", "rm /etc/needrestart/conf.d/quorate-etcd.conf");
         let adopted = Workspace::empty().run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
         assert!(adopted.out.contains("to import, 0 to add, 0 to change"), "{}", adopted.out);
-        assert!(adopted.err.contains("Full management changes"), "{}", adopted.err);
+        assert!(adopted.err.contains("host_file.needrestart on"), "{}", adopted.err);
     }
 }
