@@ -312,6 +312,8 @@ impl Planner<'_> {
         let is_down = |member: &&Member| reason.down().contains(&member.name);
         let mut down = now.members.iter().filter(is_down);
         let next = reason.next_step(now);
+        let fails_queries =
+            |member: &ObservedMember| matches!(member.probe, Some(ProbeResult::QueryFailed { .. }));
         match down.find(|member| next.is_none() && !cluster.is_managed(member)) {
             Some(Member { id, name, peer_url, .. }) => {
                 let membership = self.inputs.registry.membership(addr);
@@ -323,6 +325,14 @@ impl Planner<'_> {
                      `{remove}`."
                 );
                 refused.help(help).next(NextStep::RemoveMember { id: id.to_string() })
+            }
+            None if next.is_none() && cluster.members.values().any(fails_queries) => {
+                let help = format!(
+                    "{} If a member is running but its certificates have expired, run `quorate \
+                     apply -renew-only` first.",
+                    reason.remediation(now)
+                );
+                refused.help(help).next(NextStep::Renew)
             }
             None => refused.help(reason.remediation(now)).maybe_next(next),
         }

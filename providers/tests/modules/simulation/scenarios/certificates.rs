@@ -383,3 +383,20 @@ async fn ca_rotation_while_all_members_are_replaced_has_a_next_step() {
     })
     .await;
 }
+
+/// One host was down while the expired certificates were renewed, and blocks a join afterwards.
+#[tokio::test(start_paused = true)]
+async fn join_beside_a_member_with_expired_certificates_advises_renewal() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.advance_days(400).await;
+            run.kill_host(0);
+            run.apply(Goal::RenewOnly.into(), FOREVER).await?;
+            run.recover_all();
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            assert_refused(run, PlanOptions::default(), "-renew-only").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
