@@ -123,6 +123,11 @@ impl KnownMember {
         ];
         let calls = [Call::Status, Call::LocalMembers].map(|call| self.query(call));
         let replies = look.ask(&self.host, files.into_iter().chain(calls).collect()).await?;
+        // Without a leader, the health check would block for seconds.
+        let health = match api::status(replies.get(3)).is_ok_and(|of| of.leader.is_some()) {
+            true => look.ask(&self.host, vec![self.query(Call::Health)]).await?,
+            false => Vec::new(),
+        };
         let marker = match replies.first() {
             Some(Reply::File(file)) => file.content.as_deref().map(String::from_utf8_lossy),
             _ => None,
@@ -133,7 +138,7 @@ impl KnownMember {
             marker: marker.map(|marker| Text::from(&*marker)),
             has_data: matches!(replies.get(1), Some(Reply::Directory { .. })),
             has_data_dir: matches!(replies.get(2), Some(Reply::Directory { .. })),
-            endpoint_status: self.with_health(look, replies.get(3)).await?,
+            endpoint_status: EndpointStatus::of(replies.get(3), health.first()),
             list: api::members(replies.get(4)).ok(),
             denial: api::Denial::finding(replies.get(3)),
         })
@@ -141,26 +146,9 @@ impl KnownMember {
 
     /// Queries only etcd. Returns `None` if the member or its host is unreachable.
     async fn status(&self, look: &dyn Look) -> Option<EndpointStatus> {
-        let replies = look.ask(&self.host, vec![self.query(Call::Status)]).await.ok()?;
-        self.with_health(look, replies.first()).await.ok()?
-    }
-
-    /// Adds a health check to a status reply. Without a leader, the check would block for seconds.
-    async fn with_health(
-        &self,
-        look: &dyn Look,
-        status: Option<&Reply>,
-    ) -> Result<Option<EndpointStatus>, WorldError> {
-        let Ok(api::Status { header, leader, .. }) = api::status(status) else { return Ok(None) };
-        let health = match leader {
-            Some(_) => look.ask(&self.host, vec![self.query(Call::Health)]).await?.pop(),
-            None => None,
-        };
-        // A learner keeps reporting its last leader after quorum is lost.
-        let is_learner = health.as_ref().and_then(Rejection::of) == Some(Rejection::Learner);
-        let has_quorum = leader.is_some() && api::health(health.as_ref()).is_ok() && !is_learner;
-        let (cluster, revision) = (header.cluster_id.into(), header.revision);
-        Ok(Some(EndpointStatus { cluster, revision, has_quorum }))
+        let calls = [Call::Status, Call::Health].map(|call| self.query(call));
+        let replies = look.ask(&self.host, calls.into()).await.ok()?;
+        EndpointStatus::of(replies.first(), replies.get(1))
     }
 
     fn query(&self, call: Call) -> Query {
@@ -205,6 +193,18 @@ pub struct EndpointStatus {
     pub revision: u64,
     /// True if the cluster serves reads and writes.
     pub has_quorum: bool,
+}
+
+impl EndpointStatus {
+    fn of(status: Option<&Reply>, health: Option<&Reply>) -> Option<EndpointStatus> {
+        let header = api::status(status).ok()?.header;
+        // A learner keeps reporting its last leader after quorum is lost.
+        let has_quorum = health.is_some_and(|reply| {
+            api::health(Some(reply)).is_ok() && Rejection::of(reply) != Some(Rejection::Learner)
+        });
+        let (cluster, revision) = (header.cluster_id.into(), header.revision);
+        Some(EndpointStatus { cluster, revision, has_quorum })
+    }
 }
 
 impl ObservedMember {
