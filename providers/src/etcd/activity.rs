@@ -12,6 +12,8 @@ use super::api::{self, Status};
 /// The CPU seconds that count as one unit of effort. A process that is blocked needs far longer
 /// than any timeout to use them.
 const CPU_UNIT: u64 = 5;
+/// A process that uses more CPU time than this, 15 minutes, is spinning and not loading.
+const MAX_CPU_UNITS: u64 = 180;
 /// The bytes read from storage that count as one unit of effort.
 const READ_UNIT: u64 = 1 << 20;
 /// A member that is fewer entries behind is keeping up with the cluster.
@@ -53,7 +55,7 @@ pub(super) fn of(replies: &[Reply]) -> Option<Activity> {
         let total = peers.iter().map(|peer| peer.db_size).max();
         ("receiving a snapshot", path, Amount::Bytes { done, total })
     } else if is_loading {
-        let spent = usage.cpu.as_secs() / CPU_UNIT + usage.read / READ_UNIT;
+        let spent = (usage.cpu.as_secs() / CPU_UNIT).min(MAX_CPU_UNITS) + usage.read / READ_UNIT;
         ("loading the database", usage.pid.to_string(), Amount::Effort { spent })
     } else {
         let committed = peers.iter().map(|peer| peer.raft_index);
@@ -87,9 +89,11 @@ mod tests {
         };
         let peer = Status::new(api::Header::new("c", "a", 1), Some("a"), "3.6.5");
         let peer = Status { raft_index: 5000, db_size: 90, ..peer }.reply();
+        let spinning = Usage { cpu: Duration::from_secs(100_000), ..usage.clone() };
         let loading = Some(Amount::Effort { spent: 5 });
         for (usage, metrics, expected) in [
             (&usage, Reply::Absent, loading),
+            (&spinning, Reply::Absent, Some(Amount::Effort { spent: 183 })),
             (&usage, metrics(10, 10, 1), loading),
             (&receiving, metrics(10, 10, 0), Some(Amount::Bytes { done: 7, total: Some(90) })),
             (&usage, metrics(1000, 1000, 0), Some(Amount::Backlog { entries: 4000 })),
