@@ -205,7 +205,7 @@ fn check_errors(workspace: &mut Workspace, server: &Server, newest: &str) {
     };
     refused(workspace, &source.replace("-r", "-r9"), "Snapshot not found");
     refused(workspace, "infra0:/absent.db", "No such file or directory");
-    refused(workspace, "10.77.0.11:/etc/hosts", "10.77.0.11:/etc/hosts is not an etcd snapshot");
+    refused(workspace, "10.77.0.11:/etc/hosts", "infra0:/etc/hosts is not an etcd snapshot");
     for (name, value, words) in [
         ("AWS_SECRET_ACCESS_KEY", "wrong", "Access to the bucket denied"),
         ("AWS_SECRET_ACCESS_KEY", "", "No credentials for the bucket"),
