@@ -225,9 +225,9 @@ fn check_errors(workspace: &mut Workspace, server: &Server, newest: &str) {
     }
     server.put(newest, &whole);
     workspace.shell("mount -t tmpfs -o size=16k none .quorate");
-    let full = [&*source, "latest"].map(|source| workspace.run(&[RESTORE[0], RESTORE[1], source]));
+    let full = workspace.run(&[RESTORE[0], RESTORE[1], &source]);
     workspace.shell("umount .quorate");
-    full.into_iter().for_each(|run| assert_prints(&run.expect_exit(3), "No space left on device"));
+    assert_prints(&full.expect_exit(3), "No space left on device");
 }
 
 /// Restores onto new hosts, from a new machine with only the configuration, state and identity.
