@@ -62,6 +62,12 @@ impl Terminal<'_> {
                 earlier.since
             ))?;
         }
+        self.print_affected_hosts(found)
+    }
+
+    /// Prints the API servers that will stop, and the hosts that the restore leaves out.
+    fn print_affected_hosts(&mut self, found: &Survey) -> Result<(), Stop> {
+        let mut page = self.context.ui.page();
         let servers = names(found.api_servers.iter().map(|server| &server.host));
         page.prose(&match servers.is_empty() {
             true => "No API server was found on the hosts in the state. Stop any API server that \
