@@ -30,6 +30,7 @@ mod settle;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use desired::{Layout, RELEASES};
 use outages::Outage;
@@ -37,6 +38,10 @@ use run::{FOREVER, HOSTS, MACHINES, Run, SharedTrace};
 
 /// Seeds that run by default.
 const SEEDS: Range<u64> = 16..28;
+
+/// The simulated time that the commands of one run may take in total. It turns an endless wait into
+/// a failure of that seed. Events that advance the calendar do not count.
+const TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
 /// A portable, deterministic RNG (splitmix64).
 struct Rng(u64);
@@ -115,7 +120,8 @@ fn simulate_on_thread(seed: u64, events: &[u64]) -> RunResult {
     let thread = std::thread::spawn(move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().unwrap();
-        runtime.block_on(simulate(seed, &all, shared))
+        let run = async { tokio::time::timeout(TIME_LIMIT, simulate(seed, &all, shared)).await };
+        runtime.block_on(run).unwrap_or_else(|_| Err("a command never finished".to_owned()))
     });
     let outcome = thread.join().unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
