@@ -312,8 +312,10 @@ impl Planner<'_> {
         let is_down = |member: &&Member| reason.down().contains(&member.name);
         let mut down = now.members.iter().filter(is_down);
         let next = reason.next_step(now);
-        let fails_queries =
-            |member: &ObservedMember| matches!(member.probe, Some(ProbeResult::QueryFailed { .. }));
+        // A member that starts with an expired certificate never serves, so it appears to be down.
+        let may_have_expired = |member: &ObservedMember| {
+            matches!(member.probe, Some(ProbeResult::QueryFailed { .. } | ProbeResult::Down))
+        };
         match down.find(|member| next.is_none() && !cluster.is_managed(member)) {
             Some(Member { id, name, peer_url, .. }) => {
                 let membership = self.inputs.registry.membership(addr);
@@ -326,7 +328,7 @@ impl Planner<'_> {
                 );
                 refused.help(help).next(NextStep::RemoveMember { id: id.to_string() })
             }
-            None if next.is_none() && cluster.members.values().any(fails_queries) => {
+            None if next.is_none() && cluster.members.values().any(may_have_expired) => {
                 let help = format!(
                     "{} If a member is running but its certificates have expired, run `quorate \
                      apply -renew-only` first.",

@@ -95,9 +95,10 @@ impl Run {
         let diagnostics = &result.diagnostics;
         match (result.status, result.next()) {
             (ApplyStatus::Refused, None) => Err(format!(
-                "refused without a next step: {} | {}",
+                "refused without a next step: {} | {}\n{}",
                 summary(diagnostics),
-                text(diagnostics)
+                text(diagnostics),
+                self.simulation.describe()
             )),
             (ApplyStatus::Refused, Some(step))
             | (ApplyStatus::Complete, Some(step @ NextStep::RestoreState))

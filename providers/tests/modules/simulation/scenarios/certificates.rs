@@ -400,3 +400,25 @@ async fn join_beside_a_member_with_expired_certificates_advises_renewal() {
     })
     .await;
 }
+
+/// The plan would renew the certificate of m2, but it cannot count on m2 for the restarts.
+#[tokio::test(start_paused = true)]
+async fn renewal_is_advised_for_a_member_that_booted_with_an_expired_certificate() {
+    let edit = |desired: &mut Desired| desired.is_systemd = true;
+    scenario_from(3, edit, |run| {
+        Box::pin(async move {
+            run.advance_days(200).await;
+            let certificate = |name| format!("module.etcd.pki_certificate.member[\"{name}\"]");
+            let replace = ["m0", "m1"].map(|name| certificate(name).parse().unwrap()).into();
+            run.apply(PlanOptions { replace, ..PlanOptions::default() }, FOREVER).await?;
+            run.advance_days(200).await;
+            run.kill_host(2);
+            run.recover_all();
+            run.desired.keep_existing_config.insert("m2".to_owned());
+            run.desired.change_flag();
+            assert_refused(run, PlanOptions::default(), "quorate apply -renew-only").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
