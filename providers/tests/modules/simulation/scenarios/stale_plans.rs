@@ -7,6 +7,7 @@ use super::super::events::without_refresh;
 use super::super::outages::Outage;
 use super::super::run::{ApplyStatus, FOREVER, Run};
 use super::{assert_refused, on_both_runtimes, scenario, scenario_from, scenario_on_empty_hosts};
+use crate::status::status;
 use crate::text;
 
 /// Changes a flag on all members, and returns the plan as a file or waiting at its prompt.
@@ -125,6 +126,9 @@ async fn survivors_are_not_restarted(run: &mut Run, survivors: usize) -> Result<
     for message in [&counts, "back online", "quorate restore"] {
         assert_refused(run, PlanOptions::default(), message).await?;
     }
+    let report = status(&run.bench, &*run.bench.hosts).await;
+    let cluster = &report.clusters[0];
+    assert_eq!((cluster.voters(), cluster.fault_tolerance()), (size, None));
     Ok(())
 }
 
