@@ -108,7 +108,8 @@ impl World {
         let text =
             staged.as_deref().map(String::from_utf8_lossy).or(self.text(path).map(Into::into));
         let text = text.unwrap_or_default();
-        let output = text.strip_prefix("etcd ").map(|version| format!("etcd Version: {version}"));
+        let version = text.lines().next().and_then(|line| line.strip_prefix("etcd "));
+        let output = version.map(|version| format!("etcd Version: {version}"));
         match output.zip(prints.as_ref()) {
             _ if text.starts_with("arm64") => Err("Exec format error".to_owned()),
             Some((output, line)) if output != *line => Err(format!("It printed: {output}")),

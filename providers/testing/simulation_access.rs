@@ -12,7 +12,8 @@ pub const FOREIGN_BINARY: &str = "arm64 executable";
 /// Returns the version of the binary at a path, or `None` if it is missing or cannot be executed.
 pub(super) fn binary_version(path: &str, world: &World) -> Option<String> {
     let content = String::from_utf8_lossy(&world.files.get(path)?.content);
-    let version = content.strip_prefix("etcd ").unwrap_or(DEFAULT_VERSION);
+    let version = content.lines().next().and_then(|line| line.strip_prefix("etcd "));
+    let version = version.unwrap_or(DEFAULT_VERSION);
     (content != FOREIGN_BINARY).then(|| version.to_owned())
 }
 

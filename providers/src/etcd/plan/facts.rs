@@ -8,6 +8,7 @@ use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::etcd::plan::decision_table::{Cluster, Config, Facts, Host};
 use crate::etcd::plan::membership;
+use crate::etcd::runner::systemd;
 use crate::host::files;
 
 impl<'r> MemberPlan<'r> {
@@ -175,11 +176,12 @@ impl<'r> MemberPlan<'r> {
         prior.lifecycle.former.is_none() && files_match && is_running
     }
 
-    /// Returns true if the process is running with the configured version, if the runner tells.
+    /// Returns true if the process is running with the configured binary, if the runner tells.
     fn is_running(&self, prior: &Value) -> bool {
         self.runner.state().is_none_or(|(attr, well)| {
             attrs::text(prior, attr) == Some(well)
                 && attrs::same(prior, self.wanted, &[self.runner.version_attr()])
+                && !systemd::is_binary_changed(prior, self.wanted)
         })
     }
 }

@@ -152,7 +152,8 @@ impl<'a> Reader<'a> {
         let Some(ProbeResult::Responding(view)) = &self.member.probe else { return None };
         let (path, desired) = (systemd::binary(self.attrs)?, self.member.desired.as_ref()?);
         let is_same = systemd::binary(desired).as_ref() != Some(&path)
-            || attrs::same(self.attrs, desired, &[systemd::VERSION]);
+            || attrs::same(self.attrs, desired, &[systemd::VERSION])
+                && !systemd::is_binary_changed(self.attrs, desired);
         let copy = systemd::previous_binary(&path, &view.version);
         (!is_same).then(|| Step::on(&self.host, Op::KeepCopy { path, copy }))
     }

@@ -195,8 +195,9 @@ impl MemberPlan<'_> {
         let binary = systemd::binary(self.wanted).filter(|_| prior.lifecycle.former.is_none())?;
         let [before, after] = self.releases(prior.object)?;
         let copy = systemd::previous_binary(&binary, self.running_version()?);
-        let is_replaced =
-            systemd::binary(prior.object)? == binary && !upgrade::is_same(before, after);
+        let is_other_build = !upgrade::is_same(before, after)
+            || systemd::is_binary_changed(prior.object, self.wanted);
+        let is_replaced = systemd::binary(prior.object)? == binary && is_other_build;
         // After a rollback, the unit runs the copy.
         let texts = previous_contents(self.parts, prior.object).into_iter().flatten().flatten();
         (is_replaced || texts.into_iter().any(|text| text.contains(&copy)))

@@ -90,6 +90,8 @@ attributes! {
     struct Running {
         /// The installed etcd version. Changing it restarts the member.
         optional version: Option<String> = None,
+        /// The SHA-256 of the binary. Changing it restarts the member, even at the same version.
+        optional binary_sha256: Option<String> = None,
         /// The content of the settings file.
         computed settings: Option<String> [may_be_sensitive()],
         /// The content of the systemd unit.
@@ -349,6 +351,12 @@ pub(crate) fn has_loaded_unit(seen: &Value) -> bool {
 
 /// The attribute with the version of a member's binary.
 pub(crate) const VERSION: &str = Names::<Running>::version;
+
+/// Returns true if the digest of the binary is known before and after a change, and differs.
+pub(crate) fn is_binary_changed(prior: &Value, wanted: &Value) -> bool {
+    let digest = |object| attrs::text(object, Names::<Running>::binary_sha256);
+    digest(prior).zip(digest(wanted)).is_some_and(|(before, after)| before != after)
+}
 
 /// Returns the path of the binary, or `None` for a static pod.
 pub(crate) fn binary(object: &Value) -> Option<String> {

@@ -5,7 +5,7 @@ use quorate_engine::plan::PlanOptions;
 use quorate_engine::world::Op;
 use quorate_providers::transport::fake::HostFault;
 
-use super::super::desired::{BadBinary, Desired, Layout, placement};
+use super::super::desired::{BadBinary, Desired, Layout, RELEASES, placement};
 use super::super::invariants::BINARY;
 use super::super::outages::Outage;
 use super::super::run::{ApplyStatus, FOREVER, Run};
@@ -240,6 +240,23 @@ async fn user_changes_during_an_unfinished_change_of_runner() {
             };
             assert!(!run.hosts[1].world().done.iter().any(is_for_root));
             Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_build_of_the_same_version_restarts_every_member() {
+    scenario_from(3, with_binaries, |run| {
+        Box::pin(async move {
+            let (before, release) = (run.simulation.running(), RELEASES[0]);
+            std::fs::write(run.bench.dir.path().join(release), format!("etcd {release}\nrebuilt"))
+                .unwrap();
+            assert_applies_in_one_run(run).await?;
+            assert!(run.simulation.running().iter().all(|(host, now)| before[host] != *now));
+            let is_copy = |path: &String| path.contains("/.etcd-");
+            assert!(!run.hosts.iter().any(|host| host.world().files.keys().any(is_copy)));
+            run.converge().await
         })
     })
     .await;
