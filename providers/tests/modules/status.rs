@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::hosts::{member_hosts, three_members};
 use crate::latency::{Latency, Slow};
+use crate::members::{ALL, hcl};
 use crate::{Bench, NOW};
 
 pub(crate) async fn status(bench: &Bench, look: &dyn Look) -> Report {
@@ -98,6 +99,18 @@ async fn missing_mount_of_a_down_member_is_named() {
     let report = status(&bench, &*bench.hosts).await;
     assert_eq!(findings(&report), [("mount_missing", Some("infra1"))]);
     assert!(report.findings[0].diagnostic.detail.contains("/var/lib/etcd, which is not mounted"));
+}
+
+/// An empty static pod catches up from the leader after the next election.
+#[tokio::test(start_paused = true)]
+async fn missing_mount_of_a_healthy_member_is_named_by_status_and_plan() {
+    let (bench, fakes, _) = three_members().await;
+    fakes.host("infra1").world().unmounted.insert("/var/lib/etcd".to_owned());
+    let report = status(&bench, &*bench.hosts).await;
+    assert_eq!(findings(&report), [("mount_missing", Some("infra1"))]);
+    let planned = bench.plan(&hcl(&ALL[..3], "")).await;
+    assert!(planned.warnings.contains("not mounted on the host of infra1"), "{}", planned.warnings);
+    assert_eq!(planned.steps, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -183,7 +183,10 @@ impl ClusterStatus {
         });
         let exited = self.members.iter().filter_map(|member| {
             if let Some(path) = &member.missing_mount {
-                let diagnostic = missing_mount(&member.name, path);
+                let diagnostic = match member.is_healthy {
+                    true => probe::on_bare_mount_point(&member.name, path),
+                    false => missing_mount(&member.name, path),
+                };
                 return Some(("mount_missing", Some(member.name.clone()), diagnostic));
             }
             let (log_line, advice) = member.exit_log.as_ref()?;
@@ -555,8 +558,12 @@ async fn query_host(
     let views =
         endpoints.iter().map(|at| credentials.ask(&member_host.host, Call::LocalMembers, at).query);
     let usage = activity::usage(&member_host.data_dir);
-    let mut replies =
-        look.ask(&member_host.host, files.chain(views).chain([usage]).collect()).await?;
+    let mounts = [&member_host.data_dir].into_iter().chain(&member_host.wal_dir).cloned();
+    let mounts = Vec::from_iter(mounts.map(|path| Query::MissingMount { path }));
+    let queries = files.chain(views).chain([usage]).chain(mounts.clone());
+    let mut replies = look.ask(&member_host.host, queries.collect()).await?;
+    let mounts = replies.split_off(replies.len().saturating_sub(mounts.len()));
+    let missing_mount = probe::missing_mount(&mounts).map(str::to_owned);
     let received = match replies.pop() {
         Some(Reply::Usage(usage)) => usage.open.map(|(_, size)| size),
         _ => None,
@@ -573,30 +580,23 @@ async fn query_host(
             Some(MemberId { cluster_id: cluster_id.into(), member_id: member_id.into() });
     }
     let member_host = member_host.clone();
-    let (members, (exit_log, missing_mount)) = match &list {
+    let (members, exit_log) = match &list {
         // Every host queries the members independently, so an unreachable host delays no others.
-        Ok(list) => (query_members(look, &member_host, list).await?, (None, None)),
+        Ok(list) => (query_members(look, &member_host, list).await?, None),
         Err(_) => (Vec::new(), query_exit(look, &member_host).await?),
     };
     Ok(HostReport { member_host, certificates, list, members, exit_log, missing_mount, received })
 }
 
-/// Returns the last fatal log message of a member that has exited, and any missing data mount.
+/// Returns the last fatal log message of a member that has exited.
 async fn query_exit(
     look: &dyn Look,
-    MemberHost { host, data_dir, wal_dir, log, .. }: &MemberHost,
-) -> Result<(Option<(String, Option<Advice>)>, Option<String>), WorldError> {
-    let mounts = [data_dir].into_iter().chain(wal_dir).cloned();
-    let mounts = mounts.map(|path| Query::MissingMount { path });
-    let queries = [data_dir::lock(data_dir), log.clone()].into_iter().chain(mounts);
-    let replies = look.ask(host, queries.collect()).await?;
+    MemberHost { host, data_dir, log, .. }: &MemberHost,
+) -> Result<Option<(String, Option<Advice>)>, WorldError> {
+    let replies = look.ask(host, vec![data_dir::lock(data_dir), log.clone()]).await?;
     let has_exited = replies.first() == Some(&Reply::Processes(Vec::new()));
     let logged = replies.get(1).filter(|_| has_exited);
-    let missing_mount = replies.iter().find_map(|reply| match reply {
-        Reply::Value(path) => path.as_str().map(str::to_owned),
-        _ => None,
-    });
-    Ok((logged.and_then(|reply| failure_log::last_fatal_message(log, reply)), missing_mount))
+    Ok(logged.and_then(|reply| failure_log::last_fatal_message(log, reply)))
 }
 
 /// Returns the URLs that a member might listen on, for a host that is not in the state.

@@ -207,14 +207,28 @@ impl<R: Runner> Resource for MemberType<R> {
         let data = data_dir::asks(&host, &data_dir);
         let previous =
             previous_flags_file(attrs).map(|(of, file)| files::ask(&host, of, &file.path));
-        texts.chain(data).chain(self.runner.look(attrs, &host)).chain(previous).collect()
+        let mounts = probe::ask_for_mounts(attrs, &data_dir);
+        let mounts = mounts.map(|query| Ask { host: host.clone(), query });
+        let own = self.runner.look(attrs, &host);
+        texts.chain(data).chain(own).chain(previous).chain(mounts).collect()
+    }
+
+    /// A member that runs without its mount is healthy, so no probe would report it.
+    fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
+        let missing = replies.last_chunk::<2>().and_then(|mounts| probe::missing_mount(mounts));
+        let has_data = |_: &&str| match self.seen(attrs, replies) {
+            Seen::Present(seen) => Lifecycle::of(&seen).data() == Some(Data::Present),
+            _ => false,
+        };
+        let name = Inputs::of(attrs).name().unwrap_or_default();
+        Vec::from_iter(missing.filter(has_data).map(|path| probe::on_bare_mount_point(&name, path)))
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         // Nothing was queried because the member's location is unknown. It may still be running.
-        if replies.is_empty() {
+        let [replies @ .., _data_mount, _wal_mount] = replies else {
             return Seen::Present(attrs.clone());
-        }
+        };
         let Ok(parts) = self.runner.startup_files(attrs) else { return Seen::Absent };
         let (texts, rest) = replies.split_at(parts.len().min(replies.len()));
         let answers = parts.iter().zip(texts).map(|(part, reply)| (&*part.path, Some(reply)));

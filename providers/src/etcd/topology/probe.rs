@@ -146,9 +146,9 @@ pub(crate) fn recent(log: Query) -> Query {
 /// Queries the file systems and files that hold a member's data.
 fn ask_for_storage(object: &Value, data_dir: &str) -> [Query; 4] {
     let wal = runner::wal_path(object).unwrap_or_default();
-    let [log, snap] = data_dir::ask_for_content(data_dir, wal.clone());
-    let mount = |path| Query::MissingMount { path };
-    [mount(data_dir.to_owned()), mount(wal), log, snap]
+    let [log, snap] = data_dir::ask_for_content(data_dir, wal);
+    let [data_mount, wal_mount] = ask_for_mounts(object, data_dir);
+    [data_mount, wal_mount, log, snap]
 }
 
 /// Returns true if the metrics show that a member has never seen a leader: it has applied only the
@@ -205,6 +205,35 @@ pub(crate) fn client_url(object: &Value) -> Option<String> {
     Lifecycle::of(object).client_url().or_else(|| {
         let (address, network) = member::network(object).ok()?;
         Some(url(&network.client_host(address), member::ports(object).ok()?.client))
+    })
+}
+
+/// Returns the finding for a member that has data in the bare mount point `path`. A static pod
+/// starts there, and copies the data from the leader after the next election.
+pub(crate) fn on_bare_mount_point(name: &str, path: &str) -> Diagnostic {
+    let detail = format!(
+        "{path} is not mounted on the host of {name}, and the member has written to the directory \
+         below it."
+    );
+    let help = format!(
+        "Mount the file system. If {name} is running, its data on that file system is outdated: \
+         rebuild it with `quorate apply -replace=ADDRESS` while the other members are healthy. If \
+         the disk is no longer used, remove its entry from /etc/fstab instead."
+    );
+    Diagnostic::finding("Data mount is missing", detail).help(help)
+}
+
+/// Queries whether the file systems of a member's data and WAL directories are mounted.
+pub(crate) fn ask_for_mounts(object: &Value, data_dir: &str) -> [Query; 2] {
+    let wal = runner::wal_path(object).unwrap_or_default();
+    [data_dir.to_owned(), wal].map(|path| Query::MissingMount { path })
+}
+
+/// Returns the first mount point that the replies to [`Query::MissingMount`] report.
+pub(crate) fn missing_mount(replies: &[Reply]) -> Option<&str> {
+    replies.iter().find_map(|reply| match reply {
+        Reply::Value(path) => path.as_str(),
+        _ => None,
     })
 }
 

@@ -43,9 +43,14 @@ fn created() -> Value {
     make(&EtcdStaticPod::default(), &config(), None).after
 }
 
+/// Appends the replies that no mount is missing.
+fn with_mounts<const N: usize>(replies: [Reply; N]) -> Vec<Reply> {
+    replies.into_iter().chain([Reply::Absent, Reply::Absent]).collect()
+}
+
 fn seen(object: &Value, manifest: Reply, data: Reply) -> Value {
     let member = if data == directory(0) { Reply::Absent } else { data.clone() };
-    match EtcdStaticPod::default().seen(object, &[manifest, data, member]) {
+    match EtcdStaticPod::default().seen(object, &with_mounts([manifest, data, member])) {
         Seen::Present(value) => value,
         Seen::Absent => panic!("expected the member to be present"),
     }
@@ -169,7 +174,8 @@ fn data_that_etcd_recreated_at_startup_is_empty() {
         let file = quorate_engine::world::ListedFile { name: name.into(), size, modified: 0, head };
         let snap = Reply::Listing { files: vec![file], free: 0 };
         let replies = [file_reply(GOLDEN.as_bytes(), 0o600), directory(1), directory(1), log, snap];
-        let Seen::Present(seen) = EtcdStaticPod::default().seen(&created(), &replies) else {
+        let Seen::Present(seen) = EtcdStaticPod::default().seen(&created(), &with_mounts(replies))
+        else {
             panic!("expected the member to be present")
         };
         Lifecycle::of(&seen).data().unwrap()
@@ -236,7 +242,7 @@ fn restart_of_a_down_member_is_gated_in_case_it_recovers() {
         );
     }
     let resource = EtcdStaticPod::default();
-    assert_eq!(resource.seen(&created, &[Reply::Absent, Reply::Absent]), Seen::Absent);
+    assert_eq!(resource.seen(&created, &with_mounts([Reply::Absent, Reply::Absent])), Seen::Absent);
 }
 
 #[test]
@@ -332,7 +338,7 @@ fn refuses_unmanaged_data_and_manifests() {
     let other = seen(&proposed, file_reply(b"kind: Pod", 0o600), Reply::Absent);
     let refusal = resource.plan(&case.found(&other).request()).unwrap_err();
     assert_eq!(refusal.diagnostic.summary, "File already exists");
-    assert_eq!(resource.seen(&proposed, &[Reply::Absent, directory(0)]), Seen::Absent);
+    assert_eq!(resource.seen(&proposed, &with_mounts([Reply::Absent, directory(0)])), Seen::Absent);
 }
 
 #[test]
