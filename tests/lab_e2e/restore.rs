@@ -170,7 +170,7 @@ fn check_snapshot_restore(release: &Release, is_systemd: bool) {
         restore.push(&etcdutl);
     }
     // The next run resumes a killed restore.
-    let is_begun = || lab::succeeds_on("h1", "test -e /var/lib/etcd/restore/token");
+    let is_begun = || lab::succeeds_on("h1", "test -e /var/lib/etcd/quorate-restore/token");
     assert!(workspace.kill_when(&restore, |_, _| is_begun()).killed);
     let refused = workspace.run(&APPLY).expect_exit(3);
     assert!(refused.err.contains("Unfinished restore"), "{}", refused.err);
@@ -215,7 +215,7 @@ fn a_snapshot_restores_the_cluster() {
 }
 
 /// Succeeds if the host has no leftover data copy or temporary etcd process.
-const TIDY: &str = "! test -e /var/lib/etcd/restore && ! test -e /var/lib/quorate-restore && \
+const TIDY: &str = "! test -e /var/lib/etcd/quorate-restore && ! test -e /var/lib/quorate-restore && \
                     ! systemctl is-active quorate-etcd";
 
 /// Loses a majority of the hosts, and restores the cluster from the survivors with one command.

@@ -131,7 +131,7 @@ fn service_user_cannot_become_root() {
         workspace.run(&restore);
         assert!(attacker.wait_with_output().unwrap().status.success(), "{file} never appeared");
         assert_eq!(victim(), before, "restore, attacked at {file}");
-        lab::on("h1", "rm -f /var/lib/etcd/restore");
+        lab::on("h1", "rm -f /var/lib/etcd/quorate-restore");
     }
     workspace.run(&restore).expect_exit(0);
 

@@ -20,7 +20,7 @@ use quorate_providers::transport::fake::{Fake, HostFault};
 use crate::Bench;
 use crate::members::{ALL, NAMES, hcl, running, with_systemd};
 
-const TOKEN: &str = "/var/lib/etcd/restore/token";
+const TOKEN: &str = "/var/lib/etcd/quorate-restore/token";
 
 fn from_snapshot(done: BTreeMap<Text, Text>) -> Restore {
     let snapshot = LocalFile { path: "snapshot.db".into(), size: 1, sha256: "ab".into() };
@@ -115,7 +115,7 @@ async fn unfinished_restore_is_not_replaced_by_empty_cluster() {
     let data = |path: &String| path.starts_with("/var/lib/etcd/member");
     hosts[0].world().files.retain(|path, _| !data(path));
     hosts[0].world().directories.retain(|path, _| !data(path));
-    hosts[0].put("/var/lib/etcd/restore/data/member/id", 0o600, b"restored ab-1");
+    hosts[0].put("/var/lib/etcd/quorate-restore/data/member/id", 0o600, b"restored ab-1");
     simulation.revive("infra0");
     let hcl = hcl(&ALL[..1], "");
     let refused = bench.attempt(&hcl, PlanOptions::default(), true).await.err().unwrap();

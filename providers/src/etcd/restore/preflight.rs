@@ -126,7 +126,7 @@ pub(super) fn files_kept(uploads: &[Host], has_data: bool) -> Diagnostic {
     let uploads = format!(
         " Finished uploads stay in {STAGING_DIR} on {hosts}, so that the next run skips them."
     );
-    let data = " The directory `restore` in each data directory may hold a copy of the snapshot.";
+    let data = " `quorate-restore` in each data directory may hold a copy of the snapshot.";
     let detail = format!(
         "The restore ended before it stopped a member or an API server.{}{}",
         if hosts.is_empty() { "" } else { &uploads },

@@ -150,7 +150,7 @@ pub(crate) struct RestorePaths {
 
 impl RestorePaths {
     pub fn of(data_dir: &str) -> RestorePaths {
-        let dir = format!("{data_dir}/restore");
+        let dir = format!("{data_dir}/quorate-restore");
         let within = |name: &str| format!("{dir}/{name}");
         RestorePaths {
             prepared: within("prepared"),
