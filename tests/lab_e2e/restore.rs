@@ -60,6 +60,19 @@ fn put(client: &Client, key: &str) {
     assert!(done.status.success(), "{}", cluster::combined_output(&done));
 }
 
+/// Raises or disarms both alarms. `etcdctl` cannot raise one.
+fn set_alarms(client: &Client, action: &str) {
+    let [ca, cert, key] = client.files();
+    for alarm in ["NOSPACE", "CORRUPT"] {
+        let body = format!(r#"{{"action": "{action}", "memberID": "1", "alarm": "{alarm}"}}"#);
+        let mut curl = lab::operator("curl");
+        curl.args(["-fsS", "--noproxy", "*", "--cacert", &ca, "--cert", &cert, "--key", &key]);
+        curl.args(["-d", &body, &format!("{}/v3/maintenance/alarm", cluster::url(ADDRESSES[1]))]);
+        let done = curl.output().unwrap();
+        assert!(done.status.success(), "{}", cluster::combined_output(&done));
+    }
+}
+
 /// Saves a snapshot off the hosts.
 fn save(client: &Client, workspace: &Workspace, name: &str) -> String {
     let path = workspace.path().join(name).display().to_string();
@@ -75,6 +88,7 @@ fn assert_cluster_has_keys(workspace: &Workspace, keys: &[&str]) -> Client {
     client.assert_one_cluster(&ADDRESSES);
     let found: Vec<String> = client.keys("key").into_iter().filter(|key| !key.is_empty()).collect();
     assert_eq!(found, keys);
+    put(&client, "accepts-writes");
     workspace.run(&PLAN).expect_exit(0);
     client
 }
@@ -149,7 +163,10 @@ fn check_snapshot_restore(release: &Release, is_systemd: bool) {
     workspace.run(&APPLY).expect_exit(0);
     let client = Client::new();
     put(&client, "key/before");
+    // The alarms are stored in the snapshot, and would make every restored cluster reject writes.
+    set_alarms(&client, "ACTIVATE");
     let snapshot = save(&client, &workspace, "snapshot.db");
+    set_alarms(&client, "DEACTIVATE");
     put(&client, "key/later");
 
     // Restore while all members are running.

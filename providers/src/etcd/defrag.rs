@@ -5,7 +5,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, Query, Reply, Step};
 
 use super::api::Endpoints;
-use super::api::alarm::Alarm;
+use super::api::alarm::{Alarm, DEFAULT_QUOTA};
 use super::api::membership::Change;
 use super::health::status::{ClusterStatus, MemberHost, MemberStatus};
 
@@ -34,9 +34,6 @@ pub async fn steps(
     let changes = changes(cluster, quota, threshold);
     Ok(endpoints.map_or_else(Vec::new, |all| changes.map(|change| all.step(change)).collect()))
 }
-
-/// etcd's default `--quota-backend-bytes`.
-const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// Returns the members that are worth defragmenting. A learner rejects the request.
 fn due(cluster: &ClusterStatus, threshold: u8) -> impl Iterator<Item = &MemberStatus> {

@@ -313,3 +313,15 @@ async fn members_of_old_cluster_rejoin_only_when_named() {
     assert_eq!(simulation.clusters(), [record.service.to_string()].into());
     assert_eq!(bench.plan(&hcl).await.changes, [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_that_exceeds_the_quota_is_refused() {
+    let (bench, ..) = crate::hosts::three_members().await;
+    let mut restore = from_snapshot(BTreeMap::new());
+    restore.snapshot.size = 3 << 30;
+    let options = PlanOptions { restore: Some(Arc::new(restore)), ..PlanOptions::default() };
+    let refused = bench.make_plan(&hcl(&ALL[..3], ""), &options).await.err().unwrap();
+    assert!(crate::text(&refused).contains("Snapshot exceeds the space quota"));
+    let raised = r#"extra_args = { quota-backend-bytes = "4294967296" }"#;
+    assert!(bench.make_plan(&hcl(&ALL[..3], raised), &options).await.is_ok());
+}

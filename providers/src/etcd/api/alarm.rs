@@ -4,8 +4,14 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 
+use super::Rpc;
+use super::etcdserverpb::alarm_request::AlarmAction;
+use super::etcdserverpb::{AlarmRequest, AlarmType};
 use super::requests::Status;
 use crate::advice::Advice;
+
+/// etcd's default `--quota-backend-bytes`, above which it raises NOSPACE.
+pub(crate) const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// An etcd alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,13 +23,21 @@ pub enum Alarm {
 }
 
 impl Status {
-    /// Returns the cluster's alarms. Every member reports all of them: `memberID:1 alarm:NOSPACE `.
+    /// Returns the cluster's alarms.
     pub(crate) fn alarms(&self) -> BTreeSet<Alarm> {
-        let named = |error: &String| {
-            let name = error.split_once("alarm:")?.1.trim();
-            [Alarm::NoSpace, Alarm::Corrupt].into_iter().find(|alarm| alarm.name() == name)
-        };
-        self.errors.iter().filter_map(named).collect()
+        self.raised_alarms().map(|(_, alarm)| alarm).collect()
+    }
+
+    /// Returns each alarm with the ID of the member that it was raised for. Every member reports
+    /// all of them: `memberID:1 alarm:NOSPACE `.
+    pub(crate) fn raised_alarms(&self) -> impl Iterator<Item = (u64, Alarm)> {
+        self.errors.iter().filter_map(|error| {
+            let (member, name) = error.split_once("alarm:")?;
+            let id = member.trim().strip_prefix("memberID:").and_then(|id| id.parse().ok());
+            let mut known = [Alarm::NoSpace, Alarm::Corrupt].into_iter();
+            // The text format omits an ID of 0, which stands for the whole cluster.
+            Some((id.unwrap_or(0), known.find(|alarm| alarm.name() == name.trim())?))
+        })
     }
 }
 
@@ -34,6 +48,16 @@ impl Alarm {
             Alarm::NoSpace => "NOSPACE",
             Alarm::Corrupt => "CORRUPT",
         }
+    }
+
+    /// Returns the request that disarms this alarm for a member.
+    pub(crate) fn disarm(self, member_id: u64) -> Rpc {
+        let alarm = match self {
+            Alarm::NoSpace => AlarmType::Nospace,
+            Alarm::Corrupt => AlarmType::Corrupt,
+        };
+        let (action, alarm) = (AlarmAction::Deactivate.into(), alarm.into());
+        Rpc::Alarm(AlarmRequest { action, member_id, alarm })
     }
 
     /// Returns a diagnostic that explains the alarm and how to clear it.

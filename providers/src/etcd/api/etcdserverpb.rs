@@ -218,6 +218,7 @@ pub struct AuthenticateResponse {
 pub enum AlarmType {
     None = 0,
     Nospace = 1,
+    Corrupt = 2,
 }
 impl AlarmType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -228,6 +229,7 @@ impl AlarmType {
         match self {
             Self::None => "NONE",
             Self::Nospace => "NOSPACE",
+            Self::Corrupt => "CORRUPT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -235,6 +237,7 @@ impl AlarmType {
         match value {
             "NONE" => Some(Self::None),
             "NOSPACE" => Some(Self::Nospace),
+            "CORRUPT" => Some(Self::Corrupt),
             _ => None,
         }
     }

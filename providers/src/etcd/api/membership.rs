@@ -10,6 +10,7 @@ use quorate_engine::world::{Op, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::alarm::Alarm;
 use super::etcdserverpb::alarm_request::AlarmAction;
 use super::etcdserverpb::downgrade_request::DowngradeAction;
 use super::requests::{Credentials, Endpoints, ListedMember, Status, numeric_id};
@@ -48,6 +49,9 @@ pub(crate) enum Change {
     Defragment { member: String },
     /// Disarms the NOSPACE alarm, provided all databases are below `quota` bytes.
     ClearNoSpace { quota: u64 },
+    /// Disarms the alarms that were raised for no current member. etcd stores alarms in the
+    /// database, so a restored cluster inherits those of the snapshot, with the old member IDs.
+    DisarmInheritedAlarms,
 }
 
 /// A [`Change`] and the endpoints to send it to. The payload of [`Op::Call`].
@@ -113,6 +117,7 @@ impl fmt::Display for Change {
                 f.write_str("force a Raft snapshot on every member for etcd 3.6 to start from")
             }
             Change::Compact => f.write_str("compact the key history up to the current revision"),
+            Change::DisarmInheritedAlarms => f.write_str("disarm any alarms in the snapshot"),
             Change::Defragment { member } => write!(f, "defragment the database of {member}"),
             Change::ClearNoSpace { quota } => write!(
                 f,
@@ -189,6 +194,7 @@ impl Change {
             Change::Compact => compact(members, status),
             Change::Defragment { member } => defragment(member, members, all),
             Change::ClearNoSpace { quota } => clear_alarm(*quota, members, all),
+            Change::DisarmInheritedAlarms => disarm_inherited(members, status),
             Change::MoveLeader { member } => move_leader(member, members, all),
             Change::AddLearner { peer_url, others, .. } => add(peer_url, others, members, status),
             Change::Promote { member, peer_url } => match at(members, peer_url) {
@@ -396,14 +402,17 @@ pub(crate) fn clear_alarm(quota: u64, members: &[ListedMember], all: &[Status]) 
             quota / 1_000_000
         ));
     }
-    let complaints = all.iter().flat_map(|status| &status.errors);
-    let raised = complaints.filter(|complaint| complaint.contains("alarm:NOSPACE"));
-    let ids =
-        raised.filter_map(|raised| raised.split_whitespace().next()?.strip_prefix("memberID:"));
-    let raised: BTreeSet<u64> = ids.filter_map(|id| id.parse().ok()).collect();
-    let (action, alarm) = (AlarmAction::Deactivate.into(), pb::AlarmType::Nospace.into());
-    let clear = |member_id| Rpc::Alarm(pb::AlarmRequest { action, member_id, alarm });
-    finish(members, &all[0], raised.into_iter().map(clear).collect())
+    let raised: BTreeSet<_> = all.iter().flat_map(Status::raised_alarms).collect();
+    let raised = raised.into_iter().filter(|(_, alarm)| *alarm == Alarm::NoSpace);
+    finish(members, &all[0], raised.map(|(id, alarm)| alarm.disarm(id)).collect())
+}
+
+fn disarm_inherited(members: &[ListedMember], status: &Status) -> Next {
+    let is_inherited = |id: u64| members.iter().all(|member| numeric_id(&member.id) != id);
+    match status.raised_alarms().find(|(id, _)| is_inherited(*id)) {
+        Some((id, alarm)) => send(members, status, alarm.disarm(id)),
+        None => Next::Done,
+    }
 }
 
 #[cfg(test)]
@@ -531,6 +540,21 @@ mod tests {
         assert!(matches!(next, Next::Repeat { times: 10_001, .. }), "{next:?}");
         let first = Status { version: "3.6.17".into(), ..status("a") };
         assert_eq!(change.next(&members, &[status("a"), first]), Next::Done);
+    }
+
+    #[test]
+    fn only_inherited_alarms_are_disarmed() {
+        let members = [listed("a", "infra0", false)];
+        for (error, expected) in [
+            ("memberID:10 alarm:CORRUPT ", None),
+            ("memberID:11 alarm:NOSPACE ", Some(Alarm::NoSpace.disarm(11))),
+            ("alarm:CORRUPT ", Some(Alarm::Corrupt.disarm(0))),
+        ] {
+            let status = Status { errors: vec![error.to_owned()], ..status("a") };
+            let endpoint = "https://infra0:2379".to_owned();
+            let expected = expected.map_or(Next::Done, |rpc| Next::Send { endpoint, rpc });
+            assert_eq!(Change::DisarmInheritedAlarms.next(&members, &[status]), expected);
+        }
     }
 
     #[test]

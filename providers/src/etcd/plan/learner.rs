@@ -8,6 +8,7 @@ use quorate_engine::quorum::{Member, ObservedCluster, ObservedMember};
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
+use super::decision_table::Cluster;
 use super::membership::{self, FirstStart, desired_name};
 use super::{MemberPlan, Prior};
 use crate::attrs;
@@ -81,7 +82,10 @@ impl MemberPlan<'_> {
                 (Endpoints { urls, ..through }, Change::Promote { member: name, peer_url });
             start.after.extend((!self.member.is_learner).then(|| through.step(promote)));
             let formed = wait::until_formed(self.host, voters.iter().filter_map(status).collect());
-            start.before = vec![formed, through.step(add)];
+            // No member becomes healthy while the alarms of a restored snapshot are active.
+            let is_restored = self.cluster(None) == Cluster::Restoring;
+            let disarm = is_restored.then(|| through.step(Change::DisarmInheritedAlarms));
+            start.before = [formed].into_iter().chain(disarm).chain([through.step(add)]).collect();
             start.moves = vec![membership::join_change(&self.member)];
         }
         start

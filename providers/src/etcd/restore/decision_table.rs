@@ -139,7 +139,12 @@ mod tests {
 
     /// Returns a member that reports a cluster ID, has a restore marker, or both.
     fn member(cluster: &str, marker: &str) -> ObservedMember {
-        let status = EndpointStatus { cluster: cluster.into(), revision: 1, has_quorum: true };
+        let status = EndpointStatus {
+            cluster: cluster.into(),
+            revision: 1,
+            has_quorum: true,
+            has_alarm: false,
+        };
         ObservedMember {
             name: "a".into(),
             host: Host { name: "h".into(), connection: "{}".into() },

@@ -191,19 +191,22 @@ pub struct EndpointStatus {
     pub cluster: Text,
     /// The member's latest revision.
     pub revision: u64,
-    /// True if the cluster serves reads and writes.
+    /// True if the cluster serves linearizable reads.
     pub has_quorum: bool,
+    /// True if an alarm makes the cluster reject writes.
+    pub has_alarm: bool,
 }
 
 impl EndpointStatus {
     fn of(status: Option<&Reply>, health: Option<&Reply>) -> Option<EndpointStatus> {
-        let header = api::status(status).ok()?.header;
+        let status = api::status(status).ok()?;
+        let (has_alarm, header) = (!status.alarms().is_empty(), status.header);
         // A learner keeps reporting its last leader after quorum is lost.
         let has_quorum = health.is_some_and(|reply| {
             api::health(Some(reply)).is_ok() && Rejection::of(reply) != Some(Rejection::Learner)
         });
         let (cluster, revision) = (header.cluster_id.into(), header.revision);
-        Some(EndpointStatus { cluster, revision, has_quorum })
+        Some(EndpointStatus { cluster, revision, has_quorum, has_alarm })
     }
 }
 

@@ -12,6 +12,8 @@ use tokio::sync::watch;
 
 use super::{KnownMember, Operator, Restoring, observe_members, wait_until_serving};
 use crate::attrs;
+use crate::etcd::api::Endpoints;
+use crate::etcd::api::membership::Change;
 use crate::etcd::runner;
 use crate::kubeadm::api_servers::ApiServer;
 
@@ -54,6 +56,10 @@ impl<O: Operator> Restoring<'_, O> {
         });
         let wait = wait_until_serving(look, &members, &record.service);
         self.operator.during(0, wait).await.map_err(Halt::World)?;
+        if let Err(error) = self.disarm_inherited_alarms(members.first()).await {
+            self.try_abandon(record).await?;
+            return Err(error);
+        }
         let finished = |record| RestoreRecord { is_over: true, previous: None, ..record };
         self.end(self.recorded().cloned().map(finished)).await?;
         Ok(outcome)
@@ -71,6 +77,19 @@ impl<O: Operator> Restoring<'_, O> {
         };
         let stop = |of: &KnownMember| runner::stop(runner::of(&of.object), &of.object, &of.host);
         self.cluster.members.iter().filter(is_other).flat_map(stop).flatten().collect()
+    }
+
+    /// Lets the restored cluster accept writes if its snapshot was saved during an alarm.
+    async fn disarm_inherited_alarms(&mut self, via: Option<&KnownMember>) -> Result<(), O::Error> {
+        let Some(member) = via else { return Ok(()) };
+        if member.status(&*self.run.world).await.is_some_and(|status| !status.has_alarm) {
+            return Ok(());
+        }
+        let (host, credentials) = (member.host.clone(), member.credentials.clone());
+        let endpoints = Endpoints { host, urls: [member.client_url.clone()].into(), credentials };
+        let disarm = endpoints.step(Change::DisarmInheritedAlarms);
+        let failed = self.on_hosts(vec![disarm], Stop::Finish).await?;
+        self.report(failed, |error| error)
     }
 
     async fn stop_servers(&mut self) -> Result<(), O::Error> {
