@@ -143,6 +143,9 @@ pub struct MemberView {
     pub members: Vec<ListedMember>,
     /// The member's current revision, or 0 if unknown.
     pub revision: u64,
+    /// The size of the member's database in bytes, or 0 if unknown.
+    #[serde(default)]
+    pub db_size: u64,
 }
 
 /// An entry in a member list.

@@ -167,6 +167,7 @@ fn view(own: &str, leader: &str, members: &str) -> Option<ProbeResult> {
         leader: (!leader.is_empty()).then(|| leader.into()),
         members: members.split(' ').map(listed).collect(),
         revision: 0,
+        db_size: 0,
     }))
 }
 

@@ -292,6 +292,7 @@ impl Membership for Toy {
             leader: key.peers.keys().next().cloned(),
             members: key.peers.keys().filter(|_| has_list).map(listed).collect(),
             revision: 0,
+            db_size: 0,
         })
     }
 }

@@ -29,6 +29,7 @@ pub(crate) fn view(status: Option<&Reply>, members: Option<&Reply>) -> Result<Me
         leader: status.leader.map(Text::from),
         members: listed.collect(),
         revision: status.header.revision,
+        db_size: status.db_size,
     })
 }
 

@@ -513,6 +513,7 @@ mod tests {
                 leader: None,
                 members: Vec::new(),
                 revision: 0,
+                db_size: 0,
             };
             let heard = runs.iter().map(|runs| Some(ProbeResult::Responding(view(runs))));
             let peer = |probe| ObservedMember {

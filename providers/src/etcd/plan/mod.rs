@@ -15,6 +15,7 @@ mod keep_existing_config;
 mod learner;
 pub(super) mod membership;
 mod preflight;
+mod quota;
 mod restart;
 mod restore;
 pub(super) mod restored_data;
@@ -483,6 +484,7 @@ impl MemberPlan<'_> {
         case: Case,
     ) -> Result<Option<Diagnostic>, Refusal> {
         self.check_role(prior)?;
+        self.check_database_fits_quota(prior)?;
         if !self.is_new() {
             member::check_ports_unchanged(prior.object, self.wanted)?;
         }

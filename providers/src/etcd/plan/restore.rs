@@ -12,12 +12,11 @@ use quorate_engine::world::{Op, Step, UnitVerb};
 use super::restored_data::{RestoredData, gets_snapshot};
 use super::{MemberPlan, Prior, create_and_start, known_contents, plain};
 use crate::attrs;
-use crate::etcd::api::alarm::DEFAULT_QUOTA;
 use crate::etcd::plan::decision_table::Case;
 use crate::etcd::plan::{preflight, upgrade};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::data_dir::{self, RestorePaths};
-use crate::etcd::spec::flags::{ClusterState, EtcdMember};
+use crate::etcd::spec::flags::ClusterState;
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::spec::version::EtcdRelease;
 use crate::host::{files, steps, unit};
@@ -61,7 +60,7 @@ impl MemberPlan<'_> {
             attrs::text(self.wanted, self.runner.version_attr()).and_then(upgrade::release);
         check_snapshot_version(release, restore)
             .map_err(|error| Refusal::of(self.runner.version_attr(), error))?;
-        check_snapshot_size(&self.member, restore.snapshot.size)?;
+        self.check_snapshot_fits_quota(restore.snapshot.size)?;
         let (name, wanted) = (&self.member.name, self.wanted);
         let rank = |is_initial: bool, name: &str| (!is_initial).then(|| name.to_owned());
         let own = rank(gets_snapshot(wanted, restore), name);
@@ -182,25 +181,6 @@ fn check_snapshot_version(
     );
     let help = "Configure an etcd version that is not older than the snapshot.";
     Err(Diagnostic::error("Snapshot is from a newer etcd version", detail).help(help))
-}
-
-/// Rejects a snapshot that exceeds the quota, because the cluster would reject every write.
-fn check_snapshot_size(member: &EtcdMember, size: u64) -> Result<(), Refusal> {
-    let flag = member.flags().into_iter().find(|flag| flag.name == "quota-backend-bytes");
-    // 0 selects the default, and a negative value disables the quota.
-    let quota = flag.map_or(Ok(0), |flag| flag.value.parse()).unwrap_or(u64::MAX);
-    let quota = if quota == 0 { DEFAULT_QUOTA } else { quota };
-    if size < quota {
-        return Ok(());
-    }
-    let detail = format!(
-        "The snapshot has {size} bytes, but the quota of {} is {quota} bytes, so the restored \
-         cluster would reject all writes. Nothing was changed.",
-        member.name
-    );
-    let help = "Raise `quota-backend-bytes` in `extra_args`, and run the restore again. Afterwards, \
-                `quorate defrag` frees the space of old revisions.";
-    Err(Diagnostic::error("Snapshot exceeds the space quota", detail).help(help).into())
 }
 
 fn in_dir(name: &str) -> Refusal {

@@ -101,6 +101,7 @@ fn healthy(own: &str, all: &[&str]) -> ProbeResult {
         leader: Some(all[0].into()),
         members: all.iter().map(listed).collect(),
         revision: 1,
+        db_size: 0,
     })
 }
 

@@ -182,6 +182,7 @@ fn recorded_revision_is_one_that_a_majority_has_reached() {
                 leader: None,
                 members: Vec::new(),
                 revision,
+                db_size: 0,
             };
             let probe = revision.map(|revision| ProbeResult::Responding(view(revision)));
             let member = ObservedMember { probe, ..ObservedMember::default() };

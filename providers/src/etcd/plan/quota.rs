@@ -1,0 +1,64 @@
+//! Refuses a space quota that the data already exceeds. The member would start and look healthy,
+//! but the first write would raise NOSPACE, and the whole cluster would reject writes.
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::quorum::ObservedMember;
+use quorate_engine::resource::Refusal;
+
+use super::{MemberPlan, Prior};
+use crate::etcd::api::alarm::DEFAULT_QUOTA;
+
+const FLAG: &str = "quota-backend-bytes";
+
+/// Returns the quota in bytes. 0 selects the default, and a negative value disables the quota.
+fn parse(value: Option<&str>) -> u64 {
+    match value.map_or(Ok(0), str::parse) {
+        Ok(0) => DEFAULT_QUOTA,
+        Ok(bytes) => bytes,
+        Err(_) => u64::MAX,
+    }
+}
+
+impl MemberPlan<'_> {
+    fn quota(&self) -> u64 {
+        parse(self.member.flags().iter().find(|flag| flag.name == FLAG).map(|flag| &*flag.value))
+    }
+
+    /// Refuses to lower the quota below the member's database. A full member can still restart.
+    pub(super) fn check_database_fits_quota(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
+        let size = self.request.member.and_then(ObservedMember::view).map(|view| view.db_size);
+        let Some((size, flags)) = size.zip(self.runner.known_flags(prior.object)) else {
+            return Ok(());
+        };
+        let (name, quota) = (&self.member.name, self.quota());
+        if size < quota || parse(flags.get(FLAG).map(String::as_str)) <= quota {
+            return Ok(());
+        }
+        let detail = format!(
+            "The database of {name} has {size} bytes, but its quota would be lowered to {quota} \
+             bytes, so the cluster would reject all writes. Nothing was changed."
+        );
+        let help = format!(
+            "Keep the current `{FLAG}` in `extra_args`. To lower it, first run `quorate defrag` to \
+             free the space of old revisions."
+        );
+        Err(Diagnostic::error("Database exceeds the space quota", detail).help(help).into())
+    }
+
+    /// Refuses to restore a snapshot of `size` bytes that exceeds the quota.
+    pub(super) fn check_snapshot_fits_quota(&self, size: u64) -> Result<(), Refusal> {
+        let (name, quota) = (&self.member.name, self.quota());
+        if size < quota {
+            return Ok(());
+        }
+        let detail = format!(
+            "The snapshot has {size} bytes, but the quota of {name} is {quota} bytes, so the \
+             restored cluster would reject all writes. Nothing was changed."
+        );
+        let help = format!(
+            "Raise `{FLAG}` in `extra_args`, and run the restore again. Afterwards, `quorate \
+             defrag` frees the space of old revisions."
+        );
+        Err(Diagnostic::error("Snapshot exceeds the space quota", detail).help(help).into())
+    }
+}
