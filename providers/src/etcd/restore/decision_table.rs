@@ -149,6 +149,7 @@ mod tests {
             name: "a".into(),
             host: Host { name: "h".into(), connection: "{}".into() },
             has_data: true,
+            modified: [Some(1); 2],
             endpoint_status: Some(status).filter(|_| !cluster.is_empty()),
             has_data_dir: true,
             denial: None,
@@ -205,6 +206,17 @@ mod tests {
             let before = ObservedCluster { members, unreached: Vec::new() };
             let course = RestoreAction::of(record.as_ref(), given, &before);
             assert_eq!(course, expected, "{record:?} {given:?} {before:?}");
+        }
+    }
+
+    #[test]
+    fn silent_member_has_written_if_its_log_and_database_changed() {
+        let cluster = |modified: [i64; 2]| ObservedCluster {
+            members: vec![ObservedMember { modified: modified.map(Some), ..member("", "") }],
+            unreached: Vec::new(),
+        };
+        for (now, expected) in [([1, 1], false), ([2, 1], false), ([1, 2], false), ([2, 2], true)] {
+            assert_eq!(cluster(now).has_written_since(&cluster([1, 1])), expected, "{now:?}");
         }
     }
 }

@@ -85,6 +85,7 @@ pub struct KnownMember {
     release: Option<EtcdRelease>,
     credentials: Credentials,
     data_dir: String,
+    wal_dir: String,
 }
 
 impl KnownMember {
@@ -103,6 +104,7 @@ impl KnownMember {
             is_learner: member::is_learner(object),
             credentials: probe::credentials(object),
             data_dir: member::data_dir(object).ok()?,
+            wal_dir: runner::wal_path(object).ok()?,
         })
     }
 
@@ -122,7 +124,10 @@ impl KnownMember {
             Query::Directory { path: self.data_dir.clone() },
         ];
         let calls = [Call::Status, Call::LocalMembers].map(|call| self.query(call));
-        let replies = look.ask(&self.host, files.into_iter().chain(calls).collect()).await?;
+        let storage = [self.wal_dir.clone(), format!("{}/member/snap", self.data_dir)];
+        let queries = files.into_iter().chain(calls);
+        let queries = queries.chain(storage.map(|path| Query::Listing { path }));
+        let replies = look.ask(&self.host, queries.collect()).await?;
         // Without a leader, the health check would block for seconds.
         let health = match api::status(replies.get(3)).is_ok_and(|of| of.leader.is_some()) {
             true => look.ask(&self.host, vec![self.query(Call::Health)]).await?,
@@ -141,6 +146,7 @@ impl KnownMember {
             endpoint_status: EndpointStatus::of(replies.get(3), health.first()),
             list: api::members(replies.get(4)).ok(),
             denial: api::Denial::finding(replies.get(3)),
+            modified: [5, 6].map(|at| last_modified(replies.get(at))),
         })
     }
 
@@ -163,6 +169,12 @@ impl KnownMember {
     }
 }
 
+/// Returns the latest modification time of the files in a listing.
+fn last_modified(listing: Option<&Reply>) -> Option<i64> {
+    let Some(Reply::Listing { files, .. }) = listing else { return None };
+    files.iter().map(|file| file.modified).max()
+}
+
 /// The state of a member before a restore, as reported by its host.
 #[derive(Clone, Debug)]
 pub struct ObservedMember {
@@ -182,6 +194,8 @@ pub struct ObservedMember {
     list: Option<api::MemberList>,
     /// The marker of the restore that produced the member's data. Its first line is the token.
     marker: Option<Text>,
+    /// When the write-ahead log and the database were last modified, in Unix seconds.
+    modified: [Option<i64>; 2],
 }
 
 /// The status that a member reports about itself.
@@ -263,6 +277,21 @@ impl ObservedCluster {
     /// Returns the highest revision that a member reports, or `None` if none is reachable.
     pub fn revision(&self) -> Option<u64> {
         self.statuses().map(|status| status.revision).max()
+    }
+
+    /// Returns true if a member may have accepted writes since an earlier observation.
+    ///
+    /// A member that does not respond may have run in between. It counts if both its log and its
+    /// database have changed: failed elections change only the log, and failed starts the database.
+    fn has_written_since(&self, earlier: &ObservedCluster) -> bool {
+        let has_run = |now: &ObservedMember| {
+            let before = earlier.members.iter().find(|before| before.name == now.name);
+            before.is_some_and(|before| {
+                before.modified.iter().zip(now.modified).all(|(a, b)| *a != b)
+            })
+        };
+        let mut silent = self.members.iter().filter(|member| member.endpoint_status.is_none());
+        self.revision() > earlier.revision() || silent.any(has_run)
     }
 
     /// Returns the markers of the members that this restore has completed, keyed by host name.

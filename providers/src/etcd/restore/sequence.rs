@@ -345,11 +345,11 @@ impl<O: Operator> Restoring<'_, O> {
             let foreign = survey.members.foreign(record).map(|member| member.name.clone());
             Some((foreign.collect::<Vec<_>>(), survey.members.done(record)))
         };
-        let has_written = now.members.revision() > found.members.revision();
+        let has_written = now.members.has_written_since(&found.members);
         let change = if now.action != found.action {
             "The cluster gained or lost quorum"
         } else if now.action == RestoreAction::FromSurvivors && has_written {
-            "The surviving members accepted writes"
+            "The surviving members may have accepted writes"
         } else if restored(&now) != restored(found) {
             "Members of the restored or the previous cluster started or stopped"
         } else if now.api_servers != found.api_servers {
