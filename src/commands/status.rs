@@ -47,8 +47,8 @@ pub struct StatusArgs {
 
 /// Shows the status of each cluster's members.
 pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
-    let (hosts, recorded) = match &args.host {
-        Some(name) => (vec![MemberHost::unknown(ssh_host(name))], Vec::new()),
+    let (hosts, recorded, restores) = match &args.host {
+        Some(name) => (vec![MemberHost::unknown(ssh_host(name))], Vec::new(), Vec::new()),
         None => {
             let state = trust::peek(context)?;
             for error in unfinished_restores(&state) {
@@ -56,11 +56,16 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
                 let severity = Severity::Warning;
                 context.diagnostics.push(Diagnostic { severity, ..error });
             }
-            (member_hosts(&state)?, recorded_clusters(&state))
+            (
+                member_hosts(&state)?,
+                recorded_clusters(&state),
+                state.restores.into_values().collect(),
+            )
         }
     };
     let now = now();
-    let request = Request { hosts, recorded, period: args.between, hashkv: args.hashkv, now };
+    let (period, hashkv) = (args.between, args.hashkv);
+    let request = Request { hosts, recorded, restores, period, hashkv, now };
     let Report { clusters: found, failed, findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     failed.iter().for_each(|error| {

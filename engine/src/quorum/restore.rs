@@ -113,10 +113,13 @@ pub(crate) fn excluded_by<'s>(
     members.all(|member| host_address(&member) != host_address(attrs)).then_some(record)
 }
 
-/// Returns true if a running cluster is the one that a restore replaced: it has another ID, and all
-/// members that respond are on hosts that the restore left out.
-pub(crate) fn predates_restore(state: &State, cluster: &ObservedCluster) -> bool {
-    state.restores.iter().any(|(of, record)| {
+/// Returns the restore that replaced a running cluster: the cluster has another ID, and all members
+/// that respond are on hosts that the restore left out.
+pub(crate) fn replaced_by<'s>(
+    state: &'s State,
+    cluster: &ObservedCluster,
+) -> Option<&'s RestoreRecord> {
+    let found = state.restores.iter().find(|(of, record)| {
         let is_own = |of: Target| cluster.members.keys().any(|addr| of.contains(addr));
         let mut members = cluster.members.values();
         of.parse().is_ok_and(is_own)
@@ -127,13 +130,26 @@ pub(crate) fn predates_restore(state: &State, cluster: &ObservedCluster) -> bool
                 !matches!(member.probe, Some(ProbeResult::Responding(_)))
                     || address.is_some_and(|address| record.excluded.contains(&address))
             })
-    })
+    });
+    found.map(|(_, record)| record)
 }
 
 impl RestoreRecord {
     /// Returns this record if its restore has finished, or else that of the last one that has.
     pub fn last_finished(&self) -> Option<RestoreRecord> {
         if self.is_over { Some(self) } else { self.previous.as_deref() }.cloned()
+    }
+
+    /// Warns that a running cluster is the one that this restore replaced.
+    pub fn superseded(&self, cluster_id: &str) -> Diagnostic {
+        let detail = format!(
+            "The members of cluster {cluster_id} were left out of the restore that started at {}, \
+             and serve the data from before it. The restored cluster is {}.",
+            self.since, self.service
+        );
+        let help = "Keep clients away from these members. Once the restored members run, `quorate \
+                    restore` reunites the cluster.";
+        Diagnostic::warning("Members predate the last restore", detail).help(help)
     }
 
     /// Returns the error for an unfinished restore of the cluster in a module or block.

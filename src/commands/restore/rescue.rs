@@ -6,7 +6,7 @@ use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::restore::force_new_cluster::{Survivor, SurvivorStatus};
-use quorate_providers::etcd::restore::{Cluster, ObservedCluster, check_disk_space};
+use quorate_providers::etcd::restore::{Cluster, KnownMember, ObservedCluster, check_disk_space};
 
 use super::Terminal;
 use crate::commands::maintenance::Maintenance;
@@ -24,6 +24,13 @@ pub async fn copy_latest(
     let state = maintenance.locked.state();
     crate::trust::check_state(run.context, state, &crate::commands::status::members(state))?;
     let survivors = survivors(run.cluster, before)?;
+    let finished = state.restores.get(&*run.cluster.name.to_string()).filter(|last| last.is_over);
+    let is_left_out = |last: &&RestoreRecord| {
+        let mut members = run.cluster.members.iter();
+        let is_source = |of: &KnownMember| survivors.iter().any(|s| s.host == of.host);
+        members.all(|of| !is_source(of) || of.is_excluded_by(last))
+    };
+    run.context.diagnostics.extend_with(finished.filter(is_left_out).map(predates));
     // The data of these hosts replaces that of the cluster.
     let sources =
         run.cluster.members.iter().filter(|of| survivors.iter().any(|s| s.host == of.host));
@@ -138,11 +145,11 @@ async fn latest<'s>(
     }
 }
 
-/// Warns that no survivor has the data of an unfinished restore.
+/// Warns that no survivor has the data of the last restore.
 fn predates(record: &RestoreRecord) -> Diagnostic {
     let detail = format!(
-        "The restore that started at {} did not finish, and no reachable member has its data. \
-         Continuing undoes that restore, and loses any writes made since.",
+        "No reachable member has the data of the restore that started at {}. Continuing undoes \
+         that restore, and loses any writes made since.",
         record.since
     );
     let help = "Bring the restored member's host back, or power it off and restore the snapshot \

@@ -14,7 +14,7 @@ use crate::plan::{Change, Goal, PlanOptions, PlannedObject, Targeting};
 use crate::quorum::{
     ChangePhase, ChangeRef, Cluster, ClusterCondition, ListEntry, Member, MemberChange,
     MemberChangeKind, MemberIdentity, MembershipOf, ObservedCluster, ObservedMember, ProbeResult,
-    Rollout, Turn, UnsafeChange, excluded_by, group_into_clusters, predates_restore,
+    Rollout, Turn, UnsafeChange, excluded_by, group_into_clusters, replaced_by,
 };
 use crate::resource::{Registry, Resource};
 use crate::state::State;
@@ -274,12 +274,12 @@ impl Planner<'_> {
             let Some(running) = cluster.running() else { continue };
             let is_restart =
                 |(_, change): &(_, MemberChange)| change.kind == MemberChangeKind::Restart;
-            if !is_restore
-                && !member_changes.iter().all(is_restart)
-                && predates_restore(self.state, cluster)
-            {
-                diagnostics.push(superseded_cluster_error(running));
-                continue;
+            if let Some(restore) = replaced_by(self.state, cluster).filter(|_| !is_restore) {
+                if !member_changes.iter().all(is_restart) {
+                    diagnostics.push(superseded_cluster_error(running));
+                    continue;
+                }
+                self.plan.warnings.push(restore.superseded(&running.id));
             }
             match Rollout::of(running.clone(), member_changes.clone()) {
                 Ok(rollout) => self.plan.rollouts.push(rollout),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
+use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look, WorldError};
 
@@ -23,6 +24,8 @@ pub struct Request {
     pub hosts: Vec<MemberHost>,
     /// The `etcd_cluster` objects in the state.
     pub recorded: Vec<Value>,
+    /// The state's records of the last restores.
+    pub restores: Vec<RestoreRecord>,
     /// The period to measure metrics over. By default, they cover each member's uptime.
     pub period: Option<Duration>,
     /// True to compare the hashes of the members' data.
@@ -61,6 +64,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         findings.extend(missing_members(cluster, &hosts));
         findings.extend(cluster.findings());
         findings.extend(request.recorded.iter().find_map(|of| lower_revision(cluster, of)));
+        findings.extend(request.restores.iter().find_map(|of| superseded(cluster, &hosts, of)));
     }
     if request.hashkv {
         // Hashing a large database takes minutes.
@@ -95,6 +99,21 @@ fn lower_revision(cluster: &ClusterStatus, recorded: &Value) -> Option<Finding> 
     let now = own.filter(|member| member.is_healthy).map(|member| member.revision).max()?;
     let diagnostic = revision_warning(recorded, now)?;
     Some(Finding { name: "revision_decreased", member: None, diagnostic })
+}
+
+/// Reports a cluster that only members which a restore left out still serve.
+fn superseded(
+    cluster: &ClusterStatus,
+    hosts: &[MemberHost],
+    restore: &RestoreRecord,
+) -> Option<Finding> {
+    let id = cluster.id.as_deref().filter(|id| **id != *restore.service)?;
+    let healthy = || cluster.members.iter().filter(|member| member.is_healthy);
+    let serving = hosts.iter().filter(|host| healthy().any(|member| host.is_of(member)));
+    let is_left_out = |of: &MemberHost| of.address.iter().any(|at| restore.excluded.contains(at));
+    let is_superseded = serving.map(is_left_out).reduce(|all, one| all && one)?;
+    let diagnostic = restore.superseded(id);
+    is_superseded.then_some(Finding { name: "predates_restore", member: None, diagnostic })
 }
 
 fn no_bootstrap_guard(MemberHost { name, .. }: &MemberHost) -> Finding {

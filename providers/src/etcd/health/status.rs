@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{ListEntry, MemberId, MemberIdentity, match_members};
+use quorate_engine::quorum::{ListEntry, MemberId, MemberIdentity, host_address, match_members};
 use quorate_engine::resource::Registry;
 use quorate_engine::state::State;
-use quorate_engine::value::Value;
+use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
 use super::diagnosis::size;
@@ -69,6 +69,8 @@ pub struct MemberHost {
     pub(super) expects_compaction: bool,
     /// The directory of the write-ahead log, if it is known.
     wal_dir: Option<String>,
+    /// The address under which a restore records the host as left out.
+    pub(super) address: Option<Text>,
 }
 
 /// A cluster as seen from one of its members.
@@ -301,6 +303,7 @@ impl MemberHost {
             expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
                 || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
             wal_dir: runner::wal_path(member).ok(),
+            address: host_address(member),
             heartbeat: heartbeat(flags.get(HEARTBEAT).map(String::as_str)),
         })
     }
@@ -327,6 +330,7 @@ impl MemberHost {
             lacks_bootstrap_guard: false,
             expects_compaction: true,
             wal_dir: None,
+            address: None,
         }
     }
 

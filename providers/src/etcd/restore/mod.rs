@@ -108,6 +108,11 @@ impl KnownMember {
         })
     }
 
+    /// Returns true if a restore left the member's host out, and it has not rejoined.
+    pub fn is_excluded_by(&self, record: &RestoreRecord) -> bool {
+        record.excluded.contains(&self.address)
+    }
+
     /// Returns the source for saving a snapshot from the running member.
     pub fn source(&self) -> Source {
         let (host, endpoint) = (self.host.clone(), self.client_url.clone());

@@ -52,7 +52,7 @@ impl<O: Operator> Restoring<'_, O> {
         members.retain(|member| {
             !unreached.contains(&member.host)
                 && !member.is_learner
-                && (changed.contains(&member.host) || !record.excluded.contains(&member.address))
+                && (changed.contains(&member.host) || !member.is_excluded_by(record))
         });
         let wait = wait_until_serving(look, &members, &record.service);
         self.operator.during(0, wait).await.map_err(Halt::World)?;

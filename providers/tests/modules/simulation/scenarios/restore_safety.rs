@@ -2,10 +2,13 @@
 
 use quorate_engine::state::Entry;
 use quorate_engine::world::Op;
+use quorate_providers::etcd::health::report::{Request, report};
 use quorate_providers::etcd::simulation::API_SERVER;
 use quorate_providers::transport::fake::ServiceSimulator as _;
 
+use super::super::outages::Outage;
 use super::*;
+use crate::hosts::member_hosts;
 
 /// Restores, and asserts that the restore is refused with this message and stops nothing.
 async fn assert_restore_stops_nothing(run: &mut Run, given: Option<String>, message: &str) {
@@ -92,6 +95,25 @@ async fn restore_refuses_when_excluded_members_have_quorum() {
             // Without a member on the reachable host, the cluster appears to have lost quorum.
             run.simulation.kill("h0");
             assert_restore_stops_nothing(run, None, split).await;
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// The old majority is back and the restored member is down, so only one cluster responds.
+#[tokio::test(start_paused = true)]
+async fn cluster_from_before_a_restore_is_named_by_status_and_plan() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.restore_minority().await?;
+            run.begin_outage(0, Outage::Stopped);
+            let restores = run.bench.lock().state().restores.values().cloned().collect();
+            let request = Request { hosts: member_hosts(&run.bench), restores, ..<_>::default() };
+            let findings = report(&*run.bench.hosts, request).await.findings;
+            assert!(findings.iter().any(|finding| finding.name == "predates_restore"));
+            let warnings = text(&run.bench.plan(&run.hcl()).await.diagnostics);
+            assert!(warnings.contains("Members predate the last restore"), "{warnings}");
             Ok(())
         })
     })
