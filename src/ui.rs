@@ -268,7 +268,7 @@ pub const READ_COPIES: Question = Question {
 pub const JOIN: Question = Question {
     title: "Do you want these members to rejoin without their data?",
     explanation: "They will be stopped and will receive the restored cluster's data.\n\
-                  Quorate first saves a snapshot of their data, and keeps that data on their hosts.",
+                  Their data directories are renamed, not deleted.",
     unattended: RESTORE.unattended,
 };
 

@@ -114,14 +114,19 @@ impl Terminal<'_> {
         page.gap()?;
         let (foreign, own): (Vec<_>, Vec<_>) =
             before.members.iter().partition(|member| member.is_foreign(record));
-        let help = match foreign.is_empty() {
-            true => {
+        let responds = foreign.iter().any(|member| member.endpoint_status.is_some());
+        let help = match (foreign.is_empty(), responds) {
+            (true, _) => {
                 "All members are already restored. This only finishes the restore and keeps all \
                  writes made since. To restore the snapshot again, rerun the command afterwards."
             }
-            false => {
+            (false, true) => {
                 "A snapshot of the rejoining members is saved locally first. To keep their data \
                  instead, restore that snapshot afterwards."
+            }
+            (false, false) => {
+                "No rejoining member is running, so no snapshot of their data is saved. Their \
+                 databases remain on their hosts, as member-TIMESTAMP/snap/db."
             }
         };
         for (members, what) in [(own, "keeps its data"), (foreign, "rejoins without its data")] {
@@ -177,7 +182,7 @@ fn lost(source: &RestoreSource, now: Option<u64>) -> String {
         false => "All current data is replaced: every write that is not in the snapshot is lost.",
     };
     let now = now.map(|now| format!(" The members are at revision {now}.")).unwrap_or_default();
-    format!("{loss}{now} Their data directories are renamed, not deleted.")
+    format!("{loss}{now} The current data directories are renamed, not deleted.")
 }
 
 fn names<'h>(hosts: impl IntoIterator<Item = &'h Host>) -> String {

@@ -234,7 +234,7 @@ impl ObservedMember {
     pub fn status(&self) -> String {
         match &self.endpoint_status {
             Some(status) => format!("cluster {} at revision {}", status.cluster, status.revision),
-            None => "unreachable".to_owned(),
+            None => "not responding".to_owned(),
         }
     }
 
