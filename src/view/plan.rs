@@ -6,6 +6,7 @@ pub(super) mod tests;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use quorate_engine::diag::Severity;
 use quorate_engine::plan::{Goal, Plan, Refresh};
 
 use super::page::{Page, Tone, ViewOptions};
@@ -74,6 +75,9 @@ fn write_refresh(page: &mut Page<'_>) -> io::Result<()> {
 fn write_no_changes(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     let rest = match plan.options.goal {
         _ if !plan.unreached.is_empty() => "The reachable hosts need no changes.",
+        _ if plan.warnings.iter().any(|found| found.severity == Severity::Error) => {
+            "The cluster has a problem that an apply cannot fix."
+        }
         Goal::Converge => "Your infrastructure matches the configuration.",
         Goal::RefreshOnly => "Your infrastructure still matches the state.",
         Goal::RenewOnly => "No certificate needs to be renewed.",
