@@ -106,6 +106,11 @@ variable "copy" {
   type        = string
   default     = null
   description = "A bash command that copies each snapshot off the host. It receives the snapshot on standard input."
+
+  validation {
+    condition     = var.copy == null ? true : trimspace(var.copy) != ""
+    error_message = "The copy command is empty, so no snapshot would leave the host. Set a command, or set copy to null."
+  }
 }
 
 variable "s3" {

@@ -433,6 +433,11 @@ variable "metrics_port" {
   type        = number
   default     = null
   description = "The port for metrics and health checks, on the loopback address. Defaults to 2381."
+
+  validation {
+    condition     = var.metrics_port == null || length(var.metrics_urls) == 0 ? true : anytrue([for url in var.metrics_urls : endswith(url, ":${var.metrics_port}")])
+    error_message = "metrics_port has no effect, because metrics_urls replaces the default URL. Use this port in one of the URLs."
+  }
 }
 
 variable "listen_on_loopback" {

@@ -79,6 +79,16 @@ pub(super) fn owned_flags(extra_args: &[Arg], permitted: &[String]) -> Vec<Findi
     extra_args.iter().filter_map(|arg| ownership(&arg.name, permitted)).collect()
 }
 
+/// Finds entries of `override_flags` that name no managed flag.
+pub(super) fn needless_overrides(permitted: &[String]) -> Vec<Finding> {
+    let finding = |name: &String| {
+        let detail = format!("`{name}` is not a flag that Quorate derives from other attributes.");
+        let finding = Finding::error("Override has no effect", detail);
+        finding.help("Check its spelling, or remove it from `override_flags`.")
+    };
+    permitted.iter().filter(|name| !is_owned(name)).map(finding).collect()
+}
+
 fn ownership(name: &str, permitted: &[String]) -> Option<Finding> {
     if name.starts_with('-') {
         let detail = format!("`{name}` starts with a dash.");
@@ -245,5 +255,6 @@ mod tests {
         assert_eq!(summaries(&[]), 2);
         assert_eq!(summaries(&["name".to_owned()]), 1);
         assert_eq!(owned_flags(&[Arg::new("--name", "x")], &[]).len(), 1);
+        assert_eq!(needless_overrides(&["name".to_owned(), "nmae".to_owned()]).len(), 1);
     }
 }

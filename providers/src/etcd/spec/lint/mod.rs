@@ -42,6 +42,7 @@ pub fn member(member: &EtcdMember, permitted: &[String]) -> Vec<Finding> {
         findings.extend(about("image", image(member.version, &member.image)));
     }
     findings.extend(about("extra_args", etcd_flags::owned_flags(&member.extra_args, permitted)));
+    findings.extend(about("override_flags", etcd_flags::needless_overrides(permitted)));
     findings.extend(etcd_flags::etcd_flags(member));
     findings
 }
@@ -104,7 +105,7 @@ mod tests {
         let version = "1.34.1".parse().unwrap();
         let mut subject = EtcdMember::new(version, "infra0", "10.0.0.6".parse().unwrap());
         change(&mut subject);
-        member(&subject, &["snapshot-count".to_owned()]).iter().map(|f| f.summary).collect()
+        member(&subject, &[]).iter().map(|f| f.summary).collect()
     }
 
     #[test]
