@@ -6,9 +6,11 @@ use quorate_engine::value::Value;
 
 use super::{MemberPlan, Prior};
 use crate::attrs;
+use crate::attrs::typed::Names;
 use crate::etcd::plan::decision_table::{Cluster, Config, Facts, Host};
 use crate::etcd::plan::membership;
-use crate::etcd::runner::systemd;
+use crate::etcd::runner::{self, systemd};
+use crate::etcd::spec::member::Inputs;
 use crate::host::files;
 
 impl<'r> MemberPlan<'r> {
@@ -148,7 +150,25 @@ impl<'r> MemberPlan<'r> {
         let counts = |name: &&&str| prior.lifecycle.former.is_none() || **name == "data_dir";
         let mut place = self.runner.location_attrs().iter().filter(counts);
         let changed = place.find(|name| !attrs::same(prior.object, self.wanted, &[name]));
-        changed.map(|name| (*name).to_owned())
+        let changed = changed.copied().or_else(|| self.moves_log(prior).then_some("wal-dir"));
+        changed.map(str::to_owned)
+    }
+
+    /// Returns true if `--wal-dir` changes. A restart would leave the member without its Raft log.
+    fn moves_log(&self, prior: &Prior<'_>) -> bool {
+        let default = format!("{}/member/wal", prior.data_dir);
+        let is_custom = |path: &String| path.starts_with('/') && *path != default;
+        let configured = |object| {
+            let path = attrs::text_map(object, Names::<Inputs>::extra_args).remove("wal-dir")?;
+            Some(path.trim_end_matches('/').to_owned()).filter(is_custom)
+        };
+        // A damaged settings file has lost its flags, which the state still has.
+        let is_intact = runner::flags_of(prior.object).contains_key("data-dir");
+        let on_host = runner::wal_path(prior.object).ok().filter(is_custom);
+        on_host.or_else(|| configured(prior.object).filter(|_| !is_intact))
+            != configured(self.wanted)
+            && prior.has_data()
+            && !files::is_simulated(prior.object)
     }
 
     /// Returns true if the member already runs as configured. Render errors are reported on write.
