@@ -46,6 +46,8 @@ pub struct ScheduledObject<'a> {
     pub depends_on: Vec<&'a ConfigAddr>,
     /// False if the object is outside the plan's scope, so that `before` was not refreshed.
     pub is_planned: bool,
+    /// True if the plan imports the object, so that the state does not have it yet.
+    pub is_imported: bool,
 }
 
 impl<'a> ScheduledObject<'a> {
@@ -62,12 +64,13 @@ impl<'a> ScheduledObject<'a> {
             member_changes,
             depends_on,
             is_planned: false,
+            is_imported: false,
         }
     }
 
     pub(super) fn planned(
         index: usize,
-        PlannedObject { addr, change, .. }: &'a PlannedObject,
+        PlannedObject { addr, change, importing, .. }: &'a PlannedObject,
     ) -> Self {
         let destroy = match change {
             Change::Replace { destroy, .. } => Some((Job::Remove(index), &**destroy)),
@@ -87,6 +90,7 @@ impl<'a> ScheduledObject<'a> {
             member_changes,
             depends_on,
             is_planned: true,
+            is_imported: importing.is_some(),
         }
     }
 

@@ -216,11 +216,13 @@ impl<'m, 'p> Certificates<'m, 'p> {
         let stopped = self.model.members().filter(|of| of.job(Effect::Stop).is_some());
         let restarted =
             stopped.filter(|of| of.next.is_some()).flat_map(|of| presented(self.model, of));
-        // `-renew-only` skips a certificate without its key, so only this plan can replace it.
+        // `-renew-only` skips a certificate without its key, and one that is not in the state. Only
+        // this plan can replace those.
         let expired = changed.chain(restarted).find(|of| {
             pem(of.before).and_then(bundle::expiry).is_some_and(|end| end < self.model.plan.now)
                 && self.can_renew(of)
                 && of.before.and_then(pki::key_problem).is_none()
+                && !(of.is_imported && of.apply.is_some())
         })?;
         Some(rotation::renewal_required(expired.addr))
     }

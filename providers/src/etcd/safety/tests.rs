@@ -125,6 +125,7 @@ fn verify(objects: &[Object], is_ordered: bool) -> Vec<&'static str> {
         let job = Some((Job::Object(index), &*object.steps)).filter(|job| !job.1.is_empty());
         ScheduledObject {
             is_planned: true,
+            is_imported: false,
             addr: &object.addr,
             before: object.before.as_ref(),
             after: object.after.as_ref(),

@@ -1,5 +1,7 @@
 //! Regression scenarios for certificates and CAs.
 
+use quorate_engine::state::Entry;
+
 use super::super::outages::Outage;
 use super::*;
 
@@ -417,6 +419,26 @@ async fn renewal_is_advised_for_a_member_that_booted_with_an_expired_certificate
             run.desired.keep_existing_config.insert("m2".to_owned());
             run.desired.change_flag();
             assert_refused(run, PlanOptions::default(), "quorate apply -renew-only").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// `-renew-only` plans from the state, so it cannot renew a certificate that is being imported.
+#[tokio::test(start_paused = true)]
+async fn expired_certificate_is_imported_and_renewed_in_a_plan_that_restarts_members() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            let addr = r#"module.etcd.pki_certificate.apiserver_etcd_client["m0"]"#;
+            let mut state = run.bench.lock();
+            state.record(&[Entry::Gone { addr: addr.parse().unwrap() }]).unwrap();
+            state.fold().unwrap();
+            drop(state);
+            let id = "/etc/kubernetes/pki/apiserver-etcd-client.key";
+            run.desired.blocks = format!("import {{\n to = {addr}\n id = {id:?}\n}}\n");
+            run.advance_days(400).await;
+            run.desired.change_flag();
             run.converge().await
         })
     })
