@@ -8,9 +8,6 @@ use crate::attrs;
 use crate::etcd::runner::systemd;
 use crate::host::files;
 
-/// The binary of a distribution's package. Its version comes from the package manager.
-const PACKAGED: &str = "/usr/bin/etcd";
-
 /// Adds steps that test a new binary before etcd stops, and chown the keys if the user changes.
 pub(super) fn add_steps(request: &PlanRequest<'_>, host: &Host, mut planned: Planned) -> Planned {
     let starts = |step: &Step| matches!(step.op, Op::Unit { verb: UnitVerb::Restart, .. });
@@ -28,7 +25,8 @@ pub(super) fn add_steps(request: &PlanRequest<'_>, host: &Host, mut planned: Pla
             && systemd::binary(prior) == systemd::binary(&planned.after)
     });
     let release = attrs::text(&planned.after, systemd::VERSION).and_then(upgrade::release);
-    let binary = systemd::binary(&planned.after).filter(|path| path != PACKAGED && !is_checked);
+    let binary = systemd::binary(&planned.after)
+        .filter(|path| path != systemd::PACKAGED_BINARY && !is_checked);
     if let Some((path, release)) = binary.zip(release) {
         let (args, prints) =
             (vec!["--version".to_owned()], Some(format!("etcd Version: {release}")));

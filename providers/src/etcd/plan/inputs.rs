@@ -89,6 +89,10 @@ impl<'a> Reader<'a> {
         }
         let has = |test: &dyn Fn(&Op) -> bool| planned.steps.iter().any(|step| test(&step.op));
         if has(&|op| matches!(op, Op::RemovePackages { .. })) {
+            // The process outlives its binary, so a response does not prove that it can restart.
+            let binary = self.member.desired.as_ref().and_then(systemd::binary);
+            let exists = |path| Op::Validate { path, args: vec!["--version".into()], prints: None };
+            planned.steps.extend(binary.map(|path| Step::on(&self.host, exists(path))));
             let desired = self.member.desired.as_ref().unwrap_or(self.attrs);
             planned
                 .steps

@@ -38,6 +38,10 @@ use crate::transport::path::parent;
 pub(crate) const DROP_IN_HELP: &str = "Move the drop-in's settings into the unit or its settings file, \
     delete the drop-in, and run `systemctl daemon-reload`. The member keeps running and gets the \
     same settings on its next start.";
+/// The package of Debian and Ubuntu that contains etcd.
+pub(crate) const PACKAGE: &str = "etcd-server";
+/// The binary of a distribution's package. Its version comes from the package manager.
+pub(crate) const PACKAGED_BINARY: &str = "/usr/bin/etcd";
 /// The state of a healthy unit.
 const RUNNING: &str = "active, enabled";
 /// Member attributes that apply only to static pods.
@@ -251,7 +255,7 @@ impl Runner for Systemd {
         let create = |path| Step::on(host, Op::MakeMissingDir { path, owner: owner.clone() });
         let others: Vec<Step> = others.map(create).collect();
         // If the user already exists, Debian's package leaves its home to root, with mode 0700.
-        let is_packaged = owner == "etcd" && binary(object).as_deref() == Some("/usr/bin/etcd");
+        let is_packaged = owner == "etcd" && binary(object).as_deref() == Some(PACKAGED_BINARY);
         let home = (is_packaged && parent(&path) == DATA_DIR).then(|| DATA_DIR.to_owned());
         let private =
             |path| Op::MakeDir { path, mode: 0o700, owner: owner.clone(), group: owner.clone() };

@@ -7,6 +7,7 @@ use quorate_engine::world::{Host, Op, Step, UnitVerb};
 use super::process::{Process, Setup};
 use crate::attrs;
 use crate::etcd::runner;
+use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY, binary};
 use crate::etcd::spec::member;
 
 /// What a job does to a process.
@@ -26,6 +27,8 @@ pub(super) enum Effect<'p> {
     WriteBundle,
     /// A file that the process reads, now or later, is removed.
     RemoveFile(&'p str),
+    /// The package is removed whose binary the member will run.
+    RemovePackage,
     /// The kubelet that runs the member loses its configuration.
     RemoveKubelet(&'p ScheduledObject<'p>),
 }
@@ -85,6 +88,10 @@ pub(super) fn of_input<'p>(
             setups()
                 .any(|of| of.uses(certificate))
                 .then_some((job, Effect::WriteCertificate(object)))
+        }
+        Op::RemovePackages { packages } if packages.iter().any(|name| name == PACKAGE) => {
+            let is_packaged = |of: &Setup<'_>| binary(of.attrs).as_deref() == Some(PACKAGED_BINARY);
+            next().any(is_packaged).then_some((job, Effect::RemovePackage))
         }
         Op::Unit { verb: UnitVerb::Stop, .. } if object.kind() == "kubelet_dropin" => {
             let is_pod =

@@ -29,6 +29,7 @@ pub(super) fn check_files(model: &Model<'_>) -> Option<Diagnostic> {
     let loss = processes.find_map(|process| {
         process.effects.iter().find_map(|(job, effect)| match effect {
             Effect::RemoveFile(path) => lost_file(model, process, *job, path),
+            Effect::RemovePackage => Some(refusals::package_in_use(process)),
             Effect::RemoveKubelet(kubelet) => lost_kubelet(model, process, kubelet),
             _ => None,
         })

@@ -11,6 +11,7 @@ use quorate_engine::world::Host;
 use super::PEER_NAME;
 use super::process::Process;
 use crate::etcd::resource::cluster::Member;
+use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY};
 
 const IN_USE: &str = "Cannot remove what a running member depends on";
 
@@ -59,6 +60,21 @@ pub(super) fn file_in_use(process: &Process<'_>, host: &Host, path: &str) -> Dia
     }
     let help = "Run without -target and -exclude. A full plan removes such files only after the \
                 member stops using them.";
+    refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
+}
+
+pub(super) fn package_in_use(member: &Process<'_>) -> Diagnostic {
+    let name = &member.name;
+    let detail = format!(
+        "This plan would uninstall {PACKAGE}, which deletes {PACKAGED_BINARY}, but {name} still \
+         runs that binary."
+    );
+    if member.keeps_existing_config() {
+        let help = format!("Remove {name} from keep_existing_config and plan again.");
+        return refusal(IN_USE, detail, help).next(manage(name));
+    }
+    let help = "Keep the package. Or install etcd in another directory with `etcd_version` or \
+                `binaries`, and apply without -target and -exclude.";
     refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
 }
 

@@ -261,3 +261,28 @@ async fn new_build_of_the_same_version_restarts_every_member() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn package_stays_while_the_members_run_its_binary() {
+    scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            with_package(&mut run.desired);
+            assert_applies_in_one_run(run).await?;
+            let unmanaged = format!(
+                "packages = []\nbinaries_dir = \"/usr/bin\"\nbinary_version = \"{}\"\n",
+                RELEASES[0]
+            );
+            let hcl = run.hcl();
+            let (before, rest) = hcl.split_once("package_versions").unwrap();
+            let hcl = [before, &unmanaged, rest.split_once('\n').unwrap().1].concat();
+            let refused = run.bench.make_plan(&hcl, &PlanOptions::default()).await.err().unwrap();
+            assert!(text(&refused).contains("would uninstall etcd-server"), "{}", text(&refused));
+            // A member that keeps its configuration also keeps running the package's binary.
+            run.desired.keep_existing_config.insert("m1".to_owned());
+            assert_applies_in_one_run(run).await?;
+            run.desired.layout = Layout::Quorate;
+            run.converge().await
+        })
+    })
+    .await;
+}
