@@ -62,7 +62,8 @@ fn convert_to_schema(schema: &Schema, object: &Value) -> Value {
 fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step>, Refusal> {
     let prior = request.prior;
     let (host, name, path) = (attrs::host(prior)?, member::name(prior)?, member::data_dir(prior)?);
-    let mut steps = membership::leave(request);
+    let mut steps = until_next_dirs_are_mounted(request).unwrap_or_default();
+    steps.extend(membership::leave(request));
     if request.is_bootstrapping && !request.is_destroy && !files::is_simulated(prior) {
         steps
             .extend(probe::ask_for_metrics(prior).map(|ask| wait::only_without_quorum(&name, ask)));
@@ -83,6 +84,20 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
     steps.extend(files::remove_created_dirs(prior, &host));
     wait::set_timeouts(prior, &mut steps);
     Ok(steps)
+}
+
+/// Keeps a member in its cluster until its new directories on the same host are mounted.
+fn until_next_dirs_are_mounted(request: &DestroyRequest<'_>) -> Option<Vec<Step>> {
+    let mut members = request.leaves?.members.values();
+    let own = members.find(|own| own.listed.is_some() && own.listed.as_ref() == request.listed)?;
+    let next = own.desired.as_ref().filter(|next| !files::is_moved(request.prior, next))?;
+    let dirs = |of: &Value| {
+        let wal_dir = attrs::text_map(of, Names::<Inputs>::extra_args).remove("wal-dir");
+        Vec::from_iter(member::data_dir(of).into_iter().chain(wal_dir))
+    };
+    let (host, old) = (attrs::host(next).ok()?, dirs(request.prior));
+    let new = dirs(next).into_iter().filter(|dir| dir.starts_with('/') && !old.contains(dir));
+    Some(new.map(|dir| wait::until_mounted(&host, &dir)).collect())
 }
 
 /// Returns the data directory named in the member's startup files if it differs from the state, as
