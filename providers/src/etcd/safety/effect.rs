@@ -58,9 +58,13 @@ pub(super) fn of_member<'p>(process: &Process<'p>) -> Vec<(Job, Effect<'p>)> {
 /// Returns true if steps restart a member: through systemd, or by changing its pod's manifest.
 fn is_restarted(process: &Process<'_>, steps: &[Step]) -> bool {
     let Some((now, next)) = process.now.as_ref().zip(process.next.as_ref()) else { return false };
-    let stops =
-        |step: &Step| matches!(step.op, Op::Unit { verb: UnitVerb::Restart | UnitVerb::Stop, .. });
     let files = runner::of(next.attrs).startup_files(next.attrs).unwrap_or_default();
+    let stops = |step: &Step| match &step.op {
+        Op::Unit { verb, .. } => matches!(verb, UnitVerb::Restart | UnitVerb::Stop),
+        // The manifest may be written again with the same content.
+        Op::RemoveFile { path, .. } => files.iter().any(|file| file.path == *path),
+        _ => false,
+    };
     !process.object.member_changes.is_empty()
         || steps.iter().any(stops)
         || files.iter().any(|file| !attrs::same(now.attrs, next.attrs, &[file.attr]))

@@ -12,7 +12,10 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     // While the cluster is down, a new member cannot have been added to it.
     let is_down = matches!(model.observed.condition, ClusterCondition::Down(_));
     let mut started = model.members().filter(|of| of.job(Effect::Start).is_some());
-    let bootstraps =
-        started.any(|of| model.observed.is_new() || is_down && of.object.before.is_none());
+    let adds_member = is_down && started.any(|of| of.object.before.is_none());
+    // If no member has data, any step may start one, whatever the state says about it.
+    let starts_empty =
+        model.observed.is_new() && model.members().any(|of| of.object.apply.is_some());
+    let bootstraps = adds_member || starts_empty;
     model.recorded_id().filter(|_| bootstraps).map(refusals::second_bootstrap)
 }
