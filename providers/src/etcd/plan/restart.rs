@@ -117,9 +117,17 @@ impl MemberPlan<'_> {
         let mut before = self.runner.known_flags(prior.object).unwrap_or_default();
         before.retain(|name, _| is_about_peers(name));
         let after = self.member.flags().into_iter().filter(|flag| is_about_peers(&flag.name));
-        self.request.in_flight
-            || prior.lifecycle.restarted_for != self.member.restarted_for
-            || before != after.map(|flag| (flag.name, flag.value)).collect()
+        let affects_peers = prior.lifecycle.restarted_for != self.member.restarted_for
+            || before != after.map(|flag| (flag.name, flag.value)).collect();
+        self.request.in_flight || affects_peers && self.reaches_quorum_of_hosts()
+    }
+
+    /// Returns false if so many hosts are unreachable that no setting can bring quorum back.
+    fn reaches_quorum_of_hosts(&self) -> bool {
+        let Some(cluster) = self.request.cluster else { return true };
+        let unreached = cluster.members.values().filter(|member| member.probe.is_none());
+        let unreached = unreached.filter(|of| of.listed.as_ref().is_some_and(|own| own.is_voter));
+        cluster.running().is_none_or(|now| now.quorum() + unreached.count() <= now.voters())
     }
 
     /// Returns the release of the old process, if the new one runs a different release.

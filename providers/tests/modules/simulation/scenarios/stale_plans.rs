@@ -139,6 +139,19 @@ async fn restart_is_refused_without_quorum() {
     scenario_from(3, edit, |run| Box::pin(survivors_are_not_restarted(run, 1))).await;
 }
 
+/// New CAs could let members reconnect, but not while most hosts are off.
+#[tokio::test(start_paused = true)]
+async fn tls_change_is_refused_while_a_majority_of_the_hosts_is_off() {
+    on_both_runtimes(5, |run| {
+        Box::pin(async move {
+            (2..5).for_each(|host| run.kill_host(host));
+            run.desired.authorities.push(super::AUTHORITIES[1]);
+            assert_refused(run, PlanOptions::default(), "2 of 5 members are healthy").await
+        })
+    })
+    .await;
+}
+
 /// The hosts are reachable, so the apply tries to start the members that are down.
 #[tokio::test(start_paused = true)]
 async fn survivor_is_not_restarted_while_the_other_members_crash() {
