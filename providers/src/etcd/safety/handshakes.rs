@@ -148,13 +148,14 @@ impl<'m, 'p> Certificates<'m, 'p> {
         });
         let changed: Vec<_> = changed.collect();
         let accepted: Vec<_> = changed.first().map(|_| self.accepted().collect())?;
-        changed.into_iter().find_map(|(next, (cas, _))| {
+        changed.into_iter().find_map(|(next, (cas, is_whole))| {
             let is_lost =
                 |of: &Object<'_>| pem(of.before).is_some_and(|pem| !bundle::trusts(cas, pem));
             let lost: Vec<_> = accepted.iter().copied().filter(is_lost).collect();
             let is_late =
                 lost.iter().all(|of| self.issued.iter().any(|new| new.object.addr == of.addr));
             (!lost.is_empty()).then(|| match is_late {
+                true if !is_whole => rotation::new_ca_is_not_last(self.model),
                 true => rotation::not_reissued(self.model, &lost),
                 false => rotation::not_trusted(self.model, next),
             })

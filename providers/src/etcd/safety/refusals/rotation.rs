@@ -175,6 +175,12 @@ pub(in crate::etcd::safety) fn not_reissued(
         .maybe_next(trust_first(model, true))
 }
 
+/// The CAs that follow a CA which is not created yet are unknown at plan time.
+pub(in crate::etcd::safety) fn new_ca_is_not_last(model: &Model<'_>) -> Diagnostic {
+    let detail = "This plan creates a CA, and changes the CA that issues the certificates in use.";
+    unsafe_rotation(detail.to_owned()).maybe_next(trust_first(model, false))
+}
+
 pub(in crate::etcd::safety) fn not_trusted(
     model: &Model<'_>,
     Setup { host, ca_file, .. }: &Setup<'_>,

@@ -444,3 +444,17 @@ async fn expired_certificate_is_imported_and_renewed_in_a_plan_that_restarts_mem
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_ca_in_the_middle_of_the_list_is_appended_first() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            let [first, second, third, ..] = AUTHORITIES;
+            run.desired.authorities = vec![first, second];
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.authorities = vec![second, third, first];
+            run.converge().await
+        })
+    })
+    .await;
+}
