@@ -30,6 +30,7 @@ resource "kubelet_dropin" "this" {
   cgroup_driver        = var.cgroup_driver
   tolerate_cgroup_v1   = var.tolerate_cgroup_v1
   manifests_dir        = var.manifests_dir
+  requires_mounts_for  = local.data_dir
   keep_existing_config = contains(var.keep_existing_config, each.key) ? true : null
 }
 

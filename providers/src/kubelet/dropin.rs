@@ -179,7 +179,8 @@ fn render(request: &PlanRequest<'_>, wanted: &Inputs) -> Result<Rendered, Refusa
     let kubelet = inputs::kubelet(&object)?;
     let drop_in =
         kubelet.drop_in().map_err(|error| attrs::unusable("hostname_override", &error))?;
-    let config = kubelet.config();
+    let drop_in = wanted.requires_mounts_for.iter().map(|path| mount_guard(path)).chain([drop_in]);
+    let (drop_in, config) = (drop_in.collect::<String>(), kubelet.config());
     let [path, config_path] = wanted.paths();
     let readiness = readiness::for_kubelet(request.config, &kubelet, path).judge(request.prior)?;
     let driver = inputs::driver_mismatch(request.config, &kubelet.cgroup_driver);
@@ -191,6 +192,13 @@ fn render(request: &PlanRequest<'_>, wanted: &Inputs) -> Result<Rendered, Refusa
     let texts = [Inputs::drop_in(Some(drop_in)), Inputs::config(Some(config))];
     let warnings = other.into_iter().chain(driver).chain(readiness).collect();
     Ok(Rendered { object: attrs::with(&object, texts), files, warnings })
+}
+
+/// On a bare mount point, a pod would start empty under its old member ID. It could then vote for a
+/// leader that lacks acknowledged writes.
+fn mount_guard(path: &str) -> String {
+    let path = path.replace('%', "%%").replace('"', "\\\"");
+    format!("[Unit]\nRequiresMountsFor=\"{path}\"\n\n")
 }
 
 fn restart(host: &Host) -> [Step; 4] {

@@ -37,6 +37,8 @@ attributes! {
         optional drop_in_path: String [validated_by(no_path).replaces()] = DROP_IN_PATH,
         /// The path of the kubelet configuration file.
         optional config_path: String [validated_by(no_path).replaces()] = CONFIG_PATH,
+        /// The kubelet does not start until the file system of this path is mounted.
+        optional requires_mounts_for: Option<String> [validated_by(no_path)] = None,
         /// The node name. Defaults to the hostname.
         optional hostname_override: Option<String> = None,
         /// If true, the kubelet starts even if swap is enabled.
