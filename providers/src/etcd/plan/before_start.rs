@@ -25,8 +25,11 @@ pub(super) fn add_steps(request: &PlanRequest<'_>, host: &Host, mut planned: Pla
             && systemd::binary(prior) == systemd::binary(&planned.after)
     });
     let release = attrs::text(&planned.after, systemd::VERSION).and_then(upgrade::release);
-    let binary = systemd::binary(&planned.after)
-        .filter(|path| path != systemd::PACKAGED_BINARY && !is_checked);
+    // A package's version comes from the package manager, and has a revision such as `-4`.
+    let has_revision =
+        attrs::text(&planned.after, systemd::VERSION).is_some_and(|v| v.contains('-'));
+    let is_packaged = |path: &String| path == systemd::PACKAGED_BINARY && has_revision;
+    let binary = systemd::binary(&planned.after).filter(|path| !is_packaged(path) && !is_checked);
     if let Some((path, release)) = binary.zip(release) {
         let (args, prints) =
             (vec!["--version".to_owned()], Some(format!("etcd Version: {release}")));

@@ -245,7 +245,7 @@ require_root_only() {
 run() { require_root_only "$2" && { attempt "$@" || fail x "$e"; }; }
 # Copies $1 to $3 by way of $2, unless $3 exists.
 keep_copy() {
-    [ ! -e "$3" ] || return 0
+    [ ! -e "$3" ] && [ -e "$1" ] || return 0
     require_root_only "$1" || return 1
     run 100 mkdir -p -- "${3%/*}" && run 100 cp -pT -- "$1" "$2" && try mv -fT -- "$2" "$3"
 }
