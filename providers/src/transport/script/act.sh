@@ -170,7 +170,9 @@ change_owner() {
     done
 }
 remove_dir() {
-    if [ -d "$1" ]; then try at "$1" rmdir --ignore-fail-on-non-empty --; fi
+    if [ -d "$1" ] && ! mountpoint -q -- "$1" 2>/dev/null; then
+        try at "$1" rmdir --ignore-fail-on-non-empty --
+    fi
 }
 sync_dirs() {
     i=$#
@@ -184,6 +186,8 @@ sync_dirs() {
 tree() {
     if [ -L "$1" ]; then
         fail x 'The path is a symbolic link, so removing it would leave its target behind.'
+    elif mountpoint -q -- "$1" 2>/dev/null; then
+        try at "$1" sh -c 'find "$0" -mindepth 1 -maxdepth 1 ! -name lost+found -exec rm -rf {} +'
     elif [ -e "$1" ]; then
         try at "$1" rm -rf --
     fi
