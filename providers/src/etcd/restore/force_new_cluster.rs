@@ -11,6 +11,7 @@ use std::time::Duration;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, WorldError};
+use tokio::time::Instant;
 
 use super::preparation::WAL_BYTES;
 use crate::attrs;
@@ -21,8 +22,8 @@ use crate::etcd::spec::data_dir::RestorePaths;
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member;
 use crate::etcd::topology::probe;
-
 use crate::host::{steps, unit};
+use crate::kubelet::failure_log;
 use crate::transport::error;
 use crate::transport::path::parent;
 
@@ -168,13 +169,19 @@ impl Survivor {
     /// Waits until the temporary etcd responds, and returns its status.
     ///
     /// # Errors
-    /// etcd denies access or does not respond before the timeout, or the host is unreachable.
+    /// etcd exits, denies access or does not respond before the timeout, or the host is unreachable.
     pub async fn wait_for_status(&self, look: &dyn Look) -> Result<SurvivorStatus, WorldError> {
         let asks = [Call::Status, Call::Permissions]
             .map(|call| self.credentials.ask(&self.host, call, &self.endpoint).query);
-        let mut why = String::new();
-        for _ in 0..START_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
-            let replies = look.ask(&self.host, asks.to_vec()).await?;
+        let asks = [asks.to_vec(), vec![Query::Unit { name: UNIT.to_owned() }]].concat();
+        let (mut why, end) = (String::new(), Instant::now() + START_TIMEOUT);
+        while Instant::now() < end {
+            let replies = look.ask(&self.host, asks.clone()).await?;
+            // systemd forgets a transient unit as soon as it has exited.
+            if replies.last() == Some(&Reply::Absent) {
+                why = self.exit_reason(look).await?;
+                break;
+            }
             if let Some(denial) = replies.iter().find_map(Denial::of) {
                 let detail = format!("The data of {} is protected, and {denial}.", self.name);
                 return Err(error::world("Cannot read the member's data", detail, PASSWORD_HELP));
@@ -198,5 +205,12 @@ impl Survivor {
              changed."
         );
         Err(error::world("Cannot read the member's data", detail, &help))
+    }
+
+    async fn exit_reason(&self, look: &dyn Look) -> Result<String, WorldError> {
+        let log = Query::Log { unit: UNIT.to_owned(), pod: None, within: Some(START_TIMEOUT) };
+        let replies = look.ask(&self.host, vec![log.clone()]).await?;
+        let last = replies.first().and_then(|reply| failure_log::last_fatal_message(&log, reply));
+        Ok(last.map_or("exited".to_owned(), |(message, _)| format!("exited. {message}")))
     }
 }
