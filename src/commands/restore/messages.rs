@@ -82,7 +82,8 @@ impl Terminal<'_> {
             page.prose(&format!(
                 "These hosts are unreachable and excluded from the restore: {}. Power them off \
                  first: if their members are still running, they may form a second cluster. When \
-                 the hosts are back, \"quorate plan\" shows how to rejoin them.",
+                 the hosts are back, \"quorate plan\" shows how to rejoin the members that are \
+                 still configured. Wipe the other hosts first: Quorate no longer queries them.",
                 names(&found.members.unreached)
             ))?;
         }
