@@ -153,10 +153,13 @@ fn parse_etcd_line(line: &str) -> Option<Message> {
         let parts = ["msg", "remote-peer-addr", "error"].map(get);
         return message(severity, &parts.into_iter().flatten().collect::<Vec<_>>().join(": "));
     }
-    let forms =
-        [(" C | ", Severity::Fatal), (" E | ", Severity::Error), (" W | ", Severity::Warning)];
-    let found =
-        forms.iter().find_map(|(mark, severity)| Some((text.split_once(mark)?.1, *severity)));
+    let forms = [(" C", Severity::Fatal), (" E", Severity::Error), (" W", Severity::Warning)];
+    // Only a timestamp precedes the level. The rest of the line may quote what a client sent.
+    let is_time = |text: &&str| text.chars().all(|c| c.is_ascii_digit() || "-:. ".contains(c));
+    let found = text.split_once(" | ").and_then(|(start, rest)| {
+        let is_level = |mark| start.strip_suffix(mark).filter(is_time).is_some();
+        forms.into_iter().find(|(mark, _)| is_level(*mark)).map(|(_, severity)| (rest, severity))
+    });
     let fatal_prefixes = ["panic: ", "fatal error: ", "flag provided"];
     let is_fatal = fatal_prefixes.iter().any(|start| text.starts_with(start));
     let (text, severity) = found.or(is_fatal.then_some((text, Severity::Fatal)))?;
@@ -292,5 +295,11 @@ mod tests {
         let text = plain(&format!("failed to start: {}: expected cgroupsPath", "ü".repeat(900)));
         assert!(text.starts_with("failed to start") && text.ends_with("expected cgroupsPath"));
         assert_eq!(text.chars().count(), MAX_MESSAGE_LEN + 3);
+    }
+
+    #[test]
+    fn level_in_the_middle_of_a_line_is_ignored() {
+        let line = "2026-12-18 21:00:00.1 I | embed: rejected (ServerName \"x C | crc mismatch\")";
+        assert_eq!(parse_etcd_line(line), None);
     }
 }
