@@ -248,7 +248,29 @@ pub(crate) async fn probe_members(
     lookups.extend(lookups_at_interrupted_location(inputs, &state, &mut members));
     lookups.retain(|lookup| !lookup.asks.iter().any(|ask| is_skipped(&ask.host)));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
+    let mut moved = moved_before_creation_finished(inputs, &members, &is_skipped);
+    probe_in_place(inputs, context, &mut moved).await;
+    moved.retain(|_, member| member.probe.as_ref().is_some_and(ProbeResult::has_leader));
+    members.extend(moved);
     (members, remarks)
+}
+
+/// Returns the members that have no data at their configured location, placed where an interrupted
+/// run was creating them. They may be serving from there.
+fn moved_before_creation_finished(
+    inputs: &Inputs,
+    members: &BTreeMap<InstanceAddr, ObservedMember>,
+    is_skipped: &dyn Fn(&Host) -> bool,
+) -> BTreeMap<InstanceAddr, ObservedMember> {
+    let moved = |(addr, member): (&InstanceAddr, &ObservedMember)| {
+        let is_empty = member.stored.is_none() && member.probe == Some(ProbeResult::NoData);
+        let (recorded, membership) =
+            member.recorded.clone().filter(|_| is_empty).zip(inputs.registry.membership(addr))?;
+        let is_queried = membership.look(&recorded).iter().all(|ask| !is_skipped(&ask.host));
+        let member = ObservedMember { stored: Some(recorded), probe: None, ..member.clone() };
+        is_queried.then(|| (addr.clone(), member))
+    };
+    members.iter().filter_map(moved).collect()
 }
 
 /// Probes members at their stored location.

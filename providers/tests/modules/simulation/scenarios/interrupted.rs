@@ -263,3 +263,16 @@ async fn interrupted_change_of_address_can_be_undone() {
     })
     .await;
 }
+
+/// The members have quorum but reject queries, and the new data directory is empty.
+#[tokio::test(start_paused = true)]
+async fn half_created_cluster_is_not_bootstrapped_again_in_another_data_dir() {
+    for seconds in 5..12 {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(3, true, 0, trace.clone());
+        run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
+        run.advance_days(400).await;
+        run.desired.data_dir = 1;
+        assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
+    }
+}
