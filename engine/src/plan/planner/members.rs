@@ -316,7 +316,9 @@ impl Planner<'_> {
         let may_have_expired = |member: &ObservedMember| {
             matches!(member.probe, Some(ProbeResult::QueryFailed { .. } | ProbeResult::Down))
         };
-        match down.find(|member| next.is_none() && !cluster.is_managed(member)) {
+        // A member with a leader proves quorum, even if too few members were probed to count it.
+        let has_quorum = next.is_none() || now.healthy() > 0;
+        match down.find(|member| has_quorum && !cluster.is_managed(member)) {
             Some(Member { id, name, peer_url, .. }) => {
                 let membership = self.inputs.registry.membership(addr);
                 let remove = membership.map(|of| of.remove_command(id)).unwrap_or_default();

@@ -112,7 +112,11 @@ impl Run {
     async fn discover_cluster(&self) -> Result<RunningCluster, Box<Diagnostic>> {
         let running = self.simulation.running();
         let hosts = self.desired.members.values().map(|(host, _)| format!("h{host}"));
-        let seed_hosts: Vec<String> = hosts.filter(|host| running.contains_key(host)).collect();
+        let mut seed_hosts: Vec<String> = hosts.filter(|host| running.contains_key(host)).collect();
+        if seed_hosts.is_empty() {
+            // After the states diverged, no configured member may have joined.
+            seed_hosts.extend(running.into_keys());
+        }
         discover(&*self.bench.hosts, &seed_hosts, &resolve_host).await
     }
 }
