@@ -148,7 +148,7 @@ impl RestoreRecord {
             self.since, self.service
         );
         let help = "Keep clients away from these members. Once the restored members run, `quorate \
-                    restore` reunites the cluster.";
+                    restore` rejoins these members to them.";
         Diagnostic::warning("Members predate the last restore", detail).help(help)
     }
 

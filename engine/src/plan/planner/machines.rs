@@ -112,7 +112,8 @@ impl Planner<'_> {
             );
             let help = format!(
                 "If {host} becomes available again, wipe it before reusing it: a removed member \
-                 cannot rejoin with its old data, and after a restore it could form a second cluster."
+                 cannot rejoin with its old data, and after a restore it could form a second \
+                 cluster."
             );
             let next = NextStep::Wipe { host: host.name.to_string() };
             let warning = Diagnostic::warning("Host treated as permanently lost", detail)

@@ -56,7 +56,7 @@ impl MemberPlan<'_> {
              restored cluster would reject all writes. Nothing was changed."
         );
         let help = format!(
-            "Raise `{FLAG}` in `extra_args`, and run the restore again. Afterwards, `quorate \
+            "Raise `{FLAG}` in `extra_args`, and run the restore again. Afterward, `quorate \
              defrag` frees the space of old revisions."
         );
         Err(Diagnostic::error("Snapshot exceeds the space quota", detail).help(help).into())

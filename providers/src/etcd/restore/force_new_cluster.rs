@@ -169,7 +169,7 @@ impl Survivor {
     /// Waits until the temporary etcd responds, and returns its status.
     ///
     /// # Errors
-    /// etcd exits, denies access or does not respond before the timeout, or the host is unreachable.
+    /// etcd exits, denies access or does not respond in time, or the host is unreachable.
     pub async fn wait_for_status(&self, look: &dyn Look) -> Result<SurvivorStatus, WorldError> {
         let asks = [Call::Status, Call::Permissions]
             .map(|call| self.credentials.ask(&self.host, call, &self.endpoint).query);

@@ -212,13 +212,13 @@ pub(crate) fn client_url(object: &Value) -> Option<String> {
 /// starts there, and copies the data from the leader after the next election.
 pub(crate) fn on_bare_mount_point(name: &str, path: &str) -> Diagnostic {
     let detail = format!(
-        "{path} is not mounted on the host of {name}, and the member has written to the directory \
-         below it."
+        "{path} is not mounted on the host of {name}, and the member has written to the underlying \
+         file system."
     );
     let help = format!(
-        "Mount the file system. If {name} is running, its data on that file system is outdated: \
-         rebuild it with `quorate apply -replace=ADDRESS` while the other members are healthy. If \
-         the disk is no longer used, remove its entry from /etc/fstab instead."
+        "Mount the file system. If {name} is healthy, the data on that disk is outdated, which \
+         Quorate cannot detect after the mount: rebuild the member right away with `quorate apply \
+         -replace=ADDRESS`. If the disk is no longer used, remove its entry from /etc/fstab instead."
     );
     Diagnostic::finding("Data mount is missing", detail).help(help)
 }
