@@ -95,7 +95,8 @@ impl<'r> MemberPlan<'r> {
     /// Returns the entry of a member whose host was wiped.
     pub(super) fn listed_before(&self) -> Option<&'r Member> {
         let own = self.request.member?;
-        self.listed().filter(|_| own.stored.is_some() && own.probe == Some(ProbeResult::NoData))
+        let listed = self.listed().filter(|listed| !listed.healthy || !listed.is_voter);
+        listed.filter(|_| own.stored.is_some() && own.probe == Some(ProbeResult::NoData))
     }
 
     /// Returns true if the host lacks the data that the cluster expects: it has none, the member

@@ -150,7 +150,7 @@ pub(crate) fn join_changes(
     let is_it =
         |known: &&Member| known.conflicts_with(&member.name, &member.peer_url()) || is_lost(known);
     let has_run = |known: &&Member| known.is_voter || !known.client_url.is_empty();
-    let can_go = |known: &&Member| !known.healthy || !known.is_voter && is_lost(known);
+    let can_go = |known: &&Member| !known.healthy || is_lost(known);
     let stale = cluster.members.iter().filter(is_it).filter(can_go);
     let stale = stale.filter(|known| has_run(known) || is_lost(known));
     let next = MemberChange::new;

@@ -396,6 +396,10 @@ impl MemberPlan<'_> {
     fn relocate(mut self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         self.check_data_is_replicated(prior)?;
         self.member.restarted_for = None;
+        if self.request.prior.is_none() && self.listed().is_some() {
+            // The state has no old object whose removal would take the member out of the cluster.
+            return self.rejoin(prior);
+        }
         let replace = self.relocation_reason(prior);
         Ok(Planned { replace, ..self.create()? })
     }
