@@ -325,3 +325,15 @@ async fn snapshot_that_exceeds_the_quota_is_refused() {
     let raised = r#"extra_args = { quota-backend-bytes = "4294967296" }"#;
     assert!(bench.make_plan(&hcl(&ALL[..3], raised), &options).await.is_ok());
 }
+
+/// The old guard would test the previous WAL directory, and keep the member from starting.
+#[tokio::test(start_paused = true)]
+async fn restore_removes_the_guard_if_the_wal_dir_changes() {
+    let (bench, ..) = running(1).await;
+    bench.apply(&with_systemd(&hcl(&ALL[..1], ""))).await;
+    let moved = hcl(&ALL[..1], r#"extra_args = { wal-dir = "/var/lib/etcd/wal" }"#);
+    let plan = bench.make_plan(&with_systemd(&moved), &options(BTreeMap::new())).await;
+    let steps = plan.ok().unwrap().planned.steps;
+    let removes_guard = |step: &String| step.contains("remove /") && step.contains("guard.conf");
+    assert!(steps.iter().any(removes_guard), "{steps:#?}");
+}

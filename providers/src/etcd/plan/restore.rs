@@ -154,7 +154,11 @@ impl MemberPlan<'_> {
             steps::run(self.host, &words, KILL_TIMEOUT),
             unit::unit(self.host, name, UnitVerb::Stop),
         ];
-        (runner::previous(running).is_none() && unit.as_ref() == texts.last()).then(|| steps.into())
+        // The guard tests the current WAL directory.
+        let is_same = runner::previous(running).is_none()
+            && unit.as_ref() == texts.last()
+            && member::storage_dirs(running) == member::storage_dirs(self.wanted);
+        is_same.then(|| steps.into())
     }
 }
 
