@@ -19,8 +19,10 @@ use super::activity;
 use super::api::view::{cluster_version, metric, view};
 use super::api::{self, Call, Credentials, Endpoints, Status};
 use super::spec::data_dir;
-use super::spec::member::wait_timeout;
+use super::spec::member::{storage_dirs, wait_timeout};
 use super::spec::version::EtcdRelease;
+use crate::attrs;
+use crate::host::files;
 use crate::kubelet::failure_log;
 
 /// The timeout for conditions on the other members.
@@ -302,6 +304,14 @@ pub(super) fn until_mounted(host: &Host, path: &str) -> Step {
     Condition::Mounted { path: path.to_owned() }.step(host, vec![ask], QUORUM_TIMEOUT)
 }
 
+/// Waits for the file systems of the directories that a member moves to on its current host.
+pub(super) fn until_new_dirs_are_mounted(prior: &Value, next: &Value) -> Vec<Step> {
+    let host = attrs::host(next).ok().filter(|_| !files::is_moved(prior, next));
+    let old = storage_dirs(prior);
+    let new = storage_dirs(next).into_iter().filter(|dir| !old.contains(dir));
+    new.filter_map(|dir| Some(until_mounted(host.as_ref()?, &dir))).collect()
+}
+
 /// Waits until a new member has written its log to `path`. `log` queries its error messages.
 pub(super) fn until_log_written(host: &Host, path: String, log: Query) -> Step {
     let asks = [Query::RaftLog { path }, log].map(|query| Ask { host: host.clone(), query });
@@ -327,7 +337,11 @@ pub(super) fn until_accepted(host: &Host, member: &str, asks: Vec<Ask>) -> Step 
 /// Evaluates a step of [`until_accepted`]. Returns `None` for other steps.
 pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     let Op::Await { condition, .. } = &step.op else { return None };
-    let Ok(Condition::Accepted { member }) = Condition::deserialize(condition) else { return None };
+    let member = match Condition::deserialize(condition).ok()? {
+        Condition::Accepted { member } => member,
+        Condition::Mounted { .. } => return Some(awaited(step, replies)),
+        _ => return None,
+    };
     let as_client = api::status(replies.first()).err().map(|why| format!("{member} {why}"));
     // A denial comes after a successful handshake.
     let as_client = as_client.filter(|_| replies.first().and_then(api::Denial::of).is_none());

@@ -97,6 +97,11 @@ impl<'a> Reader<'a> {
             planned
                 .steps
                 .push(self.until_accepted(vec![self.status(&probe::credentials(desired))]));
+        } else if has(&|op| matches!(op, Op::Unit { .. }) && self.reads(op)) {
+            // The kubelet would not start again without the mount of a new data directory.
+            let next = self.member.desired.iter();
+            let waits = next.flat_map(|next| wait::until_new_dirs_are_mounted(self.attrs, next));
+            planned.steps.splice(0..0, waits);
         } else if has(&|op| self.replaces_binary(op)) {
             planned.steps.splice(0..0, self.keep_binary());
         } else if has(&|op| written(op).is_some_and(|path| self.is_certificate_or_key(path))) {

@@ -77,8 +77,9 @@ impl MemberPlan<'_> {
         };
         let previous = self.request.replaced.or(own.and_then(|peer| peer.stored.as_ref()));
         let moves = previous.map_or_else(|| self.joins_without_its_data(), is_elsewhere);
-        let mounted = wait::until_mounted(self.host, &self.member.data_dir);
-        let steps = [mounted].into_iter().chain(self.set_aside_data_dirs("existing data"));
+        let dirs = member::storage_dirs(self.wanted).into_iter();
+        let mounted = dirs.map(|dir| wait::until_mounted(self.host, &dir));
+        let steps = mounted.chain(self.set_aside_data_dirs("existing data"));
         if moves { steps.collect() } else { Vec::new() }
     }
 

@@ -90,14 +90,7 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
 fn until_next_dirs_are_mounted(request: &DestroyRequest<'_>) -> Option<Vec<Step>> {
     let mut members = request.leaves?.members.values();
     let own = members.find(|own| own.listed.is_some() && own.listed.as_ref() == request.listed)?;
-    let next = own.desired.as_ref().filter(|next| !files::is_moved(request.prior, next))?;
-    let dirs = |of: &Value| {
-        let wal_dir = attrs::text_map(of, Names::<Inputs>::extra_args).remove("wal-dir");
-        Vec::from_iter(member::data_dir(of).into_iter().chain(wal_dir))
-    };
-    let (host, old) = (attrs::host(next).ok()?, dirs(request.prior));
-    let new = dirs(next).into_iter().filter(|dir| dir.starts_with('/') && !old.contains(dir));
-    Some(new.map(|dir| wait::until_mounted(&host, &dir)).collect())
+    Some(wait::until_new_dirs_are_mounted(request.prior, own.desired.as_ref()?))
 }
 
 /// Returns the data directory named in the member's startup files if it differs from the state, as

@@ -371,6 +371,12 @@ pub(crate) fn check_ports_unchanged(prior: &Value, wanted: &Value) -> Result<(),
     Err(Refusal::of(attr, diagnostic.help("Restore the previous value.")))
 }
 
+/// Returns the configured data directory, and the WAL directory if there is a separate one.
+pub(crate) fn storage_dirs(object: &Value) -> Vec<String> {
+    let wal_dir = attrs::text_map(object, Names::<Inputs>::extra_args).remove("wal-dir");
+    data_dir(object).into_iter().chain(wal_dir.filter(|dir| dir.starts_with('/'))).collect()
+}
+
 /// Lints the entries of `cluster` that are already known.
 pub(crate) fn cluster_findings(config: &Value) -> Vec<Finding> {
     let cluster = attrs::text_map(config, Names::<Inputs>::cluster);
