@@ -437,11 +437,24 @@ fn member_list_help(why: &str) -> (&'static str, Option<NextStep>) {
     )
 }
 
+/// Returns a member whose certificate is rejected, with the reason. It explains a failure better
+/// than another member's timeout, and a renewal may resolve both.
+fn certificate_failure(service: &ObservedCluster) -> Option<(&str, &str)> {
+    service.members.values().find_map(|member| match &member.probe {
+        Some(ProbeResult::QueryFailed { why, .. }) if api::is_certificate_error(why) => {
+            Some((attrs::text(member.attrs()?, "name")?, &**why))
+        }
+        _ => None,
+    })
+}
+
 /// Returns the machine-readable step that would resolve the cluster's status, if there is one.
 fn next_step(service: &ObservedCluster) -> Option<NextStep> {
     match &service.condition {
         ClusterCondition::Down(_) | ClusterCondition::SplitBrain(_) => Some(NextStep::Restore),
-        ClusterCondition::QueryFailed { why, .. } => member_list_help(why).1,
+        ClusterCondition::QueryFailed { why, .. } => {
+            member_list_help(certificate_failure(service).map_or(why, |(_, why)| why)).1
+        }
         _ => None,
     }
 }
@@ -475,10 +488,12 @@ pub(crate) fn unknown_status(what: &str, service: &ObservedCluster) -> Refusal {
             "Wait a few seconds and plan again. If the problem persists, restart the members one \
              at a time and compare `etcdctl member list` on each.",
         ),
-        ClusterCondition::QueryFailed { member, why, .. } => (
-            format!("{member} is running but did not return the member list: it {why}"),
-            member_list_help(why).0,
-        ),
+        ClusterCondition::QueryFailed { member, why, .. } => {
+            let (member, why) = certificate_failure(service).unwrap_or((member, why));
+            let because =
+                format!("{member} is running but did not return the member list: it {why}");
+            (because, member_list_help(why).0)
+        }
         ClusterCondition::NotBootstrapped
         | ClusterCondition::Bootstrapping(_)
         | ClusterCondition::Running(_)

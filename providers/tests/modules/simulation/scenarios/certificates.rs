@@ -458,3 +458,16 @@ async fn new_ca_in_the_middle_of_the_list_is_appended_first() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn renewal_is_advised_although_the_first_member_times_out() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.advance_days(400).await;
+            run.simulation.overload(["h0".to_owned()]);
+            run.desired.change_flag();
+            assert_refused(run, PlanOptions::default(), "quorate apply -renew-only").await
+        })
+    })
+    .await;
+}
