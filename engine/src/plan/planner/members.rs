@@ -313,8 +313,13 @@ impl Planner<'_> {
         let mut down = now.members.iter().filter(is_down);
         let next = reason.next_step(now);
         // A member that starts with an expired certificate never serves, so it appears to be down.
-        let may_have_expired = |member: &ObservedMember| {
-            matches!(member.probe, Some(ProbeResult::QueryFailed { .. } | ProbeResult::Down))
+        let mut advised = self.plan.warnings.iter().filter(|warning| warning.next.is_some());
+        let has_other_cause = advised.any(|warning| {
+            cluster.members.keys().any(|addr| warning.address == Some(addr.to_string()))
+        });
+        let may_have_expired = |member: &ObservedMember| match member.probe {
+            Some(ProbeResult::Down) => !has_other_cause,
+            _ => matches!(member.probe, Some(ProbeResult::QueryFailed { .. })),
         };
         // A member with a leader proves quorum, even if too few members were probed to count it.
         let has_quorum = next.is_none() || now.healthy() > 0;
