@@ -116,15 +116,20 @@ impl<'r> MemberPlan<'r> {
             }
     }
 
-    /// Returns true if the member was bootstrapped with a peer that the running cluster does not
-    /// list. The cluster ID depends on the initial members, so the member may never connect.
+    /// Returns true if the member was bootstrapped with other peers than the running cluster has.
+    /// The cluster ID depends on the initial members, so the member may never connect.
     fn waits_for_another_cluster(&self) -> bool {
         let flags = self.request.prior.and_then(|prior| self.runner.known_flags(prior));
         let initial = flags.and_then(|mut flags| flags.remove("initial-cluster"));
         let running = self.request.cluster.and_then(|cluster| cluster.running());
         initial.zip(running).is_some_and(|(initial, running)| {
-            let mut urls = initial.split(',').filter_map(|peer| Some(peer.split_once('=')?.1));
-            urls.any(|url| running.members.iter().all(|member| *member.peer_url != *url))
+            let urls = initial.split(',').filter_map(|peer| Some(peer.split_once('=')?.1));
+            let urls: Vec<&str> = urls.collect();
+            // No member can have joined since, because this one never ran.
+            let is_added =
+                |of: &Member| of.is_voter && of.healthy && !urls.contains(&&*of.peer_url);
+            urls.iter().any(|url| running.members.iter().all(|member| *member.peer_url != **url))
+                || running.members.iter().any(is_added)
         })
     }
 

@@ -255,3 +255,18 @@ async fn plan_without_refresh_does_not_bootstrap_over_missing_data() {
     })
     .await;
 }
+
+/// The excluded member keeps the initial cluster of three, so it has another cluster ID.
+#[tokio::test(start_paused = true)]
+async fn member_that_missed_a_larger_bootstrap_rejoins() {
+    super::scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.members.insert("m3".to_owned(), super::placement(3));
+            run.apply(super::exclude(&run.desired.addr_of("m2")), FOREVER).await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
