@@ -180,6 +180,7 @@ impl Resource for EtcdCluster {
             .chain(alarms)
             .chain(api::Denial::finding(replies))
             .chain(unstarted)
+            .chain(unpromoted(attrs, &listed))
             .collect()
     }
 
@@ -573,6 +574,16 @@ pub(crate) fn revision_warning(attrs: &Value, now: u64) -> Option<Diagnostic> {
     let help = "Check that the data disks are mounted. To continue from a snapshot with a higher \
                 revision, run `quorate restore FILE`.";
     (now < recorded).then(|| Diagnostic::warning("The revision went backwards", detail).help(help))
+}
+
+/// Warns about voting members that the cluster lists as learners. The plan then promotes them.
+fn unpromoted(attrs: &Value, listed: &[ListedMember]) -> Option<Diagnostic> {
+    let is_learner = |own: &Member| {
+        listed.iter().any(|entry| entry.is_learner && entry.client_url() == own.client_url)
+    };
+    let name = members(attrs).into_iter().find(is_learner)?.name;
+    let detail = format!("{name} has joined as a learner, and does not vote yet.");
+    Some(Diagnostic::warning("Member was not promoted", detail).help("Run `quorate apply`."))
 }
 
 fn unstarted(member: &ListedMember) -> Diagnostic {
