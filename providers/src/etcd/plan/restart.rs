@@ -39,6 +39,10 @@ impl MemberPlan<'_> {
         };
         if !known.healthy {
             self.check_no_preparation_needed(prior)?;
+            // An interrupted restore may have given the member newer data than the state records.
+            if self.request.in_flight && service.is_in_restore {
+                self.may_join()?;
+            }
         }
         let planned = self.run(prior)?;
         let (old, process) = self.next_process(prior, &planned.after)?;
