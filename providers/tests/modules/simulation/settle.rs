@@ -179,8 +179,11 @@ impl Run {
                 let known: Vec<_> = now.members.iter().chain(&applied.members).collect();
                 let kept = client_urls.iter().find_map(|url| {
                     let placement = placement_of(url.strip_prefix("https://")?.split(':').next()?)?;
-                    let (name, _) = known.iter().find(|(_, (host, _))| *host == placement.0)?;
-                    Some(((*name).clone(), placement))
+                    let name = known.iter().find(|(_, (host, _))| *host == placement.0);
+                    // Only a partial apply may have configured it.
+                    let partial = Some(format!("m{}", placement.0))
+                        .filter(|name| self.simulation.voters().contains(name));
+                    Some((name.map(|(name, _)| (*name).clone()).or(partial)?, placement))
                 });
                 let Some((name, placement)) = kept else { return Ok(false) };
                 let mut members = now.members.clone();
