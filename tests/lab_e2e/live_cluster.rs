@@ -47,6 +47,15 @@ fn has_keys(client: &Client) -> bool {
     client.keys("key").iter().filter(|key| !key.is_empty()).count() == 5
 }
 
+/// Writes to a member's log without a certificate: etcd logs the server name of a failed handshake.
+fn inject_log_line(host: &str, address: &str, text: &str) {
+    let mut openssl = lab::operator("openssl");
+    openssl.args(["s_client", "-connect", &format!("{address}:2379"), "-servername", text]);
+    openssl.output().unwrap();
+    let is_logged = format!("journalctl -u etcd | grep -qF \"{text}\"");
+    lab::on(host, &format!("timeout 10 sh -c 'until {is_logged}; do sleep 0.1; done'"));
+}
+
 /// Makes the configuration install a release of the lab, labeled with a version.
 fn use_binaries(workspace: &Workspace, release: &str, label: &str) {
     let source = format!("{}/{release}/etcd", lab::env("LAB_ETCD"));
@@ -85,10 +94,8 @@ fn stale_plan_and_missing_mount_do_not_replace_data() {
     assert!(has_keys(&client));
 
     // Text that a client gets into the log must not make a stopped member look empty.
-    lab::on(
-        "h2",
-        "systemctl stop etcd; echo 'x C | has already been bootstrapped' | systemd-cat -t etcd",
-    );
+    inject_log_line("h2", HOSTS[1].2, "x C | has already been bootstrapped");
+    lab::on("h2", "systemctl stop etcd");
     let plan = workspace.run(&["plan"]).expect_exit(0);
     assert!(!plan.out.contains("remove infra1"), "{}", plan.out);
     workspace.run(&APPLY).expect_exit(0);
