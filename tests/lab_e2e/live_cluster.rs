@@ -120,6 +120,11 @@ fn stale_plan_and_missing_mount_do_not_replace_data() {
     }
     let refused = workspace.run(&APPLY).expect_exit(1);
     assert!(refused.err.contains("The data of all members is missing"), "{}", refused.err);
+
+    // A mount point cannot be removed, so it is emptied.
+    lab::on("h3", "mkdir /var/lib/etcd/member-old");
+    workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
+    assert_eq!(lab::on("h3", "ls -A /srv/disk"), "");
 }
 
 #[test]
@@ -130,16 +135,31 @@ fn package_binaries_and_user_change_one_member_at_a_time() {
     let client = client();
     put_keys(&client);
 
-    // The package is removed, and the keys and data get another owner.
+    let apply_under_traffic = |owner: &str| {
+        let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
+        workspace.run(&APPLY).expect_exit(0);
+        traffic.end(&client).assert_no_disruption();
+        client.assert_healthy();
+        assert_eq!(lab::on("h1", "stat -c %U /etc/etcd/member.key").trim(), owner);
+    };
+
+    // Removing the package must not stop the service, and the user stays the same.
     let binaries = "  binaries = { etcd = \"etcd\" }\n  binary_version = local.label\n";
-    workspace.edit(INPUTS, &format!("{binaries}  user = \"store\"\n"));
+    workspace.edit(INPUTS, &format!("{binaries}{INPUTS}"));
     use_binaries(&workspace, "3.5.36", "3.5.36");
-    let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
-    workspace.run(&APPLY).expect_exit(0);
-    traffic.end(&client).assert_no_disruption();
-    client.assert_healthy();
+    apply_under_traffic("etcd");
     assert!(lab::succeeds_on("h1", "test ! -e /usr/bin/etcd"));
-    assert_eq!(lab::on("h1", "stat -c %U /etc/etcd/member.key").trim(), "store");
+
+    // The members would restart, and then reject every write.
+    let quota = "  extra_args = { quota-backend-bytes = \"10000\" }\n";
+    workspace.edit(INPUTS, quota);
+    let refused = workspace.run(&APPLY).expect_exit(1);
+    assert!(refused.err.contains("Database exceeds the space quota"), "{}", refused.err);
+    workspace.edit(quota, INPUTS);
+
+    // The keys and the data get another owner.
+    workspace.edit(INPUTS, "  user = \"store\"\n");
+    apply_under_traffic("store");
     workspace.run(&PLAN).expect_exit(0);
 
     // The copy of the running binary is made before the new one is validated.
@@ -154,10 +174,10 @@ fn package_binaries_and_user_change_one_member_at_a_time() {
     assert_fails_harmlessly(&workspace, &client, "--version");
     assert_eq!(fingerprints(), before);
 
-    // A binary that passes the check but does not start is rolled back, on the first member.
-    let script = "#!/bin/sh\n[ \"$1\" = --version ] && exec echo 'etcd Version: 3.5.37'\n\
+    // A build of the same version that does not start is rolled back, on the first member.
+    let script = "#!/bin/sh\n[ \"$1\" = --version ] && exec echo 'etcd Version: 3.5.36'\n\
                   echo 'panic: broken build'; exit 1\n";
-    use_binaries(&workspace, "3.5.36", "3.5.37");
+    use_binaries(&workspace, "3.5.36", "3.5.36");
     fs::write(workspace.work().join("etcd"), script).unwrap();
     fs::set_permissions(workspace.work().join("etcd"), fs::Permissions::from_mode(0o755)).unwrap();
     assert_fails_harmlessly(&workspace, &client, "rolled back");
@@ -188,6 +208,15 @@ fn rejected_certificate_is_rolled_back_and_empty_pods_do_not_bootstrap() {
     assert_fails_harmlessly(&workspace, &client, "rolled back");
     assert_eq!(peer_certificates(), before);
     workspace.edit("[\"other.test\"]", "[\"peer.test\"]");
+
+    // The kubelet does not start without the member's file system.
+    let broken = "/srv/none /var/lib/etcd none bind,nofail 0 0";
+    lab::on(
+        "h3",
+        &format!("touch /srv/none; echo {broken} >> /etc/fstab; systemctl daemon-reload"),
+    );
+    assert!(!lab::succeeds_on("h3", "systemctl stop kubelet; systemctl start kubelet"));
+    lab::on("h3", "sed -i /srv.none/d /etc/fstab; systemctl daemon-reload");
 
     for (host, ..) in HOSTS {
         lab::on(host, "systemctl stop kubelet; kill -9 $(pidof etcd); rm -r /var/lib/etcd/member");
