@@ -116,14 +116,29 @@ fn revision(client: &Client) -> u64 {
     reply["header"]["revision"].as_u64().unwrap()
 }
 
+/// Asserts that a short summary names the loss first, and that "yes" does not approve a restore.
+fn check_prompt(workspace: &Workspace, restore: &[&str]) {
+    let screen = workspace.run_in_terminal(restore, "yes");
+    let expected = [
+        "Restore module.etcd from",
+        "All current data is replaced",
+        "Plan:",
+        "Type `module.etcd` to confirm",
+        "Restore cancelled",
+    ];
+    let positions = expected.map(|text| screen.find(text));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{screen}");
+    assert!(screen[positions[0].unwrap()..].lines().count() < 35, "{screen}");
+    let help = workspace.run(&["restore", "-help"]).expect_exit(0).out;
+    assert!(!help.contains("-renew-only") && !help.contains("-refresh-only"), "{help}");
+}
+
 /// Restores the same snapshot again after clients have written.
 fn check_second_restore(workspace: &Workspace, restore: &[&str]) {
     let client = Client::new();
     ["key/1", "key/2", "key/3"].into_iter().for_each(|key| put(&client, key));
     let seen = revision(&client);
-    let asked = workspace.run(&[&restore[..2], &restore[3..]].concat()).expect_exit(1);
-    assert!(asked.out.contains("All current data is replaced"), "{}", asked.out);
-    assert!(asked.out.lines().count() < 25, "{}", asked.out);
+    check_prompt(workspace, &[&restore[..2], &restore[3..]].concat());
     workspace.run(restore).expect_exit(0);
     assert_cluster_has_keys(workspace, &["key/before"]);
     assert!(revision(&client) > seen, "{} is not above {seen}", revision(&client));
@@ -251,7 +266,12 @@ fn check_quorum_loss_recovery(members: usize, left: usize) {
     // One host is not replaced, and later returns with its old data.
     let away = if members > 3 { &hosts[members - 1..] } else { &[] };
     away.iter().for_each(|host| drop(lab::lab(&["off", host])));
-    lab::lab(&[&["reset"], &hosts[left..members - away.len()]].concat());
+    lab::lab(&[&["reset"], &hosts[left + 1..members - away.len()]].concat());
+    // One more member survives, but with a damaged database.
+    let damage = "systemctl stop kubelet; kill -9 $(pidof etcd); \
+                  dd if=/dev/urandom of=/var/lib/etcd/member/snap/db bs=32k count=1 conv=notrunc; \
+                  systemctl start kubelet";
+    lab::on(hosts[left], damage);
     let refused = workspace.run(&APPLY);
     assert!(refused.err.contains("quorate restore"), "{}", refused.err);
     // Without confirmation, nothing is copied.
@@ -262,9 +282,15 @@ fn check_quorum_loss_recovery(members: usize, left: usize) {
     lab::on("h1", TIDY);
     let result = workspace.run(&["restore", "-confirm=module.etcd", &lab::etcdutl_flag()]);
     assert!(result.out.contains("only the lost members had"), "{}", result.out);
+    assert!(result.err.contains("but exited"), "{}", result.err);
     assert!(result.out.contains("is restored in place"), "{}", result.out);
     result.expect_exit(if away.is_empty() { 0 } else { 3 });
     if let [host] = away {
+        // Repeating the finished restore would lose the writes made since.
+        for command in ["status", "plan"] {
+            let advice = workspace.run(&[command]).err;
+            assert!(!advice.contains("Run that command again"), "{advice}");
+        }
         lab::lab(&["boot", host]);
         lab::lab(&["ready", host]);
         workspace.run(&APPLY).expect_exit(0);

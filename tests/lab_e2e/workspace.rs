@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::fs;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -215,7 +215,23 @@ impl Workspace {
 
     /// Returns the command for `quorate ARGS`, without input.
     pub fn command(&self, args: &[&str]) -> Command {
-        let mut command = lab::operator(env!("CARGO_BIN_EXE_quorate"));
+        self.command_for(env!("CARGO_BIN_EXE_quorate"), args)
+    }
+
+    /// Runs `quorate ARGS` in a terminal, types `answer`, and returns everything that it printed.
+    pub fn run_in_terminal(&self, args: &[&str], answer: &str) -> String {
+        let line = format!("'{}' '{}'", env!("CARGO_BIN_EXE_quorate"), args.join("' '"));
+        let mut command = self.command_for("script", &["-qc", &line, "/dev/null"]);
+        command.env("NO_COLOR", "1").stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        // The terminal stays open until the command exits.
+        let mut keyboard = child.stdin.take().unwrap();
+        writeln!(keyboard, "{answer}").unwrap();
+        String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
+    }
+
+    fn command_for(&self, binary: &str, args: &[&str]) -> Command {
+        let mut command = lab::operator(binary);
         command.args(args).current_dir(self.work()).stdin(Stdio::null());
         let search_path = format!("{}:{}", self.path().join("bin").display(), lab::env("PATH"));
         command.env_clear().env("PATH", search_path).env("HOME", self.path().join("home"));
