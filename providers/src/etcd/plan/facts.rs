@@ -8,7 +8,7 @@ use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::plan::decision_table::{Cluster, Config, Facts, Host};
-use crate::etcd::plan::membership;
+use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::Inputs;
 use crate::host::files;
@@ -204,10 +204,13 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns true if the process is running with the configured binary, if the runner tells.
     fn is_running(&self, prior: &Value) -> bool {
+        // After an interrupted run, only the process knows which binary it was started from.
+        let releases = self.releases(prior).filter(|_| self.request.in_flight);
         self.runner.state().is_none_or(|(attr, well)| {
             attrs::text(prior, attr) == Some(well)
                 && attrs::same(prior, self.wanted, &[self.runner.version_attr()])
                 && !systemd::is_binary_changed(prior, self.wanted)
+                && releases.is_none_or(|[runs, wanted]| upgrade::is_same(runs, wanted))
         })
     }
 }

@@ -276,3 +276,24 @@ async fn half_created_cluster_is_not_bootstrapped_again_in_another_data_dir() {
         assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn half_joined_learner_restarts_if_its_binary_has_changed() {
+    scenario_from(
+        1,
+        |desired| desired.is_systemd = true,
+        |run| {
+            Box::pin(async move {
+                run.desired.members.insert("m1".to_owned(), placement(1));
+                run.simulation.limit_promotions(Some(0));
+                run.apply(PlanOptions::default(), FOREVER).await?;
+                run.simulation.limit_promotions(None);
+                run.desired.release = 1;
+                run.converge().await?;
+                // `adopt` refuses members that run different versions.
+                run.adopt(None).await
+            })
+        },
+    )
+    .await;
+}
