@@ -561,7 +561,7 @@ impl MemberPlan<'_> {
         if self.is_new() {
             return member;
         }
-        let flags = self.runner.known_flags(prior.object);
+        let flags = self.runner.known_flags(prior.object).or_else(|| self.recorded_flags());
         let flag = |name: &str| flags.as_ref()?.get(name);
         if let Some(all) = flag("initial-cluster") {
             let own = Peer { name: member.name.clone(), url: member.peer_url() };
@@ -577,6 +577,18 @@ impl MemberPlan<'_> {
             member.initial_cluster_state = Some(ClusterState::Existing);
         }
         member
+    }
+
+    /// Returns the flags in the state, for a member that may never have had quorum. Its next probe
+    /// can tell so only if `--initial-cluster` still lists the members of its bootstrap.
+    fn recorded_flags(&self) -> Option<runner::Flags> {
+        let has_joined = self.listed().is_some_and(|listed| !listed.client_url.is_empty());
+        let recorded = self.request.member?.recorded.as_ref().filter(|_| !has_joined)?;
+        let object = runner::previous(recorded).unwrap_or(recorded);
+        let flags = runner::of(object).known_flags(object)?;
+        // The state is untrusted.
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=,[]".contains(c);
+        flags.get("initial-cluster")?.chars().all(is_plain).then_some(flags)
     }
 
     /// Returns the planned object with these file contents.

@@ -297,3 +297,20 @@ async fn half_joined_learner_restarts_if_its_binary_has_changed() {
     )
     .await;
 }
+
+/// m0 loses its flags but keeps the data of a bootstrap with three members, and m1 starts over.
+#[tokio::test(start_paused = true)]
+async fn interrupted_second_bootstrap_resumes_with_fewer_members() {
+    scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            let blocked = super::super::outages::Outage::PeerPortBlocked;
+            (0..3).for_each(|host| run.begin_outage(host, blocked));
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.members.remove("m2");
+            run.hosts[0].fault(2, HostFault::Drop);
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
