@@ -367,6 +367,14 @@ pub(crate) fn binary(object: &Value) -> Option<String> {
     attrs::text(object, Names::<Unit>::binary).map(str::to_owned)
 }
 
+/// Returns the binary that the member's unit starts. It differs from [`binary`] after an
+/// interrupted change.
+pub(crate) fn binary_in_unit(object: &Value) -> Option<String> {
+    let mut lines = attrs::text(object, Names::<Running>::unit)?.lines().rev();
+    let command = lines.find_map(|line| line.strip_prefix("ExecStart="))?;
+    command.split_whitespace().next().map(str::to_owned)
+}
+
 /// Returns the user that a member runs as, or `None` for a static pod.
 pub(crate) fn user_of(object: &Value) -> Option<String> {
     attrs::text(object, Names::<Unit>::user).map(str::to_owned)

@@ -7,7 +7,7 @@ use quorate_engine::world::{Host, Op, Step, UnitVerb};
 use super::process::{Process, Setup};
 use crate::attrs;
 use crate::etcd::runner;
-use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY, binary};
+use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY};
 use crate::etcd::spec::member;
 
 /// What a job does to a process.
@@ -94,7 +94,7 @@ pub(super) fn of_input<'p>(
                 .then_some((job, Effect::WriteCertificate(object)))
         }
         Op::RemovePackages { packages } if packages.iter().any(|name| name == PACKAGE) => {
-            let is_packaged = |of: &Setup<'_>| binary(of.attrs).as_deref() == Some(PACKAGED_BINARY);
+            let is_packaged = |of: &Setup<'_>| of.files.contains(PACKAGED_BINARY);
             next().any(is_packaged).then_some((job, Effect::RemovePackage))
         }
         Op::Unit { verb: UnitVerb::Stop, .. } if object.kind() == "kubelet_dropin" => {

@@ -62,13 +62,14 @@ impl<'p> Setup<'p> {
         };
         let [peer_ca_file, peer_cert_file] = ["trusted-ca-file", "cert-file"].map(peer);
         let flags = flags.into_iter().filter(|flag| flag.0.ends_with("-file"));
+        let binaries = systemd::binary(attrs).into_iter().chain(systemd::binary_in_unit(attrs));
         Some(Setup {
             peer_ca_file,
             peer_cert_file,
             host: attrs::host(attrs).ok()?,
             attrs,
             loaded: LoadedCas::text(attrs),
-            files: flags.map(|(_, path)| path).chain(systemd::binary(attrs)).collect(),
+            files: flags.map(|(_, path)| path).chain(binaries).collect(),
             certificates_dir: Some(dir.unwrap_or_else(|| parent(&ca_file).to_owned())),
             ca_file,
         })

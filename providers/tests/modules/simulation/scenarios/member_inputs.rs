@@ -286,3 +286,21 @@ async fn package_stays_while_the_members_run_its_binary() {
     })
     .await;
 }
+
+/// The unit already starts the package's binary, but the state still names the previous one.
+#[tokio::test(start_paused = true)]
+async fn package_stays_after_an_interrupted_move_to_it() {
+    scenario_from(1, with_binaries, |run| {
+        Box::pin(async move {
+            run.desired.layout = Layout::Package;
+            run.begin_outage(0, Outage::Crashing);
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.recover_all();
+            run.desired.layout = Layout::Quorate;
+            run.desired.keep_existing_config.insert("m0".to_owned());
+            super::assert_refused(run, PlanOptions::default(), "would uninstall").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
