@@ -187,7 +187,8 @@ tree() {
     if [ -L "$1" ]; then
         fail x 'The path is a symbolic link, so removing it would leave its target behind.'
     elif mountpoint -q -- "$1" 2>/dev/null; then
-        try at "$1" sh -c 'find "$0" -mindepth 1 -maxdepth 1 ! -name lost+found -exec rm -rf {} +'
+        # Unlike `-exec rm`, `-delete` never resolves a path that a user could swap for a link.
+        try at "$1" sh -c 'find "$0" -mindepth 1 ! -name lost+found -delete'
     elif [ -e "$1" ]; then
         try at "$1" rm -rf --
     fi
