@@ -147,8 +147,8 @@ impl RestoreRecord {
              and serve the data from before it. The restored cluster is {}.",
             self.since, self.service
         );
-        let help = "Keep clients away from these members. Once the restored members run, `quorate \
-                    restore` rejoins these members to them.";
+        let help = "Keep clients away from these members. Start the restored members, then run \
+                    `quorate restore` to join these members to the restored cluster.";
         Diagnostic::warning("Members predate the last restore", detail).help(help)
     }
 

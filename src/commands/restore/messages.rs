@@ -83,7 +83,8 @@ impl Terminal<'_> {
                 "These hosts are unreachable and excluded from the restore: {}. Power them off \
                  first: if their members are still running, they may form a second cluster. When \
                  the hosts are back, \"quorate plan\" shows how to rejoin the members that are \
-                 still configured. Wipe the other hosts first: Quorate no longer queries them.",
+                 still configured. Keep a host powered off if you removed it from `members`, because \
+                 Quorate no longer queries it.",
                 names(&found.members.unreached)
             ))?;
         }

@@ -217,8 +217,9 @@ pub(crate) fn on_bare_mount_point(name: &str, path: &str) -> Diagnostic {
     );
     let help = format!(
         "Mount the file system. If {name} is healthy, the data on that disk is outdated, which \
-         Quorate cannot detect after the mount: rebuild the member right away with `quorate apply \
-         -replace=ADDRESS`. If the disk is no longer used, remove its entry from /etc/fstab instead."
+         Quorate cannot detect after the mount: once the other members are healthy, rebuild it \
+         with `quorate apply -replace=ADDRESS`. If the disk is no longer used, remove its entry from \
+         /etc/fstab instead."
     );
     Diagnostic::finding("Data mount is missing", detail).help(help)
 }
