@@ -248,19 +248,17 @@ pub(crate) async fn probe_members(
     lookups.extend(lookups_at_interrupted_location(inputs, &state, &mut members));
     lookups.retain(|lookup| !lookup.asks.iter().any(|ask| is_skipped(&ask.host)));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
-    let mut moved = moved_before_creation_finished(inputs, &members, &is_skipped);
-    probe_in_place(inputs, context, &mut moved).await;
-    moved.retain(|_, member| member.probe.as_ref().is_some_and(ProbeResult::has_leader));
-    members.extend(moved);
+    members.extend(serving_at_recorded_location(inputs, context, &members, is_skipped).await);
     (members, remarks)
 }
 
-/// Returns the members that have no data at their configured location, placed where an interrupted
-/// run was creating them. They may be serving from there.
-fn moved_before_creation_finished(
+/// Returns the members that have no data at their configured location, but have a leader where an
+/// interrupted run was creating them.
+async fn serving_at_recorded_location(
     inputs: &Inputs,
+    context: ObserveContext<'_>,
     members: &BTreeMap<InstanceAddr, ObservedMember>,
-    is_skipped: &dyn Fn(&Host) -> bool,
+    is_skipped: impl Fn(&Host) -> bool,
 ) -> BTreeMap<InstanceAddr, ObservedMember> {
     let moved = |(addr, member): (&InstanceAddr, &ObservedMember)| {
         let is_empty = member.stored.is_none() && member.probe == Some(ProbeResult::NoData);
@@ -270,7 +268,10 @@ fn moved_before_creation_finished(
         let member = ObservedMember { stored: Some(recorded), probe: None, ..member.clone() };
         is_queried.then(|| (addr.clone(), member))
     };
-    members.iter().filter_map(moved).collect()
+    let mut moved = members.iter().filter_map(moved).collect();
+    probe_in_place(inputs, context, &mut moved).await;
+    moved.retain(|_, member| member.probe.as_ref().is_some_and(ProbeResult::has_leader));
+    moved
 }
 
 /// Probes members at their stored location.
