@@ -101,8 +101,9 @@ fn temporary_etcd_has_no_unauthenticated_listener() {
 }
 
 /// Replaces the restore directory with a link to /victim as soon as the file `$ARGV[0]` is in it.
-const SWAP: &str = "chdir q(/var/lib/etcd); alarm 60; select undef, undef, undef, 0.001 until \
-                    -e qq(restore/$ARGV[0]); rename q(restore), qq(old$$); symlink q(/victim), q(restore)";
+const SWAP: &str = "chdir q(/var/lib/etcd); $dir = q(quorate-restore); alarm 60; \
+                    select undef, undef, undef, 0.001 until -e qq($dir/$ARGV[0]); \
+                    rename $dir, qq(old$$); symlink q(/victim), $dir";
 
 #[test]
 #[ignore = "needs the lab"]
