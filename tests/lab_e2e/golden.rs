@@ -46,9 +46,11 @@ fn clean(workspace: &Workspace, text: &str) -> String {
     text
 }
 
-/// Sorts progress lines, whose order varies because changes run concurrently.
+/// Sorts progress lines, whose order varies because changes run concurrently. Drops the reasons
+/// that a wait prints while it lasts, which depend on the speed of the machine.
 fn sort_progress(text: &str) -> String {
-    let mut lines: Vec<&str> = text.lines().collect();
+    let reason = Regex::new(r"^module\.\S+: infra\d ").unwrap();
+    let mut lines: Vec<&str> = text.lines().filter(|line| !reason.is_match(line)).collect();
     for run in lines.chunk_by_mut(|a, b| is_progress(a) && is_progress(b)) {
         if is_progress(run[0]) {
             run.sort_unstable();
