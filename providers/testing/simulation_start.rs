@@ -10,7 +10,7 @@ use crate::etcd::restore::cluster_id;
 use crate::transport::fake::{FakeFile, World};
 
 impl Inner {
-    /// Starts a member from its flags and data. Returns `None` where real etcd would exit.
+    /// Starts a member from its flags and data. Fails where real etcd would exit.
     pub(super) fn start_member(
         &mut self,
         (host, started_by): &(String, String),
@@ -18,27 +18,29 @@ impl Inner {
         flags: BTreeMap<String, String>,
         version: String,
         world: &mut World,
-    ) -> Option<Process> {
+    ) -> Result<Process, &'static str> {
         let flag = |name: &str| flags.get(name).cloned().unwrap_or_default();
         let data_dir = simulation_host::data_dir(&spec, &flag("data-dir"));
         let user = user_of(started_by, world);
         if !may_start(&user, &flags, &data_dir, world) {
-            return None;
+            return Err("its user cannot access its keys or its data");
         }
         let marker = format!("{data_dir}/member/id");
         let known = world.files.get(&marker).map(|file| file.content.clone());
         let (cluster, id) = match known.and_then(|content| String::from_utf8(content).ok()) {
             Some(text) => match text.strip_prefix("restored ") {
-                Some(restored) => self.start_restored(restored, &flags)?,
-                None => text.split_once(' ').map(|(a, b)| (a.to_owned(), b.to_owned()))?,
-            },
-            None => self.first_start(host, &flags)?,
+                Some(restored) => self.start_restored(restored, &flags),
+                None => text.split_once(' ').map(|(a, b)| (a.to_owned(), b.to_owned())),
+            }
+            .ok_or("its data is invalid")?,
+            None => self.first_start(host, &flags).ok_or("it can neither bootstrap nor join")?,
         };
-        let etcd = self.clusters.get_mut(&cluster)?;
+        let etcd = self.clusters.get_mut(&cluster).ok_or("its cluster is gone")?;
         if minor(&version) < etcd.minor {
-            return None;
+            return Err("its data is of a newer version");
         }
-        let member = etcd.members.iter_mut().find(|member| member.id == id)?;
+        let member = etcd.members.iter_mut().find(|member| member.id == id);
+        let member = member.ok_or("it was removed from its cluster")?;
         member.name = flag("name");
         member.client_urls = vec![flag("advertise-client-urls")];
         let content = format!("{cluster} {id}").into_bytes();
@@ -51,7 +53,7 @@ impl Inner {
         let tls = TlsFiles::read(&flags, user, world);
         let (has_leader, serves) = (false, false);
         let (host, revision) = (host.to_owned(), revision(world, &data_dir));
-        Some(Process {
+        Ok(Process {
             host,
             data_dir,
             revision,

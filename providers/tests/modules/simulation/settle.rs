@@ -64,8 +64,9 @@ impl Run {
                             return self.check_adoptable();
                         }
                         return Err(format!(
-                            "the advice does not help: {}",
-                            summary(&result.diagnostics)
+                            "the advice does not help: {} | {}",
+                            summary(&result.diagnostics),
+                            self.simulation.describe()
                         ));
                     }
                 }
