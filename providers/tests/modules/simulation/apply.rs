@@ -89,6 +89,7 @@ impl Run {
             Form::Saved(file) => self.bench.load_plan(&file),
         };
         let applied = timeout(time_limit, async { self.bench.apply_plan(pending?).await }).await;
+        self.finish_sent_steps().await;
         let result = match applied {
             // The apply was killed after its plan was shown.
             Err(_) => ApplyResult { status: ApplyStatus::Partial, diagnostics: self.bench.shown() },

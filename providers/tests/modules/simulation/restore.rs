@@ -189,6 +189,7 @@ impl Run {
             status = run_command(operator, given) => status,
             () = async { approved.notified().await; tokio::time::sleep(time_limit).await } => ApplyStatus::Partial,
         };
+        self.finish_sent_steps().await;
         // Before the approval, the only steps remove the copy of a survivor's data.
         let has_changed = session.is_approved && self.steps() != before.steps;
         let status = match status {
@@ -196,6 +197,7 @@ impl Run {
             status => status,
         };
         let result = ApplyResult { status, diagnostics: session.diagnostics };
+        self.log_steps(&before);
         self.log_result(&result);
         self.clear_faults();
         self.wait();

@@ -86,6 +86,7 @@ impl Run {
         let planned: Vec<String> = turns.map(|turn| turn.host.to_string()).collect();
         let words = plan.as_ref().map(|(_, request)| cli_args(request)).ok();
         let ended = timeout(time_limit, async { self.execute(plan?.0).await }).await;
+        self.finish_sent_steps().await;
         let mut diagnostics = Diagnostics::default();
         let status = match ended {
             Ok(Ok(())) => ApplyStatus::Complete,
@@ -106,6 +107,7 @@ impl Run {
             self.act(Act::Run { hcl: self.hcl(), words, end: format!("{status:?}") });
         }
         let result = ApplyResult { status, diagnostics };
+        self.log_steps(&before);
         self.log_result(&result);
         self.finish_reboots();
         let now = self.simulation.running();

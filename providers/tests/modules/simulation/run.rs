@@ -176,6 +176,11 @@ impl Run {
         }
     }
 
+    /// Lets the hosts finish the steps that a killed command had already sent to them.
+    pub async fn finish_sent_steps(&self) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+
     /// Lets kubelet and systemd reconcile on every host.
     pub fn wait(&self) {
         for host in (0..MACHINES).chain(0..MACHINES) {
