@@ -84,6 +84,8 @@ impl Run {
             return;
         }
         let mut world = self.hosts[host].world();
+        // An apply has superseded the manifest that an earlier outage left here.
+        world.files.remove(PARKED_MANIFEST);
         move_file(MANIFEST, PARKED_MANIFEST, &mut world);
         set_unit_state("inactive", &mut world);
         self.stopped.insert(host, world.done.len());
