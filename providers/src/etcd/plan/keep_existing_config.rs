@@ -124,7 +124,9 @@ pub(super) fn check_restartable(
 ) -> Result<(), Refusal> {
     let release = |object| attrs::text(object, runner.version_attr());
     let prior = request.prior.filter(|_| matches!(runner.kind(), RunnerKind::Systemd));
-    let both = prior.and_then(release).zip(release(request.proposed));
+    // The member may have restarted with the binary that an interrupted run installed.
+    let runs = request.member.and_then(|own| Some(&*own.view()?.version));
+    let both = prior.and_then(|prior| runs.or(release(prior))).zip(release(request.proposed));
     let both = both.filter(|(old, new)| {
         upgrade::check(runner.kind(), old, new, &PeerVersions::Directories).is_err()
     });

@@ -274,3 +274,20 @@ async fn host_cannot_obtain_certificate_for_another_member() {
     })
     .await;
 }
+
+/// The member restarted with a binary that the state does not record.
+#[tokio::test(start_paused = true)]
+async fn binary_of_a_kept_member_is_not_older_than_the_running_one() {
+    let edit = |desired: &mut Desired| (desired.is_systemd, desired.release) = (true, 1);
+    scenario_from(1, edit, |run| {
+        Box::pin(async move {
+            run.desired.keep_existing_config.insert("m0".to_owned());
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.hosts[0].put("/usr/local/bin/etcd", 0o755, b"etcd 3.7.4");
+            run.kill_host(0);
+            run.recover_all();
+            assert_refused(run, PlanOptions::default(), "might not restart").await
+        })
+    })
+    .await;
+}
