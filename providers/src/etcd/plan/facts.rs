@@ -119,7 +119,8 @@ impl<'r> MemberPlan<'r> {
     /// Returns true if the member was bootstrapped with other peers than the running cluster has.
     /// The cluster ID depends on the initial members, so the member may never connect.
     fn waits_for_another_cluster(&self) -> bool {
-        let flags = self.request.prior.and_then(|prior| self.runner.known_flags(prior));
+        let own = self.request.prior.map(|prior| runner::previous(prior).unwrap_or(prior));
+        let flags = own.and_then(|object| runner::of(object).known_flags(object));
         let initial = flags.and_then(|mut flags| flags.remove("initial-cluster"));
         let running = self.request.cluster.and_then(|cluster| cluster.running());
         initial.zip(running).is_some_and(|(initial, running)| {
