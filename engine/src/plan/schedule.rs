@@ -73,8 +73,9 @@ pub fn schedule(
     scheduler.remove_displaced_first();
     scheduler.delete_dependents_first(&prior.state);
     scheduler.one_member_at_a_time();
+    scheduler.stop_before_bootstrap();
     scheduler.initial_members_first();
-    scheduler.one_input_at_a_time();
+    scheduler.one_input_at_a_time(&prior.state);
     scheduler.remove_dependents_first(&prior.state);
     match scheduler.graph.order() {
         Ok(_) => Ok(Schedule { graph: scheduler.graph }),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::Scheduler;
 use crate::addr::InstanceAddr;
 use crate::quorum::{ClusterCondition, ObservedCluster};
+use crate::state::State;
 
 /// The jobs that affect one member.
 #[derive(Default)]
@@ -25,13 +26,13 @@ struct Turn {
 
 impl Scheduler<'_> {
     /// Orders the input changes of each existing cluster so that they affect one member at a time.
-    pub(super) fn one_input_at_a_time(&mut self) {
+    pub(super) fn one_input_at_a_time(&mut self, state: &State) {
         let mut turns = self.turns();
         for cluster in &self.planning.clusters {
             if cluster.is_new() || matches!(cluster.condition, ClusterCondition::Restoring(_)) {
                 continue;
             }
-            let members = self.in_rollout_order(cluster).into_iter();
+            let members = self.in_rollout_order(cluster, state).into_iter();
             let turns: Vec<Turn> = members.filter_map(|addr| turns.remove(addr)).collect();
             self.chain(&turns, cluster.running().is_some());
         }
@@ -67,8 +68,14 @@ impl Scheduler<'_> {
         self.planning.assumed.contains_key(&object.addr) && (self.is_member(index) || starts())
     }
 
-    /// Returns a cluster's members in rollout order, starting with those not in the rollout.
-    fn in_rollout_order<'c>(&self, cluster: &'c Arc<ObservedCluster>) -> Vec<&'c InstanceAddr> {
+    /// Returns a cluster's members in rollout order, starting with those not in the rollout. If the
+    /// cluster is down, a member whose last change failed goes last: it may be unable to start, as
+    /// after its removal from the cluster, and must not keep the others from forming a quorum.
+    fn in_rollout_order<'c>(
+        &self,
+        cluster: &'c Arc<ObservedCluster>,
+        state: &State,
+    ) -> Vec<&'c InstanceAddr> {
         let plan = &self.planning.plan;
         let rollout = plan.rollouts.iter().find(|one| Some(&one.before) == cluster.running());
         let stage = |addr: &InstanceAddr| {
@@ -76,7 +83,11 @@ impl Scheduler<'_> {
             stages.rposition(|stage| plan.objects[stage.owner.object].addr == *addr)
         };
         let mut members: Vec<_> = cluster.members.keys().collect();
-        members.sort_by_key(|addr| stage(addr));
+        let has_failed = |addr: &InstanceAddr| {
+            let stored = state.objects.get(addr).filter(|_| cluster.running().is_none());
+            stored.is_some_and(|stored| stored.status.is_in_flight())
+        };
+        members.sort_by_key(|addr| (stage(addr), has_failed(addr)));
         members
     }
 

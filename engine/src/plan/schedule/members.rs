@@ -26,6 +26,23 @@ impl Scheduler<'_> {
         }
     }
 
+    /// Stops all members that are recreated for a bootstrap before any initial member starts. Old
+    /// and new members could otherwise form a quorum, which the next removal would destroy.
+    pub(super) fn stop_before_bootstrap(&mut self) {
+        for cluster in self.planning.clusters.iter().filter(|cluster| cluster.is_new()) {
+            let objects = self.planning.plan.objects.iter().enumerate();
+            let members = objects.filter(|(_, of)| cluster.members.contains_key(&of.addr));
+            let members = members.filter(|(_, of)| of.change.after().is_some());
+            let members: Vec<usize> = members.map(|(index, _)| index).collect();
+            let removals = members.iter().filter(|index| !self.creates_before_destroy(**index));
+            for removal in Vec::from_iter(removals.filter_map(|index| self.removals.get(index))) {
+                for index in &members {
+                    self.graph.add_dependency(self.objects[*index], *removal);
+                }
+            }
+        }
+    }
+
     /// Makes the members that join a new or restored cluster wait for the members that form it.
     /// They join one at a time: the voters by name, and then a permanent learner.
     pub(super) fn initial_members_first(&mut self) {

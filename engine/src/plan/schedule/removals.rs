@@ -13,7 +13,7 @@ impl Scheduler<'_> {
         &self.planning.plan.objects[index].change
     }
 
-    fn creates_before_destroy(&self, index: usize) -> bool {
+    pub(super) fn creates_before_destroy(&self, index: usize) -> bool {
         matches!(self.change(index), Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. })
     }
 

@@ -314,3 +314,57 @@ async fn interrupted_second_bootstrap_resumes_with_fewer_members() {
     })
     .await;
 }
+
+/// The members run with a new flag only after all of them have been stopped. Otherwise, a recreated
+/// member would form a quorum with one that is about to lose its data.
+#[tokio::test(start_paused = true)]
+async fn members_are_all_stopped_before_they_bootstrap_again() {
+    scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.change_flag();
+            let (before, steps) = (run.simulation.running(), run.hosts[2].world().done.len());
+            run.hosts[2].fault(0, HostFault::Fail);
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(run.hosts[2].world().done.len(), steps);
+            let running = run.simulation.running();
+            assert!(running.iter().all(|(host, now)| before[host] == *now), "{running:?}");
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// m0 was removed with etcdctl and exits on every start, which only its peers could have reported.
+#[tokio::test(start_paused = true)]
+async fn member_that_cannot_start_does_not_keep_the_cluster_down() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.simulation.remove_by_hand("m0");
+            (1..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
+            run.desired.change_flag();
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            assert!(run.simulation.fault_tolerance().is_some(), "{}", run.simulation.describe());
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// m2 still has the data of a bootstrap with three members when the runner changes.
+#[tokio::test(start_paused = true)]
+async fn member_of_an_earlier_bootstrap_rejoins_during_a_change_of_runner() {
+    scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            run.apply(exclude(&run.desired.addr_of("m2")), FOREVER).await?;
+            run.desired.is_systemd = false;
+            run.converge().await
+        })
+    })
+    .await;
+}
