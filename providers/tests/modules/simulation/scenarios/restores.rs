@@ -375,6 +375,7 @@ async fn plan_detects_split_brain_when_old_majority_returns() {
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
             let split = result.diagnostics.iter().find(|d| d.summary == "Split brain detected");
             assert!(split.is_some(), "{}", text(&result.diagnostics));
+            assert_eq!(result.status, ApplyStatus::Partial);
             assert_eq!(
                 result.diagnostics.worst_fault(),
                 Some(quorate_engine::diag::Fault::External)
