@@ -6,7 +6,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Look, WorldError};
+use quorate_engine::world::{Look, Reply, WorldError};
 
 use super::deadline::WithDeadline;
 use super::diagnosis::diagnose;
@@ -51,8 +51,11 @@ pub struct Report {
 pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let look = &WithDeadline::new(patient);
     let hosts = detect_members(look, request.hosts).await;
-    let ((mut clusters, failed), denied) =
-        tokio::join!(clusters(look, hosts.clone()), missing_permissions(look, &hosts));
+    let ((mut clusters, failed), denied, unguarded) = tokio::join!(
+        clusters(look, hosts.clone()),
+        missing_permissions(look, &hosts),
+        join_all(hosts.iter().map(|host| no_bootstrap_guard(look, host))),
+    );
     for location in request.recorded.iter().filter_map(SnapshotLocation::of) {
         let id = Some(&location.cluster_id);
         if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.id.as_ref() == id) {
@@ -71,7 +74,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         findings.extend(compare_data(patient, &hosts, &clusters).await);
     }
     findings.extend(diagnose(look, &hosts, &clusters, request.now, request.period).await);
-    findings.extend(hosts.iter().filter(|host| host.lacks_bootstrap_guard).map(no_bootstrap_guard));
+    findings.extend(unguarded.into_iter().flatten());
     let recommended = |cluster| recommendations::of(cluster, &hosts, &request.recorded);
     let recommendations = clusters.iter().flat_map(recommended).collect();
     Report { clusters, failed, findings, recommendations }
@@ -116,12 +119,18 @@ fn superseded(
     is_superseded.then_some(Finding { name: "predates_restore", member: None, diagnostic })
 }
 
-fn no_bootstrap_guard(MemberHost { name, .. }: &MemberHost) -> Finding {
+/// Reports a member that never had a bootstrap guard, or whose drop-in was deleted.
+async fn no_bootstrap_guard(look: &dyn Look, own: &MemberHost) -> Option<Finding> {
+    if !own.lacks_bootstrap_guard {
+        let replies = look.ask(&own.host, vec![own.guard_drop_in.clone()?]).await.ok()?;
+        replies.first().filter(|reply| **reply == Reply::Absent)?;
+    }
+    let name = &own.name;
     let detail = format!("{name} could form a new, empty cluster if it starts without its data.");
     let help = "Run `quorate apply` to add the guard. A member in `keep_existing_config` has to be \
                 removed from that list first.";
     let diagnostic = Diagnostic::warning("No bootstrap guard", detail).help(help);
-    Finding { name: "no_bootstrap_guard", member: Some(name.clone()), diagnostic }
+    Some(Finding { name: "no_bootstrap_guard", member: Some(name.clone()), diagnostic })
 }
 
 /// Reports the configured members that the cluster does not list.

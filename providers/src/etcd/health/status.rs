@@ -65,6 +65,8 @@ pub struct MemberHost {
     pub(crate) heartbeat: Duration,
     /// True if the state shows that the member could bootstrap again after losing its data.
     pub(crate) lacks_bootstrap_guard: bool,
+    /// The query for the drop-in that guards a member under systemd.
+    pub(crate) guard_drop_in: Option<Query>,
     /// True if the member has auto-compaction, or is a static pod, which Kubernetes compacts.
     pub(super) expects_compaction: bool,
     /// The directory of the write-ahead log, if it is known.
@@ -279,6 +281,7 @@ impl MemberHost {
         let flags = runner.known_flags(member).unwrap_or_default();
         let (credentials, flag) =
             (probe::credentials(member), |name: &str| flags.get(name).cloned());
+        let guard_drop_in = runner::bootstrap_guard::ask(member, &host).map(|ask| ask.query);
         Some(MemberHost {
             metrics: metrics_query(&host, &credentials, flag),
             name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
@@ -300,6 +303,7 @@ impl MemberHost {
             },
             log: runner.log(member).ok()?,
             lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
+            guard_drop_in,
             expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
                 || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
             wal_dir: runner::wal_path(member).ok(),
@@ -328,6 +332,7 @@ impl MemberHost {
             log,
             heartbeat,
             lacks_bootstrap_guard: false,
+            guard_drop_in: None,
             expects_compaction: true,
             wal_dir: None,
             address: None,

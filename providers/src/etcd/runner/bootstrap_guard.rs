@@ -75,7 +75,7 @@ pub(crate) fn has_drop_in(object: &Value) -> bool {
 }
 
 /// Returns the query for a member's drop-in.
-pub(super) fn ask(object: &Value, host: &Host) -> Option<Ask> {
+pub(crate) fn ask(object: &Value, host: &Host) -> Option<Ask> {
     let query = Query::File { path: path(object)?, content: WantContent::Always };
     Some(Ask { host: host.clone(), query })
 }

@@ -270,3 +270,30 @@ async fn member_that_missed_a_larger_bootstrap_rejoins() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn status_reports_a_deleted_bootstrap_guard() {
+    use quorate_providers::etcd::health::report::{Request, report};
+    use quorate_providers::etcd::health::status::MemberHost;
+
+    scenario_from(
+        3,
+        |desired| desired.is_systemd = true,
+        |run| {
+            Box::pin(async move {
+                let guard = "/etc/systemd/system/etcd.service.d/bootstrap-guard.conf";
+                run.hosts[1].world().files.remove(guard).unwrap();
+                let hosts =
+                    MemberHost::all(run.bench.lock().state(), &crate::registry_with_builtins());
+                let request = Request { hosts, now: run.bench.env.now, ..Request::default() };
+                let mut findings = report(&*run.bench.hosts, request).await.findings;
+                findings.retain(|finding| finding.name == "no_bootstrap_guard");
+                let members =
+                    Vec::from_iter(findings.iter().map(|finding| finding.member.as_deref()));
+                assert_eq!(members, [Some("m1")]);
+                Ok(())
+            })
+        },
+    )
+    .await;
+}
