@@ -52,12 +52,14 @@ pub trait Membership: Send + Sync {
     }
 
     /// Adds checks and a rollback to another object's change that the member
-    /// [`reads`](Membership::reads). `seen` is the refreshed member. Must be a pure function.
+    /// [`reads`](Membership::reads). `seen` is the refreshed member. `in_flight` is true if an
+    /// earlier run left the change unfinished. Must be a pure function.
     fn protect(
         &self,
         _member: &ObservedMember,
         _seen: Option<&Seen>,
         _cluster: &ObservedCluster,
+        _in_flight: bool,
         planned: Planned,
     ) -> Planned {
         planned

@@ -52,7 +52,8 @@ enum Condition {
     LogWritten,
     /// The member runs with `--initial-cluster-state=existing`, so it cannot bootstrap again.
     Guarded,
-    /// New TLS connections succeed. The replies are the member status, then the peer probes.
+    /// New TLS connections succeed. The replies are the member status, then the peer probes. Files
+    /// may precede them: if one of these is missing, there is nothing to verify.
     Accepted { member: String },
     /// The member has the same member list as its peers.
     SameMembers { member: String },
@@ -336,12 +337,17 @@ pub(super) fn until_accepted(host: &Host, member: &str, asks: Vec<Ask>) -> Step 
 
 /// Evaluates a step of [`until_accepted`]. Returns `None` for other steps.
 pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, .. } = &step.op else { return None };
+    let Op::Await { condition, asks, .. } = &step.op else { return None };
     let member = match Condition::deserialize(condition).ok()? {
         Condition::Accepted { member } => member,
         Condition::Mounted { .. } => return Some(awaited(step, replies)),
         _ => return None,
     };
+    let files = asks.iter().take_while(|ask| matches!(ask.query, Query::File { .. })).count();
+    let (files, replies) = replies.split_at_checked(files)?;
+    if files.contains(&Reply::Absent) {
+        return Some(WaitStatus::Met);
+    }
     let as_client = api::status(replies.first()).err().map(|why| format!("{member} {why}"));
     // A denial comes after a successful handshake.
     let as_client = as_client.filter(|_| replies.first().and_then(api::Denial::of).is_none());

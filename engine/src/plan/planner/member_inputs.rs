@@ -26,13 +26,17 @@ pub struct Reader {
     pub cluster: Arc<ObservedCluster>,
     /// The member as it is on its host, unless it was not refreshed.
     pub seen: Option<Seen>,
+    /// True if an earlier run left the change of the input unfinished.
+    pub in_flight: bool,
 }
 
 impl Reader {
     /// Adds the member's checks to the change of one of its inputs.
     pub fn protect(&self, planned: Planned) -> Planned {
         match self.resource.membership().zip(self.cluster.members.get(&self.addr)) {
-            Some((of, member)) => of.protect(member, self.seen.as_ref(), &self.cluster, planned),
+            Some((of, member)) => {
+                of.protect(member, self.seen.as_ref(), &self.cluster, self.in_flight, planned)
+            }
             None => planned,
         }
     }
@@ -65,6 +69,8 @@ impl Planner<'_> {
             let Some(reader) = object.change.steps().into_iter().find_map(reader_of) else {
                 continue;
             };
+            let in_flight = source.request.as_ref().is_some_and(|request| request.in_flight);
+            let reader = &Reader { in_flight, ..reader.clone() };
             match &mut object.change {
                 Change::Create { planned } | Change::Update { planned, .. } => {
                     *planned = reader.protect(planned.clone());
@@ -100,7 +106,13 @@ impl Planner<'_> {
             if let Some((host, resource)) = host.zip(resource) {
                 let seen = self.observed.objects.get(addr).cloned();
                 let (addr, cluster) = (addr.clone(), cluster.clone());
-                readers.entry(host).or_default().push(Reader { addr, resource, cluster, seen });
+                readers.entry(host).or_default().push(Reader {
+                    addr,
+                    resource,
+                    cluster,
+                    seen,
+                    in_flight: false,
+                });
             }
         }
         readers

@@ -7,7 +7,7 @@
 use quorate_engine::quorum::{ClusterCondition, ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{Planned, Rollback, Seen};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Expect, Host, Op, Step, UnitVerb};
+use quorate_engine::world::{Ask, Expect, Host, Op, Query, Step, UnitVerb, WantContent};
 
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
@@ -29,6 +29,16 @@ pub(crate) struct Reader<'a> {
     peer: Credentials,
     /// The files with which Quorate queries the member.
     client: Credentials,
+}
+
+/// The certificate and key that a rollback restores.
+#[derive(Clone, Copy, PartialEq)]
+enum Backup {
+    /// The pair that is in use now.
+    New,
+    /// The pair that an interrupted run kept, because the member may be rejecting the one that it
+    /// wrote. Without such a pair, the member was already failing, and nothing can be verified.
+    FromEarlierRun,
 }
 
 impl<'a> Reader<'a> {
@@ -77,18 +87,22 @@ impl<'a> Reader<'a> {
         &self,
         seen: Option<&Seen>,
         cluster: &ObservedCluster,
+        in_flight: bool,
         mut planned: Planned,
     ) -> Planned {
         planned.steps.iter_mut().for_each(|step| self.keep_key_readable(seen, &mut step.op));
-        let is_serving = self.member.probe.as_ref().is_some_and(ProbeResult::is_serving);
+        let has = |test: &dyn Fn(&Op) -> bool| planned.steps.iter().any(|step| test(&step.op));
         let is_replaced = matches!(cluster.condition, ClusterCondition::Restoring(_));
-        if !is_serving || is_replaced || self.member.stored.is_none() {
+        let probe =
+            self.member.probe.as_ref().filter(|_| !is_replaced && self.member.stored.is_some());
+        let is_certificate =
+            has(&|op| written(op).is_some_and(|of| self.is_certificate_or_key(of)));
+        if is_certificate && in_flight && matches!(probe, Some(ProbeResult::QueryFailed { .. })) {
+            self.verify_certificate(cluster, Backup::FromEarlierRun, &mut planned);
+        } else if !probe.is_some_and(ProbeResult::is_serving) {
             // Only an established member gets the live checks. New certificates are validated when
             // signed, and the health check at the end of the apply covers the member.
-            return planned;
-        }
-        let has = |test: &dyn Fn(&Op) -> bool| planned.steps.iter().any(|step| test(&step.op));
-        if has(&|op| matches!(op, Op::RemovePackages { .. })) {
+        } else if has(&|op| matches!(op, Op::RemovePackages { .. })) {
             // The process outlives its binary, so a response does not prove that it can restart.
             let binary = self.member.desired.as_ref().and_then(systemd::binary);
             let exists = |path| Op::Validate { path, args: vec!["--version".into()], prints: None };
@@ -104,8 +118,8 @@ impl<'a> Reader<'a> {
             planned.steps.splice(0..0, waits);
         } else if has(&|op| self.replaces_binary(op)) {
             planned.steps.splice(0..0, self.keep_binary());
-        } else if has(&|op| written(op).is_some_and(|path| self.is_certificate_or_key(path))) {
-            self.verify_certificate(cluster, &mut planned);
+        } else if is_certificate {
+            self.verify_certificate(cluster, Backup::New, &mut planned);
         }
         planned
     }
@@ -168,7 +182,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Backs up the TLS files, tests client and peer connections, and rolls back on failure.
-    fn verify_certificate(&self, cluster: &ObservedCluster, planned: &mut Planned) {
+    fn verify_certificate(&self, cluster: &ObservedCluster, backup: Backup, planned: &mut Planned) {
         let is_missing = |op: &Op| matches!(op, Op::WriteFile { expect: Expect::AbsentOrSame, .. });
         let replaced = planned.steps.iter().filter(|step| !is_missing(&step.op));
         let paths = replaced.filter_map(|step| written(&step.op));
@@ -180,10 +194,16 @@ impl<'a> Reader<'a> {
         let first = planned.steps.iter().take_while(|step| step.host.is_none()).count();
         // The member's user may own the directory. A hard link, unlike `cp -p`, does not chown a
         // name that this user could rename another file to.
-        let backups = pairs.iter().map(|[path, copy]| link(path, copy));
-        planned.steps.splice(first..first, backups);
-        planned.steps.push(self.until_accepted(self.connections(cluster)));
-        let covers = first + pairs.len()..planned.steps.len();
+        let taken = if backup == Backup::New { &pairs[..] } else { &[] };
+        planned.steps.splice(first..first, taken.iter().map(|[path, copy]| link(path, copy)));
+        let earlier = pairs.iter().filter(|_| backup == Backup::FromEarlierRun);
+        let earlier = earlier.map(|[_, path]| Ask {
+            host: self.host.clone(),
+            query: Query::File { path: path.clone(), content: WantContent::Never },
+        });
+        let asks = earlier.chain(self.connections(cluster)).collect();
+        planned.steps.push(self.until_accepted(asks));
+        let covers = first + taken.len()..planned.steps.len();
         let removals = pairs.iter().map(|[_, copy]| files::remove(&self.host, copy));
         planned.steps.extend(removals.clone());
         // `mv` would fail for a file that has not been replaced yet.

@@ -333,10 +333,11 @@ impl<R: Runner> Membership for MemberType<R> {
         member: &ObservedMember,
         seen: Option<&Seen>,
         cluster: &ObservedCluster,
+        in_flight: bool,
         planned: Planned,
     ) -> Planned {
         match Reader::of(member) {
-            Some(reader) => reader.protect(seen, cluster, planned),
+            Some(reader) => reader.protect(seen, cluster, in_flight, planned),
             None => planned,
         }
     }

@@ -1,6 +1,8 @@
 //! Regression scenarios for changes to what a running member reads: its key, its certificate, its
 //! binary and its package.
 
+use std::time::Duration;
+
 use quorate_engine::plan::PlanOptions;
 use quorate_engine::world::Op;
 use quorate_providers::transport::fake::HostFault;
@@ -217,6 +219,32 @@ async fn certificate_that_client_ports_reject_reaches_one_member_and_is_rolled_b
         desired.extra_args = "client-cert-allowed-hostname = \"etcd0.example.org\"";
     };
     scenario_from(3, edit, |run| Box::pin(rejected_certificate_is_rolled_back(run))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_certificate_is_rolled_back_after_a_kill_during_its_verification() {
+    let edit = |desired: &mut Desired| {
+        (desired.is_systemd, desired.sans) = (true, 1);
+        desired.extra_args = "client-cert-allowed-hostname = \"etcd0.example.org\"";
+    };
+    scenario_from(3, edit, |run| {
+        Box::pin(async move {
+            let before = (contents(run, CERTIFICATE), contents(run, KEY));
+            run.desired.sans = 0;
+            for seconds in 1.. {
+                run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await?;
+                if contents(run, CERTIFICATE) != before.0 {
+                    break;
+                }
+                assert!(seconds < 60, "no kill fell between the write and the rollback");
+            }
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Partial);
+            assert_eq!((contents(run, CERTIFICATE), contents(run, KEY)), before);
+            Ok(())
+        })
+    })
+    .await;
 }
 
 /// The unit already runs the member, although the state still names the kubelet.
