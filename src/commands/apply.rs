@@ -303,8 +303,6 @@ pub(super) fn finish(
     outcome.warnings.into_iter().for_each(|warning| context.diagnostics.push(warning));
     let failed = outcome.failed.into_iter().map(|(_, diagnostic)| diagnostic);
     let store_error = outcome.store_error.as_ref().map(state_failed);
-    // The plan has already reported a split brain.
-    context.diagnostics.retain(|diagnostic| !outcome.unhealthy.contains(diagnostic));
     for diagnostic in
         failed.chain(outcome.unhealthy).chain(outcome.output_errors).chain(store_error)
     {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Coordinator, Stop};
 use crate::addr::InstanceAddr;
-use crate::diag::{Diagnostic, NextStep, Severity};
+use crate::diag::Diagnostic;
 use crate::event::{Event, IgnoreEvents};
 use crate::observe::{ObserveContext, probe_in_place};
 use crate::plan::Goal;
@@ -40,7 +40,6 @@ impl Coordinator<'_> {
             let clusters = self.probe_clusters().await;
             let problems: Vec<_> = clusters.iter().filter_map(|one| self.problem(one)).collect();
             let Some((addr, why)) = problems.first().cloned() else {
-                self.report_split_brain();
                 self.record_member_ids(&clusters);
                 return self.record_revisions(&clusters);
             };
@@ -54,14 +53,6 @@ impl Coordinator<'_> {
             }
             sleep(PROBE_INTERVAL).await;
         }
-    }
-
-    /// Fails the check if the plan found a split brain, even in a cluster that it did not change.
-    fn report_split_brain(&mut self) {
-        let is_split = |of: &&Diagnostic| {
-            of.severity == Severity::Error && of.next_step() == Some(&NextStep::Restore)
-        };
-        self.outcome.unhealthy.extend(self.plan.warnings.iter().filter(is_split).cloned());
     }
 
     /// Probes the remaining members at the locations now in the state. Skips unchanged members

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Planner;
 use crate::addr::InstanceAddr;
 use crate::plan::{Change, PlannedObject, ReplaceOrder};
-use crate::quorum::{ObservedCluster, ObservedMember};
+use crate::quorum::{ClusterCondition, ObservedCluster, ObservedMember};
 use crate::resource::{Planned, Resource, Seen, WaitStatus};
 use crate::value::Value;
 use crate::world::{Host, Op, Reply, Step};
@@ -130,6 +130,7 @@ impl Planner<'_> {
     }
 
     /// Returns the clusters that have a member on a changed host, and their members' probe results.
+    /// A cluster with a split brain is included too, so that its health check fails the apply.
     pub(super) fn affected_clusters(
         &self,
     ) -> (Vec<Arc<ObservedCluster>>, BTreeMap<InstanceAddr, ObservedMember>) {
@@ -140,10 +141,11 @@ impl Planner<'_> {
         };
         let (mut clusters, mut members) = (Vec::new(), BTreeMap::new());
         for (addr, member) in self.observed.members.iter().flatten() {
-            let cluster = self.clusters.get(addr);
-            let Some(cluster) = cluster.filter(|all| all.members.values().any(is_affected)) else {
-                continue;
-            };
+            let cluster = self.clusters.get(addr).filter(|all| {
+                matches!(all.condition, ClusterCondition::SplitBrain(_))
+                    || all.members.values().any(is_affected)
+            });
+            let Some(cluster) = cluster else { continue };
             if cluster.members.keys().next() == Some(addr) {
                 clusters.push(cluster.clone());
             }
