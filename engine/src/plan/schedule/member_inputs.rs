@@ -83,11 +83,16 @@ impl Scheduler<'_> {
             stages.rposition(|stage| plan.objects[stage.owner.object].addr == *addr)
         };
         let mut members: Vec<_> = cluster.members.keys().collect();
-        let has_failed = |addr: &InstanceAddr| {
-            let stored = state.objects.get(addr).filter(|_| cluster.running().is_none());
-            stored.is_some_and(|stored| stored.status.is_in_flight())
+        let is_down = matches!(cluster.condition, ClusterCondition::Down(_));
+        let has_failed = |addr: &&&InstanceAddr| {
+            is_down && state.objects.get(*addr).is_some_and(|stored| stored.status.is_in_flight())
         };
-        members.sort_by_key(|addr| (stage(addr), has_failed(addr)));
+        // If a second member has failed too, the change itself is suspect and must not spread.
+        let last = match members.iter().filter(has_failed).collect::<Vec<_>>()[..] {
+            [only] => Some(*only),
+            _ => None,
+        };
+        members.sort_by_key(|addr| (stage(addr), last == Some(*addr)));
         members
     }
 
