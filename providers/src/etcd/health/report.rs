@@ -6,7 +6,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Look, Reply, WorldError};
+use quorate_engine::world::{Look, WorldError};
 
 use super::deadline::WithDeadline;
 use super::diagnosis::diagnose;
@@ -16,6 +16,7 @@ use super::status::{ClusterStatus, Finding, MemberHost, clusters, detect_members
 use crate::etcd::api::{Call, Denial};
 use crate::etcd::backup::list::SnapshotLocation;
 use crate::etcd::resource::cluster::{Cluster, revision_warning};
+use crate::etcd::runner::bootstrap_guard;
 
 /// What to report on.
 #[derive(Default)]
@@ -119,11 +120,11 @@ fn superseded(
     is_superseded.then_some(Finding { name: "predates_restore", member: None, diagnostic })
 }
 
-/// Reports a member that never had a bootstrap guard, or whose drop-in was deleted.
+/// Reports a member that never had a bootstrap guard, or whose drop-in was deleted or emptied.
 async fn no_bootstrap_guard(look: &dyn Look, own: &MemberHost) -> Option<Finding> {
     if !own.lacks_bootstrap_guard {
         let replies = look.ask(&own.host, vec![own.guard_drop_in.clone()?]).await.ok()?;
-        replies.first().filter(|reply| **reply == Reply::Absent)?;
+        replies.first().filter(|reply| !bootstrap_guard::is_effective(reply))?;
     }
     let name = &own.name;
     let detail = format!("{name} could form a new, empty cluster if it starts without its data.");

@@ -80,6 +80,12 @@ pub(crate) fn ask(object: &Value, host: &Host) -> Option<Ask> {
     Some(Ask { host: host.clone(), query })
 }
 
+/// Returns true if the reply to [`ask`] is a drop-in that checks for the member's data.
+pub(crate) fn is_effective(reply: &Reply) -> bool {
+    let (_, text) = seen(Some(reply));
+    text.as_str().is_some_and(|text| text.lines().any(|line| line.starts_with("ExecStartPre=")))
+}
+
 /// Interprets the reply to [`ask`].
 pub(super) fn seen(reply: Option<&Reply>) -> (&'static str, Value) {
     let content = match reply {
