@@ -572,7 +572,9 @@ impl World {
                 file.cloned().into_iter().for_each(|file| self.put(copy, file));
             }
             Op::Link { path, link } => {
-                self.files.get(path).cloned().into_iter().for_each(|file| self.put(link, file));
+                let missing = || StepError::Failed("No such file or directory".to_owned());
+                let file = self.files.get(path).cloned().ok_or_else(missing)?;
+                self.put(link, file);
             }
             // Checked before the step, because it may run a file that is not in place yet.
             Op::Validate { .. } => {}

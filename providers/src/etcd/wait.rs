@@ -52,8 +52,8 @@ enum Condition {
     LogWritten,
     /// The member runs with `--initial-cluster-state=existing`, so it cannot bootstrap again.
     Guarded,
-    /// New TLS connections succeed. The replies are the member status, then the peer probes. Files
-    /// may precede them: if one of these is missing, there is nothing to verify.
+    /// New TLS connections succeed. The replies are the member status, then the peer probes. The
+    /// backups of a certificate and its key may precede them. If one is missing, the wait is met.
     Accepted { member: String },
     /// The member has the same member list as its peers.
     SameMembers { member: String },

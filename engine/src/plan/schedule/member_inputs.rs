@@ -20,6 +20,8 @@ struct Turn {
     member: Vec<usize>,
     /// The jobs that create or update its inputs.
     inputs: Vec<usize>,
+    /// The jobs among `inputs` that may have to roll back what an interrupted run wrote.
+    resumed: Vec<usize>,
     /// The jobs that remove its inputs.
     removals: Vec<usize>,
 }
@@ -45,6 +47,8 @@ impl Scheduler<'_> {
             let job = self.objects[index];
             if let Some(reader) = &source.reader {
                 let turn = turns.entry(reader.addr.clone()).or_default();
+                let is_resumed = reader.in_flight && object.change.rollback().is_some();
+                turn.resumed.extend(is_resumed.then_some(job));
                 match object.change.after() {
                     Some(_) => turn.inputs.push(job),
                     None => turn.removals.push(job),
@@ -107,12 +111,14 @@ impl Scheduler<'_> {
         };
         let inputs = turns.iter().flat_map(|turn| turn.inputs.iter().map(move |job| (turn, *job)));
         let shared = inputs.filter(|(turn, job)| is_shared(turn, *job)).map(|(_, job)| job);
-        let shared: Vec<usize> = shared.collect();
+        let resumed: Vec<usize> = turns.iter().flat_map(|turn| &turn.resumed).copied().collect();
+        let shared = shared.filter(|job| !resumed.contains(job));
+        let first: Vec<usize> = resumed.iter().copied().chain(shared).collect();
         let rolling = turns.iter().flat_map(|turn| {
-            turn.inputs.iter().filter(|job| !shared.contains(job)).chain(&turn.member)
+            turn.inputs.iter().filter(|job| !first.contains(job)).chain(&turn.member)
         });
         let removals = turns.iter().flat_map(|turn| &turn.removals);
-        let jobs: Vec<usize> = shared.iter().chain(rolling).chain(removals).copied().collect();
+        let jobs: Vec<usize> = first.iter().chain(rolling).chain(removals).copied().collect();
         let is_member = |job: &usize| turns.iter().any(|turn| turn.member.contains(job));
         for (position, job) in jobs.iter().enumerate() {
             // The dependencies of the configuration take precedence over this order.

@@ -36,8 +36,8 @@ pub(crate) struct Reader<'a> {
 enum Backup {
     /// The pair that is in use now.
     New,
-    /// The pair that an interrupted run kept, because the member may be rejecting the one that it
-    /// wrote. Without such a pair, the member was already failing, and nothing can be verified.
+    /// The pair that an interrupted run kept, because the pair that the same run wrote may be the
+    /// reason why the member rejects queries. If no pair was kept, nothing is verified.
     FromEarlierRun,
 }
 
@@ -97,9 +97,16 @@ impl<'a> Reader<'a> {
             self.member.probe.as_ref().filter(|_| !is_replaced && self.member.stored.is_some());
         let is_certificate =
             has(&|op| written(op).is_some_and(|of| self.is_certificate_or_key(of)));
-        if is_certificate && in_flight && matches!(probe, Some(ProbeResult::QueryFailed { .. })) {
+        let is_serving = probe.is_some_and(ProbeResult::is_serving);
+        // If no member serves, all certificates may have expired, including the kept ones.
+        let is_rejecting =
+            matches!(probe, Some(ProbeResult::QueryFailed { .. })) && cluster.running().is_some();
+        if is_certificate && in_flight && is_rejecting {
             self.verify_certificate(cluster, Backup::FromEarlierRun, &mut planned);
-        } else if !probe.is_some_and(ProbeResult::is_serving) {
+        } else if is_certificate && in_flight && !is_serving {
+            let backups = self.backups(&planned);
+            planned.steps.extend(backups.iter().map(|[_, copy]| files::remove(&self.host, copy)));
+        } else if !is_serving {
             // Only an established member gets the live checks. New certificates are validated when
             // signed, and the health check at the end of the apply covers the member.
         } else if has(&|op| matches!(op, Op::RemovePackages { .. })) {
@@ -181,13 +188,18 @@ impl<'a> Reader<'a> {
         (!is_same).then(|| Step::on(&self.host, Op::KeepCopy { path, copy }))
     }
 
-    /// Backs up the TLS files, tests client and peer connections, and rolls back on failure.
-    fn verify_certificate(&self, cluster: &ObservedCluster, backup: Backup, planned: &mut Planned) {
+    /// Returns the path and the backup path of each certificate or key that a change replaces.
+    fn backups(&self, planned: &Planned) -> Vec<[String; 2]> {
         let is_missing = |op: &Op| matches!(op, Op::WriteFile { expect: Expect::AbsentOrSame, .. });
         let replaced = planned.steps.iter().filter(|step| !is_missing(&step.op));
         let paths = replaced.filter_map(|step| written(&step.op));
         let paths = paths.filter(|path| self.is_certificate_or_key(path));
-        let pairs: Vec<[String; 2]> = paths.map(|path| [path.clone(), previous(path)]).collect();
+        paths.map(|path| [path.clone(), previous(path)]).collect()
+    }
+
+    /// Backs up the TLS files, tests client and peer connections, and rolls back on failure.
+    fn verify_certificate(&self, cluster: &ObservedCluster, backup: Backup, planned: &mut Planned) {
+        let pairs = self.backups(planned);
         let link = |path: &String, link: &String| {
             Step::on(&self.host, Op::Link { path: path.clone(), link: link.clone() })
         };
@@ -203,7 +215,11 @@ impl<'a> Reader<'a> {
         });
         let asks = earlier.chain(self.connections(cluster)).collect();
         planned.steps.push(self.until_accepted(asks));
-        let covers = first + taken.len()..planned.steps.len();
+        let covers = match backup {
+            Backup::New => first + pairs.len()..planned.steps.len(),
+            // Only the wait shows that the backups exist.
+            Backup::FromEarlierRun => planned.steps.len() - 1..planned.steps.len(),
+        };
         let removals = pairs.iter().map(|[_, copy]| files::remove(&self.host, copy));
         planned.steps.extend(removals.clone());
         // `mv` would fail for a file that has not been replaced yet.
