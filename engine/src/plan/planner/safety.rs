@@ -13,7 +13,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::plan::{Job, ScheduledObject, ScheduledPlan, Targeting, schedule};
-use crate::quorum::{ObservedCluster, ObservedMember, group_into_clusters};
+use crate::quorum::{ObservedCluster, ObservedMember, ProbeResult, group_into_clusters};
 use crate::resource::Registry;
 use crate::state::State;
 use crate::value::Value;
@@ -50,6 +50,7 @@ impl Scope<'_> {
             skipped.iter().map(|(addr, object)| ScheduledObject::unchanged(addr, object));
         let mut objects: Vec<_> = planned.chain(unchanged).collect();
         for object in &mut objects {
+            object.before = object.before.or_else(|| unfinished_member(clusters, object.addr));
             object
                 .depends_on
                 .extend(state.objects.get(object.addr).iter().flat_map(|of| &*of.depends_on));
@@ -78,6 +79,12 @@ impl Scope<'_> {
             now: inputs.now,
         })
     }
+}
+
+/// Returns the recorded attributes of a member that votes although its creation was interrupted.
+fn unfinished_member<'c>(clusters: &'c ClustersByMember, addr: &InstanceAddr) -> Option<&'c Value> {
+    let member = clusters.get(addr)?.members.get(addr)?;
+    member.recorded.as_ref().filter(|_| member.probe.as_ref().is_some_and(ProbeResult::has_leader))
 }
 
 /// Returns the probed clusters, and those that the remaining member objects form.

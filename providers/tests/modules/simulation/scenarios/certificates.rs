@@ -471,3 +471,20 @@ async fn renewal_is_advised_although_the_first_member_times_out() {
     })
     .await;
 }
+
+/// The first apply lost its connection after the member had started, so the member serves although
+/// the state does not have it yet.
+#[tokio::test(start_paused = true)]
+async fn ca_of_a_half_created_member_is_not_rotated_in_one_step() {
+    scenario_on_empty_hosts(1, true, |run| {
+        Box::pin(async move {
+            run.hosts[0].fault(17, HostFault::Drop);
+            let status = run.apply(PlanOptions::default(), FOREVER).await?.status;
+            assert_eq!((status, run.simulation.fault_tolerance()), (ApplyStatus::Partial, Some(0)));
+            run.desired.authorities = vec![AUTHORITIES[1]];
+            assert_refused(run, PlanOptions::default(), "Cannot rotate the CA in one step").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
