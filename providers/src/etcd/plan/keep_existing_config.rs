@@ -97,6 +97,19 @@ pub(super) fn check_not_new(
         .into())
 }
 
+/// Corrects the advice for a member that cannot join with its version, if it keeps that version
+/// because of `keep_existing_config`.
+pub(super) fn explain_version(request: &PlanRequest<'_>, refusal: Refusal) -> Refusal {
+    if KeepExistingConfig::of(request.proposed).keep_existing_config() != Some(true) {
+        return refusal;
+    }
+    let name = Inputs::of(request.proposed).name().unwrap_or_default();
+    let help =
+        format!("Remove {name} from keep_existing_config, so that it gets the configured version.");
+    let next = NextStep::RemoveValue { argument: "keep_existing_config", value: name };
+    refusal.diagnostic.help(help).next(next).into()
+}
+
 /// Rejects a runner switch for a member with `keep_existing_config`. Its certificates would be
 /// deleted while it keeps running, and new connections would fail.
 pub(super) fn check_runner_unchanged(request: &PlanRequest<'_>) -> Result<(), Refusal> {
