@@ -234,8 +234,7 @@ impl<'m, 'p> Certificates<'m, 'p> {
         let ClusterCondition::Restoring(_) = self.model.observed.condition else { return None };
         let members =
             self.model.members().filter(|of| of.object.before.and(of.object.after).is_some());
-        let restored =
-            members.clone().find(|of| of.now.is_none() && !of.keeps_existing_config())?;
+        let restored = members.clone().find(|of| of.now.is_none())?;
         let before = members.clone().filter_map(|of| of.object.before);
         let own = before.clone().map(systemd::Certificates::of);
         let with_peer_ca = own.filter(|own| own.peer_ca_file().is_some());

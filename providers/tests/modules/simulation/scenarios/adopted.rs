@@ -291,3 +291,36 @@ async fn binary_of_a_kept_member_is_not_older_than_the_running_one() {
     })
     .await;
 }
+
+/// The restored member would be recorded with CAs that its unchanged CA file does not have.
+#[tokio::test(start_paused = true)]
+async fn restore_does_not_change_the_cas_of_a_kept_member() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            run.desired.authorities.push(AUTHORITIES[1]);
+            run.converge().await?;
+            run.desired.keep_existing_config.insert("m0".to_owned());
+            run.desired.authorities.remove(0);
+            let result = run.restore().await?;
+            assert!(text(&result.diagnostics).contains("Cannot change CAs during a restore"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_member_that_is_too_old_to_rejoin_is_named() {
+    scenario_from(3, from_a_package, |run| {
+        Box::pin(async move {
+            run.desired.keep_existing_config.insert("m1".to_owned());
+            run.desired.release = 1;
+            run.restore_minority().await?;
+            let result = run.restore_from(None, FOREVER).await?;
+            let shown = text(&result.diagnostics);
+            assert!(shown.contains("so that it gets the configured version"), "{shown}");
+            run.converge().await
+        })
+    })
+    .await;
+}
