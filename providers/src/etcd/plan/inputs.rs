@@ -36,8 +36,8 @@ pub(crate) struct Reader<'a> {
 enum Backup {
     /// The pair that is in use now.
     New,
-    /// The pair that an interrupted run kept, because the pair that the same run wrote may be the
-    /// reason why the member rejects queries. If no pair was kept, nothing is verified.
+    /// The pair that an interrupted apply backed up before it installed a certificate that the
+    /// member may now reject. If that backup is missing, the verification is skipped.
     FromEarlierRun,
 }
 

@@ -84,7 +84,7 @@ impl Run {
             return;
         }
         let mut world = self.hosts[host].world();
-        // An apply has superseded the manifest that an earlier outage left here.
+        // An earlier outage may have left a manifest here that an apply has since superseded.
         world.files.remove(PARKED_MANIFEST);
         move_file(MANIFEST, PARKED_MANIFEST, &mut world);
         set_unit_state("inactive", &mut world);

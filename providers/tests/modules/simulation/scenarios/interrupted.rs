@@ -336,7 +336,7 @@ async fn members_are_all_stopped_before_they_bootstrap_again() {
     .await;
 }
 
-/// m0 was removed with etcdctl and exits on every start, which only its peers could have reported.
+/// m0 was removed with etcdctl, so it exits on every start. Its peers are stopped.
 #[tokio::test(start_paused = true)]
 async fn member_that_cannot_start_does_not_keep_the_cluster_down() {
     on_both_runtimes(3, |run| {
