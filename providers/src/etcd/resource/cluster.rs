@@ -192,8 +192,14 @@ impl Resource for EtcdCluster {
         let reported = health_checked(&members).zip(replies);
         let reported = reported.map(|(member, reply)| (member, parse_health(reply)));
         let version = unverified_id(attrs).and_then(|id| common_version(&id, &members, replies));
-        let version = version.map(Cluster::version);
-        Seen::Present(attrs::with(attrs, [health(reported)].into_iter().chain(version)))
+        // An import changes no host, so no health check would record the revision.
+        let imported = version.into_iter().flat_map(|version| {
+            let revisions = statuses(&members, replies).map(|(_, status)| status.header.revision);
+            let revision = revisions.min().filter(|revision| *revision > 0);
+            let revision = revision.and_then(|revision| i64::try_from(revision).ok());
+            [Cluster::version(version), Cluster::revision(revision)]
+        });
+        Seen::Present(attrs::with(attrs, [health(reported)].into_iter().chain(imported)))
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {

@@ -324,3 +324,19 @@ async fn kept_member_that_is_too_old_to_rejoin_is_named() {
     })
     .await;
 }
+
+/// The members cannot report their revision during the restore, and no apply has changed them.
+#[tokio::test(start_paused = true)]
+async fn restore_raises_the_revision_that_the_adoption_saw() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.restore().await?;
+            run.adopt_with_ca_key().await?;
+            run.advance_days(400).await;
+            run.snapshots += 1;
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            Ok(())
+        })
+    })
+    .await;
+}
