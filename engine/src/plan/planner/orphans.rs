@@ -124,7 +124,9 @@ impl Planner<'_> {
             None => Vec::new(),
         };
         let had_steps = || request.is_some_and(|request| !resource.destroy(&request).is_empty());
+        // A member on a lost host has no steps until its cluster is probed, but it must leave.
         if steps.is_empty()
+            && resource.membership().is_none()
             && self.stays_on_host(addr)
             && had_steps()
             && let Some(before) = before

@@ -340,3 +340,19 @@ async fn restore_raises_the_revision_that_the_adoption_saw() {
     })
     .await;
 }
+
+/// Nothing else changes in the plan, so only the removal makes it probe the cluster.
+#[tokio::test(start_paused = true)]
+async fn adopted_member_on_a_lost_host_leaves_the_cluster() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.adopt_with_ca_key().await?;
+            run.kill_host(2);
+            run.desired.members.remove("m2");
+            run.apply(target("module.etcd.etcd_static_pod.member[\"m2\"]"), FOREVER).await?;
+            assert_eq!(run.simulation.voters(), ["m0", "m1"]);
+            Ok(())
+        })
+    })
+    .await;
+}
