@@ -24,10 +24,25 @@ impl Planner<'_> {
         let value = value.map_err(|error| unreadable(addr, &error))?;
         let used = self.stored.iter().filter(|(of, _)| stored.depends_on.contains(&of.config()));
         let used: Vec<Value> = used.filter_map(|(of, stored)| stored.value(of, registry)).collect();
-        let recorded = resource.recorded_config(&value, seen, &used, self.inputs.now);
+        let (now, in_flight) = (self.inputs.now, stored.status.is_in_flight());
+        let config = |seen: &Value| {
+            let places = Arc::new(Locations::none(addr.config()));
+            let found = resource.recorded_config(&value, seen, &used, now)?;
+            Ok(found.map(|(typed, raw)| Configured { raw, typed, places }))
+        };
+        let is_due = |recorded: &Configured| {
+            let request = Request { now, ..Request::default() };
+            let planned = request.plan(&**resource, recorded, Some(&value), addr);
+            planned.is_ok_and(|planned| !planned.steps.is_empty())
+        };
+        // Nothing depends on what an interrupted run wrote, so the recorded object replaces it.
+        let recorded = config(seen).or_else(|skipped: Diagnostic| {
+            let recorded = config(&value).ok().flatten().filter(|of| in_flight && is_due(of));
+            recorded.map(Some).ok_or(skipped)
+        });
         let recorded = recorded.unwrap_or_else(|skipped| {
             // An interrupted run explains the difference, so no other state needs to be restored.
-            let next = skipped.next.clone().filter(|_| !stored.status.is_in_flight());
+            let next = skipped.next.clone().filter(|_| !in_flight);
             // A full plan is refused while a member's certificate is expired.
             let next = next.or_else(|| Some(Payload::new(NextStep::ApplyObject)));
             let help = format!(
@@ -39,12 +54,8 @@ impl Planner<'_> {
             self.plan.warnings.push(skipped.about(addr.to_string()));
             None
         });
-        let Some((typed, raw)) = recorded else { return Ok(()) };
-        let places = Arc::new(Locations::none(addr.config()));
-        let recorded = Configured { raw, typed, places };
-        let (now, prior) = (self.inputs.now, Some(seen.clone()));
-        let in_flight = stored.status.is_in_flight();
-        let request = Request { prior, in_flight, now, ..Request::default() };
+        let Some(recorded) = recorded else { return Ok(()) };
+        let request = Request { prior: Some(seen.clone()), in_flight, now, ..Request::default() };
         let planned = request.plan(&**resource, &recorded, Some(seen), addr)?;
         self.plan.warnings.extend(planned.warnings.iter().cloned());
         if planned.steps.is_empty() {
