@@ -1,25 +1,35 @@
 //! Steps that precede any start of a member under systemd, whatever the reason for the start.
 
-use quorate_engine::resource::{PlanRequest, Planned};
+use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::world::{Host, Op, Step, UnitVerb};
 
 use super::upgrade;
 use crate::attrs;
-use crate::etcd::runner::systemd;
+use crate::etcd::runner::{self, systemd};
 use crate::host::files;
 
 /// Adds steps that test a new binary before etcd stops, and chown the keys if the user changes.
-pub(super) fn add_steps(request: &PlanRequest<'_>, host: &Host, mut planned: Planned) -> Planned {
+pub(super) fn add_steps(
+    request: &PlanRequest<'_>,
+    host: &Host,
+    mut planned: Planned,
+) -> Result<Planned, Refusal> {
     let starts = |step: &Step| matches!(step.op, Op::Unit { verb: UnitVerb::Restart, .. });
-    let Some(start) = planned.steps.iter().position(starts) else { return planned };
+    let Some(start) = planned.steps.iter().position(starts) else { return Ok(planned) };
     let own = request.member;
     // The keys were written for the user in the state or for the one in the unit.
     let known = [own.and_then(|own| own.recorded.as_ref()), request.prior, request.found];
     let mut known = known.into_iter().flatten().filter(|old| !files::is_moved(old, &planned.after));
-    let chown = known.find_map(|old| systemd::chown_keys(old, &planned.after, host));
-    if let Some(chown) = chown.filter(|chown| !planned.steps.contains(chown)) {
-        insert(&mut planned, start, chown);
-    }
+    let chown = known.find_map(|old| Some((old, systemd::chown_keys(old, &planned.after, host)?)));
+    let chown = match chown {
+        // A member whose creation was interrupted may have written data as the previous user.
+        Some((old, _)) if request.in_flight && request.prior.is_none() => {
+            runner::of(&planned.after).hand_over_data(old, &planned.after, host)?
+        }
+        other => Vec::from_iter(other.map(|(_, keys)| keys)),
+    };
+    let missing = Vec::from_iter(chown.into_iter().filter(|step| !planned.steps.contains(step)));
+    missing.into_iter().rev().for_each(|step| insert(&mut planned, start, step));
     let is_checked = request.prior.is_some_and(|prior| {
         attrs::same(prior, &planned.after, &[systemd::VERSION])
             && systemd::binary(prior) == systemd::binary(&planned.after)
@@ -35,7 +45,7 @@ pub(super) fn add_steps(request: &PlanRequest<'_>, host: &Host, mut planned: Pla
             (vec!["--version".to_owned()], Some(format!("etcd Version: {release}")));
         insert(&mut planned, 0, Step::on(host, Op::Validate { path, args, prints }));
     }
-    planned
+    Ok(planned)
 }
 
 /// Inserts a step, and keeps the rollback covering the same steps.

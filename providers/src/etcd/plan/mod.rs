@@ -80,7 +80,7 @@ pub(super) fn plan(
         true => plan_with_unknowns(runner, schema, request, &host),
         false => plan_known(runner, request, &host),
     }?;
-    let planned = before_start::add_steps(request, &host, planned);
+    let planned = before_start::add_steps(request, &host, planned)?;
     let mut planned = bootstrap::with_drop_in(runner, request, &host, planned)?;
     let rollback = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
     wait::set_timeouts(request.proposed, planned.steps.iter_mut().chain(rollback));

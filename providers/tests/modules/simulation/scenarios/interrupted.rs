@@ -386,3 +386,19 @@ async fn renewal_replaces_the_certificate_of_an_interrupted_rename() {
         assert!(!warnings.contains("does not match the certificate"), "{seconds} {warnings}");
     }
 }
+
+/// The member has started as root, and the state does not record it as created.
+#[tokio::test(start_paused = true)]
+async fn half_created_member_gets_its_data_when_the_user_changes() {
+    for seconds in (8..40).step_by(4) {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(3, true, 0, trace.clone());
+        run.desired.user = Some("root");
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        run.desired.members.insert("m5".to_owned(), placement(5));
+        run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
+        run.desired.user = None;
+        run.apply(without_refresh(), FOREVER).await.unwrap();
+        assert_eq!(run.converge().await, Ok(()), "{seconds} {}", trace.lock().unwrap().text);
+    }
+}
