@@ -2,6 +2,7 @@
 //! read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use super::{DEFAULT_VERSION, Inner, Simulation, UNITS};
 use crate::transport::fake::World;
@@ -54,7 +55,10 @@ pub(super) fn may_start(
     world: &World,
 ) -> bool {
     let mut files = flags.iter().filter(|(name, _)| name.ends_with("-file"));
-    let owns_dir = world.directories.get(data_dir).is_none_or(|(_, owner, _)| owner == user);
+    // etcd creates a missing data directory, if its user may write to the parent.
+    let mut dirs = Path::new(data_dir).ancestors();
+    let dir = dirs.find_map(|dir| world.directories.get(dir.to_str()?));
+    let owns_dir = dir.is_none_or(|(_, owner, _)| owner == user);
     files.all(|(_, path)| may_read(user, path, world))
         && may_read(user, &format!("{data_dir}/member/id"), world)
         && (user == "root" || owns_dir)

@@ -650,6 +650,10 @@ impl MemberPlan<'_> {
         let mut steps = Vec::new();
         if let Some(previous) = &prior.lifecycle.former {
             steps.extend(runner::other(self.runner).stop(previous, self.host)?);
+        }
+        // The data directory of a learner may be gone, and only root can create it.
+        let is_learner = self.listed().is_some_and(|listed| !listed.is_voter);
+        if prior.lifecycle.former.is_some() || is_learner && !prior.has_data() {
             steps.extend(self.runner.directories(self.wanted, self.host)?);
         }
         // After an interruption, the unit may already name the new user while the data does not.

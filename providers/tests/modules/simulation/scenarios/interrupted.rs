@@ -402,3 +402,21 @@ async fn half_created_member_gets_its_data_when_the_user_changes() {
         assert_eq!(run.converge().await, Ok(()), "{seconds} {}", trace.lock().unwrap().text);
     }
 }
+
+/// The service user cannot create the directory, and the learner has not started yet.
+#[tokio::test(start_paused = true)]
+async fn learner_gets_a_deleted_data_directory_back() {
+    scenario_from(
+        3,
+        |desired| desired.is_systemd = true,
+        |run| {
+            Box::pin(async move {
+                run.simulation.remove_by_hand("m1");
+                run.simulation.add_by_hand("https://10.0.0.11:2380", true);
+                run.lose_data(1);
+                run.converge().await
+            })
+        },
+    )
+    .await;
+}
