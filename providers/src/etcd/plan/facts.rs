@@ -110,10 +110,20 @@ impl<'r> MemberPlan<'r> {
                 Some(ProbeResult::NoData) => has_run || self.joins_without_its_data(),
                 Some(ProbeResult::Down) => {
                     entries.any(|of| of.id == known.id && of.name.is_empty())
+                        || self.was_added_over_its_data(known)
                 }
                 Some(ProbeResult::WaitingForPeers) => self.waits_for_another_cluster(),
                 _ => false,
             }
+    }
+
+    /// Returns true for a learner that was added manually in place of the member in the state. It
+    /// may have started once on a bare mount point, while its disk has the previous member's data.
+    fn was_added_over_its_data(&self, known: &Member) -> bool {
+        let recorded = self.request.member.and_then(|own| own.id.as_ref());
+        !known.is_voter
+            && !self.request.in_flight
+            && recorded.is_some_and(|id| id.member_id != known.id)
     }
 
     /// Returns true if the member was bootstrapped with other peers than the running cluster has.

@@ -53,3 +53,18 @@ async fn renamed_member_keeps_its_package() {
     })
     .await;
 }
+
+/// The learner starts once on the bare mount point. The disk then brings back the removed member.
+#[tokio::test(start_paused = true)]
+async fn learner_that_was_added_over_a_removed_member_rejoins() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.begin_outage(2, Outage::Unmounted);
+            run.simulation.remove_by_hand("m2");
+            run.simulation.add_by_hand("https://10.0.0.12:2380", true);
+            run.wait();
+            run.converge().await
+        })
+    })
+    .await;
+}
