@@ -370,6 +370,16 @@ pub(super) fn endpoints_from(service: &ObservedCluster, object: &Value) -> Optio
 /// Explains why a member cannot join.
 pub(crate) fn cannot_join(name: &str, cluster: &Cluster) -> Refusal {
     if !cluster.id.is_empty() && cluster.healthy() >= cluster.quorum() {
+        if cluster.members.iter().any(|of| of.healthy && !of.is_responding && *of.name != *name) {
+            let detail = format!(
+                "{name} must be added through another member, but the other members reject \
+                 queries. Nothing was changed."
+            );
+            let help = "If their certificates have expired, run `quorate apply -renew-only` first. \
+                        Otherwise, `quorate status` shows the cause.";
+            let refused = Diagnostic::error("No other member is available", detail).help(help);
+            return refused.next(NextStep::Renew).into();
+        }
         let last = UnsafeChange::LastMember { member: name.into() };
         let detail = format!("{name} would be recreated without its data: {last}.");
         let refused =

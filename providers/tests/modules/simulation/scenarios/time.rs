@@ -102,3 +102,20 @@ async fn certificates_expire_during_a_minor_upgrade() {
     })
     .await;
 }
+
+/// Only one member has a valid certificate, so no other member can add it again.
+#[tokio::test(start_paused = true)]
+async fn renewal_is_advised_when_the_other_members_reject_queries() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.advance_days(300).await;
+            let only = target("module.etcd.etcd_static_pod.member[\"m1\"]");
+            run.apply(only, FOREVER).await?;
+            run.advance_days(100).await;
+            run.desired.data_dir = 1;
+            assert_refused(run, PlanOptions::default(), "apply -renew-only").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
