@@ -23,7 +23,7 @@ use crate::etcd::api::membership::Change;
 use crate::etcd::api::{self, Endpoints};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::flags::{self as model, ClusterState, EtcdMember};
-use crate::etcd::spec::member::{Inputs, Lifecycle};
+use crate::etcd::spec::member::Inputs;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{self, Probe};
@@ -94,6 +94,13 @@ impl<'a> ClusterAtTurn<'a> {
         let others = self.cluster.members.iter().filter(|of| of.is_voter && of.healthy);
         let others = others.filter(|of| of.name != member.name).count();
         others + usize::from(member.is_voter) >= self.cluster.quorum()
+    }
+
+    /// Returns true if too few voters run for quorum, even after the earlier changes of the plan.
+    pub fn lacks_quorum(&self) -> bool {
+        let voters = self.cluster.members.iter().filter(|member| member.is_voter);
+        let running = voters.filter(|member| member.healthy || member.is_responding);
+        self.turn.is_some() && running.count() < self.cluster.quorum()
     }
 
     /// Waits until the cluster has quorum without a member that is down.
@@ -409,19 +416,23 @@ pub(crate) fn cannot_join(name: &str, cluster: &Cluster) -> Refusal {
     Diagnostic::error("Cannot add a member on simulated hosts", detail).help(help).into()
 }
 
-/// The error for an address change while the cluster is down. Members dial the peer URLs they last
-/// knew, and updating a peer URL requires quorum.
-pub(crate) fn cannot_update_peer_url(member: &EtcdMember, known: &Lifecycle) -> Refusal {
+/// The error for an address change without quorum. Members dial the peer URLs they last knew, and
+/// updating a peer URL requires quorum.
+pub(crate) fn cannot_update_peer_url(
+    member: &EtcdMember,
+    (peer_url, client_url): (Option<&str>, Option<&str>),
+) -> Refusal {
     let (name, new) = (&member.name, member.peer_url());
-    let old = known.peer_url.as_deref().unwrap_or("another address");
+    let old = peer_url.unwrap_or("another address");
     let detail = format!(
-        "{name} would move from {old} to {new}, but no member is reachable, so its peer URL cannot \
-         be updated and the other members would not find it. Nothing was changed, and the data \
-         is intact."
+        "{name} would move from {old} to {new}, but the cluster has no quorum, so its peer URL \
+         cannot be updated and the other members would not find it. Nothing was changed, and the \
+         data is intact."
     );
+    let client_urls = client_url.into_iter().map(str::to_owned).collect();
     Diagnostic::error("Cannot update the peer URL", detail)
         .help(Advice::AddressesChanged.to_string())
-        .next(NextStep::KeepMember { client_urls: known.client_url.iter().cloned().collect() })
+        .next(NextStep::KeepMember { client_urls })
         .into()
 }
 

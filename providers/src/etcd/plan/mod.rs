@@ -288,7 +288,9 @@ impl MemberPlan<'_> {
             Case::Restart => stays.restart(prior),
             Case::StartAlone => stays.start_alone(prior),
             Case::RefuseAddress => {
-                Err(membership::cannot_update_peer_url(&self.member, &prior.lifecycle))
+                let Lifecycle { peer_url, client_url, .. } = &prior.lifecycle;
+                let addresses = (peer_url.as_deref(), client_url.as_deref());
+                Err(membership::cannot_update_peer_url(&self.member, addresses))
             }
             Case::RefuseRebootstrap => Err(stays.cannot_rejoin()),
             Case::RefuseChange => Err(stays.unknown_status("was not changed")),

@@ -37,6 +37,10 @@ impl MemberPlan<'_> {
         let (Some(service), Some(at), Some(known)) = (service, at, self.listed()) else {
             return self.start_alone(prior);
         };
+        if *known.peer_url != *self.member.peer_url() && at.lacks_quorum() {
+            let addresses = (Some(&*known.peer_url), Some(&*known.client_url));
+            return Err(membership::cannot_update_peer_url(&self.member, addresses));
+        }
         if !known.healthy {
             self.check_no_preparation_needed(prior)?;
             // An interrupted restore may have given the member newer data than the state records.

@@ -68,3 +68,19 @@ async fn learner_that_was_added_over_a_removed_member_rejoins() {
     })
     .await;
 }
+
+/// Updating a peer URL requires quorum, which the member can restore only at its old address.
+#[tokio::test(start_paused = true)]
+async fn stopped_member_keeps_its_address_until_there_is_quorum() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.begin_outage(0, Outage::Stopped);
+            run.begin_outage(1, Outage::Stopped);
+            run.stopped.clear();
+            run.desired.members.insert("m0".to_owned(), (0, "10.1.0.10".to_owned()));
+            assert_refused(run, PlanOptions::default(), "Cannot update the peer URL").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
