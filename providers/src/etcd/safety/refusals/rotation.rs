@@ -118,23 +118,26 @@ fn api_server_not_restarted(
     names: Vec<String>,
 ) -> Diagnostic {
     let loaded = server.now.as_ref().and_then(|now| now.loaded).unwrap_or_default();
-    let has_loaded = |name: &String| {
-        let mut named = model
-            .authorities()
-            .iter()
-            .filter(|ca| ca.addr.key == Some(Key::Name(name.as_str().into())));
-        named.any(|ca| pem(ca.after).is_some_and(|ca| bundle::holds(loaded, ca)))
+    // The configuration may no longer name the CA that the API server has loaded.
+    let held = model
+        .authorities()
+        .iter()
+        .filter(|ca| pem(ca.before).is_some_and(|ca| bundle::holds(loaded, ca)));
+    let name = |ca: &&ScheduledObject<'_>| match &ca.addr.key {
+        Some(Key::Name(name)) => Some(name.to_string()),
+        _ => None,
     };
-    let (known, new) = names.into_iter().partition(has_loaded);
+    let mut known = Vec::from_iter(held.filter_map(name));
+    known.sort_by_key(|name| names.iter().position(|of| of == name).unwrap_or(usize::MAX));
     let detail = format!(
         "The API server on {} may not have restarted since the new CA was added, and would reject \
          the members' new certificates.",
         server.name
     );
-    let help = "Move the new name back to the end of certificate_authorities and apply while all \
-                hosts are reachable. Then move it to the front.";
+    let help = "List the old name first and the new name last in certificate_authorities, and \
+                apply while all hosts are reachable. Then move the new name to the front.";
     refusal("An API server does not trust the new CA yet", detail, help)
-        .next(trust_both(known, new))
+        .next(trust_both(known, names))
 }
 
 /// Names the CAs that the members trust, so that the operator can find the matching key.

@@ -201,3 +201,19 @@ async fn targeted_move_after_a_restore_does_not_disconnect_api_servers() {
     })
     .await;
 }
+
+/// The configuration no longer names the only CA that the API server has loaded.
+#[tokio::test(start_paused = true)]
+async fn advice_names_the_ca_that_an_api_server_has_loaded() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            run.add_control_planes(7..9).await?;
+            run.hosts[8].fault(0, HostFault::Unreachable);
+            run.desired.authorities.push(AUTHORITIES[1]);
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.authorities.remove(0);
+            run.converge().await
+        })
+    })
+    .await;
+}
