@@ -37,7 +37,7 @@ enum Trust {
     Unknown,
 }
 
-/// A certificate that a plan writes, from a CA that did not issue the one that it replaces.
+/// A certificate that comes into use, from a CA that did not issue the one that it replaces.
 pub(super) struct Issued<'m, 'p> {
     pub holder: &'m Affected<'p>,
     pub object: Object<'p>,
@@ -88,6 +88,7 @@ impl<'m, 'p> Certificates<'m, 'p> {
                 let is_own = holder.next.as_ref().is_some_and(|next| next.files.contains(path));
                 if is_replacement { is_reissued(object) } else { is_own }.then_some(new)
             }));
+            issued.extend(first_presented(model, holder));
         }
         in_use.sort_by_key(|object| object.addr);
         in_use.dedup_by_key(|object| object.addr);
@@ -142,8 +143,10 @@ impl<'m, 'p> Certificates<'m, 'p> {
     fn untrusted_certificate(&self) -> Option<Diagnostic> {
         let changed = self.model.processes.iter().filter_map(|process| {
             let next = process.next.as_ref()?;
+            // An earlier apply may have written the bundle of a member that joins now.
+            let joins = self.model.observed.running().and(process.job(Effect::Start)).is_some();
             let is_changed = process.job(Effect::WriteBundle).is_some()
-                || process.now.as_ref().is_some_and(|now| now.ca_file != next.ca_file);
+                || process.now.as_ref().map_or(joins, |now| now.ca_file != next.ca_file);
             Some((next, next_bundle(self.model, next).filter(|_| is_changed)?))
         });
         let changed: Vec<_> = changed.collect();
@@ -278,6 +281,23 @@ fn presented<'p>(model: &Model<'p>, process: &Affected<'p>) -> impl Iterator<Ite
             if is_current { stays || is_read } else { stays && object.apply.is_none() }
         })
     })
+}
+
+/// Returns the certificates that an earlier apply wrote, and that a member presents to a running
+/// cluster for the first time.
+fn first_presented<'m, 'p>(model: &Model<'p>, holder: &'m Affected<'p>) -> Vec<Issued<'m, 'p>> {
+    let start = holder.job(Effect::Start).filter(|_| model.observed.running().is_some());
+    let Some((job, next)) = start.zip(holder.next.as_ref()) else { return Vec::new() };
+    let is_first = |object: &Object<'_>| {
+        let path = object.after.and_then(|after| attrs::text(after, "cert_path"));
+        let is_read = |setup: &Setup<'_>| path.is_some_and(|path| setup.files.contains(path));
+        object.apply.is_none()
+            && issuer(object.after).is_some()
+            && is_read(next)
+            && !holder.now.as_ref().is_some_and(is_read)
+    };
+    let first = presented(model, holder).filter(is_first);
+    first.map(|object| Issued { holder, object, job, is_replacement: false }).collect()
 }
 
 /// Returns the object that manages a process's CA file, before or after the plan.

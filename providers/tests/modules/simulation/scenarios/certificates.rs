@@ -488,3 +488,20 @@ async fn ca_of_a_half_created_member_is_not_rotated_in_one_step() {
     })
     .await;
 }
+
+/// An apply that left the member out wrote the files of its next runner, for another CA.
+#[tokio::test(start_paused = true)]
+async fn member_does_not_join_with_files_that_were_written_for_another_ca() {
+    for is_trusted in [false, true] {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(3, false, 0, trace.clone());
+        run.desired.authorities.extend(is_trusted.then_some(AUTHORITIES[2]));
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        run.simulation.remove_by_hand("m2");
+        run.desired.members.retain(|name, _| name == "m2");
+        (run.desired.is_systemd, run.desired.authorities) = (true, vec![AUTHORITIES[2]]);
+        run.apply(exclude("module.etcd.etcd_service.member[\"m2\"]"), FOREVER).await.unwrap();
+        let result = run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        assert_eq!(result.status, ApplyStatus::Refused, "{}", trace.lock().unwrap().text);
+    }
+}
