@@ -2,8 +2,8 @@
 //!
 //! [`Model::of`] reduces a plan to the processes of one cluster and the [`effect::Effect`]s on
 //! them. Each invariant requires only that the plan leaves the cluster no worse than before, so
-//! that a degraded cluster can be repaired. Version compatibility is checked while a member is
-//! planned (`plan/upgrade.rs`), because it also decides the member's steps.
+//! that a degraded cluster can be repaired. The versions of a running cluster are checked while a
+//! member is planned (`plan/upgrade.rs`), because they also decide the member's steps.
 
 mod data;
 mod effect;
@@ -14,6 +14,7 @@ mod one_cluster;
 mod process;
 mod quorum;
 mod refusals;
+mod restored_versions;
 #[cfg(test)]
 mod tests;
 mod warnings;
@@ -28,8 +29,9 @@ use self::model::Model;
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
 
 /// The invariants. The first violation is reported, because it often causes the later ones.
-const INVARIANTS: [Invariant; 6] = [
+const INVARIANTS: [Invariant; 7] = [
     one_cluster::check,
+    restored_versions::check,
     in_use::check_files,
     handshakes::check,
     in_use::check_endpoints,

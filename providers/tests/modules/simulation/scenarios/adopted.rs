@@ -356,3 +356,20 @@ async fn adopted_member_on_a_lost_host_leaves_the_cluster() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn restore_refuses_a_member_that_keeps_an_older_version() {
+    scenario_from(3, from_a_package, |run| {
+        Box::pin(async move {
+            run.adopt_with_ca_key().await?;
+            run.desired.keep_existing_config = ["m1".to_owned()].into();
+            run.desired.release = 2;
+            let result = run.restore().await?;
+            assert!(text(&result.diagnostics).contains("m1 would be restored with etcd 3.5"));
+            run.desired.keep_existing_config.clear();
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            Ok(())
+        })
+    })
+    .await;
+}
