@@ -72,6 +72,19 @@ impl Simulation {
         healthy.map(|process| process.host.clone()).collect()
     }
 
+    /// Returns false if a data directory belongs to a cluster that never had quorum, so that no
+    /// client has seen its revision.
+    pub fn has_served(&self, world: &World, data_dir: &str) -> bool {
+        let marker = world.text(&format!("{data_dir}/member/id")).unwrap_or_default();
+        let cluster = marker.split(' ').next().unwrap_or_default();
+        cluster != "restored" && self.inner().clusters.get(cluster).is_none_or(|of| of.had_leader)
+    }
+
+    /// Returns true if all running members have this version.
+    pub fn runs_only(&self, version: &str) -> bool {
+        self.inner().processes.values().all(|process| process.version == version)
+    }
+
     /// Returns true if a cluster has a member with this ID in its member list.
     pub fn lists(&self, cluster: &str, id: &str) -> bool {
         let inner = self.inner();

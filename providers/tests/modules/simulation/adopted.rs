@@ -73,11 +73,15 @@ impl Run {
             self.simulation.remove_by_hand(id);
             found = self.discover_cluster().await;
         }
-        let differ = ["Members trust different CAs", "Cannot adopt the members together"];
+        let differ = [
+            "Members trust different CAs",
+            "Members have different runners",
+            "Cannot adopt the members together",
+        ];
         if self.has_diverged_states
             && found.as_ref().is_err_and(|refused| differ.contains(&refused.summary))
         {
-            // Each state installed its own CA or binary. The operator must first make them agree.
+            // Each state installed its own CA, runner or binary. The operator must pick one first.
             return Ok(());
         }
         let cluster = found.map_err(|refused| {

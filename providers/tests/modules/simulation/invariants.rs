@@ -22,7 +22,7 @@ pub(super) struct Before {
     pub steps: usize,
     running: BTreeMap<String, (String, String, u32)>,
     unreachable: BTreeSet<usize>,
-    /// The latest revision on any host.
+    /// The latest revision on any host, except in restored data that never had quorum.
     stored: Option<u64>,
     /// The latest revision that clients can read.
     served: Option<u64>,
@@ -72,7 +72,12 @@ impl Run {
     }
 
     fn stored_revision(&self) -> Option<u64> {
-        self.hosts.iter().flat_map(|host| DATA_DIRS.map(|dir| revision(&host.world(), dir))).max()
+        let served = |host: &Arc<Fake>| {
+            let world = host.world();
+            let dirs = DATA_DIRS.into_iter().filter(|dir| self.simulation.has_served(&world, dir));
+            dirs.map(|dir| revision(&world, dir)).max()
+        };
+        self.hosts.iter().map(|host| served(host).unwrap_or_default()).max()
     }
 
     /// Checks that no step broke quorum, deleted a file in use, or bootstrapped a second cluster.

@@ -1,5 +1,6 @@
 //! Recovers all hosts, then applies until the cluster matches the configuration, following the next
-//! steps that errors advise. Each step must succeed within three applies.
+//! steps that errors advise. Each step must succeed within three applies, not counting those that
+//! bring more members up than any earlier one.
 
 use std::collections::BTreeSet;
 
@@ -34,14 +35,16 @@ impl Run {
         self.recover_all();
         let (goal, first, skipped) = (self.desired.clone(), Vec::new(), Vec::new());
         let mut remediation = Remediation { goal, first, skipped };
-        let (mut advised, mut tries) = (0, 0);
+        let (mut advised, mut tries, mut most) = (0, 0, self.simulation.running().len());
         while tries < 3 {
             let last = || (remediation.goal.clone(), PlanOptions::default());
             let (desired, options) = remediation.first.last().cloned().unwrap_or_else(last);
             let is_all = options == PlanOptions::default();
             self.desired = desired;
             let result = self.apply(options, FOREVER).await?;
-            tries += 1;
+            let running = self.simulation.running().len();
+            tries += usize::from(running <= most);
+            most = most.max(running);
             let is_skipped = |of: &&Diagnostic| of.next_step() == Some(&NextStep::ApplyObject);
             let skipped = result.diagnostics.iter().filter(is_skipped);
             remediation.skipped.extend(skipped.filter_map(|of| of.address.clone()));
@@ -52,7 +55,7 @@ impl Run {
                     | NextStep::Import { .. }
                     | NextStep::ImportObject { .. },
                 ) if self.has_diverged_states && self.other_state.is_none() => {
-                    return self.check_adoptable();
+                    return self.renew_and_check_adoptable().await;
                 }
                 Reaction::Follow(step) => {
                     advised += 1;
@@ -61,7 +64,7 @@ impl Run {
                         || !self.follow(&step, &result.diagnostics, &mut remediation).await?
                     {
                         if self.has_diverged_states {
-                            return self.check_adoptable();
+                            return self.renew_and_check_adoptable().await;
                         }
                         return Err(format!(
                             "the advice does not help: {} | {}",
@@ -80,9 +83,18 @@ impl Run {
             tries = 0;
         }
         if self.has_diverged_states {
-            return self.check_adoptable();
+            return self.renew_and_check_adoptable().await;
         }
         Err(format!("the cluster does not converge | {}", self.simulation.describe()))
+    }
+
+    /// Certificates that have expired are not the fault of the diverged states.
+    async fn renew_and_check_adoptable(&mut self) -> Result<(), String> {
+        if self.simulation.fault_tolerance().is_none() {
+            self.log("apply -renew-only");
+            self.apply(Goal::RenewOnly.into(), FOREVER).await?;
+        }
+        self.check_adoptable()
     }
 
     /// After the states diverged, neither is complete. Checks that `quorate adopt` can still work.
@@ -209,6 +221,10 @@ impl Run {
                 // A partial apply may have changed the members since the last complete one.
                 if !grown.members.keys().eq(&voters) && next.members.keys().eq(&voters) {
                     grown.members.clone_from(&next.members);
+                }
+                // It may also have upgraded them.
+                if self.simulation.runs_only(RELEASES[next.release]) {
+                    grown.release = next.release;
                 }
                 let mut all = grown.clone();
                 all.members.extend(next.members.clone());

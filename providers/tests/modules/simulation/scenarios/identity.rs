@@ -54,21 +54,6 @@ async fn renamed_member_keeps_its_package() {
     .await;
 }
 
-/// The learner starts once on the bare mount point. The disk then brings back the removed member.
-#[tokio::test(start_paused = true)]
-async fn learner_that_was_added_over_a_removed_member_rejoins() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.begin_outage(2, Outage::Unmounted);
-            run.simulation.remove_by_hand("m2");
-            run.simulation.add_by_hand("https://10.0.0.12:2380", true);
-            run.wait();
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// Updating a peer URL requires quorum, which the member can restore only at its old address.
 #[tokio::test(start_paused = true)]
 async fn stopped_member_keeps_its_address_until_there_is_quorum() {
@@ -79,6 +64,21 @@ async fn stopped_member_keeps_its_address_until_there_is_quorum() {
             run.stopped.clear();
             run.desired.members.insert("m0".to_owned(), (0, "10.1.0.10".to_owned()));
             assert_refused(run, PlanOptions::default(), "Cannot update the peer URL").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// The learner starts once on the bare mount point. The disk then brings back the removed member.
+#[tokio::test(start_paused = true)]
+async fn learner_that_was_added_over_a_removed_member_rejoins() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.begin_outage(2, Outage::Unmounted);
+            run.simulation.remove_by_hand("m2");
+            run.simulation.add_by_hand("https://10.0.0.12:2380", true);
+            run.wait();
             run.converge().await
         })
     })

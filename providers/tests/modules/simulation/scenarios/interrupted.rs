@@ -370,23 +370,6 @@ async fn member_of_an_earlier_bootstrap_rejoins_during_a_change_of_runner() {
     .await;
 }
 
-/// An interrupted rename wrote a certificate that the state does not record, and it has expired.
-#[tokio::test(start_paused = true)]
-async fn renewal_replaces_the_certificate_of_an_interrupted_rename() {
-    for seconds in (4..20).step_by(2) {
-        let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-        run.desired.members.remove("m2");
-        run.desired.members.insert("m2x".to_owned(), placement(2));
-        run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
-        run.advance_days(400).await;
-        let renewed = run.apply(Goal::RenewOnly.into(), FOREVER).await.unwrap();
-        let warnings = text(&renewed.diagnostics);
-        assert!(!warnings.contains("does not match the certificate"), "{seconds} {warnings}");
-    }
-}
-
 /// The member has started as root, and the state does not record it as created.
 #[tokio::test(start_paused = true)]
 async fn half_created_member_gets_its_data_when_the_user_changes() {
@@ -419,4 +402,21 @@ async fn learner_gets_a_deleted_data_directory_back() {
         },
     )
     .await;
+}
+
+/// An interrupted rename wrote a certificate that the state does not record, and it has expired.
+#[tokio::test(start_paused = true)]
+async fn renewal_replaces_the_certificate_of_an_interrupted_rename() {
+    for seconds in (4..20).step_by(2) {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(3, false, 0, trace.clone());
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        run.desired.members.remove("m2");
+        run.desired.members.insert("m2x".to_owned(), placement(2));
+        run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
+        run.advance_days(400).await;
+        let renewed = run.apply(Goal::RenewOnly.into(), FOREVER).await.unwrap();
+        let warnings = text(&renewed.diagnostics);
+        assert!(!warnings.contains("does not match the certificate"), "{seconds} {warnings}");
+    }
 }
