@@ -110,7 +110,14 @@ pub(super) fn with_drop_in(
     };
     let remove = files::remove(host, &guard.path);
     let left_behind = [request.found, request.lost].into_iter().flatten();
-    let is_stale = left_behind.into_iter().any(bootstrap_guard::has_drop_in);
+    // A learner that was added manually starts empty, with the files of the previous member.
+    let listed = request.member.and_then(|own| own.listed.as_ref());
+    let is_empty_learner = |prior: &&Value| {
+        listed.is_some_and(|listed| !listed.is_voter)
+            && Lifecycle::of(prior).data() != Some(Data::Present)
+    };
+    let mut left_behind = left_behind.chain(request.prior.filter(is_empty_learner));
+    let is_stale = left_behind.any(bootstrap_guard::has_drop_in);
     let start = planned.steps.iter().position(|step| step.op == Op::DaemonReload);
     if let Some(start) = start.filter(|_| is_stale && planned.rollback.is_none()) {
         planned.steps.insert(start, remove.clone());

@@ -386,7 +386,7 @@ async fn half_created_member_gets_its_data_when_the_user_changes() {
     }
 }
 
-/// The service user cannot create the directory, and the learner has not started yet.
+/// The service user cannot create the directory, and the bootstrap guard refuses an empty one.
 #[tokio::test(start_paused = true)]
 async fn learner_gets_a_deleted_data_directory_back() {
     scenario_from(
