@@ -175,6 +175,21 @@ impl Schema {
         a == b || self.attrs.iter().all(is_same)
     }
 
+    /// Sets write-only attributes to null, because the state must never keep them.
+    pub(crate) fn without_write_only(&self, value: Value) -> Value {
+        let stays = |attr: &Attr| !attr.is_write_only && value.attr(attr.name).is_some();
+        let whole = matches!(&value, Value::Object(attrs) if attrs.len() == self.attrs.len());
+        if whole && self.attrs.iter().all(stays) {
+            return value;
+        }
+        let attrs = self.attrs.iter().map(|attr| {
+            let kept = value.attr(attr.name).cloned().unwrap_or(Value::Null(attr.ty.clone()));
+            let kept = if attr.is_write_only { Value::Null(attr.ty.clone()) } else { kept };
+            (attr.key.clone(), kept)
+        });
+        Value::object(attrs)
+    }
+
     /// Finds an attribute by name.
     pub fn attr(&self, name: &str) -> Option<&Attr> {
         self.attrs.iter().find(|attr| attr.name == name)

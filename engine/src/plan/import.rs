@@ -37,6 +37,7 @@ impl ImportedObject {
             None => return Err(not_observed(id, addr).at(configured.places.header)),
         };
         let seen = resource.complete_import(filled(&seen, &attrs)).map_err(refused)?;
+        let seen = resource.schema().without_write_only(seen);
         let seen = propagate(resource.schema(), &configured.typed, seen);
         Ok(ImportedObject { id: id.clone(), seen })
     }

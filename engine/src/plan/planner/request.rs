@@ -9,7 +9,7 @@ use crate::evaluation::Configured;
 use crate::plan::ignore;
 use crate::quorum::{ObservedCluster, Turn};
 use crate::resource::{PlanRequest, Planned, Resource};
-use crate::schema::{Attr, Role, Schema};
+use crate::schema::{Role, Schema};
 use crate::sensitive::{Secrets, hide_contents, propagate};
 use crate::value::Value;
 
@@ -62,7 +62,7 @@ impl Request {
         };
         let mut planned =
             resource.plan(&request).map_err(|refusal| configured.refused(refusal, addr))?;
-        planned.after = without_write_only(resource.schema(), planned.after);
+        planned.after = resource.schema().without_write_only(planned.after);
         planned.after = propagate(resource.schema(), &configured.typed, planned.after);
         if configured.typed.has_sensitive() || prior.is_some_and(Value::has_sensitive) {
             hide_contents(&mut planned);
@@ -108,21 +108,6 @@ fn proposed(
             None => written,
         };
         (attr.key.clone(), value)
-    });
-    Value::object(attrs)
-}
-
-/// Sets write-only attributes to null, because the state must never keep them.
-fn without_write_only(schema: &Schema, value: Value) -> Value {
-    let stays = |attr: &Attr| !attr.is_write_only && value.attr(attr.name).is_some();
-    let whole = matches!(&value, Value::Object(attrs) if attrs.len() == schema.attrs.len());
-    if whole && schema.attrs.iter().all(stays) {
-        return value;
-    }
-    let attrs = schema.attrs.iter().map(|attr| {
-        let kept = value.attr(attr.name).cloned().unwrap_or(Value::Null(attr.ty.clone()));
-        let kept = if attr.is_write_only { Value::Null(attr.ty.clone()) } else { kept };
-        (attr.key.clone(), kept)
     });
     Value::object(attrs)
 }
