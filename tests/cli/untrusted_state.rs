@@ -92,6 +92,27 @@ fn renewal_writes_no_path_or_owner_that_only_the_state_has() {
     }
 }
 
+/// The status is part of the state, so it must not relax the checks on the host.
+#[test]
+fn renewal_after_an_interruption_trusts_only_the_host() {
+    for (name, value) in [("key_path", "/etc/passwd"), ("owner", "daemon"), ("common_name", "root")]
+    {
+        let workspace = applied(CLUSTER);
+        let files = ["passwd", "etcd/member.crt", "etcd/member.key"];
+        let files = files.map(|file| path(&workspace, &format!("hosts/infra0/etc/{file}")));
+        fs::write(&files[0], "root").unwrap();
+        let contents = || files.each_ref().map(|file| fs::read(file).unwrap());
+        let before = contents();
+        edit_objects(&workspace, |objects| {
+            objects[CERTIFICATE]["status"] = json!("updating");
+            objects[CERTIFICATE]["attributes"][name] = json!(value);
+            objects[CERTIFICATE]["attributes"]["fingerprint"] = json!("0");
+        });
+        succeeds(&workspace, "quorate apply -renew-only -auto-approve");
+        assert!(contents() == before, "{name}");
+    }
+}
+
 #[test]
 fn subject_that_only_the_state_has_is_not_signed() {
     let workspace = applied(CLUSTER);

@@ -25,20 +25,14 @@ impl Planner<'_> {
         let used = self.stored.iter().filter(|(of, _)| stored.depends_on.contains(&of.config()));
         let used: Vec<Value> = used.filter_map(|(of, stored)| stored.value(of, registry)).collect();
         let (now, in_flight) = (self.inputs.now, stored.status.is_in_flight());
-        let config = |seen: &Value| {
-            let places = Arc::new(Locations::none(addr.config()));
-            let found = resource.recorded_config(&value, seen, &used, now)?;
-            Ok(found.map(|(typed, raw)| Configured { raw, typed, places }))
+        let config = |object: &Value, seen: &Value| {
+            let recorded = resource.recorded_config(object, seen, &used, now)?;
+            Ok(recorded.map(|recorded| (recorded, seen.clone())))
         };
-        let is_due = |recorded: &Configured| {
-            let request = Request { now, ..Request::default() };
-            let planned = request.plan(&**resource, recorded, Some(&value), addr);
-            planned.is_ok_and(|planned| !planned.steps.is_empty())
-        };
-        // Nothing depends on what an interrupted run wrote, so the recorded object replaces it.
-        let recorded = config(seen).or_else(|skipped: Diagnostic| {
-            let recorded = config(&value).ok().flatten().filter(|of| in_flight && is_due(of));
-            recorded.map(Some).ok_or(skipped)
+        let recorded = config(&value, seen).or_else(|skipped: Diagnostic| {
+            // What an interrupted run wrote is renewed as if it had been imported.
+            let found = in_flight.then(|| resource.complete_import(seen.clone()).ok()).flatten();
+            found.and_then(|found| config(&found, &found).ok()).ok_or(skipped)
         });
         let recorded = recorded.unwrap_or_else(|skipped| {
             // An interrupted run explains the difference, so no other state needs to be restored.
@@ -54,14 +48,16 @@ impl Planner<'_> {
             self.plan.warnings.push(skipped.about(addr.to_string()));
             None
         });
-        let Some(recorded) = recorded else { return Ok(()) };
+        let Some(((typed, raw), seen)) = recorded else { return Ok(()) };
+        let places = Arc::new(Locations::none(addr.config()));
+        let recorded = Configured { raw, typed, places };
         let request = Request { prior: Some(seen.clone()), in_flight, now, ..Request::default() };
-        let planned = request.plan(&**resource, &recorded, Some(seen), addr)?;
+        let planned = request.plan(&**resource, &recorded, Some(&seen), addr)?;
         self.plan.warnings.extend(planned.warnings.iter().cloned());
         if planned.steps.is_empty() {
             return Ok(());
         }
-        let change = Change::Update { before: seen.clone(), planned };
+        let change = Change::Update { before: seen, planned };
         let (depends_on, recorded) = (stored.depends_on.clone(), Some(recorded));
         let source =
             Source { instance: None, depends_on, request: Some(request), recorded, reader: None };
