@@ -286,7 +286,9 @@ impl Runner for Systemd {
         let stop = unit::unit(host, &unit_name(object)?, UnitVerb::Stop);
         let wal = interface::wal_dir(self, object).filter(|path| path.starts_with('/'));
         let dirs = [member::data_dir(object)?].into_iter().chain(wal);
-        let logs = super::flags_of(prior).remove("log-outputs").unwrap_or_default();
+        // `prior` may come from the state, which must not choose the paths.
+        let logs = self.member(object)?.flags().into_iter().rfind(|of| of.name == "log-outputs");
+        let logs = logs.map(|flag| flag.value).unwrap_or_default();
         let logs =
             logs.split(',').filter(|path| path.starts_with('/') && !path.starts_with("/dev/"));
         // The previous user may have planted hard links, so chown only that user's files.
