@@ -204,9 +204,7 @@ fn rank(
             Rank::RemoveLost
         }
         MemberChangeKind::Leave if !healthy => Rank::RemoveDead,
-        MemberChangeKind::Restart if !healthy && is_responding && changes_url => {
-            Rank::ChangePeerUrl
-        }
+        MemberChangeKind::Restart if !healthy && changes_url => Rank::ChangePeerUrl,
         MemberChangeKind::Restart if !healthy && is_responding && change.is_recovery => {
             Rank::RestartWaiting
         }

@@ -100,7 +100,9 @@ impl<'a> ClusterAtTurn<'a> {
     pub fn lacks_quorum(&self) -> bool {
         let voters = self.cluster.members.iter().filter(|member| member.is_voter);
         let running = voters.filter(|member| member.healthy || member.is_responding);
-        self.turn.is_some() && running.count() < self.cluster.quorum()
+        // A leader proves quorum, even if the hosts of other voters are unreachable.
+        let has_leader = self.service.running().is_some_and(|now| now.healthy() > 0);
+        self.turn.is_some() && !has_leader && running.count() < self.cluster.quorum()
     }
 
     /// Waits until the cluster has quorum without a member that is down.

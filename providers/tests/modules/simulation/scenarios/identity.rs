@@ -57,17 +57,34 @@ async fn renamed_member_keeps_its_package() {
 /// Updating a peer URL requires quorum, which the member can restore only at its old address.
 #[tokio::test(start_paused = true)]
 async fn stopped_member_keeps_its_address_until_there_is_quorum() {
-    on_both_runtimes(3, |run| {
+    on_both_runtimes(2, |run| {
         Box::pin(async move {
-            run.begin_outage(0, Outage::Stopped);
-            run.begin_outage(1, Outage::Stopped);
-            run.stopped.clear();
-            run.desired.members.insert("m0".to_owned(), (0, "10.1.0.10".to_owned()));
+            stop_and_change_address(run, &[0]);
             assert_refused(run, PlanOptions::default(), "Cannot update the peer URL").await?;
             run.converge().await
         })
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_member_changes_its_address_after_the_others_restore_quorum() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            stop_and_change_address(run, &[0, 1]);
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// Stops the members on these hosts until an apply starts them, and gives m0 a new address.
+fn stop_and_change_address(run: &mut Run, hosts: &[usize]) {
+    hosts.iter().for_each(|host| run.begin_outage(*host, Outage::Stopped));
+    run.stopped.clear();
+    run.desired.members.insert("m0".to_owned(), (0, "10.1.0.10".to_owned()));
 }
 
 /// The learner starts once on the bare mount point. The disk then brings back the removed member.
