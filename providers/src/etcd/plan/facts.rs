@@ -110,7 +110,7 @@ impl<'r> MemberPlan<'r> {
                 Some(ProbeResult::NoData) => has_run || self.joins_without_its_data(),
                 Some(ProbeResult::Down) => {
                     entries.any(|of| of.id == known.id && of.name.is_empty())
-                        || self.was_added_over_its_data(known)
+                        || self.replaces_recorded_member(known)
                 }
                 Some(ProbeResult::WaitingForPeers) => self.waits_for_another_cluster(),
                 _ => false,
@@ -119,9 +119,15 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns true for a learner that was added manually in place of the member in the state. It
     /// may have started once on a bare mount point, while its disk has the previous member's data.
-    fn was_added_over_its_data(&self, known: &Member) -> bool {
+    /// The recorded ID may be outdated, so this must not block a cluster that has lost quorum.
+    fn replaces_recorded_member(&self, known: &Member) -> bool {
         let recorded = self.request.member.and_then(|own| own.id.as_ref());
-        !known.is_voter
+        self.cluster(Some(known)) == Cluster::Learner
+            && self
+                .request
+                .cluster
+                .and_then(|of| of.running())
+                .is_some_and(|now| now.healthy() >= now.quorum())
             && !self.request.in_flight
             && recorded.is_some_and(|id| id.member_id != known.id)
     }
