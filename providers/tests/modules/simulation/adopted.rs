@@ -81,7 +81,7 @@ impl Run {
         if self.has_diverged_states
             && found.as_ref().is_err_and(|refused| differ.contains(&refused.summary))
         {
-            // Each state installed its own CA, runner or binary. The operator must pick one first.
+            // Each state installed its own CA, runner or binary. These must be made to agree first.
             return Ok(());
         }
         let cluster = found.map_err(|refused| {

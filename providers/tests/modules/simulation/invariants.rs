@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::world::{Op, UnitVerb};
 use quorate_providers::etcd::simulation::revision;
-use quorate_providers::tls::Certificate;
+use quorate_providers::tls::{Certificate, CertificateInfo};
 use quorate_providers::transport::fake::{Fake, World};
 
 use super::desired::{BadBinary, DATA_DIRS};
@@ -22,7 +22,7 @@ pub(super) struct Before {
     pub steps: usize,
     running: BTreeMap<String, (String, String, u32)>,
     unreachable: BTreeSet<usize>,
-    /// The latest revision on any host, except in restored data that never had quorum.
+    /// The latest revision on any host.
     stored: Option<u64>,
     /// The latest revision that clients can read.
     served: Option<u64>,
@@ -41,7 +41,7 @@ impl Run {
             steps: self.steps(),
             running: self.simulation.running(),
             unreachable: self.unreachable(),
-            stored: self.stored_revision(),
+            stored: self.stored_revision(self.simulation.served_revision().is_some()),
             served: self.simulation.served_revision(),
             api_servers: self.simulation.api_servers(),
             healthy: self.simulation.healthy(),
@@ -71,13 +71,15 @@ impl Run {
         (0..MACHINES).filter(|host| self.is_unreachable(*host)).collect()
     }
 
-    fn stored_revision(&self) -> Option<u64> {
-        let served = |host: &Arc<Fake>| {
+    /// Returns the latest revision on any host. If a cluster `was_serving`, restored data that never
+    /// had quorum does not count, because that restore can be abandoned.
+    fn stored_revision(&self, was_serving: bool) -> Option<u64> {
+        let latest = |host: &Arc<Fake>| {
             let world = host.world();
-            let dirs = DATA_DIRS.into_iter().filter(|dir| self.simulation.has_served(&world, dir));
-            dirs.map(|dir| revision(&world, dir)).max()
+            let counts = |dir: &&str| !was_serving || self.simulation.has_served(&world, dir);
+            DATA_DIRS.into_iter().filter(counts).map(|dir| revision(&world, dir)).max()
         };
-        self.hosts.iter().map(|host| served(host).unwrap_or_default()).max()
+        self.hosts.iter().map(|host| latest(host).unwrap_or_default()).max()
     }
 
     /// Checks that no step broke quorum, deleted a file in use, or bootstrapped a second cluster.
@@ -162,7 +164,8 @@ impl Run {
 
     /// Checks that the revision never decreases, on disk or for clients.
     pub fn check_no_data_loss(&self, before: &Before) -> Result<(), String> {
-        let (stored, served) = (self.stored_revision(), self.simulation.served_revision());
+        let stored = self.stored_revision(before.served.is_some());
+        let served = self.simulation.served_revision();
         if stored < before.stored || served.is_some() && served < before.served {
             return Err(format!(
                 "the revision decreased | {:?} to {stored:?}, served: {served:?}",
@@ -196,19 +199,26 @@ impl Run {
 
     /// Checks that clock skew left no certificate on a host that is not valid yet.
     pub fn check_no_future_certificates(&self) -> Result<(), String> {
-        let is_early = |one: &Certificate| {
-            one.info().unwrap().not_before.unix_timestamp() > self.bench.env.now
-        };
-        for host in &self.hosts {
-            let world = host.world();
-            let all = |path: &str| {
-                Certificate::bundle(world.text(path).unwrap_or_default()).unwrap_or_default()
-            };
-            if let Some(path) = world.files.keys().find(|path| all(path).iter().any(is_early)) {
-                return Err(format!("a certificate is not valid yet | {path}"));
-            }
+        match self.find_certificate(|of| of.not_before.unix_timestamp() > self.bench.env.now) {
+            Some(path) => Err(format!("a certificate is not valid yet | {path}")),
+            None => Ok(()),
         }
-        Ok(())
+    }
+
+    pub fn has_expired_certificates(&self) -> bool {
+        self.find_certificate(|of| of.not_after.unix_timestamp() < self.bench.env.now).is_some()
+    }
+
+    /// Returns the path of a file on any host with a matching certificate.
+    fn find_certificate(&self, is_match: impl Fn(CertificateInfo) -> bool) -> Option<String> {
+        self.hosts.iter().find_map(|host| {
+            let world = host.world();
+            let has_match = |path: &&String| {
+                let all = Certificate::bundle(world.text(path).unwrap_or_default());
+                all.unwrap_or_default().iter().any(|one| is_match(one.info().unwrap()))
+            };
+            world.files.keys().find(has_match).cloned()
+        })
     }
 
     /// Checks that members which the plan does not mention keep running unchanged.

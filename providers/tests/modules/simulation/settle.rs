@@ -88,9 +88,9 @@ impl Run {
         Err(format!("the cluster does not converge | {}", self.simulation.describe()))
     }
 
-    /// Certificates that have expired are not the fault of the diverged states.
+    /// Renews expired certificates, which diverged states did not cause, then checks for quorum.
     async fn renew_and_check_adoptable(&mut self) -> Result<(), String> {
-        if self.simulation.fault_tolerance().is_none() {
+        if self.simulation.fault_tolerance().is_none() && self.has_expired_certificates() {
             self.log("apply -renew-only");
             self.apply(Goal::RenewOnly.into(), FOREVER).await?;
         }
