@@ -124,7 +124,8 @@ impl Planner<'_> {
             None => Vec::new(),
         };
         let had_steps = || request.is_some_and(|request| !resource.destroy(&request).is_empty());
-        // A member on a lost host has no steps until its cluster is probed, but it must leave.
+        // A member on a lost host has no steps until its cluster is probed, but must still be
+        // removed from the member list.
         if steps.is_empty()
             && resource.membership().is_none()
             && self.stays_on_host(addr)

@@ -89,7 +89,7 @@ attributes! {
         computed cluster_id: Option<String>,
         /// The lowest etcd version among the members.
         computed version: Option<String>,
-        /// The highest revision that an apply has seen. A lower one means that data was lost.
+        /// The highest revision that an apply or import has seen. A lower one means lost data.
         computed revision: Option<i64> [bookkeeping()],
         /// The health that each member reports.
         computed health: Option<BTreeMap<String, String>> [volatile()],

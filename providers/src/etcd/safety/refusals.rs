@@ -40,8 +40,10 @@ pub(super) fn restored_with_older_version(
     own: EtcdRelease,
     newest: EtcdRelease,
 ) -> Diagnostic {
-    let detail =
-        format!("{member} would be restored with etcd {own}, and other members with {newest}.");
+    let detail = format!(
+        "{member} would be restored with etcd {own}, and other members with {newest}. It \
+         could not start in the restored cluster."
+    );
     let help = format!("Remove {member} from keep_existing_config, and run the restore again.");
     refusal("Version skew with a member in keep_existing_config", detail, help).next(manage(member))
 }

@@ -1,5 +1,5 @@
-//! A restore starts all members with one minor version. A member that keeps an older one could not
-//! start once the restored cluster has the newer version.
+//! A restore starts all members with one minor version. A member that keeps an older minor version
+//! could not start once the restored cluster has the newer one.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::ClusterCondition;

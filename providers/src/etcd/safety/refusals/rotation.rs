@@ -134,10 +134,13 @@ fn api_server_not_restarted(
          the members' new certificates.",
         server.name
     );
-    let help = "List the old name first and the new name last in certificate_authorities, and \
-                apply while all hosts are reachable. Then move the new name to the front.";
+    known.extend(Vec::from_iter(names.into_iter().filter(|name| !known.contains(name))));
+    let help = format!(
+        "Set certificate_authorities = {known:?} and apply while all hosts are reachable. Then \
+         move the new name to the front."
+    );
     refusal("An API server does not trust the new CA yet", detail, help)
-        .next(trust_both(known, names))
+        .next(NextStep::ApplyFirst { argument: "certificate_authorities", value: known })
 }
 
 /// Names the CAs that the members trust, so that the operator can find the matching key.
