@@ -373,3 +373,20 @@ async fn restore_refuses_a_member_that_keeps_an_older_version() {
     })
     .await;
 }
+
+/// The member keeps its name, which the configured `cluster` no longer lists.
+#[tokio::test(start_paused = true)]
+async fn renamed_member_that_kept_its_configuration_changes_its_runner() {
+    scenario_from(3, from_a_package, |run| {
+        Box::pin(async move {
+            run.desired.members.remove("m2");
+            run.desired.members.insert("m2x".to_owned(), placement(2));
+            run.desired.keep_existing_config = ["m2x".to_owned()].into();
+            run.converge().await?;
+            run.desired.keep_existing_config.clear();
+            run.desired.is_systemd = false;
+            run.converge().await
+        })
+    })
+    .await;
+}
