@@ -175,6 +175,9 @@ fn members_migrate_between_kubelet_and_systemd() {
     }
     lab::reset();
     let workspace = Workspace::new();
+    // The lab's image with this tag has the same release as Debian's package.
+    let version = "  kubernetes_version = \"1.28\"\n  image = \"registry.k8s.io/etcd:3.4.13-0\"\n";
+    workspace.edit("  kubernetes_version = \"1.34.3\"\n", version);
     workspace.run(&APPLY).expect_exit(0);
     let files = || HOSTS.map(|(host, ..)| lab::files(host));
     let (client, before, hosts) = (Client::new(), files(), HOSTS.map(|(host, ..)| host));
@@ -186,7 +189,6 @@ fn members_migrate_between_kubelet_and_systemd() {
         workspace.run(&PLAN).expect_exit(0);
     };
 
-    let version = "  kubernetes_version = \"1.34.3\"\n";
     workspace.edit(&format!("{version}{MEMBERS}"), MEMBERS);
     workspace.edit("builtin:etcd-static-pod", "builtin:etcd-systemd");
     let refused = workspace.run(&APPLY).expect_exit(1);
