@@ -71,8 +71,8 @@ impl Run {
         (0..MACHINES).filter(|host| self.is_unreachable(*host)).collect()
     }
 
-    /// Returns the latest revision on any host. If a cluster `was_serving`, restored data that never
-    /// had quorum does not count, because that restore can be abandoned.
+    /// Returns the latest revision on any host. If a cluster `was_serving`, restored data that
+    /// never had quorum does not count, because that restore can be abandoned.
     fn stored_revision(&self, was_serving: bool) -> Option<u64> {
         let latest = |host: &Arc<Fake>| {
             let world = host.world();
