@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::ObservedCluster;
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
+use quorate_engine::resource::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
+use super::AS_CONFIGURED;
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::plan::upgrade::PeerVersions;
@@ -14,22 +15,8 @@ use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::{self, Runner, RunnerKind};
 use crate::etcd::spec::data_dir::Data;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
-use crate::etcd::topology::probe;
 use crate::host::files;
-use crate::host::keep_existing::{self, KeepExistingConfig};
-
-/// Attributes that follow the configuration even with `keep_existing_config`.
-const AS_CONFIGURED: [&str; 3] =
-    [Names::<Inputs>::cluster, Names::<Inputs>::wait_timeout, Names::<Lifecycle>::keep_data];
-
-/// Returns a plan without steps if the member keeps its existing configuration.
-pub(super) fn keep(request: &PlanRequest<'_>) -> Option<Planned> {
-    let key = |object| probe::member_key(object).map(|key| (key.name, key.peer_url));
-    // `cluster` must list the member with the name and the address that it keeps.
-    let is_listed = key(request.prior?) == key(request.proposed);
-    let follows = |name: &&str| is_listed || *name != Names::<Inputs>::cluster;
-    keep_existing::keep(request, &Vec::from_iter(AS_CONFIGURED.into_iter().filter(follows)))
-}
+use crate::host::keep_existing::KeepExistingConfig;
 
 /// Warns about a member that would be repaired without `keep_existing_config`. The cluster is
 /// queried only if other members change.

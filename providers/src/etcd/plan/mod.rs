@@ -42,12 +42,16 @@ use super::wait;
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::host::files::{self, WantedFile, plan_files};
-use crate::host::unit;
+use crate::host::{keep_existing, unit};
 use crate::lint;
 
 /// A member's URLs, which are derived from its other attributes.
 const URLS: [&str; 3] =
     [Names::<Lifecycle>::client_url, Names::<Lifecycle>::peer_url, Names::<Lifecycle>::health_url];
+
+/// Attributes that follow the configuration even with `keep_existing_config`.
+const AS_CONFIGURED: [&str; 3] =
+    [Names::<Inputs>::cluster, Names::<Inputs>::wait_timeout, Names::<Lifecycle>::keep_data];
 
 /// Plans a new or existing member.
 pub(super) fn plan(
@@ -57,7 +61,7 @@ pub(super) fn plan(
 ) -> Result<Planned, Refusal> {
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let gets_other_data = request.cluster.is_some_and(|service| service.replaces_data_of(&name));
-    if let Some(kept) = keep_existing_config::keep(request).filter(|_| !gets_other_data) {
+    if let Some(kept) = keep_existing::keep(request, &AS_CONFIGURED).filter(|_| !gets_other_data) {
         keep_existing_config::check_runner_unchanged(request)?;
         keep_existing_config::check_restartable(runner, request)?;
         let warnings = keep_existing_config::repair_warning(runner, request).into_iter();
