@@ -122,12 +122,9 @@ impl<'r> MemberPlan<'r> {
     /// The recorded ID may be outdated, so this must not block a cluster that has lost quorum.
     fn replaces_recorded_member(&self, known: &Member) -> bool {
         let recorded = self.request.member.and_then(|own| own.id.as_ref());
+        let running = self.request.cluster.and_then(|cluster| cluster.running());
         self.cluster(Some(known)) == Cluster::Learner
-            && self
-                .request
-                .cluster
-                .and_then(|of| of.running())
-                .is_some_and(|now| now.healthy() >= now.quorum())
+            && running.is_some_and(|now| now.healthy() >= now.quorum())
             && !self.request.in_flight
             && recorded.is_some_and(|id| id.member_id != known.id)
     }

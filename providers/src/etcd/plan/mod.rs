@@ -664,7 +664,7 @@ impl MemberPlan<'_> {
         let changes_user =
             |object: &&Value| systemd::user_of(object) != systemd::user_of(self.wanted);
         let before = stored.filter(changes_user).unwrap_or(prior.object);
-        steps.extend(self.runner.hand_over_data(before, self.wanted, self.host)?);
+        steps.extend(self.runner.hand_over_data(before, self.wanted, self.wanted, self.host)?);
         Ok(steps)
     }
 

@@ -221,7 +221,7 @@ impl MemberPlan<'_> {
         let parts = runner.startup_files(previous)?;
         let Some(texts) = previous_contents(&parts, previous) else { return Ok(None) };
         let mut steps = self.runner.stop(self.wanted, self.host)?;
-        steps.extend(runner.hand_over_data(self.wanted, previous, self.host)?);
+        steps.extend(runner.hand_over_data(self.wanted, previous, self.wanted, self.host)?);
         let write = |(part, text): (&StartupFile, Option<String>)| {
             Some(Step::on(self.host, write_text(part, text?, Expect::AbsentOrSame)))
         };
@@ -257,7 +257,8 @@ impl MemberPlan<'_> {
                 },
             )
         });
-        let owner = self.runner.hand_over_data(self.wanted, prior.object, self.host)?;
+        let owner =
+            self.runner.hand_over_data(self.wanted, prior.object, self.wanted, self.host)?;
         Ok(Some(check.into_iter().chain(steps).chain(owner).collect()))
     }
 

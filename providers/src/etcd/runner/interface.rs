@@ -146,11 +146,13 @@ pub(crate) trait Runner: fmt::Debug + Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Transfers ownership of the data to the user that the member will run as.
+    /// Transfers ownership of the data to the user that the member will run as. `prior` or
+    /// `object` may come from the state, so only the `configured` member names the log files.
     fn hand_over_data(
         &self,
         _prior: &Value,
         _object: &Value,
+        _configured: &Value,
         _host: &Host,
     ) -> Result<Vec<Step>, Refusal> {
         Ok(Vec::new())

@@ -273,6 +273,7 @@ impl Runner for Systemd {
         &self,
         prior: &Value,
         object: &Value,
+        configured: &Value,
         host: &Host,
     ) -> Result<Vec<Step>, Refusal> {
         let user = user(object)?;
@@ -286,9 +287,8 @@ impl Runner for Systemd {
         let stop = unit::unit(host, &unit_name(object)?, UnitVerb::Stop);
         let wal = interface::wal_dir(self, object).filter(|path| path.starts_with('/'));
         let dirs = [member::data_dir(object)?].into_iter().chain(wal);
-        // `prior` may come from the state, which must not choose the paths.
-        let logs = self.member(object)?.flags().into_iter().rfind(|of| of.name == "log-outputs");
-        let logs = logs.map(|flag| flag.value).unwrap_or_default();
+        let mut flags = attrs::text_map(configured, Names::<member::Inputs>::extra_args);
+        let logs = flags.remove("log-outputs").unwrap_or_default();
         let logs =
             logs.split(',').filter(|path| path.starts_with('/') && !path.starts_with("/dev/"));
         // The previous user may have planted hard links, so chown only that user's files.

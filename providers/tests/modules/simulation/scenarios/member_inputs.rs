@@ -332,3 +332,27 @@ async fn package_stays_after_an_interrupted_move_to_it() {
     })
     .await;
 }
+
+/// The previous flags may come from the state, which must not choose the files to chown.
+#[tokio::test(start_paused = true)]
+async fn new_user_gets_only_the_configured_log_files() {
+    let with_log = |desired: &mut Desired| {
+        (desired.is_systemd, desired.extra_args) = (true, "log-outputs = \"/var/log/a/etcd.log\"");
+    };
+    scenario_from(3, with_log, |run| {
+        Box::pin(async move {
+            run.desired.user = Some("kv");
+            run.desired.extra_args = "log-outputs = \"/var/log/b/etcd.log\"";
+            assert_applies_in_one_run(run).await?;
+            let world = run.hosts[0].world();
+            let owned = world.done.iter().flat_map(|op| match op {
+                Op::Chown { paths, .. } => &paths[..],
+                _ => &[],
+            });
+            let logs = Vec::from_iter(owned.filter(|path| path.starts_with("/var/log")));
+            assert_eq!(logs, ["/var/log/b/etcd.log"]);
+            Ok(())
+        })
+    })
+    .await;
+}
