@@ -4,6 +4,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use quorate_providers::tls::Certificate;
 use serde_json::{Value as Json, json};
 
 use super::Workspace;
@@ -105,8 +106,16 @@ fn renewal_after_an_interruption_trusts_only_the_host() {
         let before = contents();
         edit_objects(&workspace, |objects| {
             objects[CERTIFICATE]["status"] = json!("updating");
-            objects[CERTIFICATE]["attributes"][name] = json!(value);
-            objects[CERTIFICATE]["attributes"]["fingerprint"] = json!("0");
+            let attributes = &mut objects[CERTIFICATE]["attributes"];
+            // The state claims that the host has the key, using public data only.
+            let pem = attributes["certificate_pem"].as_str().unwrap();
+            let info = Certificate::from_pem(pem).unwrap().info().unwrap();
+            attributes["public_key_fingerprint"] = json!(info.key_fingerprint);
+            if name == "key_path" {
+                attributes["owner"] = json!("root");
+            }
+            attributes["fingerprint"] = json!("0");
+            attributes[name] = json!(value);
         });
         succeeds(&workspace, "quorate apply -renew-only -auto-approve");
         assert!(contents() == before, "{name}");
