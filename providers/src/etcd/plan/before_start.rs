@@ -23,10 +23,10 @@ pub(super) fn add_steps(
     let chown = known.find_map(|old| Some((old, systemd::chown_keys(old, &planned.after, host)?)));
     let chown = match chown {
         // A member whose creation was interrupted may have written data as the previous user.
-        Some((old, _)) if request.in_flight && request.prior.is_none() => runner::of(
-            &planned.after,
-        )
-        .hand_over_data(old, &planned.after, request.proposed, host)?,
+        Some((old, _)) if request.in_flight && request.prior.is_none() => {
+            let runner = runner::of(&planned.after);
+            runner.hand_over_data(old, &planned.after, request.proposed, host)?
+        }
         other => Vec::from_iter(other.map(|(_, keys)| keys)),
     };
     let missing = Vec::from_iter(chown.into_iter().filter(|step| !planned.steps.contains(step)));
