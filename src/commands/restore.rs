@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args as ClapArgs, ValueHint};
 use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
-use quorate_engine::plan::Target;
+use quorate_engine::observed::Observed;
+use quorate_engine::plan::{Plan, Target};
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::{LockedState, State};
 use quorate_engine::value::Value;
@@ -171,6 +172,10 @@ async fn fetch(
 
 impl Operator for Terminal<'_> {
     type Error = Stop;
+
+    fn fetch_releases(&self, plan: &Plan, observed: &Observed) -> Result<(), Diagnostic> {
+        self.work.session.releases.fetch_planned(plan, observed)
+    }
 
     fn approve(&mut self, proposal: &Proposal<'_>, state: &LockedState) -> Result<(), Stop> {
         let (plan, question) = match *proposal {

@@ -2,6 +2,7 @@
 
 use quorate_engine::apply::Halt;
 use quorate_engine::diag::{Diagnostic, Reported};
+use quorate_engine::observed::Observed;
 use quorate_engine::plan::Plan;
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::LockedState;
@@ -45,6 +46,9 @@ pub enum Proposal<'a> {
 pub trait Operator {
     /// The reason that a run stops early.
     type Error: From<Diagnostic> + From<Halt> + From<Reported>;
+
+    /// Fetches the etcd releases that a plan uploads, so that applying it needs no download.
+    fn fetch_releases(&self, plan: &Plan, observed: &Observed) -> Result<(), Diagnostic>;
 
     /// Shows a proposal, and fails unless the user approves it.
     fn approve(&mut self, proposal: &Proposal<'_>, state: &LockedState) -> Result<(), Self::Error>;

@@ -315,6 +315,7 @@ impl<O: Operator> Restoring<'_, O> {
         };
         self.diagnostics.retain(|found| prepared.is_ok() || !is_circular(found));
         let (mut planning, observed) = prepared?;
+        self.operator.fetch_releases(&planning.plan, &observed)?;
         // The restore resolves the members' existing problems, so drop those warnings.
         self.diagnostics.retain(|found| observed.remarks.iter().all(|(_, remark)| remark != found));
         // The operator must see the other warnings before the approval, and only gets the plan.

@@ -7,6 +7,8 @@ use quorate_engine::apply::{self, Halt, Stop};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::event::IgnoreEvents;
+use quorate_engine::observed::Observed;
+use quorate_engine::plan::Plan;
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::LockedState;
 use quorate_engine::world::{Host, LocalFile};
@@ -70,6 +72,10 @@ fn snapshot(sha256: String, host: Option<Host>) -> Snapshot {
 
 impl Operator for Scripted<'_> {
     type Error = Failure;
+
+    fn fetch_releases(&self, _: &Plan, _: &Observed) -> Result<(), Diagnostic> {
+        Ok(())
+    }
 
     fn approve(&mut self, proposal: &Proposal<'_>, _: &LockedState) -> Result<(), Failure> {
         if let Proposal::Replace { plan, .. } | Proposal::Join { plan, .. } = proposal {
