@@ -23,7 +23,6 @@ mod new_ca;
 mod output;
 mod plan;
 mod plan_file;
-mod providers;
 mod reporter;
 mod reseal;
 mod restart;
@@ -43,7 +42,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
-use quorate_engine::state::{Lease as _, Status};
+use quorate_engine::state::Lease as _;
 
 use crate::args::WorkArgs;
 use crate::args::completion::Shell;
@@ -150,18 +149,9 @@ pub enum Command {
     /// Import an existing object into the state without changing it.
     #[command(after_help = "Example:\n  quorate import host_file.motd infra0:/etc/motd")]
     Import(import::ImportArgs),
-    /// Mark a resource instance for replacement by the next apply.
-    #[command(after_help = "Example:\n  quorate taint 'pki_certificate.peer[\"infra0\"]'")]
-    Taint(state_edit::TaintArgs),
-    /// Remove the "tainted" mark from a resource instance.
-    #[command(after_help = "Example:\n  quorate untaint 'pki_certificate.peer[\"infra0\"]'")]
-    Untaint(state_edit::TaintArgs),
     /// Show the documentation of a resource type, data source or built-in module.
     #[command(after_help = "Example:\n  quorate explain etcd-systemd")]
     Explain(explain::ExplainArgs),
-    /// Show machine-readable schemas of resource types and data sources.
-    #[command(subcommand, after_help = "Example:\n  quorate providers schema -json")]
-    Providers(providers::ProvidersCommand),
     /// Evaluate expressions interactively or from standard input.
     #[cfg(feature = "console")]
     #[command(after_help = "Example:\n  quorate console -var size=3")]
@@ -244,12 +234,9 @@ pub fn run(context: &mut Context, args: &Args) -> Exit {
         Command::Cert(command) => cert::run(context, command),
         Command::State(command) => state::run(context, command),
         Command::Explain(args) => explain::run(context, args),
-        Command::Providers(_) => providers::run(context),
         #[cfg(feature = "console")]
         Command::Console(args) => console::run(context, args),
         Command::Import(args) => import::run(context, args),
-        Command::Taint(args) => state_edit::mark(context, args, Status::Tainted),
-        Command::Untaint(args) => state_edit::mark(context, args, Status::Ready),
         Command::Graph(args) => graph::run(context, args),
         Command::Completion { shell } => completion::run(context, *shell),
         Command::Man { dir } => completion::man(Args::command(), dir),

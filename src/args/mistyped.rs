@@ -6,10 +6,11 @@ use clap::error::{ContextKind, ContextValue};
 use quorate_engine::suggest::nearest;
 
 /// Terraform commands that Quorate does not have, each with an alternative.
-const TERRAFORM_ONLY: [(&str, &str); 7] = [
+const TERRAFORM_ONLY: [(&str, &str); 8] = [
     ("refresh", "to record changes made outside of Quorate, run: quorate apply -refresh-only"),
     ("get", "modules need no download; to read a key, run \"quorate etcdctl get KEY\""),
-    ("providers", "all providers are built into the binary; see \"quorate version\""),
+    ("providers", "all providers are built into the binary; see \"quorate explain\""),
+    ("taint", "to replace an object, run: quorate apply -replace=ADDRESS"),
     ("workspace", "use a separate directory or backend per cluster: quorate -C DIR plan"),
     ("login", "backend credentials are read from the environment; see \"quorate init -help\""),
     ("logout", "backend credentials are read from the environment; see \"quorate init -help\""),

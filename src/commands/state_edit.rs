@@ -1,30 +1,17 @@
-//! Commands that modify only the state: `state mv`, `state rm`, `taint` and `untaint`.
+//! Commands that modify only the state: `state mv` and `state rm`.
 
 use clap::Args as ClapArgs;
 use quorate_engine::addr::{InstanceAddr, shell_quoted};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::refactor::in_order;
-use quorate_engine::state::{Entry, LockedState, State, Status, StoreError, Stored};
+use quorate_engine::state::{Entry, LockedState, State, StoreError};
 use quorate_engine::suggest::did_you_mean;
 
 use crate::args::LockArgs;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::lock_state;
-
-/// Arguments of `taint` and `untaint`.
-#[derive(Clone, Debug, ClapArgs)]
-pub struct TaintArgs {
-    /// The address of the resource instance.
-    pub address: InstanceAddr,
-    /// Succeed even if the resource is not in the state.
-    #[arg(long)]
-    pub allow_missing: bool,
-    /// State locking options.
-    #[command(flatten)]
-    pub lock: LockArgs,
-}
 
 /// Arguments of `state mv`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -150,43 +137,6 @@ pub fn not_found(state: &State, address: &str) -> Diagnostic {
     let names: Vec<String> = state.objects.keys().map(|addr| addr.instance().to_string()).collect();
     let detail = format!("The state has no object with the address {address}.");
     Diagnostic::error("Object not found", detail).maybe_help(did_you_mean(address, &names))
-}
-
-/// Taints or untaints an object.
-pub fn mark(context: &mut Context, args: &TaintArgs, mark: Status) -> Result<Exit, Stop> {
-    let operation = if mark == Status::Tainted { "taint" } else { "untaint" };
-    let mut locked = lock_state(context, operation, args.lock.lock_timeout)?;
-    let addr = &args.address;
-    let Some(stored) = locked.state().objects.get(addr).cloned() else {
-        if !args.allow_missing {
-            return Err(not_found(locked.state(), &addr.to_string()).into());
-        }
-        let detail =
-            format!("The state has no object with the address {addr}. Nothing was changed.");
-        context.diagnostics.push(Diagnostic::warning("No such resource instance", detail));
-        return Ok(Exit::Success);
-    };
-    if mark == Status::Tainted && stored.status.is_in_flight() {
-        let detail =
-            format!("An earlier run did not finish changing {addr}, so it cannot be tainted now.");
-        let help = "Run \"quorate apply\" first to finish the change.";
-        let summary = "Resource instance has an unfinished change";
-        return Err(Diagnostic::error(summary, detail).help(help).into());
-    }
-    if mark == Status::Ready && stored.status != Status::Tainted {
-        let detail = format!("{addr} is not currently tainted, and so it cannot be untainted.");
-        return Err(Diagnostic::error("Resource instance is not tainted", detail).into());
-    }
-    if mark != stored.status {
-        let object = Box::new(Stored { status: mark, ..stored });
-        record(&mut locked, &[Entry::Became { addr: addr.clone(), object }])?;
-    }
-    let done = match mark {
-        Status::Tainted => format!("Resource instance {addr} has been marked as tainted."),
-        _ => format!("Resource instance {addr} has been successfully untainted."),
-    };
-    context.ui.line(done)?;
-    Ok(Exit::Success)
 }
 
 /// Writes the entries to the state. The previous state is kept as a backup.

@@ -8,8 +8,7 @@ use super::*;
 
 const RESOURCES: &str = "# Resources and data sources
 
-This page is generated from the schemas. `quorate explain TYPE` prints one entry, and
-`quorate providers schema -json` prints the schemas as JSON.
+This page is generated from the schemas. `quorate explain TYPE` prints one entry.
 To import an existing object, use an `import` block or `quorate import ADDRESS ID`.
 
 ";
@@ -66,18 +65,4 @@ fn examples_form_a_valid_configuration() {
         validate(&inputs, &mut diagnostics).is_ok() && diagnostics.is_empty(),
         "{diagnostics:#?}"
     );
-}
-
-#[test]
-fn schemas_use_terraforms_json_format() {
-    let schemas = crate::view::json::schemas::document(&registry());
-    let host = &schemas["provider_schemas"]["quorate.io/builtin/host"];
-    assert!(
-        host["data_source_schemas"]["host"]["block"]["attributes"]["address"]["optional"] == true
-    );
-    let path = &host["resource_schemas"]["host_file"]["block"]["attributes"]["path"];
-    let expected = serde_json::json!({
-        "type": "string", "description": "The absolute path.", "description_kind": "plain", "required": true,
-    });
-    assert_eq!(*path, expected);
 }

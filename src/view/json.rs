@@ -5,7 +5,6 @@
 pub mod changes;
 pub mod plan;
 pub mod renewals;
-pub mod schemas;
 pub mod state;
 pub mod stream;
 pub mod values;

@@ -118,7 +118,7 @@ fn run_without_the_identity_plans_but_changes_nothing() {
     let machine = applied(&gitlab);
     // Leave an open run whose journal is lost.
     gitlab.inject_fault("before 1");
-    machine.fails("taint terraform_data.x[0]");
+    machine.fails("state mv terraform_data.x[0] terraform_data.x[9]");
     gitlab.clear_fault();
     for file in ["quorate.journal", IDENTITY] {
         fs::remove_file(machine.file(file)).unwrap();
@@ -172,11 +172,11 @@ fn reseal_invalidates_the_previous_key_and_earlier_versions() {
     machine.succeeds("init");
     // An interrupted run is closed in the same write.
     gitlab.inject_fault("before 1");
-    removed.fails("taint terraform_data.x[0]");
+    removed.fails("state mv terraform_data.x[0] terraform_data.x[9]");
     gitlab.clear_fault();
     fs::rename(removed.file("quorate.journal"), machine.file("quorate.journal")).unwrap();
     machine.succeeds("state reseal -from=old.txt");
-    machine.succeeds("untaint terraform_data.x[0]");
+    machine.succeeds("state mv terraform_data.x[9] terraform_data.x[0]");
 
     fs::write(removed.file("earlier.json"), &earlier).unwrap();
     removed.succeeds("state push -force earlier.json");
@@ -237,8 +237,8 @@ fn state_older_than_the_backup_is_written_only_by_a_forced_push() {
     let gitlab = Gitlab::start();
     let machine = applied(&gitlab);
     let earlier = gitlab.stored("state");
-    machine.succeeds("taint host_file.a");
-    machine.succeeds("untaint host_file.a");
+    machine.succeeds("state mv host_file.a host_file.moved");
+    machine.succeeds("state mv host_file.moved host_file.a");
     let kept = || ["quorate.backup", SIGNING_KEY].map(|name| fs::read(machine.file(name)).unwrap());
     let before = kept();
     gitlab.roll_back(&earlier);
@@ -266,8 +266,8 @@ fn state_can_be_migrated_back_over_its_older_copy() {
     let original = fs::read(machine.file("main.hcl")).unwrap();
     fs::copy(second.machine(1).file("main.hcl"), machine.file("main.hcl")).unwrap();
     machine.succeeds("init -force-copy");
-    machine.succeeds("taint host_file.a");
-    machine.succeeds("untaint host_file.a");
+    machine.succeeds("state mv host_file.a host_file.moved");
+    machine.succeeds("state mv host_file.moved host_file.a");
     fs::write(machine.file("main.hcl"), original).unwrap();
     machine.succeeds("init -force-copy");
     machine.succeeds(IS_CONVERGED);

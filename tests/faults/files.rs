@@ -64,11 +64,7 @@ fn forgotten(workspace: &Workspace) {
 
 fn older(workspace: &Workspace) {
     fs::copy(workspace.state_file(""), workspace.work().join("old.json")).unwrap();
-    workspace.expect_exit(&["taint", "host_file.a"], 0);
-}
-
-fn tainted(workspace: &Workspace) {
-    workspace.expect_exit(&["taint", "host_file.a"], 0);
+    workspace.expect_exit(&["state", "mv", "host_file.a", "host_file.b"], 0);
 }
 
 fn empty(workspace: &Workspace) {
@@ -80,7 +76,7 @@ fn without_identity(workspace: &Workspace) {
     fs::remove_dir_all(workspace.path("home/.config")).unwrap();
 }
 
-const CASES: [Case; 11] = [
+const CASES: [Case; 9] = [
     Case { name: "plan -out", args: &["plan", "-out=saved"], prepare: nothing },
     Case {
         name: "plan -out over another",
@@ -94,8 +90,6 @@ const CASES: [Case; 11] = [
         prepare: nothing,
     },
     Case { name: "state rm", args: &["state", "rm", "host_file.a"], prepare: nothing },
-    Case { name: "taint", args: &["taint", "host_file.a"], prepare: nothing },
-    Case { name: "untaint", args: &["untaint", "host_file.a"], prepare: tainted },
     Case { name: "import", args: &["import", "host_file.a", "h:/a"], prepare: forgotten },
     Case { name: "state push", args: &["state", "push", "-force", "old.json"], prepare: older },
     Case {

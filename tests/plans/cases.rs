@@ -195,9 +195,6 @@ fn planning_options_and_lifecycle_blocks() {
     plan("refresh-only", &["-refresh-only"]);
     plan("state-believed", &["-refresh=false"]);
     dir.edit("hosts/a/etc/motd", "go away", "welcome");
-    dir.quorate(&["taint", "terraform_data.release"]);
-    plan("tainted", &[]);
-    dir.quorate(&["untaint", "terraform_data.release"]);
 
     let with = |name: &str, from: &str, to: &str, block: &str| {
         dir.write("main.hcl", &(FILES.replacen(from, to, 1) + block));

@@ -145,8 +145,8 @@ impl Resource for PkiCa {
              lost. The new CA reissues all certificates, which running members reject until all \
              members have restarted."
         );
-        let help = "If this is not intended, run \"quorate untaint\" on the CA, or omit -replace. \
-                    The previous state is kept in the state backup.";
+        let help = "If this is not intended, omit -replace. The previous state is kept in the \
+                    state backup.";
         Ok(vec![Diagnostic::warning("CA key will be lost", detail).help(help)])
     }
 

@@ -259,9 +259,8 @@ fn explain_refused_replacement(
     let reasons: Vec<String> = because.iter().map(ToString::to_string).collect();
     let cause = format!("{addr} would be replaced because: {}.", reasons.join(", "));
     let remediation = |reason: &ReplaceReason| match reason {
-        ReplaceReason::Tainted => Some(format!("Run: quorate untaint {}", shell_quoted(addr))),
         ReplaceReason::Requested => Some(format!("Remove -replace={}.", shell_quoted(addr))),
-        ReplaceReason::Attribute(_) | ReplaceReason::Type(_) => None,
+        ReplaceReason::Tainted | ReplaceReason::Attribute(_) | ReplaceReason::Type(_) => None,
     };
     let hints: Vec<String> =
         because.iter().filter_map(remediation).chain(diagnostic.help.clone()).collect();
