@@ -39,6 +39,6 @@ pub mod validate;
 pub mod world;
 
 pub use quorate_language::{
-    addr, config, config_graph, context, digest, eval, functions, graph, payload, readable,
-    renamed, source, suggest, syntax, value,
+    addr, config, config_graph, context, digest, eval, functions, graph, payload, readable, source,
+    suggest, syntax, value,
 };

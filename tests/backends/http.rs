@@ -207,7 +207,7 @@ fn crashed_run_is_reported_and_its_lock_can_be_forced() {
     let marked = gitlab.stored("state").replacen(
         "\"outputs\"",
         r#""runs": {"open": {"id": "dead", "who": "bob@desk", "pid": 1, "operation": "apply",
-            "since": "then", "folder": "/w"}}, "outputs""#,
+            "since": "then", "directory": "/w"}}, "outputs""#,
         1,
     );
     gitlab.store(&marked);
@@ -309,7 +309,7 @@ fn unlocked_run_that_fails_after_a_crashed_run_is_resumed() {
     first.succeeds("init -input=false");
     first.succeeds("apply -auto-approve");
     let dead = r#""runs": {"recorded": 9, "open": {"id": "dead", "who": "bob@desk", "pid": 1,
-        "operation": "apply", "since": "then", "folder": "/w"}}, "outputs""#;
+        "operation": "apply", "since": "then", "directory": "/w"}}, "outputs""#;
     let marked = gitlab.stored("state").replacen("\"outputs\"", dead, 1);
     gitlab.store(&marked);
     machine.succeeds("init");

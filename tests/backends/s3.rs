@@ -97,7 +97,8 @@ fn stale_lock_names_its_holder_and_is_released_by_id() {
     let machine = machine(&server, 2);
     machine.succeeds("init");
     machine.succeeds("apply -auto-approve");
-    let lock = r#"{"id":"dead","who":"bob@desk","pid":7,"operation":"apply","since":"then"}"#;
+    let lock = r#"{"id":"dead","who":"bob@desk","pid":7,"operation":"apply","since":"then",
+        "directory":"/w"}"#;
     put(&server, "/states/prod/etcd.json.lock", lock);
     let message = machine.fails("plan");
     assert!(

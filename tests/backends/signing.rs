@@ -41,8 +41,8 @@ fn no_command_uses_or_signs_a_forged_state() {
     let victim = machine.file("hosts/a/victim");
     fs::write(&victim, "text").unwrap();
     // A run that resumes an open run writes the state.
-    let open =
-        r#""runs": {"open": {"who": "", "pid": 1, "operation": "", "since": ""}}, "outputs""#;
+    let open = r#""runs": {"open": {"id": "", "who": "", "pid": 1, "operation": "", "since": "",
+            "directory": ""}}, "outputs""#;
     let forged = gitlab.stored("state").replace("/managed", "/victim");
     let forged = forged.replacen("\"outputs\"", open, 1);
     for forged in [without_signature(&forged), forged] {

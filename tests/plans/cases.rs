@@ -242,19 +242,6 @@ fn certificates_change() {
     case("ca-name", "etcd-ca", "other-ca");
 }
 
-/// A workspace applied by an older version keeps its certificates, and its CA can sign new ones.
-#[test]
-fn certificates_of_an_older_version_stay() {
-    let dir = Directory::copied("applied-before-rcgen");
-    let plan = dir.quorate(&["plan"]);
-    assert!(plan.starts_with("No changes."), "{plan}");
-    dir.edit("main.hcl", "etcd.example.org", "etcd.example.net");
-    let done = dir.quorate(&["apply", "-auto-approve"]);
-    assert!(done.contains("0 added, 1 changed, 0 destroyed"), "{done}");
-    let plan = dir.quorate(&["plan"]);
-    assert!(plan.starts_with("No changes."), "{plan}");
-}
-
 #[test]
 fn partial_failure_reports_progress() {
     // The first file occupies the path that the second needs as a directory.

@@ -8,11 +8,9 @@ mod cases;
 #[path = "../../providers/tests/modules/cluster.rs"]
 mod cluster;
 mod module;
-mod renamed;
 mod running;
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -37,32 +35,6 @@ impl Directory {
         let dir = Directory(tempfile::tempdir().unwrap());
         dir.write("main.hcl", hcl);
         dir.quorate(&["init"]);
-        dir
-    }
-
-    /// Copies a fixture directory and installs its identity. Restores the modes of key files, which
-    /// Git does not preserve.
-    pub fn copied(name: &str) -> Directory {
-        let dir = Directory(tempfile::tempdir().unwrap());
-        let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/plans").join(name);
-        let mut dirs = vec![from.clone()];
-        while let Some(next) = dirs.pop() {
-            for entry in fs::read_dir(next).unwrap().map(|entry| entry.unwrap().path()) {
-                let to = dir.path(entry.strip_prefix(&from).unwrap().to_str().unwrap());
-                if entry.is_dir() {
-                    fs::create_dir(&to).unwrap();
-                    dirs.push(entry);
-                    continue;
-                }
-                fs::copy(&entry, &to).unwrap();
-                let is_key = to.extension().is_some_and(|extension| extension == "key");
-                let mode = if is_key { 0o600 } else { 0o644 };
-                fs::set_permissions(&to, Permissions::from_mode(mode)).unwrap();
-            }
-        }
-        let own = dir.path(".config/quorate");
-        fs::create_dir_all(&own).unwrap();
-        fs::rename(dir.path("identity.txt"), own.join("identity.txt")).unwrap();
         dir
     }
 

@@ -24,7 +24,6 @@ pub mod functions;
 pub mod graph;
 pub mod payload;
 pub mod readable;
-pub mod renamed;
 pub mod source;
 pub mod suggest;
 pub mod syntax;

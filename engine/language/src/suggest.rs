@@ -30,10 +30,6 @@ pub fn did_you_mean<'a>(
     name: &str,
     candidates: impl IntoIterator<Item = &'a (impl AsRef<str> + ?Sized + 'a)>,
 ) -> Option<String> {
-    let candidates: Vec<&str> = candidates.into_iter().map(AsRef::as_ref).collect();
-    if let Some(new) = crate::renamed::new_name(name).filter(|new| candidates.contains(new)) {
-        return Some(format!("{name:?} was renamed to {new:?}."));
-    }
     nearest(name, candidates).map(|nearest| format!("Did you mean {nearest:?}?"))
 }
 

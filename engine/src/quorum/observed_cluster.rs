@@ -146,7 +146,6 @@ pub struct MemberView {
     /// The member's current revision, or 0 if unknown.
     pub revision: u64,
     /// The size of the member's database in bytes, or 0 if unknown.
-    #[serde(default)]
     pub db_size: u64,
 }
 

@@ -33,13 +33,10 @@ pub struct Restore {
     /// The binary that restores the snapshot, if it is not the one installed on the members.
     pub program: Option<LocalFile>,
     /// The value of `--bump-revision`, which is added to the snapshot's revision.
-    #[serde(default = "revision_margin")]
     pub revision_bump: u64,
-    /// The first revision of the restored cluster, or 0 if an older Quorate wrote the record.
-    #[serde(default)]
+    /// The first revision of the restored cluster.
     pub revision: u64,
     /// True if the snapshot has no checksum, because it is a copy of a member's database file.
-    #[serde(default)]
     pub lacks_checksum: bool,
     /// Notes on the hosts that an interrupted run already restored, by host name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -55,10 +52,6 @@ impl Restore {
     pub fn is_from_survivor(&self) -> bool {
         self.source_host.is_some() && self.lacks_checksum
     }
-}
-
-fn revision_margin() -> u64 {
-    Restore::REVISION_MARGIN
 }
 
 /// The state's record of a cluster's last restore. It is written before the first member stops, and

@@ -2,11 +2,8 @@
 //!
 //! The JSON of a value of the type `any` contains its actual type, as in Terraform's state.
 
-use std::borrow::Cow;
-
 use serde_json::{Map, Value as Json, json};
 
-use crate::renamed;
 use crate::value::{Text, Type, Value};
 
 /// Encodes a value as JSON, which [`decode`] reads back given the same type. Returns `None` if the
@@ -85,25 +82,12 @@ pub(super) fn decode(json: &Json, ty: &Type) -> Option<Value> {
         Type::Object(attrs) => {
             let object = json.as_object()?;
             let attrs = attrs.iter().map(|(name, attr)| {
-                let by_old_name = || object.get(renamed::old_name(name)?);
-                let value = object.get(&**name).or_else(by_old_name).unwrap_or(&Json::Null);
+                let value = object.get(&**name).unwrap_or(&Json::Null);
                 Some((name.clone(), decode(value, &attr.ty)?))
             });
             Some(Value::object(attrs.collect::<Option<Vec<_>>>()?))
         }
     }
-}
-
-/// Like [`decode`] for a whole record, and replaces the values of resource attributes that were
-/// renamed. Outputs have the type `any` and hold user data, so they are left unchanged.
-pub(super) fn decode_record(json: &Json, ty: &Type) -> Option<Value> {
-    let mut json = Cow::Borrowed(json);
-    for (attribute, old, new) in renamed::VALUES {
-        if matches!(ty, Type::Object(_)) && json[attribute] == old {
-            json.to_mut()[attribute] = new.into();
-        }
-    }
-    decode(&json, ty)
 }
 
 fn decode_all(json: &Json, elem: &Type) -> Option<Vec<Value>> {

@@ -11,7 +11,6 @@ use super::file_format::VERSION;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
     /// The random lock ID, for `force-unlock`.
-    #[serde(default)]
     pub id: String,
     /// The user and the machine, such as `alice@workstation`.
     pub who: String,
@@ -22,7 +21,6 @@ pub struct Holder {
     /// The time at which the lock was taken, in RFC 3339.
     pub since: String,
     /// The working directory, which contains the journal.
-    #[serde(default, rename = "folder")]
     pub directory: String,
 }
 

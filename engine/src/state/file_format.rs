@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{State, StoreError};
 
 /// The version of the format of state files and journals.
-pub(super) const VERSION: u64 = 3;
+pub(super) const VERSION: u64 = 4;
 
 #[derive(Serialize)]
 struct File<'s> {
@@ -86,9 +86,9 @@ mod tests {
             (" \n", "the file is empty"),
             ("{", "EOF while parsing"),
             ("{}", "it has no version"),
-            (r#"{"version": 0}"#, "format version 0 was never released"),
-            (r#"{"version": 9}"#, "s has format version 9, but this release supports version 3"),
-            (r#"{"version": 3}"#, "missing field"),
+            (r#"{"version": 3}"#, "format version 3 was never released"),
+            (r#"{"version": 9}"#, "s has format version 9, but this release supports version 4"),
+            (r#"{"version": 4}"#, "missing field"),
         ] {
             let error = parse(text.as_bytes(), "s").unwrap_err().to_string();
             assert!(error.contains(reason), "{text}: {error}");

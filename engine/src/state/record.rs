@@ -91,7 +91,7 @@ impl Record {
         [from, to]: [&Type; 2],
         convert: impl FnOnce(&Value) -> Option<Value>,
     ) -> Option<Record> {
-        let object = encode::decode_record(&self.attributes, from)?;
+        let object = encode::decode(&self.attributes, from)?;
         let attributes = encode::encode(&convert(&object)?, to)?.into();
         Some(Record { attributes, secrets: self.secrets.clone() })
     }
@@ -104,7 +104,7 @@ impl Record {
     /// Returns the value, with secrets taken from `like` where the digests match. This lets a plan
     /// detect a changed secret without decrypting the old one.
     pub(crate) fn value_like(&self, ty: &Type, like: Option<&Value>) -> Result<Value, RecordError> {
-        let plain = encode::decode_record(&self.attributes, ty).ok_or(RecordError::Shape)?;
+        let plain = encode::decode(&self.attributes, ty).ok_or(RecordError::Shape)?;
         Ok(self.secrets.iter().fold(plain, |value, secret| secret.put_into(value, ty, like)))
     }
 
@@ -113,7 +113,7 @@ impl Record {
     /// # Errors
     /// Fails if a secret cannot be decrypted or decoded.
     pub fn opened(&self, ty: &Type, open: &Open<'_>) -> Result<Value, OpenError> {
-        let plain = encode::decode_record(&self.attributes, ty).ok_or(RecordError::Shape)?;
+        let plain = encode::decode(&self.attributes, ty).ok_or(RecordError::Shape)?;
         self.secrets.iter().try_fold(plain, |value, secret| {
             let bytes = open(&secret.sealed).map_err(OpenError::Decrypt)?;
             let json = serde_json::from_slice(&bytes).map_err(|_| RecordError::Shape)?;

@@ -251,8 +251,6 @@ fn was_imported(prior: &Value, info: &CertificateInfo) -> bool {
             && profile::profile(prior).is_ok_and(|profile| {
                 profile.template(CertificateFormat::Modern).subject.to_string() == info.subject
             })
-        // States of earlier versions record an imported subject as the name.
-        || known.name().or(known.common_name()).as_ref() == Some(&info.subject)
         || !info.alt_names.is_empty() && known.sans().as_ref() == Some(&info.alt_names)
 }
 

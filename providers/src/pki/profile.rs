@@ -117,11 +117,6 @@ fn configured_profile(object: &Value) -> Result<Profile, Refusal> {
     let mut wanted = Identity::read(object)?;
     // A member is reached at its old address until it has restarted with the new one.
     wanted.sans.extend(Made::of(object).former_address());
-    if let Some(new) = quorate_engine::renamed::new_value("profile", &wanted.profile) {
-        let detail = format!("The profile {:?} was renamed to {new:?}.", wanted.profile);
-        let diagnostic = Diagnostic::error("Unknown certificate profile", detail);
-        return Err(Refusal::of("profile", diagnostic.help(format!("Set profile = {new:?}."))));
-    }
     match &*wanted.profile {
         "server" => Ok(Profile::Server(wanted.member()?)),
         "peer" => Ok(Profile::Peer(wanted.member()?)),

@@ -282,7 +282,6 @@ fn map(value: &Value, elem: &Type, ty: &Type) -> Converted {
 
 fn object(value: &Value, attrs: &Attrs, ty: &Type) -> Converted {
     let Some(entries) = value.entries() else { return Err(ConvertError::required(ty)) };
-    refuse_renamed(attrs, entries)?;
     refuse_missing(attrs, entries)?;
     let mut converted = BTreeMap::new();
     for (name, attr) in attrs {
@@ -303,18 +302,6 @@ fn attribute(given: Option<&Value>, attr: &ObjectAttr) -> Converted {
         (None, Some(default)) => default.convert(&attr.ty),
         (None, None) => Ok(Value::Null(attr.ty.plain())),
     }
-}
-
-/// Conversion drops unknown attributes, so an old name would silently select the default value.
-fn refuse_renamed<T>(wanted: &Attrs, given: &BTreeMap<Text, T>) -> Result<(), ConvertError> {
-    for old in given.keys().filter(|name| !wanted.contains_key(*name)) {
-        let is_missing = |new: &&str| wanted.contains_key(*new) && !given.contains_key(*new);
-        if let Some(new) = crate::renamed::new_name(old).filter(is_missing) {
-            let message = format!("attribute {:?} was renamed to {new:?}", &**old);
-            return Err(ConvertError::new(message));
-        }
-    }
-    Ok(())
 }
 
 fn refuse_missing<T>(wanted: &Attrs, given: &BTreeMap<Text, T>) -> Result<(), ConvertError> {

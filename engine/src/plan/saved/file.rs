@@ -9,7 +9,7 @@ use crate::digest::sha256_hex;
 const MAGIC: &str = "quorate-plan";
 
 /// The plan file format version that this release writes and reads.
-pub(super) const VERSION: u64 = 5;
+pub(super) const VERSION: u64 = 6;
 
 /// Why a plan file cannot be used. Each message completes a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

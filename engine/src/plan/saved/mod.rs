@@ -87,7 +87,6 @@ struct Texts {
     /// The files that functions read, in Base64.
     files: BTreeMap<String, String>,
     /// The results of `filesha256`.
-    #[serde(default)]
     digests: BTreeMap<String, String>,
 }
 

@@ -188,7 +188,7 @@ fn newer_version_is_reported() {
 #[test]
 fn journal_format_is_stable() {
     let lines = [
-        r#"1.1 {"kind":"header","version":3,"lineage":"l","serial":3,"run":"r"}"#,
+        r#"1.1 {"kind":"header","version":4,"lineage":"l","serial":3,"run":"r"}"#,
         r#"2.2 {"kind":"began","address":"host_file.a","object":{"status":"creating","schema_version":1,"attributes":{"path":"/a"},"depends_on":["pki_ca.a"]},"work":{"since":"2026-01-01T00:00:00Z","steps":[],"begun":0,"done":0},"deposes":7}"#,
         r#"2.3 {"kind":"moved","from":"host_file.a","to":"host_file.b[\"c\"]"}"#,
         r#"2.4 {"kind":"outputs","outputs":{"o":{"sensitive":false,"record":{"attributes":{"type":"string","value":"a"}}}}}"#,

@@ -49,8 +49,9 @@ impl MemberPlan<'_> {
         members.filter_map(token).next().unwrap_or_else(new)
     }
 
-    /// Adds the bootstrap guard to a static pod created by an earlier Quorate version. This needs a
-    /// restart, so it is deferred until all members are healthy, unless the manifest is missing.
+    /// Adds the bootstrap guard to a static pod that was adopted, or whose bootstrap was
+    /// interrupted. This needs a restart, so it is deferred until all members are healthy, unless
+    /// the manifest is missing.
     pub(super) fn with_pod_guard(&self, mut member: EtcdMember, prior: &Prior<'_>) -> EtcdMember {
         let is_healthy = self.request.cluster.is_none_or(|cluster| {
             cluster.running().is_some_and(|all| all.members.iter().all(|one| one.is_serving()))

@@ -245,15 +245,13 @@ pub(crate) fn wait_timeout(object: &Value) -> Option<Duration> {
     Inputs::of(object).wait_timeout()?.try_into().ok().map(Duration::from_secs)
 }
 
-/// Returns true if two lists name the same CAs, in any order. An empty list matches any single CA,
-/// because earlier versions of Quorate supported only one and did not record its name.
+/// Returns true if two lists name the same CAs, in any order.
 fn trusts_same(a: &Value, b: &Value) -> bool {
     let names = |list: &Value| -> BTreeSet<String> {
         let all = list.elements().unwrap_or_default().iter();
         all.filter_map(|name| name.as_str().map(str::to_owned)).collect()
     };
-    let (a, b) = (names(a), names(b));
-    a == b || (a.len() + b.len() == 1)
+    names(a) == names(b)
 }
 
 /// Returns true if two bundles have the same digest, which ignores the order of the CAs.
