@@ -99,8 +99,10 @@ pub async fn observe(
         desired.keep(&targeting);
         let import_id = !desired.imports.is_empty();
         let mut lookups = lookups(inputs, state, &observed, desired, &targeting);
-        adjust_to_options(inputs, options, &mut lookups);
-        if lookups.is_empty() {
+        if options.goal == Goal::RenewOnly {
+            lookups.iter_mut().for_each(|lookup| ask_for_renewal(inputs, lookup));
+        }
+        if lookups.is_empty() || options.refresh == Refresh::Disabled {
             break;
         }
         // Only data sources and imports can change the set of desired objects.
@@ -122,17 +124,6 @@ pub async fn observe(
     }
     refuse_without_hosts(&observed, &declared, diagnostics);
     diagnostics.reported().map(|()| observed)
-}
-
-/// Adds the queries that `-renew-only` needs, and drops those that `-refresh=false` skips.
-fn adjust_to_options(inputs: &Inputs, options: &PlanOptions, lookups: &mut Vec<Lookup>) {
-    if options.goal == Goal::RenewOnly {
-        lookups.iter_mut().for_each(|lookup| ask_for_renewal(inputs, lookup));
-    }
-    if options.refresh == Refresh::Disabled {
-        let resource = |lookup: &Lookup| inputs.registry.find_resource(&lookup.addr.block.kind);
-        lookups.retain(|lookup| resource(lookup).is_some_and(|kind| kind.is_always_refreshed()));
-    }
 }
 
 /// Extends an object's queries to what a renewal must verify on the host.

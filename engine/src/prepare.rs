@@ -2,10 +2,11 @@
 //!
 //! Most plans change no cluster member, so members are not probed by default. If a member does
 //! change, the members are probed for the current membership, leader and health, and the plan is
-//! recomputed.
+//! recomputed. With `-refresh=false`, such a plan is refused.
 
+use crate::addr::InstanceAddr;
 use crate::config_graph::ConfigGraph;
-use crate::diag::{Diagnostics, Reported};
+use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::files_in_use;
 use crate::observe::{ObserveContext, observe, probe_members};
@@ -29,8 +30,11 @@ pub async fn prepare(
     let before = diagnostics.clone();
     let mut planning = make(inputs, config_graph, state, &observed, options, diagnostics);
     if let Ok(Planning { unprobed, .. }) = &planning
-        && !unprobed.is_empty()
+        && let Some(member) = unprobed.first()
     {
+        if options.refresh == Refresh::Disabled {
+            return Err(diagnostics.error(refresh_required(member)));
+        }
         let (members, remarks) =
             probe_members(inputs, config_graph, state, options, unprobed, context, &observed).await;
         observed.members = Some(members);
@@ -50,4 +54,13 @@ pub async fn prepare(
         files_in_use::check(&planning.plan, &inputs.registry, context.look, diagnostics).await;
     }
     diagnostics.reported().map(|()| (planning, observed))
+}
+
+fn refresh_required(member: &InstanceAddr) -> Diagnostic {
+    let detail = format!(
+        "This plan affects {member} or its host. With -refresh=false, Quorate cannot check that \
+         this is safe for the cluster. Nothing was changed."
+    );
+    let error = Diagnostic::error("Cannot change a member without a refresh", detail);
+    error.about(member.to_string()).help("Plan again without -refresh=false.")
 }

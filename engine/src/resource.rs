@@ -322,12 +322,6 @@ pub trait Resource: Send + Sync {
         false
     }
 
-    /// Returns true if objects are refreshed even with `-refresh=false`, because the safety of
-    /// other changes depends on their current state.
-    fn is_always_refreshed(&self) -> bool {
-        false
-    }
-
     /// Updates a stored object with the post-apply health check results of the cluster that it
     /// depends on. Returns `None` if there is nothing to record.
     fn after_health_check(&self, _object: &Value, _cluster: &ObservedCluster) -> Option<Value> {

@@ -251,11 +251,6 @@ impl Resource for KubeadmExternalEtcd {
         ca_key::realize(request, env)
     }
 
-    /// An API server that started after the last apply must not lose its only member.
-    fn is_always_refreshed(&self) -> bool {
-        true
-    }
-
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
     }

@@ -126,7 +126,7 @@ impl<'p> Process<'p> {
             matches!(probe, ProbeResult::NoData | ProbeResult::Down | ProbeResult::Unmounted(_))
         };
         let is_running = probe.map(|probe| !is_down(probe)).or(cluster.running().map(|_| false));
-        // The attributes may be outdated, as with `-refresh=false`.
+        // The probe may find data that the refresh did not, as on a disk that is not mounted.
         let lacks_data = |before: &&Value| {
             Lifecycle::of(before).data().is_some_and(|data| data != Data::Present)
                 && !is_simulated(before)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
-use quorate_engine::plan::{Extent, Goal, PlanOptions, Refresh};
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 use quorate_providers::transport::fake::HostFault;
 use tokio::time::timeout;
 
@@ -185,7 +185,6 @@ impl Run {
 fn cli_args(options: &PlanOptions) -> Vec<String> {
     let command = if options.goal == Goal::Destroy { "destroy" } else { "apply" };
     let renewal = (options.goal == Goal::RenewOnly).then(|| "-renew-only".to_owned());
-    let refresh = (options.refresh == Refresh::Disabled).then(|| "-refresh=false".to_owned());
     let part: Vec<String> = match &options.extent {
         Extent::All => Vec::new(),
         Extent::Only(targets) => targets.iter().map(|target| format!("-target={target}")).collect(),
@@ -195,5 +194,5 @@ fn cli_args(options: &PlanOptions) -> Vec<String> {
     };
     let replaced = options.replace.iter().map(|addr| format!("-replace={addr}"));
     let words = [command, "-auto-approve"].map(str::to_owned).into_iter();
-    words.chain(renewal).chain(refresh).chain(part).chain(replaced).collect()
+    words.chain(renewal).chain(part).chain(replaced).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::plan::{Extent, Goal, PlanOptions, Refresh};
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use quorate_providers::transport::fake::HostFault;
 
@@ -192,7 +192,6 @@ impl Run {
             3 if self.simulation.fault_tolerance() > Some(0) => {
                 ("-destroy -target", PlanOptions { extent: only, goal: Goal::Destroy, ..plain })
             }
-            4 => return (without_refresh(), " -refresh=false".to_owned()),
             _ => return (plain, String::new()),
         };
         (options, format!(" {how} {addr}"))
@@ -334,11 +333,6 @@ pub(super) fn time_limit(rng: &mut Rng) -> (Duration, String) {
     };
     let bound = Duration::from_millis(100 + rng.below(*max_ms) as u64);
     (bound, format!("; killed after {bound:?}"))
-}
-
-/// Returns the plan options of `-refresh=false`.
-pub(super) fn without_refresh() -> PlanOptions {
-    PlanOptions { refresh: Refresh::Disabled, ..PlanOptions::default() }
 }
 
 /// Returns plan options that exclude an address.

@@ -1,6 +1,5 @@
 //! Regression scenarios for interrupted member changes.
 
-use super::super::events::without_refresh;
 use super::super::outages::{MANIFEST, Outage};
 use super::*;
 
@@ -381,7 +380,7 @@ async fn half_created_member_gets_its_data_when_the_user_changes() {
         run.desired.members.insert("m5".to_owned(), placement(5));
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
         run.desired.user = None;
-        run.apply(without_refresh(), FOREVER).await.unwrap();
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
         assert_eq!(run.converge().await, Ok(()), "{seconds} {}", trace.lock().unwrap().text);
     }
 }

@@ -240,22 +240,6 @@ async fn member_of_a_different_bootstrap_rejoins() {
     .await;
 }
 
-/// Without a refresh, the state says that the members have data and their manifests do not change.
-#[tokio::test(start_paused = true)]
-async fn plan_without_refresh_does_not_bootstrap_over_missing_data() {
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            (0..3).for_each(|host| run.lose_data(host));
-            let block = if run.desired.is_systemd { "member" } else { "server" };
-            let certificate = format!("module.etcd.pki_certificate.{block}[\"m0\"]");
-            let replace = [certificate.parse().unwrap()].into();
-            let options = PlanOptions { replace, ..super::super::events::without_refresh() };
-            assert_refused(run, options, "The data of all members is missing").await
-        })
-    })
-    .await;
-}
-
 /// The excluded member keeps the initial cluster of three, so it has another cluster ID.
 #[tokio::test(start_paused = true)]
 async fn member_that_missed_a_larger_bootstrap_rejoins() {

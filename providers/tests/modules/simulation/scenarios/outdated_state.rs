@@ -1,7 +1,8 @@
 //! Regression scenarios in which the state, or the members that respond, misrepresent the cluster.
 
-use super::super::events::without_refresh;
 use super::super::outages::Outage;
+use quorate_engine::plan::Refresh;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -80,16 +81,26 @@ async fn health_check_covers_an_excluded_member_whose_runner_changes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn api_servers_are_updated_without_a_refresh() {
-    scenario_on_empty_hosts(3, false, |run| {
+async fn plan_without_refresh_refuses_member_changes() {
+    on_both_runtimes(3, |run| {
         Box::pin(async move {
-            run.add_control_planes(0..3).await?;
-            run.desired.members.remove("m2");
-            run.desired.members.insert("m6".to_owned(), placement(6));
-            let result = run.apply(without_refresh(), FOREVER).await?;
-            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
-            assert!(run.simulation.api_servers().values().all(|is_served| *is_served));
-            Ok(())
+            let refused = "Cannot change a member without a refresh";
+            let options = PlanOptions { refresh: Refresh::Disabled, ..PlanOptions::default() };
+            let unchanged = run.apply(options.clone(), FOREVER).await?;
+            assert_eq!(unchanged.status, ApplyStatus::Complete, "{}", text(&unchanged.diagnostics));
+            let edits: [fn(&mut Desired); 4] = [
+                |desired| desired.flag = 1,
+                |desired| desired.sans = 1,
+                |desired| drop(desired.members.remove("m2")),
+                |desired| drop(desired.members.insert("m3".to_owned(), placement(3))),
+            ];
+            let applied = run.desired.clone();
+            for edit in edits {
+                edit(&mut run.desired);
+                assert_refused(run, options.clone(), refused).await?;
+                run.desired = applied.clone();
+            }
+            assert_refused(run, PlanOptions { goal: Goal::Destroy, ..options }, refused).await
         })
     })
     .await;

@@ -3,7 +3,6 @@
 use quorate_engine::plan::PlanOptions;
 
 use super::super::apply::Plan;
-use super::super::events::without_refresh;
 use super::super::outages::Outage;
 use super::super::run::{ApplyStatus, FOREVER, Run};
 use super::{assert_refused, on_both_runtimes, scenario, scenario_from, scenario_on_empty_hosts};
@@ -100,19 +99,6 @@ async fn saved_plan_survives_new_writes_and_a_new_leader() {
             run.recover_all();
             assert_eq!(run.apply_plan(plan, FOREVER).await?.status, ApplyStatus::Complete);
             Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn plan_without_refresh_restarts_nothing_that_quorum_needs() {
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            run.desired.change_flag();
-            let plan = run.plan(without_refresh()).await?;
-            run.begin_outage(1, Outage::Stopped);
-            assert_stale(run, plan, "was healthy and is now down").await
         })
     })
     .await;
