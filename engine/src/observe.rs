@@ -87,7 +87,7 @@ pub async fn observe(
         let renamed = renamed(state, &desired.objects, &removals, &inputs.registry);
         if !renamed.is_empty() {
             drop(reached);
-            prior = prior.renamed(&renamed, &inputs.registry);
+            prior = prior.readdressed(&renamed);
             // These objects were observed as new before the rename was detected. Discard those
             // results, so that the next wave refreshes the objects from their prior state.
             renamed.keys().for_each(|to| drop(observed.objects.remove(to)));
@@ -197,7 +197,7 @@ pub(crate) async fn probe_members(
     let mut lookups = Vec::new();
     // Cannot fail: `observe` already resolved the same `moved` blocks.
     let Ok(prior) = Prior::of(&inputs.config, state) else { return Default::default() };
-    let prior = prior.renamed(&observed.renamed, &inputs.registry);
+    let prior = prior.readdressed(&observed.renamed);
     let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
     let desired = Desired::find(inputs, config_graph, &state, observed, options);
     let targeting =

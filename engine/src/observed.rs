@@ -20,8 +20,8 @@ pub struct Observed {
     pub objects: BTreeMap<InstanceAddr, Seen>,
     /// Data sources, with the configuration that they were read with and the result.
     pub data: BTreeMap<InstanceAddr, (Value, Value)>,
-    /// The objects that were renamed without a `moved` block, by their new addresses.
-    pub renamed: BTreeMap<InstanceAddr, Renamed>,
+    /// The previous address of each object that was renamed without a `moved` block.
+    pub renamed: BTreeMap<InstanceAddr, InstanceAddr>,
     /// The members of the clusters that the plan affects, or `None` if they have not been probed.
     pub members: Option<BTreeMap<InstanceAddr, ObservedMember>>,
     /// Warnings and findings, each with the object it refers to.
@@ -33,15 +33,6 @@ pub struct Observed {
     /// Hosts that could not be read.
     #[serde(with = "pairs")]
     pub failed: BTreeMap<Host, WorldError>,
-}
-
-/// An object that was renamed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Renamed {
-    /// The previous address.
-    pub from: InstanceAddr,
-    /// The configured object if its type changed, otherwise null.
-    pub desired: Value,
 }
 
 /// Serializes a map as a list of pairs, because JSON keys must be strings.

@@ -253,13 +253,6 @@ pub trait Resource: Send + Sync {
         Ok(seen)
     }
 
-    /// Converts an object of another type to this type, if possible: an etcd member keeps its
-    /// identity whether kubelet or systemd runs it. `wanted` is the configured object. Terraform
-    /// calls this moving state between resource types.
-    fn convert_from(&self, _kind: &str, _object: &Value, _wanted: &Value) -> Option<Value> {
-        None
-    }
-
     /// Returns the queries that observe an object. `attrs` come from the state or the configuration
     /// and may be partly unknown. Returns no queries if the object's location is unknown.
     fn look(&self, attrs: &Value) -> Vec<Ask>;

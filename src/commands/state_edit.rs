@@ -57,8 +57,7 @@ pub fn mv(context: &mut Context, args: &MoveArgs) -> Result<Exit, Stop> {
     if args.dry_run {
         return Ok(Exit::Success);
     }
-    let entries =
-        in_order(moves).into_iter().map(|(from, to)| Entry::Moved { from, to, converted: None });
+    let entries = in_order(moves).into_iter().map(|(from, to)| Entry::Moved { from, to });
     record(&mut locked, &entries.collect::<Vec<_>>())?;
     context.ui.line(format_args!("Successfully moved {count} object(s)."))?;
     Ok(Exit::Success)

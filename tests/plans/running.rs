@@ -309,27 +309,10 @@ async fn a_host_replaces_a_dead_one() {
     golden("running-host-replaced", &plan);
 }
 
-/// The members keep their data and restart one at a time. kubelet's files are deleted last.
 #[tokio::test]
-async fn members_migrate_from_kubelet_to_systemd() {
+async fn change_from_static_pods_to_systemd_is_refused() {
     let cluster = Cluster::running().await;
-    let systemd = |settings: &str| {
-        let pods = hcl(settings).replace("etcd-static-pod", "etcd-systemd");
-        pods.replace("kubernetes_version = \"1.34.1\"", "")
-    };
-    let binaries = "binaries = { etcd = \"etcd\" }\nbinary_version = \"3.6.5\"";
-    for (name, hcl) in [
-        ("running-systemd", systemd(binaries)),
-        ("running-systemd-unknown", systemd("")),
-        (
-            "running-systemd-other-ca",
-            systemd(&format!("{binaries}\ncertificate_authorities = [\"x\"]")),
-        ),
-    ] {
-        let plan = cluster.plan(&hcl, Goal::Converge, NOW).await;
-        // The sections for the other hosts are identical.
-        let is_other = |part: &&str| part.starts_with("infra1") || part.starts_with("infra2");
-        let parts: Vec<&str> = plan.split("\n── ").filter(|part| !is_other(part)).collect();
-        golden(name, &parts.join("\n── "));
-    }
+    let systemd = hcl("").replace("etcd-static-pod", "etcd-systemd");
+    let systemd = systemd.replace("kubernetes_version = \"1.34.1\"", "");
+    golden("running-other-type", &cluster.plan(&systemd, Goal::Converge, NOW).await);
 }

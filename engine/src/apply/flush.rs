@@ -1,34 +1,19 @@
 //! Flushes results and intents to the journal.
 
-use std::collections::BTreeMap;
-
 use super::Coordinator;
 use super::replacement::Previous;
 use super::task::{Intent, Task};
-use crate::refactor::{converted, in_order};
+use crate::refactor::in_order;
 use crate::state::Entry;
 
 impl Coordinator<'_> {
     /// Records the new addresses of moved objects before any change starts.
     pub(super) fn move_objects(&mut self) {
         let objects = self.plan.objects.iter();
-        let moved = objects.filter_map(|object| Some((object.moved_from.clone()?, object)));
-        let (mut moves, mut desired) = (Vec::new(), BTreeMap::new());
-        for (from, object) in moved {
-            // An object being destroyed also needs its new type, in case the run is interrupted.
-            if let Some(last) = object.change.after().or(object.change.before()) {
-                desired.insert(&object.addr, last);
-            }
-            moves.push((from, object.addr.clone()));
-        }
-        for (from, to) in in_order(moves) {
-            let stored = self.state.state().objects.get(&from);
-            // An object whose type stays the same is not converted.
-            let converted = stored.zip(desired.get(&to)).and_then(|(stored, desired)| {
-                converted(stored, [&from, &to], desired, &self.run.inputs.registry).map(Box::new)
-            });
-            self.entries.push(Entry::Moved { from, to, converted });
-        }
+        let moves =
+            objects.filter_map(|object| Some((object.moved_from.clone()?, object.addr.clone())));
+        let moves = in_order(moves.collect()).into_iter();
+        self.entries.extend(moves.map(|(from, to)| Entry::Moved { from, to }));
         // A flush error is stored in the outcome and prevents all jobs from starting.
         self.flush();
     }

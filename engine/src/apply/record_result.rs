@@ -101,7 +101,7 @@ impl Coordinator<'_> {
                 Previous::Nothing => Entry::Gone { addr },
                 Previous::Deposed(key) => {
                     self.deposed.remove(&index);
-                    Entry::Moved { from: addr.with_deposed(key), to: addr, converted: None }
+                    Entry::Moved { from: addr.with_deposed(key), to: addr }
                 }
             });
         }

@@ -6,6 +6,7 @@ mod deposed;
 mod existing_files;
 mod machines;
 mod member_inputs;
+mod member_types;
 mod members;
 mod orphans;
 mod refresh;
@@ -90,7 +91,7 @@ pub fn make(
     diagnostics: &mut Diagnostics,
 ) -> Result<Planning, Reported> {
     let prior = Prior::recorded(&inputs.config, recorded, diagnostics)?;
-    let prior = prior.renamed(&observed.renamed, &inputs.registry);
+    let prior = prior.readdressed(&observed.renamed);
     observed.remarks.iter().for_each(|(_, remark)| diagnostics.push(remark.clone()));
     let machines = observed.machines(&inputs.registry);
     machines::check(&machines, diagnostics);
@@ -112,6 +113,12 @@ pub fn make(
         let members = declared.filter(|addr| inputs.registry.membership(addr).is_some());
         state.objects.keys().chain(members).any(|addr| cluster.contains(addr) && is_touched(addr))
     };
+    if options.goal == Goal::Converge && member_types::are_mixed(inputs, &state) {
+        let desired = Desired::find(inputs, config_graph, &state, observed, options);
+        if let Some(error) = member_types::check(inputs, &state, &desired) {
+            return Err(diagnostics.error(error));
+        }
+    }
     checks::refuse_unfinished_restores(&state, options, &touches, diagnostics);
     diagnostics.reported()?;
     let planner = || {

@@ -162,7 +162,8 @@ pub fn group_into_clusters(
     groups.into_iter().map(|group| ObservedCluster::of(owned(group), membership)).collect()
 }
 
-/// Returns the block of a member without its resource type, which changes with the runner.
+/// Returns the block of a member without its resource type, which depends on the module's
+/// `source`.
 pub(crate) fn block_of(addr: &InstanceAddr) -> (&ModuleInstance, &Text) {
     (&addr.module, &addr.block.name)
 }

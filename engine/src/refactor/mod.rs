@@ -15,14 +15,12 @@ use std::sync::Arc;
 
 pub use moves::in_order;
 pub use removal::Removals;
-pub(crate) use renamed::{converted, renamed};
+pub(crate) use renamed::renamed;
 pub use statement::{Statement, statements};
 
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::config::Config;
 use crate::diag::{Diagnostic, Reported};
-use crate::observed::Renamed;
-use crate::resource::Registry;
 use crate::state::State;
 
 /// The state with every object at its address in the current configuration.
@@ -52,25 +50,7 @@ impl<'s> Prior<'s> {
         Ok(Prior { state, moved_from, blocked })
     }
 
-    /// Applies additional moves, keyed by new address, and converts objects whose type changes.
-    pub(crate) fn renamed(
-        self,
-        renamed: &BTreeMap<InstanceAddr, Renamed>,
-        registry: &Registry,
-    ) -> Prior<'s> {
-        let earlier = renamed.iter().map(|(to, renamed)| (to.clone(), renamed.from.clone()));
-        let mut prior = self.readdressed(&earlier.collect());
-        for (to, Renamed { from, desired }) in renamed {
-            let stored = prior.state.objects.get(to);
-            let next = stored.and_then(|stored| converted(stored, [from, to], desired, registry));
-            if let Some(next) = next {
-                prior.state.to_mut().objects.insert(to.clone(), next);
-            }
-        }
-        prior
-    }
-
-    /// Applies additional moves without converting types, which is enough to resolve dependencies.
+    /// Applies additional moves, keyed by new address.
     pub(crate) fn readdressed(
         mut self,
         earlier: &BTreeMap<InstanceAddr, InstanceAddr>,

@@ -68,9 +68,6 @@ pub enum Entry {
         from: InstanceAddr,
         /// The new address.
         to: InstanceAddr,
-        /// The new object, if its type changes too.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        converted: Option<Box<Stored>>,
     },
     /// The outputs of the root module.
     Outputs {

@@ -250,13 +250,12 @@ impl State {
                 self.objects.remove(addr);
                 self.under_way.remove(addr);
             }
-            Entry::Moved { from, to, converted } => {
+            Entry::Moved { from, to } => {
                 self.under_way.remove(to);
                 if let Some(work) = self.under_way.remove(from) {
                     self.under_way.insert(to.clone(), work);
                 }
                 if let Some(object) = self.objects.remove(from) {
-                    let object = converted.as_deref().cloned().unwrap_or(object);
                     self.objects.insert(to.clone(), object);
                 }
             }

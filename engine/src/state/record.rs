@@ -85,17 +85,6 @@ impl Record {
         Record::new(&known_part(value), ty, env)
     }
 
-    /// Converts the record to another resource type. Secrets keep their paths.
-    pub(crate) fn converted(
-        &self,
-        [from, to]: [&Type; 2],
-        convert: impl FnOnce(&Value) -> Option<Value>,
-    ) -> Option<Record> {
-        let object = encode::decode(&self.attributes, from)?;
-        let attributes = encode::encode(&convert(&object)?, to)?.into();
-        Some(Record { attributes, secrets: self.secrets.clone() })
-    }
-
     /// Returns the value, with an unknown sensitive value for each secret.
     pub fn value(&self, ty: &Type) -> Result<Value, RecordError> {
         self.value_like(ty, None)

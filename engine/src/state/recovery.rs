@@ -40,13 +40,10 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             }
             Entry::Became { addr, object } => drop(last.insert(addr.clone(), Some(object))),
             Entry::Gone { addr } => drop(last.insert(addr.clone(), None)),
-            Entry::Moved { from, to, converted } => {
-                let converted = converted.as_deref().map(Some);
-                match converted.or(last.insert(from.clone(), None)) {
-                    Some(object) => drop(last.insert(to.clone(), object)),
-                    None => drop(last.remove(to)),
-                }
-            }
+            Entry::Moved { from, to } => match last.insert(from.clone(), None) {
+                Some(object) => drop(last.insert(to.clone(), object)),
+                None => drop(last.remove(to)),
+            },
             Entry::Step { .. }
             | Entry::Outputs { .. }
             | Entry::Machines { .. }

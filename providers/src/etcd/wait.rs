@@ -283,8 +283,7 @@ pub(super) fn until_cluster_version(host: &Host, minor: String, asks: Vec<Ask>) 
     Condition::ClusterVersion { minor }.step(host, asks, QUORUM_TIMEOUT)
 }
 
-/// Waits until no process with these arguments remains. The data lock is not checked, because the
-/// other runner may already hold it.
+/// Waits until no process with these arguments remains.
 pub(super) fn until_exited(host: &Host, name: &str, arguments: Vec<String>) -> Step {
     let asks = vec![Ask { host: host.clone(), query: Query::Process { arguments, since: None } }];
     Condition::Exited { member: name.to_owned() }.step(host, asks, EXIT_TIMEOUT)

@@ -180,19 +180,11 @@ async fn imported_files_remain_when_member_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn member_keeping_config_cannot_switch_runtime() {
-    let (bench, hosts, simulation, imports, inputs) = foreign_cluster().await;
+async fn member_keeping_config_reports_deferred_settings() {
+    let (bench, _, simulation, imports, inputs) = foreign_cluster().await;
     let found = format!("keep_existing_config = {:?}\n", &NAMES[..3]);
     let first = with_systemd(&hcl(&ALL[..3], &format!("{found}{inputs}")));
     bench.apply(&format!("{first}\n{imports}")).await;
-    let files: Vec<usize> = hosts.iter().map(|host| host.world().files.len()).collect();
-    let certificate = inputs.lines().last().unwrap();
-    let pods = hcl(&ALL[..3], &format!("{found}{certificate}"));
-    let refused = bench.attempt(&pods, PlanOptions::default(), true).await;
-    let Err(refused) = refused else { panic!("{:#?}", refused.unwrap().0.steps) };
-    assert!(refused.contains("Cannot switch the runner"), "{refused}");
-    assert!(hosts.iter().map(|host| host.world().files.len()).eq(files));
-
     // Settings that are not applied to these members are still reported.
     let planned = bench
         .plan(

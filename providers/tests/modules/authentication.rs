@@ -5,7 +5,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Goal, PlanOptions};
 
 use crate::Planned;
-use crate::members::{ALL, NAMES, assert_converges, hcl, running, with_systemd};
+use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};
 use crate::status::status;
 
 const HEALTHCHECK: &str = "kube-etcd-healthcheck-client";
@@ -74,9 +74,8 @@ async fn certificates_are_renewed_without_access() {
 /// Under systemd, Quorate presents each member's own certificate.
 #[tokio::test(start_paused = true)]
 async fn each_systemd_member_needs_its_own_user() {
-    let (bench, _, simulation) = running(3).await;
+    let (bench, _, simulation) = running_services(3).await;
     let config = with_systemd(&hcl(&ALL[..3], ""));
-    bench.apply(&config).await;
     simulation.enable_auth();
     simulation.grant_root("infra1");
     let planned = bench.plan(&config).await;

@@ -111,14 +111,6 @@ async fn learner_moves_to_a_peer_network_with_the_voters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn learner_switches_runners_with_the_voters() {
-    let site = Site::new();
-    for config in [long_form(""), with_systemd(&long_form("")), long_form("")] {
-        converge(&site, &config).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn snapshot_job_follows_the_layout_and_skips_the_learner() {
     let s3 = format!(r#"bucket = "b", prefix = "p", recipients = ["age1{}"]"#, "q".repeat(58));
     let peer_files =

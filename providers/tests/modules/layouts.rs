@@ -296,14 +296,14 @@ async fn invalid_members_are_rejected() {
 /// With a shared client URL, a health check could reach any member.
 #[tokio::test(start_paused = true)]
 async fn members_cannot_share_an_address_or_a_name() {
-    let (bench, ..) = members::running(1).await;
+    let benches = [members::running(1).await.0, members::running_services(1).await.0];
     for entries in [
         [r#"dns_name = "etcd.example.com", peer_address = "10.1.0.1#""#; 2],
         [r#"peer_dns_name = "peer#.example.com", peer_address = "10.1.0.1""#; 2],
         ["", r#"learner = true, peer_address = "10.0.0.6""#],
     ] {
-        for runner in [str::to_owned, with_systemd] {
-            let refused = refusal(&bench, &runner(&hcl(&entries, ""))).await;
+        for (bench, runner) in benches.iter().zip([str::to_owned, with_systemd]) {
+            let refused = refusal(bench, &runner(&hcl(&entries, ""))).await;
             assert!(refused.contains("cannot share an address or a DNS name"), "{refused}");
         }
     }

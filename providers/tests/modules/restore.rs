@@ -18,7 +18,7 @@ use quorate_providers::registry::registry;
 use quorate_providers::transport::fake::{Fake, HostFault};
 
 use crate::Bench;
-use crate::members::{ALL, NAMES, hcl, running, with_systemd};
+use crate::members::{ALL, NAMES, hcl, running, running_services, with_systemd};
 
 const TOKEN: &str = "/var/lib/etcd/quorate-restore/token";
 
@@ -132,10 +132,10 @@ pub(crate) async fn restore(bench: &Bench, hcl: &str, done: BTreeMap<Text, Text>
 #[tokio::test(start_paused = true)]
 async fn all_members_are_restored_however_many_were_lost() {
     for (lost, is_systemd) in [(0, false), (2, true), (3, false)] {
-        let (bench, hosts, simulation) = running(3).await;
+        let (bench, hosts, simulation) =
+            if is_systemd { running_services(3).await } else { running(3).await };
         let hcl = hcl(&ALL[..3], "");
         let hcl = if is_systemd { with_systemd(&hcl) } else { hcl };
-        bench.apply(&hcl).await;
         let before = simulation.clusters();
         for (host, name) in hosts.iter().zip(NAMES).take(lost) {
             simulation.kill(name);
@@ -329,8 +329,7 @@ async fn snapshot_that_exceeds_the_quota_is_refused() {
 /// The old guard would test the previous WAL directory, and keep the member from starting.
 #[tokio::test(start_paused = true)]
 async fn restore_removes_the_guard_if_the_wal_dir_changes() {
-    let (bench, ..) = running(1).await;
-    bench.apply(&with_systemd(&hcl(&ALL[..1], ""))).await;
+    let (bench, ..) = running_services(1).await;
     let moved = hcl(&ALL[..1], r#"extra_args = { wal-dir = "/var/lib/etcd/wal" }"#);
     let plan = bench.make_plan(&with_systemd(&moved), &options(BTreeMap::new())).await;
     let steps = plan.ok().unwrap().planned.steps;

@@ -4,7 +4,7 @@
 use quorate_engine::plan::PlanOptions;
 use quorate_providers::transport::fake::{Fake, HostFault};
 
-use crate::members::{ALL, NAMES, assert_converges, hcl, running, with_systemd};
+use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};
 
 const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 /// The default etcd image of Kubernetes 1.34.
@@ -75,34 +75,6 @@ async fn member_that_fails_to_start_is_rolled_back() {
     }
 }
 
-/// The members switch runtime, and one fails to start under the new one.
-#[tokio::test(start_paused = true)]
-async fn failed_runtime_switch_is_rolled_back() {
-    let (bench, hosts, simulation) = running(3).await;
-    let pods = hcl(&ALL[..3], "");
-    let systemd = with_systemd(&pods);
-    for (next, refused, file) in
-        [(&systemd, "ExecStart=", MANIFEST), (&pods, "kind: Pod", "/etc/default/etcd")]
-    {
-        let text = |host: &Fake| host.world().files.get(file).map(|file| file.content.clone());
-        let before = text(&hosts[1]);
-        simulation.fail_start_on("infra1", refused);
-        let (planned, outcome) = bench.attempt(next, PlanOptions::default(), true).await.unwrap();
-        let detail = &outcome.unwrap().failed[0].1.detail;
-        assert!(
-            detail.ends_with(
-                "The change was rolled back, and the previous configuration is running."
-            ),
-            "{detail}"
-        );
-        assert!(before.is_some() && text(&hosts[1]) == before, "{:#?}", planned.steps);
-        assert!(simulation.describe().contains("infra1="), "{}", simulation.describe());
-        assert_eq!(simulation.quorum_losses(), [""; 0]);
-        simulation.fail_start_on("infra1", "\0");
-        assert_converges(&bench, &simulation, next, &NAMES[..3]).await;
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn data_of_removed_member_is_moved_aside() {
     let (bench, hosts, simulation) = running(3).await;
@@ -117,7 +89,7 @@ async fn data_of_removed_member_is_moved_aside() {
 
 #[tokio::test(start_paused = true)]
 async fn replaced_member_does_not_start_from_kept_data() {
-    let (bench, hosts, simulation) = running(3).await;
+    let (bench, hosts, simulation) = running_services(3).await;
     let with = |more| with_systemd(&hcl(&ALL[..3], &format!("keep_data = true\n{more}")));
     assert_converges(&bench, &simulation, &with(""), &NAMES[..3]).await;
     let moved = with("settings_file = \"/etc/etcd/etcd.env\"");
@@ -127,9 +99,8 @@ async fn replaced_member_does_not_start_from_kept_data() {
 
 #[tokio::test(start_paused = true)]
 async fn old_certificate_paths_stay_until_the_member_has_restarted() {
-    let (bench, hosts, simulation) = running(3).await;
+    let (bench, hosts, simulation) = running_services(3).await;
     let with = |more| with_systemd(&hcl(&ALL[..3], more));
-    assert_converges(&bench, &simulation, &with(""), &NAMES[..3]).await;
     hosts[0].world().done.clear();
     let moved = with("cert_file = \"/etc/etcd/new.crt\"\nkey_file = \"/etc/etcd/new.key\"");
     assert_converges(&bench, &simulation, &moved, &NAMES[..3]).await;

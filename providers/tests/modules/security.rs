@@ -155,13 +155,15 @@ async fn own_peer_flags_are_not_displaced() {
 
 #[tokio::test(start_paused = true)]
 async fn existing_cluster_is_restricted_only_on_request_and_once_all_certificates_qualify() {
-    let (bench, hosts, simulation) = running(3).await;
     let services = |members: usize, more: &str| with_systemd(&hcl(&ALL[..members], more));
+    let (fakes, simulation) = simulated();
+    let hosts = NAMES.map(|name| healthy_host(&fakes, name));
+    let bench = Bench::with(Hosts::with_fakes(fakes));
+    bench.apply(&services(3, "restrict_peers = false")).await;
     let (on, isolated) = ("restrict_peers = true", "Members would reject each other");
-    // The pods, and a member that leaves, would still present their old certificates.
-    assert!(refusal(&bench, &services(3, on)).await.contains(isolated));
     assert_converges(&bench, &simulation, &services(3, ""), &NAMES[..3]).await;
     assert_eq!(restricted(&hosts, SETTINGS), 0);
+    // A member that leaves would still present its old certificate.
     assert!(refusal(&bench, &services(2, on)).await.contains(isolated));
     hosts[2].fault(0, HostFault::Unreachable);
     let result = bench.attempt(&services(3, on), PlanOptions::default(), true).await;

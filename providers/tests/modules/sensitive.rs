@@ -3,7 +3,7 @@
 
 use quorate_engine::plan::PlanOptions;
 
-use crate::members::{ALL, NAMES, assert_converges, hcl, running, with_systemd};
+use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};
 
 fn token(secret: &str) -> String {
     format!("extra_args = {{ initial-cluster-token = sensitive({secret:?}) }}")
@@ -17,7 +17,8 @@ async fn changed_secret_restarts_each_member_and_converges() {
         (true, "", "/etc/default/etcd", 0o600),
         (true, yaml, "/etc/etcd/etcd.yml", 0o640),
     ] {
-        let (bench, hosts, simulation) = running(3).await;
+        let (bench, hosts, simulation) =
+            if is_systemd { running_services(3).await } else { running(3).await };
         let with = |members: usize, secret: &str| {
             let text = hcl(&ALL[..members], &format!("{more}\n{}", token(secret)));
             if is_systemd { with_systemd(&text) } else { text }

@@ -8,15 +8,14 @@ use quorate_providers::etcd::simulation::{Simulation, Transfer};
 use tokio::time::{Instant, timeout};
 
 use crate::Bench;
-use crate::members::{ALL, NAMES, assert_converges, hcl, running, with_systemd};
+use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};
 use crate::status::status;
 
 const FLAG: &str = "member_extra_args = { infra1 = { max-txn-ops = \"200\" } }";
 
 /// Returns a cluster of three members under systemd.
 async fn services() -> (Bench, Arc<Simulation>) {
-    let (mut bench, _, simulation) = running(3).await;
-    bench.apply(&config(3, "")).await;
+    let (mut bench, _, simulation) = running_services(3).await;
     bench.latency.pause = Duration::from_millis(500);
     (bench, simulation)
 }

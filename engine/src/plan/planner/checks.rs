@@ -46,11 +46,6 @@ impl Planner<'_> {
     pub(super) fn check_moves(&mut self, prior: &Prior<'_>, diagnostics: &mut Diagnostics) {
         for object in &mut self.plan.objects {
             object.moved_from = prior.moved_from.get(&object.addr).cloned();
-            // The stored object has a different type, so it would always appear to have drifted.
-            let is_converted = |from: &InstanceAddr| from.block.kind != object.addr.block.kind;
-            if object.moved_from.as_ref().is_some_and(is_converted) {
-                object.drift = None;
-            }
         }
         self.plan.warnings.extend(prior.warning());
         for statement in refactor::statements(&self.inputs.config) {
@@ -133,8 +128,7 @@ impl Planner<'_> {
             let names = |target: &Target| target.contains(from) && !target.contains(to);
             self.options.targets().iter().any(names)
         };
-        let renamed = self.observed.renamed.iter().map(|(to, renamed)| (to, &renamed.from));
-        if let Some((to, from)) = { renamed }.find(is_named_before) {
+        if let Some((to, from)) = self.observed.renamed.iter().find(is_named_before) {
             let detail = format!("{from} has been renamed to {to} in the configuration.");
             let error = Diagnostic::error("Target was renamed", detail);
             diagnostics.push(error.help("Use the new address in this option."));

@@ -281,8 +281,7 @@ impl MemberHost {
         let flags = runner.known_flags(member).unwrap_or_default();
         let (credentials, flag) =
             (probe::credentials(member), |name: &str| flags.get(name).cloned());
-        let running = runner::previous(member).unwrap_or(member);
-        let guard_drop_in = runner::bootstrap_guard::ask(running, &host).map(|ask| ask.query);
+        let guard_drop_in = runner::bootstrap_guard::ask(member, &host).map(|ask| ask.query);
         Some(MemberHost {
             metrics: metrics_query(&host, &credentials, flag),
             name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),

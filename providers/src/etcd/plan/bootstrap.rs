@@ -61,9 +61,7 @@ impl MemberPlan<'_> {
         let was_interrupted = !is_pod
             && flags.contains_key(TOKEN_FLAG)
             && !self.inputs.extra_args.contains_key(TOKEN_FLAG);
-        let restarts = is_pod && (is_healthy || flags.is_empty())
-            || prior.lifecycle.former.is_some()
-            || was_interrupted;
+        let restarts = is_pod && (is_healthy || flags.is_empty()) || was_interrupted;
         if !files::is_simulated(self.wanted) && (restarts || self.is_new()) {
             member.initial_cluster_state = Some(ClusterState::Existing);
         }

@@ -132,8 +132,7 @@ impl<'r> MemberPlan<'r> {
     /// Returns true if the member was bootstrapped with other peers than the running cluster has.
     /// The cluster ID depends on the initial members, so the member may never connect.
     fn waits_for_another_cluster(&self) -> bool {
-        let own = self.request.prior.map(|prior| runner::previous(prior).unwrap_or(prior));
-        let flags = own.and_then(|object| runner::of(object).known_flags(object));
+        let flags = self.request.prior.and_then(|prior| self.runner.known_flags(prior));
         let initial = flags.and_then(|mut flags| flags.remove("initial-cluster"));
         let running = self.request.cluster.and_then(|cluster| cluster.running());
         initial.zip(running).is_some_and(|(initial, running)| {
@@ -166,9 +165,7 @@ impl<'r> MemberPlan<'r> {
         if files::is_moved(prior.object, self.wanted) {
             return Some("it moves to another host".to_owned());
         }
-        // When the runner changes, only the data directory is comparable.
-        let counts = |name: &&&str| prior.lifecycle.former.is_none() || **name == "data_dir";
-        let mut place = self.runner.location_attrs().iter().filter(counts);
+        let mut place = self.runner.location_attrs().iter();
         let changed = place.find(|name| !attrs::same(prior.object, self.wanted, &[name]));
         let changed = changed.copied().or_else(|| self.moves_log(prior).then_some("wal-dir"));
         changed.map(str::to_owned)
@@ -213,7 +210,7 @@ impl<'r> MemberPlan<'r> {
             known.is_some_and(|known| self.runner.is_same(known, text))
         });
         let is_running = files::is_simulated(prior.object) || self.is_running(prior.object);
-        prior.lifecycle.former.is_none() && files_match && is_running
+        files_match && is_running
     }
 
     /// Returns true if the process is running with the configured binary, if the runner tells.

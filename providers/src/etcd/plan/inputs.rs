@@ -11,14 +11,13 @@ use quorate_engine::world::{Ask, Expect, Host, Op, Query, Step, UnitVerb, WantCo
 
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
-use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::{Inputs, Lifecycle};
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::host::files;
 
-/// An existing member, with the runner that runs it now.
+/// An existing member.
 pub(crate) struct Reader<'a> {
     member: &'a ObservedMember,
     attrs: &'a Value,
@@ -44,8 +43,7 @@ enum Backup {
 impl<'a> Reader<'a> {
     /// Returns `None` if the state does not have the member, or if its host is simulated.
     pub fn of(member: &'a ObservedMember) -> Option<Reader<'a>> {
-        let stored = member.recorded.as_ref().filter(|stored| !files::is_simulated(stored))?;
-        let attrs = runner::previous(stored).unwrap_or(stored);
+        let attrs = member.recorded.as_ref().filter(|stored| !files::is_simulated(stored))?;
         let flags = runner::of(attrs).known_flags(attrs).unwrap_or_default();
         let client = probe::credentials(attrs);
         let files = |prefix: &str| {
@@ -69,7 +67,6 @@ impl<'a> Reader<'a> {
             Op::WriteFile { path, .. } | Op::RemoveFile { path, .. } => {
                 self.credentials().any(|files| files.ca_file == *path)
                     || self.is_certificate_or_key(path)
-                    || self.is_next_key(path)
                     || self.binaries().any(|binary| binary == *path)
             }
             Op::InstallPackages { .. } | Op::RemovePackages { .. } => {
@@ -139,13 +136,6 @@ impl<'a> Reader<'a> {
         self.credentials().any(|files| files.cert_file == path || files.key_file == path)
     }
 
-    /// Returns true for the key of the unit that the member is switching to. After an interrupted
-    /// switch, that unit may already run it.
-    fn is_next_key(&self, path: &str) -> bool {
-        let next = self.member.desired.as_ref().filter(|_| !systemd::has_unit(self.attrs));
-        next.and_then(|next| Certificates::of(next).key_file()).is_some_and(|key| key == path)
-    }
-
     /// Returns the binaries that systemd runs now and will run next.
     fn binaries(&self) -> impl Iterator<Item = String> {
         [self.attrs].into_iter().chain(&self.member.desired).filter_map(systemd::binary)
@@ -164,8 +154,7 @@ impl<'a> Reader<'a> {
         let Some(user) = user else { return };
         let next = self.member.desired.as_ref().and_then(systemd::user_of);
         let is_private_key = *mode & 0o044 == 0
-            && ([&self.server, &self.peer].iter().any(|files| files.key_file == *path)
-                || self.is_next_key(path));
+            && [&self.server, &self.peer].iter().any(|files| files.key_file == *path);
         if is_private_key && *owner != user && next.as_ref() != Some(&user) {
             (*owner, *group) = (user.clone(), user);
         }

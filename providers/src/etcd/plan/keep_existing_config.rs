@@ -12,7 +12,7 @@ use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::plan::upgrade::PeerVersions;
 use crate::etcd::plan::{membership, upgrade};
-use crate::etcd::runner::{self, Runner, RunnerKind};
+use crate::etcd::runner::{Runner, RunnerKind};
 use crate::etcd::spec::data_dir::Data;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::host::files;
@@ -108,25 +108,6 @@ pub(super) fn explain_version(request: &PlanRequest<'_>, refusal: Refusal) -> Re
         format!("Remove {name} from keep_existing_config, so that it gets the configured version.");
     let next = NextStep::RemoveValue { argument: "keep_existing_config", value: name };
     refusal.diagnostic.help(help).next(next).into()
-}
-
-/// Rejects a runner switch for a member with `keep_existing_config`. Its certificates would be
-/// deleted while it keeps running, and new connections would fail.
-pub(super) fn check_runner_unchanged(request: &PlanRequest<'_>) -> Result<(), Refusal> {
-    let Some(prior) = request.prior.filter(|prior| runner::previous(prior).is_some()) else {
-        return Ok(());
-    };
-    let name = Inputs::of(prior).name().unwrap_or_default();
-    let detail = format!(
-        "{name} is in keep_existing_config, but the configuration switches it between kubelet and \
-         systemd. Nothing was changed."
-    );
-    let help = "Restore the module's previous `source`. Remove the members from \
-                keep_existing_config one at a time, applying after each. Then change `source`.";
-    Err(Diagnostic::error("Cannot switch the runner of a member in keep_existing_config", detail)
-        .help(help)
-        .next(NextStep::RemoveValue { argument: "keep_existing_config", value: name })
-        .into())
 }
 
 /// Rejects a new etcd binary that the member could not restart with. systemd runs whichever binary

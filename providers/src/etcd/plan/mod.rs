@@ -36,7 +36,7 @@ use super::runner::systemd;
 use super::runner::{self, Runner, RunnerKind, StartupFile};
 use super::spec::data_dir::{self, Data};
 use super::spec::flags::{ClusterState, EtcdMember, Peer};
-use super::spec::member::{self, Inputs, Lifecycle, RunnerSwitch};
+use super::spec::member::{self, Inputs, Lifecycle};
 use super::topology::probe;
 use super::wait;
 use crate::attrs;
@@ -62,7 +62,6 @@ pub(super) fn plan(
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let gets_other_data = request.cluster.is_some_and(|service| service.replaces_data_of(&name));
     if let Some(kept) = keep_existing::keep(request, &AS_CONFIGURED).filter(|_| !gets_other_data) {
-        keep_existing_config::check_runner_unchanged(request)?;
         keep_existing_config::check_restartable(runner, request)?;
         let warnings = keep_existing_config::repair_warning(runner, request).into_iter();
         let warnings =
@@ -71,11 +70,6 @@ pub(super) fn plan(
     }
     let host = attrs::host(request.proposed)?;
     bootstrap::check_mounted(request, &host)?;
-    let previous = request.prior.and_then(runner::previous);
-    // Reverting a runner switch resumes from what the interrupted run left behind.
-    let was_switching =
-        previous.is_some_and(|previous| RunnerSwitch::of(previous).begun() == Some(true));
-    let request = &PlanRequest { in_flight: request.in_flight || was_switching, ..*request };
     let planned = match attrs::any_unknown(request.config, &runner.inputs()) {
         true => plan_with_unknowns(runner, schema, request, &host),
         false => plan_known(runner, request, &host),
@@ -96,10 +90,7 @@ fn plan_known(
     let proposed = member::with_cluster_version(request.proposed, request.cluster);
     let resolved = runner.resolve(request.config, &proposed)?;
     let token = Lifecycle::cluster_token(Lifecycle::of(&resolved).cluster_token());
-    let wanted = attrs::with(&resolved, [Lifecycle::former(None), token]);
-    if request.prior.and_then(runner::previous).is_some() && !files::is_simulated(&wanted) {
-        check_runner_switch(runner, request, host, &wanted)?;
-    }
+    let wanted = attrs::with(&resolved, [token]);
     let (member, inputs) = (runner.member(&wanted)?, Inputs::read(&wanted)?);
     let mut warnings = lint::warnings(&member::findings(&member, &inputs))?;
     let runs = request.prior.filter(|_| !request.cluster.is_some_and(ObservedCluster::is_new));
@@ -115,27 +106,6 @@ fn plan_known(
     }?;
     let warnings = warnings.into_iter().chain(planned.warnings).collect();
     Ok(Planned { warnings, ..planned })
-}
-
-/// Refuses to stop a member until it is certain that the new runner can start it.
-fn check_runner_switch(
-    runner: &dyn Runner,
-    request: &PlanRequest<'_>,
-    host: &Host,
-    wanted: &Value,
-) -> Result<(), Refusal> {
-    let attr = runner.version_attr();
-    let has_release = |object| attrs::text(object, attr).is_some_and(|text| !text.is_empty());
-    if !request.prior.is_some_and(has_release) || !has_release(wanted) {
-        let detail = "The member is switching between kubelet and systemd, but its current or new \
-                      etcd version is unknown. The new version may be unable to read the data.";
-        let help = "Set `version` on the `etcd_service`. If etcd comes from a package, install it \
-                    first: apply with -target and the address of the `host_package`.";
-        let diagnostic = Diagnostic::error("Unknown etcd version", detail);
-        return Err(Refusal::of(attr, diagnostic.help(help)));
-    }
-    let found = request.prior.filter(|_| !request.in_flight);
-    found.and_then(|found| runner.obstacle(found, host)).map_or(Ok(()), Err)
 }
 
 /// Plans a member that has unknown attributes.
@@ -431,7 +401,7 @@ impl MemberPlan<'_> {
         let lost = self.listed();
         let spared = at.zip(lost).and_then(|(at, lost)| at.wait_for_quorum_without(&lost.name));
         let mut steps: Vec<Step> = spared.into_iter().collect();
-        steps.extend(runner::stop(self.runner, prior.object, self.host)?);
+        steps.extend(self.runner.stop(prior.object, self.host)?);
         steps.extend(previous);
         // Stopping the member has removed its files.
         let request = PlanRequest { found: None, ..*self.request };
@@ -457,7 +427,7 @@ impl MemberPlan<'_> {
         } else {
             self.set_initial_cluster(&first_start);
             // Stop first, so that a learner never runs with other files than those on its host.
-            let unit = systemd::unit_of(prior.object).filter(|_| prior.lifecycle.former.is_none());
+            let unit = systemd::unit_of(prior.object);
             let stop = unit.map(|name| unit::unit(self.host, name, UnitVerb::Stop));
             let planned = self.run(prior)?;
             Planned { steps: stop.into_iter().chain(planned.steps).collect(), ..planned }
@@ -469,8 +439,7 @@ impl MemberPlan<'_> {
     /// Plans an initial member that never ran. It starts together with the other initial members.
     fn start(self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let stop = [self.only_without_quorum(prior)].into_iter().flatten();
-        let stop: Vec<Step> =
-            stop.chain(runner::stop(self.runner, prior.object, self.host)?).collect();
+        let stop: Vec<Step> = stop.chain(self.runner.stop(prior.object, self.host)?).collect();
         // Stopping the member has removed its files.
         let request = PlanRequest { found: None, ..*self.request };
         let planned =
@@ -587,8 +556,7 @@ impl MemberPlan<'_> {
     fn recorded_flags(&self) -> Option<runner::Flags> {
         let has_joined = self.listed().is_some_and(|listed| !listed.client_url.is_empty());
         let recorded = self.request.member?.recorded.as_ref().filter(|_| !has_joined)?;
-        let object = runner::previous(recorded).unwrap_or(recorded);
-        let flags = runner::of(object).known_flags(object)?;
+        let flags = self.runner.known_flags(recorded)?;
         // The state is untrusted.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=,[]".contains(c);
         flags.get("initial-cluster")?.chars().all(is_plain).then_some(flags)
@@ -618,14 +586,7 @@ impl MemberPlan<'_> {
         let after =
             attrs::with(&self.planned_object(&texts), [Lifecycle::data(prior.lifecycle.data)]);
         let wanted = wanted_files(self.parts, plain(&texts));
-        // During a runner switch, existing files at the new runner's paths are not Quorate's.
-        let texts = known_contents(self.parts, prior.object);
-        let is_known = prior.lifecycle.former.is_none() || texts.is_some();
-        let request = match is_known {
-            true => PlanRequest { ..*self.request },
-            false => PlanRequest { prior: None, found: self.request.prior, ..*self.request },
-        };
-        let written = plan_files(&request, self.host, &wanted)?;
+        let written = plan_files(self.request, self.host, &wanted)?;
         Ok(Planned::new(written.described(&after), written.steps))
     }
 
@@ -647,15 +608,12 @@ impl MemberPlan<'_> {
         Ok(Planned::new(after, steps.into_iter().flatten().chain(start).collect()))
     }
 
-    /// Stops the previous runner, if it changes, and transfers ownership of the data.
+    /// Creates a learner's directories, and transfers the data to a new user.
     fn hand_over(&self, prior: &Prior<'_>) -> Result<Vec<Step>, Refusal> {
         let mut steps = Vec::new();
-        if let Some(previous) = &prior.lifecycle.former {
-            steps.extend(runner::other(self.runner).stop(previous, self.host)?);
-        }
         // The data directory of a learner may be gone, and only root can create it.
         let is_learner = self.listed().is_some_and(|listed| !listed.is_voter);
-        if prior.lifecycle.former.is_some() || is_learner && !prior.has_data() {
+        if is_learner && !prior.has_data() {
             steps.extend(self.runner.directories(self.wanted, self.host)?);
         }
         // After an interruption, the unit may already name the new user while the data does not.

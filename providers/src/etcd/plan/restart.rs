@@ -155,8 +155,7 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         after: &Value,
     ) -> Result<(Option<EtcdRelease>, Probe), Refusal> {
-        // When the runner changes, the old process exits before the new one starts.
-        let old = self.replaced_release(prior).filter(|_| prior.lifecycle.former.is_none());
+        let old = self.replaced_release(prior);
         // Host clocks can jump, so use the start time only if nothing else identifies the new
         // process.
         let has_new_flags = !after.has_sensitive() && self.adds_flags(prior.object, after);

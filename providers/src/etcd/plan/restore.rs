@@ -17,7 +17,7 @@ use crate::etcd::plan::{preflight, upgrade};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::data_dir::{self, RestorePaths};
 use crate::etcd::spec::flags::ClusterState;
-use crate::etcd::spec::member::{self, Lifecycle};
+use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
 use crate::host::{files, steps, unit};
 
@@ -32,7 +32,7 @@ impl MemberPlan<'_> {
 
     /// Stops the member that a restore left out, sets its data aside, and joins as a new member.
     pub(super) fn join_after_restore(self) -> Result<Planned, Refusal> {
-        let stop = runner::stop(self.runner, self.wanted, self.host)?;
+        let stop = self.runner.stop(self.wanted, self.host)?;
         let detail = format!(
             "{} was left out of a restore. Its member will be stopped, the data in {} will be \
              renamed, and {} will join the restored cluster empty.",
@@ -93,8 +93,7 @@ impl MemberPlan<'_> {
     fn join_restored_cluster(mut self, prior: Option<&Prior<'_>>) -> Result<Planned, Refusal> {
         let first_start = self.join_new_cluster();
         self.set_initial_cluster(&first_start);
-        let mut steps =
-            runner::stop(self.runner, prior.map_or(self.wanted, |of| of.object), self.host)?;
+        let mut steps = self.runner.stop(prior.map_or(self.wanted, |of| of.object), self.host)?;
         steps.extend(self.set_aside_data_dirs(data_dir::PREVIOUS));
         steps.extend(self.runner.fetch(self.wanted, self.host));
         let planned = self.with_membership_steps(first_start, self.start_again()?)?;
@@ -104,16 +103,16 @@ impl MemberPlan<'_> {
     /// Writes the files of a stopped member and starts it.
     fn start_again(&self) -> Result<Planned, Refusal> {
         let texts = self.runner.render(&self.member, self.wanted)?;
-        let after = attrs::with(&self.planned_object(&texts), [Lifecycle::former(None)]);
+        let after = self.planned_object(&texts);
         // Stopping the member removes its files, unless an earlier run already rewrote them.
         let request = PlanRequest { prior: None, found: None, in_flight: true, ..*self.request };
         create_and_start(self.runner, &request, self.host, &after, self.parts, plain(&texts))
     }
 
-    /// Returns true if another runner or a newer etcd may have used a member's restored data.
+    /// Returns true if a newer etcd may have used a member's restored data.
     fn needs_new_data(&self, prior: &Prior<'_>) -> bool {
         let is_downgrade = |[old, new]: [&str; 2]| upgrade::minor_of(new) < upgrade::minor_of(old);
-        prior.lifecycle.former.is_some() || self.releases(prior.object).is_some_and(is_downgrade)
+        self.releases(prior.object).is_some_and(is_downgrade)
     }
 
     /// Stops the member and swaps the data in. A host that could not prepare builds it first.
@@ -135,7 +134,7 @@ impl MemberPlan<'_> {
         let running =
             prior.map(|prior| prior.object).or(self.is_returning().then_some(self.wanted));
         if let Some(running) = running {
-            let stop = || runner::stop(self.runner, running, self.host);
+            let stop = || self.runner.stop(running, self.host);
             steps.extend(self.kill(running).map_or_else(stop, Ok)?);
         }
         steps.extend(data.swap(self.set_aside_data_dirs(data_dir::PREVIOUS)));
@@ -155,8 +154,7 @@ impl MemberPlan<'_> {
             unit::unit(self.host, name, UnitVerb::Stop),
         ];
         // The guard tests the current WAL directory.
-        let is_same = runner::previous(running).is_none()
-            && unit.as_ref() == texts.last()
+        let is_same = unit.as_ref() == texts.last()
             && member::storage_dirs(running) == member::storage_dirs(self.wanted);
         is_same.then(|| steps.into())
     }

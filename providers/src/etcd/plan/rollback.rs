@@ -11,7 +11,7 @@ use crate::attrs;
 use crate::etcd::plan::decision_table::Case;
 use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::systemd;
-use crate::etcd::runner::{self, Runner, RunnerKind, StartupFile};
+use crate::etcd::runner::{RunnerKind, StartupFile};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member;
 use crate::etcd::spec::member::Lifecycle;
@@ -165,17 +165,11 @@ impl MemberPlan<'_> {
         if next.is_some() && others.is_empty() {
             return Ok(None);
         }
-        let previous = prior.lifecycle.former.as_ref();
-        let (runner, object) = previous
-            .map_or((self.runner, prior.object), |previous| (runner::other(self.runner), previous));
-        let files = match previous {
-            Some(previous) => self.revert_runner(runner, previous),
-            None => self.revert_files(prior),
-        }?;
-        let Some(files) = files else { return Ok(None) };
+        let Some(files) = self.revert_files(prior)? else { return Ok(None) };
         let stays = next.map(|minor| wait::until_cluster_version(self.host, minor, others));
-        let steps = stays.into_iter().chain(files).chain(runner.start(object, self.host)?);
-        let wait_step = self.wait_for_rollback(prior, runner, object)?;
+        let steps =
+            stays.into_iter().chain(files).chain(self.runner.start(prior.object, self.host)?);
+        let wait_step = self.wait_for_rollback(prior.object)?;
         Ok(Some(steps.chain([wait_step]).collect()))
     }
 
@@ -193,7 +187,7 @@ impl MemberPlan<'_> {
 
     /// Returns the paths of the binary and its rollback copy, if the plan replaces the binary.
     fn replaced_binary(&self, prior: &Prior<'_>) -> Option<(String, String)> {
-        let binary = systemd::binary(self.wanted).filter(|_| prior.lifecycle.former.is_none())?;
+        let binary = systemd::binary(self.wanted)?;
         let [before, after] = self.releases(prior.object)?;
         let copy = systemd::previous_binary(&binary, self.running_version()?);
         let is_other_build = !upgrade::is_same(before, after)
@@ -210,23 +204,6 @@ impl MemberPlan<'_> {
         let Some((_, copy)) = self.replaced_binary(prior) else { return Vec::new() };
         let dir = Step::on(self.host, Op::RemoveDir { path: parent(&copy).to_owned() });
         vec![files::remove(self.host, &copy), dir]
-    }
-
-    /// Stops the member and restores the files of its previous runner.
-    fn revert_runner(
-        &self,
-        runner: &dyn Runner,
-        previous: &Value,
-    ) -> Result<Option<Vec<Step>>, Refusal> {
-        let parts = runner.startup_files(previous)?;
-        let Some(texts) = previous_contents(&parts, previous) else { return Ok(None) };
-        let mut steps = self.runner.stop(self.wanted, self.host)?;
-        steps.extend(runner.hand_over_data(self.wanted, previous, self.wanted, self.host)?);
-        let write = |(part, text): (&StartupFile, Option<String>)| {
-            Some(Step::on(self.host, write_text(part, text?, Expect::AbsentOrSame)))
-        };
-        steps.extend(parts.iter().zip(texts).filter_map(write));
-        Ok(Some(steps))
     }
 
     /// Overwrites the files that this plan writes with their previous contents.
@@ -262,19 +239,13 @@ impl MemberPlan<'_> {
         Ok(Some(check.into_iter().chain(steps).chain(owner).collect()))
     }
 
-    fn wait_for_rollback(
-        &self,
-        prior: &Prior<'_>,
-        runner: &dyn Runner,
-        object: &Value,
-    ) -> Result<Step, Refusal> {
-        let since = self.parts.first().filter(|_| prior.lifecycle.former.is_none());
-        let since = since.map(|part| part.path.clone());
-        let mut process = runner.process(&self.member, object, since)?;
+    fn wait_for_rollback(&self, object: &Value) -> Result<Step, Refusal> {
+        let since = self.parts.first().map(|part| part.path.clone());
+        let mut process = self.runner.process(&self.member, object, since)?;
         if let Query::Process { arguments, .. } = &mut process {
-            *arguments = runner.arguments(object);
+            *arguments = self.runner.arguments(object);
         }
-        let probe = Probe { process, log: runner.log(object)?, ..self.probe(None)? };
+        let probe = Probe { process, log: self.runner.log(object)?, ..self.probe(None)? };
         Ok(probe.until_restarted(None, self.identity()))
     }
 }

@@ -310,7 +310,7 @@ pub(crate) fn release(image: &str) -> Option<EtcdRelease> {
 }
 
 /// Returns an image's tag without any digest, or a package version unchanged.
-pub(crate) fn release_of(image: &str) -> &str {
+fn release_of(image: &str) -> &str {
     let name = image.split('@').next().unwrap_or_default();
     name.rsplit_once(':').map_or(name, |(_, tag)| tag)
 }

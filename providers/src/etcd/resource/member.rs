@@ -7,19 +7,18 @@ use quorate_engine::quorum::{MemberKey, Membership, ObservedCluster, ObservedMem
 use quorate_engine::resource::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
-use quorate_engine::schema::{Attr, Role, Schema};
+use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Reply, Step};
 
 use super::import;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::api::{Credentials, Denial};
-use crate::etcd::plan::{bootstrap_disk, membership, upgrade};
-use crate::etcd::runner::systemd::Certificates;
-use crate::etcd::runner::{self, Runner, other};
+use crate::etcd::api::Denial;
+use crate::etcd::plan::{bootstrap_disk, membership};
+use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
-use crate::etcd::spec::member::{self, Inputs, Lifecycle, RunnerSwitch};
+use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::{probe, routes};
 use crate::etcd::{activity, plan, wait};
 use crate::host::files::{self, FILES};
@@ -42,18 +41,6 @@ impl<R: Runner + Default> Default for MemberType<R> {
     }
 }
 
-/// Converts an object to a schema, using defaults or null for missing attributes.
-fn convert_to_schema(schema: &Schema, object: &Value) -> Value {
-    let attr = |attr: &Attr| {
-        let unset = match &attr.role {
-            Role::Optional(default) => default.clone(),
-            _ => Value::Null(attr.ty.clone()),
-        };
-        (attr.key.clone(), object.attr(attr.name).cloned().unwrap_or(unset))
-    };
-    Value::object(schema.attrs.iter().map(attr))
-}
-
 /// Returns the steps that remove a member. Its settings are not parsed, because secrets among them
 /// are sealed in the state.
 ///
@@ -68,7 +55,7 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
         steps
             .extend(probe::ask_for_metrics(prior).map(|ask| wait::only_without_quorum(&name, ask)));
     }
-    steps.extend(runner::stop(runner, prior, &host)?);
+    steps.extend(runner.stop(prior, &host)?);
     if Lifecycle::of(prior).keep_data() != Some(false) {
         // The data stays where it is.
     } else if request.is_destroy && request.leaves.is_none() {
@@ -101,12 +88,6 @@ fn data_elsewhere(runner: &dyn Runner, seen: &Value) -> Vec<(&'static str, Value
     let elsewhere = configured.filter(|dir| dir.starts_with('/') && known.as_ref() != Some(dir));
     elsewhere
         .map_or_else(Vec::new, |dir| vec![Inputs::data_dir(dir), Lifecycle::data(Data::Present)])
-}
-
-/// Returns a member as its previous runner runs it, and the file that holds its flags there.
-fn previous_flags_file(object: &Value) -> Option<(&Value, runner::StartupFile)> {
-    let previous = runner::previous(object)?;
-    Some((previous, runner::of(previous).startup_files(previous).ok()?.into_iter().next()?))
 }
 
 /// Adds the health URL to a member that exists only in the configuration. An interrupted run may
@@ -172,53 +153,15 @@ impl<R: Runner> Resource for MemberType<R> {
         import::from_flags(&seen, &flags)
     }
 
-    fn convert_from(&self, kind: &str, object: &Value, wanted: &Value) -> Option<Value> {
-        let other = other(&self.runner);
-        if other.schema().kind != kind {
-            return None;
-        }
-        let member = match runner::previous(object) {
-            // A runner switch was interrupted.
-            Some(own) => convert_to_schema(&self.schema, own),
-            None => {
-                let own = convert_to_schema(&self.schema, object);
-                let release = attrs::text(object, other.version_attr()).map(upgrade::release_of);
-                // Look for the member at the new runner's paths, but keep the current data
-                // directory.
-                let place = self
-                    .runner
-                    .location_attrs()
-                    .iter()
-                    .filter(|name| **name != Names::<Inputs>::data_dir);
-                let place =
-                    place.map(|name| (*name, wanted.attr(name).cloned().unwrap_or(Value::NULL)));
-                let release = [(self.runner.version_attr(), attrs::optional(release))];
-                files::unread(&attrs::with(&own, place.chain(release)), [])
-            }
-        };
-        let Credentials { ca_file, cert_file, key_file, .. } = probe::credentials(object);
-        let marks = [
-            Certificates::ca_file(ca_file),
-            Certificates::cert_file(cert_file),
-            Certificates::key_file(key_file),
-            Lifecycle::former(None),
-            RunnerSwitch::begun(runner::previous(object).is_some()),
-        ];
-        let previous = attrs::with(object, marks);
-        Some(attrs::with(&member, [Lifecycle::former(previous)]))
-    }
-
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let place = (attrs::host(attrs), member::data_dir(attrs), self.runner.startup_files(attrs));
         let (Ok(host), Ok(data_dir), Ok(parts)) = place else { return Vec::new() };
         let texts = parts.iter().map(|part| files::ask(&host, attrs, &part.path));
         let data = data_dir::asks(&host, &data_dir);
-        let previous =
-            previous_flags_file(attrs).map(|(of, file)| files::ask(&host, of, &file.path));
         let mounts = probe::ask_for_mounts(attrs, &data_dir);
         let mounts = mounts.map(|query| Ask { host: host.clone(), query });
         let own = self.runner.look(attrs, &host);
-        texts.chain(data).chain(own).chain(previous).chain(mounts).collect()
+        texts.chain(data).chain(own).chain(mounts).collect()
     }
 
     /// A member that runs without its mount is healthy, so no probe would report it.
@@ -245,8 +188,7 @@ impl<R: Runner> Resource for MemberType<R> {
         let data = data_dir::from_replies(data);
         let has_file = found.entries().is_some_and(|entries| !entries.is_empty());
         // A member whose files are gone still exists as long as it has data.
-        let is_there = has_file || data == Data::Present || runner::previous(attrs).is_some();
-        if !is_there {
+        if !has_file && data != Data::Present {
             return Seen::Absent;
         }
         let mut seen = attrs.clone();
@@ -261,14 +203,7 @@ impl<R: Runner> Resource for MemberType<R> {
             seen = attrs::with(&seen, [(part.attr, text)]);
         }
         let seen = attrs::with(&seen, [(FILES, found), Lifecycle::data(data)]);
-        let (moved, rest) = match (previous_flags_file(attrs), rest) {
-            (Some((previous, file)), [rest @ .., reply]) => {
-                let text = (file.attr, files::seen_text(previous, file.attr, Some(reply)));
-                (data_elsewhere(other(&self.runner), &attrs::with(previous, [text])), rest)
-            }
-            _ => (Vec::new(), rest),
-        };
-        let seen = attrs::with(&seen, self.runner.seen(&seen, rest).into_iter().chain(moved));
+        let seen = attrs::with(&seen, self.runner.seen(&seen, rest));
         Seen::Present(attrs::with(&seen, data_elsewhere(&self.runner, &seen)))
     }
 
@@ -362,11 +297,7 @@ impl<R: Runner> Membership for MemberType<R> {
         let Ok(host) = attrs::host(attrs) else { return Vec::new() };
         let mut asks = probe::look(&with_health_url(&self.runner, attrs));
         if !files::is_simulated(attrs) {
-            let log = match runner::previous(attrs) {
-                Some(previous) => other(&self.runner).log(previous),
-                None => self.runner.log(attrs),
-            };
-            let log = log.map(probe::recent);
+            let log = self.runner.log(attrs).map(probe::recent);
             let lock = member::data_dir(attrs).map(|data_dir| data_dir::lock(&data_dir));
             let last = routes::queries(attrs).into_iter().chain([lock, log].into_iter().flatten());
             asks.extend(last.map(|query| Ask { host: host.clone(), query }));

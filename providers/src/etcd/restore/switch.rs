@@ -75,7 +75,7 @@ impl<O: Operator> Restoring<'_, O> {
             changed.iter().any(|on| on.name == host.name)
                 && initial.iter().all(|on| on.name != host.name)
         };
-        let stop = |of: &KnownMember| runner::stop(runner::of(&of.object), &of.object, &of.host);
+        let stop = |of: &KnownMember| runner::of(&of.object).stop(&of.object, &of.host);
         self.cluster.members.iter().filter(is_other).flat_map(stop).flatten().collect()
     }
 

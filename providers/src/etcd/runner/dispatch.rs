@@ -1,23 +1,14 @@
-//! Selects the runner of a member, including the previous one during a switch between runners.
+//! Selects the runner of a member.
 
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Step};
 
 use super::bootstrap_guard;
-use super::interface::{Flags, Runner, RunnerKind, previous};
+use super::interface::{Flags, Runner, RunnerKind};
 use crate::attrs::{self, typed::Names};
 use crate::etcd::runner::static_pod::Kubelet;
 use crate::etcd::runner::systemd::{self, Systemd};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
-
-/// Returns the systemd runner given the kubelet runner, and vice versa.
-pub(crate) fn other(runner: &dyn Runner) -> &'static dyn Runner {
-    match runner.kind() {
-        RunnerKind::Kubelet => &Systemd,
-        RunnerKind::Systemd => &Kubelet,
-    }
-}
 
 /// Returns the runner of a member.
 pub(crate) fn of(object: &Value) -> &'static dyn Runner {
@@ -34,9 +25,6 @@ pub(crate) fn flags_of(object: &Value) -> Flags {
 /// Returns the number of initial members that a member was bootstrapped with, including itself, or
 /// `None` if it joined an existing cluster.
 pub(crate) fn initial_size(runner: &dyn Runner, object: &Value) -> Option<usize> {
-    if let Some(former) = previous(object) {
-        return initial_size(other(runner), former);
-    }
     let flags = runner.known_flags(object)?;
     let is_bootstrap = Lifecycle::of(object).cluster_token().is_some()
         || flags.get("initial-cluster-state").is_none_or(|state| state == "new");
@@ -45,7 +33,6 @@ pub(crate) fn initial_size(runner: &dyn Runner, object: &Value) -> Option<usize>
 
 /// Returns true if a member cannot form a new cluster when its data directory is empty.
 pub(crate) fn has_bootstrap_guard(object: &Value) -> bool {
-    let object = previous(object).unwrap_or(object);
     match of(object).kind() {
         RunnerKind::Systemd => bootstrap_guard::has_drop_in(object),
         RunnerKind::Kubelet => Kubelet.known_flags(object).is_some_and(|flags| {
@@ -56,16 +43,9 @@ pub(crate) fn has_bootstrap_guard(object: &Value) -> bool {
 
 /// Returns the directory of a member's write-ahead log.
 pub(crate) fn wal_path(object: &Value) -> Result<String, Refusal> {
-    let object = previous(object).unwrap_or(object);
     let flags = of(object).known_flags(object);
     let mut flags = flags.unwrap_or_else(|| attrs::text_map(object, Names::<Inputs>::extra_args));
     let default = format!("{}/member/wal", member::data_dir(object)?);
     let path = flags.remove("wal-dir").map(|path| path.trim_end_matches('/').to_owned());
     Ok(path.filter(|path| path.starts_with('/')).unwrap_or(default))
-}
-
-/// Stops the member under both its current and any previous runner.
-pub(crate) fn stop(runner: &dyn Runner, object: &Value, host: &Host) -> Result<Vec<Step>, Refusal> {
-    let former = previous(object).map(|former| other(runner).stop(former, host)).transpose()?;
-    Ok(former.into_iter().flatten().chain(runner.stop(object, host)?).collect())
 }

@@ -13,7 +13,6 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step};
 
 use crate::attrs;
-use crate::attrs::typed::Names;
 use crate::etcd::spec::flags::EtcdMember;
 use crate::etcd::spec::member::{Inputs, Lifecycle, LoadedCas};
 use crate::host::keep_existing::KeepExistingConfig;
@@ -224,10 +223,4 @@ pub(crate) fn remove_files(
         false => files::remove(host, &part.path),
     };
     Ok(runner.startup_files(object)?.into_iter().map(remove).collect())
-}
-
-/// Returns the member as its previous runner runs it, until that process has been stopped.
-pub(crate) fn previous(object: &Value) -> Option<&Value> {
-    // The attribute is unknown in objects that come from the configuration.
-    object.attr(Names::<Lifecycle>::former).filter(|previous| previous.entries().is_some())
 }

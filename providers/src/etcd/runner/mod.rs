@@ -8,7 +8,5 @@ pub(super) mod static_pod;
 pub(super) mod systemd;
 pub(super) mod temporary;
 
-pub(super) use self::dispatch::{
-    flags_of, has_bootstrap_guard, initial_size, of, other, stop, wal_path,
-};
+pub(super) use self::dispatch::{flags_of, has_bootstrap_guard, initial_size, of, wal_path};
 pub(super) use self::interface::*;

@@ -277,8 +277,7 @@ impl Runner for Systemd {
         host: &Host,
     ) -> Result<Vec<Step>, Refusal> {
         let user = user(object)?;
-        let has_owner =
-            interface::previous(prior).is_none() && user_of(prior).as_ref() == Some(&user);
+        let has_owner = user_of(prior).as_ref() == Some(&user);
         if has_owner || files::is_simulated(object) {
             return Ok(Vec::new());
         }
@@ -331,14 +330,14 @@ impl Runner for Systemd {
     }
 }
 
-/// Returns the unit that currently runs a member, or `None` if systemd does not run it.
+/// Returns the unit that runs a member, or `None` if systemd does not run it.
 pub(crate) fn unit_of(object: &Value) -> Option<&str> {
-    attrs::text(interface::previous(object).unwrap_or(object), Names::<Unit>::unit_name)
+    attrs::text(object, Names::<Unit>::unit_name)
 }
 
-/// Returns the user that currently runs a member. Static pods run as root.
+/// Returns the user that runs a member. Static pods run as root.
 pub(crate) fn running_user(object: &Value) -> String {
-    user_of(interface::previous(object).unwrap_or(object)).unwrap_or_else(|| "root".to_owned())
+    user_of(object).unwrap_or_else(|| "root".to_owned())
 }
 
 /// Returns true if systemd runs the member.
@@ -350,9 +349,7 @@ pub(crate) fn has_unit(object: &Value) -> bool {
 /// unit only after the previous process has stopped.
 pub(crate) fn has_loaded_unit(seen: &Value) -> bool {
     let state = attrs::text(seen, Names::<Running>::state);
-    // During a change of runner, the unit counts once it runs the member.
-    (interface::previous(seen).is_none() || state == Some(RUNNING))
-        && state.is_some_and(|s| !s.ends_with(unit::NEEDS_RELOAD))
+    state.is_some_and(|s| !s.ends_with(unit::NEEDS_RELOAD))
 }
 
 /// The attribute with the version of a member's binary.
@@ -394,9 +391,7 @@ pub(crate) fn chown_keys(prior: &Value, object: &Value, host: &Host) -> Option<S
     let Certificates { cert_file, key_file, peer_cert_file, peer_key_file, .. } =
         Certificates::read(object).ok()?;
     let files = [cert_file, key_file].into_iter().chain(peer_cert_file).chain(peer_key_file);
-    let is_changed =
-        before != user && (interface::previous(prior).is_none() || has_loaded_unit(prior));
-    is_changed
+    (before != user)
         .then(|| Step::on(host, Op::Chown { paths: files.collect(), owner: user, from: None }))
 }
 

@@ -51,9 +51,7 @@ pub(super) struct Setup<'p> {
 }
 
 impl<'p> Setup<'p> {
-    fn of_member(object: &'p Value) -> Option<Setup<'p>> {
-        // A member keeps its runner until a plan that includes it completes the switch.
-        let attrs = runner::previous(object).unwrap_or(object);
+    fn of_member(attrs: &'p Value) -> Option<Setup<'p>> {
         let ca_file = probe::credentials(attrs).ca_file;
         let dir = Inputs::of(attrs).certificates_dir();
         let flags = runner::flags_of(attrs);

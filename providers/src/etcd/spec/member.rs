@@ -140,17 +140,6 @@ attributes! {
         /// The `--initial-cluster-token` that the member was bootstrapped with. Null if it joined
         /// an existing cluster.
         computed cluster_token: Option<String> [bookkeeping()],
-        /// The member under its previous runner (kubelet or systemd) until that is stopped;
-        /// otherwise null.
-        computed former: Option<Value> [bookkeeping()],
-    }
-}
-
-attributes! {
-    /// A marker on the object stored in the `former` attribute.
-    pub(crate) struct RunnerSwitch {
-        /// True if a switch to that runner was in progress, so it may have started the member.
-        computed begun: bool,
     }
 }
 

@@ -174,9 +174,6 @@ fn trusted_until(ca_file: Option<&Reply>) -> i64 {
 /// Returns the TLS files used to query etcd from the member's host. Without a health check
 /// certificate, this is the peer or the server certificate, as `query_with_peer_cert` selects.
 pub(crate) fn credentials(object: &Value) -> Credentials {
-    if let Some(former) = runner::previous(object) {
-        return credentials(former);
-    }
     let own = Certificates::of(object);
     let peer = own.peer_cert_file().zip(own.peer_key_file());
     let peer = peer.filter(|_| own.query_with_peer_cert() == Some(true));

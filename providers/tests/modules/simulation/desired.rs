@@ -273,11 +273,6 @@ impl Desired {
                 }
                 format!("CAs {:?}", self.authorities)
             }
-            // Only the static pod module supports control planes.
-            14 if self.control_planes.is_empty() => {
-                self.is_systemd = !self.is_systemd;
-                format!("systemd: {}", self.is_systemd)
-            }
             16 => {
                 self.user = [None, Some("root"), Some("etcd"), Some("kv")][rng.below(4)];
                 format!("user {:?}", self.user)

@@ -7,6 +7,7 @@ mod identity;
 mod interrupted;
 mod lying_member;
 mod member_inputs;
+mod member_types;
 mod missing_data;
 mod outdated_state;
 mod restore_phases;
@@ -171,20 +172,6 @@ async fn member_does_not_join_with_older_etcd() {
     .await;
 }
 
-/// A member whose name and runtime both change is still the same member.
-#[tokio::test(start_paused = true)]
-async fn rename_and_runtime_switch_are_one_change() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.members.remove("m0");
-            run.desired.members.insert("other".to_owned(), placement(0));
-            run.desired.is_systemd = true;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// An apply was killed while a learner was catching up. Then a member that had just rejoined,
 /// either that learner or another, lost its data again.
 #[tokio::test(start_paused = true)]
@@ -258,8 +245,8 @@ async fn down_member_starts_with_its_previous_version() {
     let trace = SharedTrace::default();
     let mut run = Run::new(1, true, 0, trace.clone());
     run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-    run.desired.is_systemd = false;
-    run.hosts[0].fault(23, HostFault::DiskFull);
+    run.desired.change_flag();
+    run.begin_outage(0, super::Outage::Crashing);
     assert_eq!(
         run.apply(PlanOptions::default(), FOREVER).await.unwrap().status,
         ApplyStatus::Partial
@@ -295,21 +282,6 @@ async fn readded_member_joins_without_old_data() {
     .await;
 }
 
-/// A member failed to start under its new runtime, and a new minor version is already configured.
-#[tokio::test(start_paused = true)]
-async fn all_members_are_up_before_a_new_minor_version() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.is_systemd = true;
-            run.hosts[1].fault(17, HostFault::Drop);
-            run.apply(PlanOptions::default(), FOREVER).await?;
-            run.desired.release = 1;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// An initial member never started and is removed from the configuration. It counts toward quorum
 /// until it is removed from the cluster.
 #[tokio::test(start_paused = true)]
@@ -322,7 +294,7 @@ async fn initial_member_that_never_started_can_be_removed() {
     assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
 }
 
-/// A stale state predates a change of runtime and data directory. Applying with it must neither
+/// A stale state predates a change of data directory. Applying with it must neither
 /// bootstrap the members again nor restart them together.
 #[tokio::test(start_paused = true)]
 async fn stale_state_does_not_break_quorum() {
@@ -331,7 +303,7 @@ async fn stale_state_does_not_break_quorum() {
         let mut run = Run::new(3, is_systemd, 0, trace.clone());
         let whole = PlanOptions::default;
         run.apply(whole(), FOREVER).await.unwrap();
-        run.desired.is_systemd = !is_systemd;
+        run.desired.change_flag();
         run.hosts[0].fault(9, HostFault::Fail);
         run.apply(exclude(&run.desired.addr_of("m0")), FOREVER).await.unwrap();
         let old = run.state_files();
@@ -376,15 +348,14 @@ async fn learner_changes_address() {
     }
 }
 
-/// A member changes name, address and runtime at once. It keeps its member ID and its host.
+/// A member changes name and address at once. It keeps its member ID and its host.
 #[tokio::test(start_paused = true)]
-async fn member_keeps_id_when_name_address_and_runtime_change() {
+async fn member_keeps_id_when_name_and_address_change() {
     scenario(3, |run| {
         Box::pin(async move {
             let before = run.simulation.running()["h1"].1.clone();
             run.desired.members.remove("m1");
             run.desired.members.insert("other".to_owned(), (1, "10.1.0.11".to_owned()));
-            run.desired.is_systemd = true;
             run.converge().await?;
             assert_eq!(run.simulation.running()["h1"].1, before);
             Ok(())

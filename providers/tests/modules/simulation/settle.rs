@@ -255,15 +255,7 @@ impl Run {
                     .first
                     .iter_mut()
                     .for_each(|(desired, _)| desired.keep_existing_config.clear());
-                // Keep the current runtime until then.
-                let blocks =
-                    if applied.is_systemd == now.is_systemd { now.blocks } else { String::new() };
-                Desired {
-                    is_systemd: applied.is_systemd,
-                    keep_existing_config: BTreeSet::new(),
-                    blocks,
-                    ..now
-                }
+                Desired { keep_existing_config: BTreeSet::new(), ..now }
             }
             NextStep::KeepVersion { minor } => {
                 let known = RELEASES.iter().position(|release| release.starts_with(minor));

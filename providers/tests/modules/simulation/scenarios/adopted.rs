@@ -46,36 +46,6 @@ async fn member_restarts_for_new_ca_with_reused_name() {
     .await;
 }
 
-/// The new certificate is not in the same directory as its CA.
-#[tokio::test(start_paused = true)]
-async fn runtime_switch_does_not_hide_ca_change() {
-    scenario(1, |run| {
-        Box::pin(async move {
-            (run.desired.is_systemd, run.desired.layout) = (true, Layout::Document);
-            run.desired.authorities = vec![AUTHORITIES[1]];
-            assert_refused(run, PlanOptions::default(), "Cannot rotate the CA in one step").await
-        })
-    })
-    .await;
-}
-
-/// Imported files stay on their hosts when the members switch runtime.
-#[tokio::test(start_paused = true)]
-async fn leftover_files_are_imported_when_runtime_switches_back() {
-    scenario(1, |run| {
-        Box::pin(async move {
-            run.adopt_with_ca_key().await?;
-            run.desired.keep_existing_config.clear();
-            run.desired.is_systemd = true;
-            run.converge().await?;
-            run.desired.is_systemd = false;
-            run.desired.authorities.push(AUTHORITIES[1]);
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// A reinstalled host has no existing configuration to keep.
 #[tokio::test(start_paused = true)]
 async fn reinstalled_host_gets_configured_package() {
@@ -175,27 +145,6 @@ async fn interrupted_install_does_not_bootstrap_second_cluster() {
             );
             assert_eq!(run.simulation.clusters().len(), 1);
             Ok(())
-        })
-    })
-    .await;
-}
-
-/// A runtime switch only drops imported certificates from the state, and does not delete them.
-#[tokio::test(start_paused = true)]
-async fn imported_certificates_are_renewed_before_runtime_switch() {
-    scenario_from(3, from_a_package, |run| {
-        Box::pin(async move {
-            run.adopt_with_ca_key().await?;
-            run.advance_days(400).await;
-            run.apply(target(&run.desired.addr_of("m0")), FOREVER).await?;
-            run.desired.keep_existing_config.clear();
-            run.desired.is_systemd = false;
-            let result = run.apply(PlanOptions::default(), FOREVER).await?;
-            assert_eq!(
-                (result.status, result.next()),
-                (ApplyStatus::Refused, Some(&NextStep::Renew))
-            );
-            run.converge().await
         })
     })
     .await;
@@ -376,7 +325,7 @@ async fn restore_refuses_a_member_that_keeps_an_older_version() {
 
 /// The member keeps its name, which the configured `cluster` no longer lists.
 #[tokio::test(start_paused = true)]
-async fn renamed_member_that_kept_its_configuration_changes_its_runner() {
+async fn renamed_member_that_kept_its_configuration_converges() {
     scenario_from(3, from_a_package, |run| {
         Box::pin(async move {
             run.desired.members.remove("m2");
@@ -384,7 +333,6 @@ async fn renamed_member_that_kept_its_configuration_changes_its_runner() {
             run.desired.keep_existing_config = ["m2x".to_owned()].into();
             run.converge().await?;
             run.desired.keep_existing_config.clear();
-            run.desired.is_systemd = false;
             run.converge().await
         })
     })

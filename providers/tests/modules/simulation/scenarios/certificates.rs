@@ -26,22 +26,6 @@ async fn member_with_expired_certificate_counts_toward_quorum() {
     .await;
 }
 
-/// The members are switching to systemd, and `-target` selects their current certificates.
-#[tokio::test(start_paused = true)]
-async fn targeted_apply_does_not_delete_certificates_in_use() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.is_systemd = true;
-            let peers = target("module.etcd.pki_certificate.peer");
-            assert_eq!(run.apply(peers, FOREVER).await?.status, ApplyStatus::Refused);
-            run.simulation.drop_connections();
-            assert_eq!(run.simulation.fault_tolerance(), Some(1));
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// All certificates have expired and a host was reinstalled. The error explains how to renew them.
 #[tokio::test(start_paused = true)]
 async fn expired_certificates_are_renewed_while_member_is_missing() {
@@ -55,64 +39,6 @@ async fn expired_certificates_are_renewed_while_member_is_missing() {
     .await;
 }
 
-/// A host was reinstalled and the members switch to systemd. That is not a CA rotation.
-#[tokio::test(start_paused = true)]
-async fn reinstall_with_runtime_switch_is_not_ca_rotation() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            reinstall(run, 1);
-            run.desired.is_systemd = true;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// Some members already trust the next CA when all switch runtime. The old CA still issues the
-/// certificates.
-#[tokio::test(start_paused = true)]
-async fn partial_rotation_step_with_runtime_switch_keeps_old_ca() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.authorities.push(AUTHORITIES[1]);
-            run.hosts[1].fault(3, HostFault::Fail);
-            run.apply(PlanOptions::default(), FOREVER).await?;
-            run.desired.is_systemd = true;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// Pods reuse none of the certificates from systemd. The old CA must still issue all the new ones.
-#[tokio::test(start_paused = true)]
-async fn replacing_all_certificates_does_not_skip_ca_rotation() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.is_systemd = true;
-            run.converge().await?;
-            run.desired.is_systemd = false;
-            run.desired.authorities = vec![AUTHORITIES[1]];
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// All certificates have expired and the members are switching runtime. The certificates are
-/// renewed as they were last applied.
-#[tokio::test(start_paused = true)]
-async fn expired_certificates_are_renewed_before_runtime_switch() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.advance_days(400).await;
-            run.desired.is_systemd = true;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// All certificates have expired, and a member is being removed.
 #[tokio::test(start_paused = true)]
 async fn expired_certificates_are_renewed_before_member_removal() {
@@ -120,22 +46,6 @@ async fn expired_certificates_are_renewed_before_member_removal() {
         Box::pin(async move {
             run.advance_days(400).await;
             run.desired.members.remove("m0");
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// All certificates expired while one member was still on its previous runtime. Each is renewed at
-/// the path that its member uses.
-#[tokio::test(start_paused = true)]
-async fn expired_certificates_are_renewed_during_partial_runtime_switch() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.hosts[1].world().fault = Some((0, HostFault::Unreachable));
-            run.desired.is_systemd = true;
-            run.apply(PlanOptions::default(), FOREVER).await?;
-            run.advance_days(400).await;
             run.converge().await
         })
     })
@@ -167,22 +77,6 @@ async fn member_cannot_join_with_ca_that_sole_member_distrusts() {
             run.desired.authorities = vec![AUTHORITIES[2]];
             let m4 = exclude("module.etcd.etcd_static_pod.member[\"m4\"]");
             assert_eq!(run.apply(m4, FOREVER).await?.status, ApplyStatus::Refused);
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// The files for a new runtime and a new CA are already on a host, but its member still runs with
-/// the old ones. A second member joins it.
-#[tokio::test(start_paused = true)]
-async fn member_trusts_cas_of_its_current_runtime() {
-    scenario(1, |run| {
-        Box::pin(async move {
-            run.desired.is_systemd = true;
-            run.desired.authorities = vec![AUTHORITIES[1]];
-            run.apply(exclude(&run.desired.addr_of("m0")), FOREVER).await?;
-            run.desired.members.insert("m1".to_owned(), placement(1));
             run.converge().await
         })
     })
@@ -487,21 +381,4 @@ async fn ca_of_a_half_created_member_is_not_rotated_in_one_step() {
         })
     })
     .await;
-}
-
-/// An apply that left the member out wrote the files of its next runner, for another CA.
-#[tokio::test(start_paused = true)]
-async fn member_does_not_join_with_files_that_were_written_for_another_ca() {
-    for is_trusted in [false, true] {
-        let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 0, trace.clone());
-        run.desired.authorities.extend(is_trusted.then_some(AUTHORITIES[2]));
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-        run.simulation.remove_by_hand("m2");
-        run.desired.members.retain(|name, _| name == "m2");
-        (run.desired.is_systemd, run.desired.authorities) = (true, vec![AUTHORITIES[2]]);
-        run.apply(exclude("module.etcd.etcd_service.member[\"m2\"]"), FOREVER).await.unwrap();
-        let result = run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-        assert_eq!(result.status, ApplyStatus::Refused, "{}", trace.lock().unwrap().text);
-    }
 }

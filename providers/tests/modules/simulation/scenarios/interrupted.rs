@@ -88,8 +88,8 @@ async fn a_member_that_was_half_renamed_can_move() {
     }
 }
 
-/// An apply was killed while changing the sole member's name and runtime. The configuration is then
-/// reverted, and a second member is added.
+/// An apply was killed while changing the sole member's name. The configuration is then reverted,
+/// and a second member is added.
 #[tokio::test(start_paused = true)]
 async fn another_member_joins_one_that_was_half_renamed() {
     for seconds in [4, 7, 10, 13] {
@@ -98,7 +98,6 @@ async fn another_member_joins_one_that_was_half_renamed() {
         run.apply(PlanOptions::default(), FOREVER).await.unwrap();
         let previous = run.desired.clone();
         run.desired.members = [("other".to_owned(), placement(0))].into();
-        run.desired.is_systemd = false;
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
         run.desired = previous;
         run.desired.members.insert("m4".to_owned(), placement(4));
@@ -122,21 +121,6 @@ async fn a_member_that_was_half_renamed_leaves_when_it_is_destroyed() {
         assert_eq!(run.simulation.voters(), ["m0", "m2"]);
         assert_eq!(run.converge().await, Ok(()), "{seconds} {}", trace.lock().unwrap().text);
     }
-}
-
-/// By then, the state has the member at the address of its new resource type.
-#[tokio::test(start_paused = true)]
-async fn removal_interrupted_during_runtime_switch_recovers() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.is_systemd = true;
-            let options = PlanOptions { goal: Goal::Destroy, ..target(&run.desired.addr_of("m0")) };
-            run.apply(options, Duration::from_secs(2)).await?;
-            run.desired.is_systemd = false;
-            run.converge().await
-        })
-    })
-    .await;
 }
 
 /// The state does not record where the member runs, but it still counts toward quorum.
@@ -182,21 +166,6 @@ async fn a_member_that_was_never_recorded_is_found_after_two_killed_runs() {
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
         assert_eq!(run.converge().await, Ok(()), "{seconds} {}", trace.lock().unwrap().text);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn member_is_renamed_before_its_runner_switch_has_finished() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.is_systemd = true;
-            (0..3).for_each(|host| run.hosts[host].fault(0, HostFault::Fail));
-            run.apply(PlanOptions::default(), FOREVER).await?;
-            let placement = run.desired.members.remove("m0").unwrap();
-            run.desired.members.insert("other".to_owned(), placement);
-            run.converge().await
-        })
-    })
-    .await;
 }
 
 /// m0 was started by a failed apply. It cannot become healthy before the members that follow it.
@@ -353,16 +322,15 @@ async fn member_that_cannot_start_does_not_keep_the_cluster_down() {
     .await;
 }
 
-/// m2 still has the data of a bootstrap with three members when the runner changes.
+/// m2 still has the data of a bootstrap with three members.
 #[tokio::test(start_paused = true)]
-async fn member_of_an_earlier_bootstrap_rejoins_during_a_change_of_runner() {
+async fn member_of_an_earlier_bootstrap_rejoins() {
     scenario_on_empty_hosts(3, true, |run| {
         Box::pin(async move {
             (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
             run.apply(PlanOptions::default(), FOREVER).await?;
             run.desired.members.insert("m3".to_owned(), placement(3));
             run.apply(exclude(&run.desired.addr_of("m2")), FOREVER).await?;
-            run.desired.is_systemd = false;
             run.converge().await
         })
     })

@@ -11,7 +11,7 @@ use super::super::desired::{BadBinary, Desired, Layout, RELEASES, placement};
 use super::super::invariants::BINARY;
 use super::super::outages::Outage;
 use super::super::run::{ApplyStatus, FOREVER, Run};
-use super::{scenario, scenario_from, scenario_on_empty_hosts};
+use super::{scenario_from, scenario_on_empty_hosts};
 use crate::text;
 
 const CERTIFICATE: &str = "/etc/etcd/member.crt";
@@ -241,32 +241,6 @@ async fn rejected_certificate_is_rolled_back_after_a_kill_during_its_verificatio
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
             assert_eq!(result.status, ApplyStatus::Partial);
             assert_eq!((contents(run, CERTIFICATE), contents(run, KEY)), before);
-            Ok(())
-        })
-    })
-    .await;
-}
-
-/// The unit already runs the member, although the state still names the kubelet.
-#[tokio::test(start_paused = true)]
-async fn user_changes_during_an_unfinished_change_of_runner() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.simulation.set_peer_port_blocked("h1", true);
-            run.simulation.drop_connections();
-            run.desired.is_systemd = true;
-            assert_eq!(
-                run.apply(PlanOptions::default(), FOREVER).await?.status,
-                ApplyStatus::Partial
-            );
-            run.recover_all();
-            run.desired.user = Some("root");
-            run.converge().await?;
-            let is_for_root = |op: &Op| {
-                matches!(op, Op::WriteFile { path, owner, .. }
-                    if path == "/etc/etcd/member.key" && owner == "root")
-            };
-            assert!(!run.hosts[1].world().done.iter().any(is_for_root));
             Ok(())
         })
     })

@@ -1,8 +1,8 @@
 //! Regression scenarios in which the state, or the members that respond, misrepresent the cluster.
 
-use super::super::outages::Outage;
 use quorate_engine::plan::Refresh;
 
+use super::super::outages::Outage;
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -60,21 +60,6 @@ async fn member_that_keeps_its_configuration_keeps_its_binary() {
             run.desired.members.insert("m3".to_owned(), placement(3));
             run.desired.keep_existing_config.insert("m3".to_owned());
             assert_refused(run, PlanOptions::default(), "no configuration to keep").await
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn health_check_covers_an_excluded_member_whose_runner_changes() {
-    let edit = |desired: &mut Desired| desired.is_systemd = true;
-    scenario_from(1, edit, |run| {
-        Box::pin(async move {
-            run.begin_outage(0, Outage::Crashing);
-            run.desired.is_systemd = false;
-            let result = run.apply(exclude(&run.desired.addr_of("m0")), FOREVER).await?;
-            assert!(text(&result.diagnostics).contains("Cluster health check failed"));
-            Ok(())
         })
     })
     .await;

@@ -2,12 +2,15 @@
 
 use super::*;
 
+fn with_systemd(desired: &mut Desired) {
+    desired.is_systemd = true;
+}
+
 /// A restore was interrupted, and the operator runs `apply` instead of resuming it.
 #[tokio::test(start_paused = true)]
 async fn plan_detects_restore_with_one_of_two_members_done() {
-    scenario(3, |run| {
+    scenario_from(3, with_systemd, |run| {
         Box::pin(async move {
-            run.desired.is_systemd = true;
             run.desired.members.remove("m1");
             run.converge().await?;
             run.snapshots = 1;
@@ -22,10 +25,8 @@ async fn plan_detects_restore_with_one_of_two_members_done() {
 /// The same with three members, two of which serve clients.
 #[tokio::test(start_paused = true)]
 async fn plan_detects_restore_with_two_of_three_members_done() {
-    scenario(3, |run| {
+    scenario_from(3, with_systemd, |run| {
         Box::pin(async move {
-            run.desired.is_systemd = true;
-            run.converge().await?;
             run.snapshots = 1;
             run.hosts[1].fault(3, HostFault::Drop);
             run.restore().await?;
@@ -215,7 +216,6 @@ async fn restore_leaves_no_member_of_old_cluster() {
         run.kill_host(2);
         run.desired.members.remove("m1");
         run.desired.members.insert("m4".to_owned(), placement(4));
-        run.desired.is_systemd = !is_systemd;
         run.snapshots = 1;
         let status = run.restore().await.map(|result| result.status);
         assert_eq!(status, Ok(ApplyStatus::Complete), "{}", trace.lock().unwrap().text);
@@ -226,10 +226,8 @@ async fn restore_leaves_no_member_of_old_cluster() {
 /// A restore was interrupted, and a partial apply excludes the member that it did not reach.
 #[tokio::test(start_paused = true)]
 async fn partial_plan_cannot_bypass_unfinished_restore() {
-    scenario(3, |run| {
+    scenario_from(3, with_systemd, |run| {
         Box::pin(async move {
-            run.desired.is_systemd = true;
-            run.converge().await?;
             run.snapshots = 1;
             run.hosts[1].fault(4, HostFault::Fail);
             run.restore().await?;
@@ -248,10 +246,8 @@ async fn partial_plan_cannot_bypass_unfinished_restore() {
 /// A restore with a different etcd version fails on one host after its data is in place.
 #[tokio::test(start_paused = true)]
 async fn restore_resumes_with_different_version() {
-    scenario(3, |run| {
+    scenario_from(3, with_systemd, |run| {
         Box::pin(async move {
-            run.desired.is_systemd = true;
-            run.converge().await?;
             run.desired.release = 1;
             run.snapshots = 1;
             run.hosts[0].fault(15, HostFault::Drop);
@@ -289,25 +285,6 @@ async fn new_member_is_included_in_restore() {
             run.desired.authorities = vec!["ca-2028"];
             run.apply(exclude(&run.desired.addr_of("m3")), FOREVER).await?;
             run.converge().await
-        })
-    })
-    .await;
-}
-
-/// A restore was interrupted, and resumes after a different runtime was configured.
-#[tokio::test(start_paused = true)]
-async fn restored_member_runs_under_one_runtime_only() {
-    scenario(2, |run| {
-        Box::pin(async move {
-            run.snapshots = 1;
-            run.hosts[0].fault(9, HostFault::Fail);
-            run.restore().await?;
-            run.desired.is_systemd = true;
-            run.converge().await?;
-            let manifest = "/etc/kubernetes/manifests/etcd.yaml";
-            let has_pod = |host: usize| run.hosts[host].world().files.contains_key(manifest);
-            assert_eq!((0..2).filter(|host| has_pod(*host)).count(), 0);
-            Ok(())
         })
     })
     .await;

@@ -138,23 +138,6 @@ async fn members_that_a_restore_moved_keep_their_data() {
     .await;
 }
 
-/// The state does not record the directory that the interrupted restore moved the member to.
-#[tokio::test(start_paused = true)]
-async fn runner_switch_finds_the_data_that_a_restore_moved() {
-    let edit = |desired: &mut Desired| desired.is_systemd = true;
-    scenario_from(3, edit, |run| {
-        Box::pin(async move {
-            let before = run.state_files();
-            run.desired.data_dir = 1;
-            run.restore().await?;
-            run.put_state_files(&before);
-            (run.desired.data_dir, run.desired.is_systemd) = (0, false);
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// A member that keeps its existing configuration has no service user. Its certificate must not
 /// wait for the user of a member that is lost, or the restore would list it but leave it out.
 #[tokio::test(start_paused = true)]
