@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn snapshots_and_plans_are_ignored_by_git_or_reported() {
+    fn snapshots_plans_and_secrets_are_ignored_by_git_or_reported() {
         let dir = tempfile::tempdir().unwrap();
         let is_reported = |name: &str| {
             std::fs::write(dir.path().join(name), "").unwrap();
@@ -254,6 +254,7 @@ mod tests {
         for name in ["etcd-20261220T020000Z.db", "etcd.db.x1.part", "plan.bin", "prod.plan"] {
             assert!(!is_reported(name), "{name}");
         }
+        assert!(!is_reported("secrets.auto.vars.hcl"));
         assert!(is_reported("etcd.snap"));
     }
 

@@ -209,8 +209,9 @@ impl Gather<'_> {
             detail.push_str(&format!(" Description: {}", description.trim()));
         }
         let help = format!(
-            "Set it with -var '{name}=...', in a file named *.auto.vars.hcl, or with the \
-             QUORATE_VAR_{name} environment variable."
+            "Set it with -var '{name}=...', in quorate.vars.hcl, or with the QUORATE_VAR_{name} \
+             environment variable. Put a secret in secrets.auto.vars.hcl, and keep that file out \
+             of Git."
         );
         let error = Diagnostic::error("No value for required variable", detail);
         self.diags.error(error.at(variable.span).help(help));

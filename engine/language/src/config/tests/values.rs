@@ -136,7 +136,7 @@ fn missing_value_error_includes_the_description() {
         values(&[("main.hcl", text)], &[], &[]).1,
         "main.hcl:1:1: No value for required variable
   The variable \"size\" is not set and has no default value. Description: How many members.
-  Set it with -var 'size=...', in a file named *.auto.vars.hcl, or with the QUORATE_VAR_size environment variable.
+  Set it with -var 'size=...', in quorate.vars.hcl, or with the QUORATE_VAR_size environment variable. Put a secret in secrets.auto.vars.hcl, and keep that file out of Git.
 "
     );
 }
