@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod page_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::fmt::{self, Display, Formatter};
 

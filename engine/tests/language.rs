@@ -117,3 +117,22 @@ async fn empty_error_message_is_reported() {
     let shown = Bench::new().plan(hcl).await;
     assert!(shown.ends_with("The condition failed, and its error_message is empty."), "{shown}");
 }
+
+#[test]
+fn validate_skips_blocks_without_instances() {
+    let module = "\n=== m/main.hcl\nvariable \"v\" {\n}\noutput \"o\" {\nvalue = var.v.region\n}\n";
+    for (repetition, is_valid) in [
+        ("count = local.s3 == null ? 0 : 1", true),
+        ("for_each = {}", true),
+        ("count = 1", false),
+        ("count = length(terraform_data.n.id)", false),
+    ] {
+        let resource = data("a", &format!("{repetition}\ninput = local.s3.region"));
+        let call = format!("module \"m\" {{\nsource = \"./m\"\n{repetition}\nv = null\n}}\n");
+        for block in [resource, call] {
+            let unknown = data("n", "");
+            let shown = validated(&format!("locals {{\ns3 = null\n}}\n{unknown}{block}{module}"));
+            assert_eq!(shown.is_empty(), is_valid, "{block}: {shown}");
+        }
+    }
+}

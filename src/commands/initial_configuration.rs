@@ -247,13 +247,14 @@ mod tests {
     use quorate_engine::syntax;
 
     use super::*;
+    use crate::reference::tests::assert_valid;
 
     fn members(texts: &[&str]) -> Vec<MemberArg> {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
     #[test]
-    fn configuration_is_formatted_and_lists_all_members() {
+    fn configuration_is_valid_and_formatted_and_lists_all_members() {
         for (given, user, runner, lines) in [
             (&["a=root@10.0.0.6", "long=root@10.0.0.7"][..], Some("root"), Runner::Kubelet, 23),
             (&["a.example=10.0.0.6", "b=fd00::7", "0=10.0.0.8"][..], None, Runner::Systemd, 24),
@@ -268,6 +269,7 @@ mod tests {
             );
             let source = Sources::default().add(CONFIGURATION, text.as_str());
             assert_eq!(syntax::format(&text, source).unwrap(), text);
+            assert_valid([(CONFIGURATION, text.as_str())].into_iter().collect());
             assert_eq!(text.lines().count(), lines, "{text}");
             assert!(text.contains(runner.module()), "{text}");
             members.iter().for_each(|member| assert!(text.contains(&member.address.to_string())));
@@ -287,6 +289,8 @@ mod tests {
         ] {
             let text = production_inputs(runner, &etcd);
             assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
+            let text = configuration(&members(&["a=10.0.0.6"]), None, runner, &text);
+            assert_valid([(CONFIGURATION, text)].into_iter().collect());
         }
     }
 

@@ -55,7 +55,11 @@ fn everything_is_described_and_has_an_example() {
 #[test]
 fn examples_form_a_valid_configuration() {
     let texts = EXAMPLES.iter().map(|(name, text)| (format!("{name}.hcl"), *text));
-    let files: MemoryFiles = texts.chain([("former-ca.crt".to_owned(), "")]).collect();
+    assert_valid(texts.chain([("former-ca.crt".to_owned(), "")]).collect());
+}
+
+/// Asserts that `quorate validate` reports nothing for a configuration without variables.
+pub(crate) fn assert_valid(files: MemoryFiles) {
     let (mut sources, mut diagnostics) = (Sources::default(), Diagnostics::default());
     let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics).unwrap();
     let (variables, files) = (Default::default(), Arc::new(files));

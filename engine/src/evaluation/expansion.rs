@@ -110,6 +110,9 @@ pub(super) fn expand(
         (EvalMode::Types, _, Err(_)) => Some((Shape::SomeByForEach, any_entry(&Value::NULL))),
         _ => None,
     };
+    // A block that is known to have no instances is not evaluated, as in a plan. Its `count` or
+    // `for_each` often guards a null.
+    let is_known = matches!(found, Ok((Ok(_), _)));
     let mut expansion = match found {
         Err(_) => Expansion::default(),
         Ok((Ok(expansion), _)) => expansion,
@@ -126,7 +129,7 @@ pub(super) fn expand(
     };
     if let Some((shape, each)) = any {
         expansion.shape = shape;
-        if expansion.instances.is_empty() {
+        if !is_known {
             expansion.instances.push((None, Some(each)));
         }
     }

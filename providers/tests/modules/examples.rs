@@ -1,4 +1,5 @@
-//! Plans every example, and applies the example of each module, with the `directory` transport.
+//! Validates and plans every example, and applies the example of each module, with the `directory`
+//! transport.
 
 use std::path::Path;
 
@@ -58,5 +59,17 @@ async fn every_module_applies_converges_and_destroys() {
         bench.run(&hcl, quorate_engine::plan::Goal::Destroy, true).await;
         let left = crate::paths_below(&hosts);
         assert!(left.iter().all(|path| hosts.join(path).is_dir()), "{name}: {left:?}");
+    }
+}
+
+#[test]
+fn modules_are_valid_while_the_members_are_unknown() {
+    for name in ["etcd-static-pod", "etcd-systemd"] {
+        for more in ["", "snapshots = {}\netcd_version = \"3.6.17\""] {
+            Bench::new().assert_valid(&format!(
+                "variable \"members\" {{\n}}\nmodule \"etcd\" {{\nsource = \"builtin:{name}\"\n\
+                 members = var.members\n{more}\n}}\n"
+            ));
+        }
     }
 }
