@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_engine::config::DiskFiles;
-use quorate_providers::transport::binary_cache::BinaryCache;
-
-use crate::backend::WORKING_DIR;
 
 /// The prefix of environment variables that set input variables.
 const VARIABLE_PREFIX: &str = "QUORATE_VAR_";
@@ -41,10 +38,7 @@ impl Environment {
 
     /// Returns the files that the configuration may read.
     pub fn files(&self) -> DiskFiles {
-        DiskFiles::confined_to(self.confinement()).with_hasher(|path| {
-            BinaryCache::load(&Path::new(WORKING_DIR).join("local-binaries.json"))
-                .local_sha256(path)
-        })
+        DiskFiles::confined_to(self.confinement())
     }
 
     /// Expands a leading `~/` to the home directory.

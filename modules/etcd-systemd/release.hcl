@@ -36,3 +36,13 @@ resource "host_file" "release" {
   validate_args   = each.value.name == "etcd" ? ["--version"] : ["version"]
   validate_output = each.value.name == "etcd" ? "etcd Version: ${each.value.version}" : null
 }
+
+# Scripts that run the tools of the current release.
+resource "host_file" "binary" {
+  for_each = { for key, file in local.release_files : "${file.member}/${file.name}" => merge(file, { release = key }) if file.name != "etcd" }
+
+  host    = local.hosts[each.value.member]
+  path    = "${var.binaries_dir}/${each.value.name}"
+  mode    = "0755"
+  content = "#!/bin/sh\nexec ${host_file.release[each.value.release].path} \"$@\"\n"
+}

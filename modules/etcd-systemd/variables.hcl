@@ -82,8 +82,8 @@ variable "etcd_version" {
     error_message = "Write the etcd version as MAJOR.MINOR.PATCH without a leading v, such as 3.6.17. It must be 3.4 or later."
   }
   validation {
-    condition     = var.etcd_version == null || (length(var.binaries) == 0 && length(var.package_versions) == 0 && contains(["", "etcd-server etcd-client"], join(" ", var.packages)))
-    error_message = "etcd_version replaces packages, package_versions and binaries. Remove them."
+    condition     = var.etcd_version == null || (length(var.package_versions) == 0 && contains(["", "etcd-server etcd-client"], join(" ", var.packages)))
+    error_message = "etcd_version replaces packages and package_versions. Remove them."
   }
   validation {
     condition     = var.etcd_version == null || length(var.keep_existing_config) == 0
@@ -94,7 +94,7 @@ variable "etcd_version" {
 variable "etcd_mirror" {
   type        = string
   default     = null
-  description = "A base URL or a local directory to fetch etcd_version from instead of GitHub. It must contain vVERSION/SHA256SUMS and vVERSION/etcd-vVERSION-linux-ARCH.tar.gz."
+  description = "A base URL or a local directory to fetch etcd_version from instead of GitHub, such as a mirror or a custom build. It must contain vVERSION/SHA256SUMS and vVERSION/etcd-vVERSION-linux-ARCH.tar.gz."
 
   validation {
     condition     = var.etcd_mirror == null || var.etcd_version != null
@@ -106,11 +106,6 @@ variable "packages" {
   type        = list(string)
   default     = ["etcd-server", "etcd-client"]
   description = "The etcd packages to install. The first one determines the etcd version. Use an empty list if the binary is already in binaries_dir."
-
-  validation {
-    condition     = length(var.binaries) == 0 || contains(["", "etcd-server etcd-client"], join(" ", var.packages))
-    error_message = "With binaries, no packages are installed. Remove packages or binaries."
-  }
 }
 
 variable "package_versions" {
@@ -119,60 +114,38 @@ variable "package_versions" {
   description = "A map from package name to version."
 
   validation {
-    condition     = length(setsubtract(keys(var.package_versions), length(var.binaries) == 0 ? var.packages : [])) == 0
-    error_message = "Each name must be in packages. With binaries, no packages are installed, so remove package_versions."
-  }
-}
-
-variable "binaries" {
-  type        = map(string)
-  default     = {}
-  description = "Local files to install instead of packages, keyed by file name on the hosts: { etcd = \"release/etcd\", etcdctl = \"release/etcdctl\" }."
-
-  validation {
-    condition     = length(var.binaries) == 0 || contains(keys(var.binaries), "etcd")
-    error_message = "The binaries must include one named etcd."
+    condition     = length(setsubtract(keys(var.package_versions), var.packages)) == 0
+    error_message = "Each name must be in packages."
   }
 }
 
 variable "binaries_dir" {
   type        = string
   default     = "/usr/local/bin"
-  description = "The directory for binaries on each host. With etcd_version, it gets only etcdctl and etcdutl. Use a path such as /opt/bin if /usr is read-only."
+  description = "With etcd_version, the directory on each host that gets etcdctl and etcdutl. Use a path such as /opt/bin if /usr is read-only. With `packages = []`, the directory that already contains etcd."
 
   validation {
-    condition     = var.binaries_dir == "/usr/local/bin" || var.etcd_version != null || length(var.binaries) > 0 || length(var.packages) == 0
-    error_message = "binaries_dir has no effect when etcd is installed from packages. Set etcd_version or binaries, or set packages = [] to use binaries that are already on the hosts."
-  }
-}
-
-variable "binary_checksums" {
-  type        = map(string)
-  default     = {}
-  description = "The expected SHA-256 checksum of each binary, keyed by name. Defaults to the checksum of the local file."
-
-  validation {
-    condition     = length(setsubtract(keys(var.binary_checksums), keys(var.binaries))) == 0
-    error_message = "Each name must be a key of binaries."
+    condition     = var.binaries_dir == "/usr/local/bin" || var.etcd_version != null || length(var.packages) == 0
+    error_message = "binaries_dir has no effect when etcd is installed from packages. Set etcd_version, or set packages = [] to use binaries that are already on the hosts."
   }
 }
 
 variable "binary_version" {
   type        = string
   default     = null
-  description = "The etcd version of the binaries, such as 3.5.36. Changing it triggers a rolling restart."
+  description = "With `packages = []`, the version of the etcd in binaries_dir, such as 3.5.36. Changing it triggers a rolling restart."
 
   validation {
-    condition     = (length(var.binaries) == 0 && length(var.packages) > 0) || var.binary_version != null || var.etcd_version != null
-    error_message = "Set binary_version when etcd is not installed from packages."
+    condition     = length(var.packages) > 0 || var.binary_version != null || var.etcd_version != null
+    error_message = "Set etcd_version, or set binary_version to the version of the etcd that is already on the hosts."
   }
   validation {
     condition     = var.binary_version == null || var.etcd_version == null
     error_message = "etcd_version replaces binary_version. Remove binary_version."
   }
   validation {
-    condition     = var.binary_version == null || var.etcd_version != null || length(var.binaries) > 0 || length(var.packages) == 0
-    error_message = "binary_version has no effect when etcd is installed from packages. Use package_versions, or set binaries."
+    condition     = var.binary_version == null || var.etcd_version != null || length(var.packages) == 0
+    error_message = "binary_version has no effect when etcd is installed from packages. Use package_versions or etcd_version."
   }
 }
 

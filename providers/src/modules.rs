@@ -46,7 +46,7 @@ pub const DESCRIPTIONS: [(&str, &str, &str); 5] = [
     description!(
         "etcd-systemd",
         "A highly available etcd cluster with TLS. Members run as systemd services, from an \
-         official release, the distribution's package or your own binaries."
+         official release, a custom build or the distribution's package."
     ),
     description!(
         "etcd-static-pod",

@@ -114,8 +114,7 @@ fn fetch_release(context: &Context, facts: &[Value], mirror: Option<&str>) -> Re
         }
         let help = "Check the network and HTTPS_PROXY, or pass -etcd-mirror with a URL or directory \
                     that contains vVERSION/SHA256SUMS and the archives. To use the distribution's \
-                    package, pass -etcd-package. For your own files, then set `binaries` in the \
-                    generated main.hcl.";
+                    package, pass -etcd-package.";
         Diagnostic { detail, ..error }.help(help).into()
     })
 }

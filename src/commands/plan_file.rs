@@ -220,14 +220,13 @@ impl Replay<'_> {
             sources.map(|source| (&source.name, &source.text)).collect::<BTreeSet<_>>()
         });
         let sources = then.symmetric_difference(&now).map(|(name, _)| *name);
-        let FileSnapshot { contents, digests, listings } = &self.materials.files;
+        let FileSnapshot { contents, listings } = &self.materials.files;
         let disk = &checkout.files;
-        let hashed = digests.keys().filter(|at| disk.sha256(at).ok().as_ref() != digests.get(*at));
         let files = contents.keys().filter(|at| disk.read(at).ok().as_ref() != contents.get(*at));
         let dirs = listings.keys().filter(|at| disk.list(at).ok().as_ref() != listings.get(*at));
         let has_other_variables = is_confined && checkout.variables != self.materials.variables;
         let variable = has_other_variables.then(|| "a variable".to_owned());
-        sources.chain(files).chain(hashed).chain(dirs).next().cloned().or(variable)
+        sources.chain(files).chain(dirs).next().cloned().or(variable)
     }
 
     /// Recomputes the plan and verifies that it is identical to the reviewed one.

@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use flate2::Compression;
@@ -245,6 +246,30 @@ fn bad_downloads_are_errors_and_change_nothing() {
             assert!(!path(&workspace, left).exists(), "{reason}: {left}");
         }
     }
+}
+
+/// Runs the commands in the documentation, after the official release was locked and cached.
+#[test]
+fn custom_build_replaces_the_official_one_of_the_same_version() {
+    let mirror = Mirror::start();
+    let workspace = workspace(&mirror.url);
+    edit(&workspace, "main.hcl", "arm64", "amd64");
+    succeeds(&workspace, APPLY);
+    fs::create_dir(path(&workspace, "bin")).unwrap();
+    for binary in ["etcd", "etcdctl", "etcdutl"] {
+        fs::write(path(&workspace, &format!("bin/{binary}")), format!("custom {binary}")).unwrap();
+    }
+    let page = include_str!("../../docs/etcd-releases.md");
+    let section = page.split_once("## Install a custom build").unwrap().1;
+    let commands = section.split_once("```sh").unwrap().1.split_once("```").unwrap().0;
+    let mut shell = Command::new("sh");
+    let status = shell.args(["-ec", commands]).current_dir(path(&workspace, ".")).status();
+    assert!(status.unwrap().success());
+    edit(&workspace, "main.hcl", &mirror.url, "mirror");
+    let applied = succeeds(&workspace, APPLY);
+    assert!(applied.contains("binary_sha256"), "{applied}");
+    assert_eq!(read(&workspace, "hosts/a/opt/etcd-v3.6.17/etcd"), "custom etcd");
+    succeeds(&workspace, IS_CONVERGED);
 }
 
 #[test]

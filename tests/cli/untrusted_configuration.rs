@@ -133,27 +133,6 @@ fn saved_plan_must_match_the_checkout() {
 }
 
 #[test]
-fn saved_plan_has_only_the_digest_of_a_large_file_and_must_match_it() {
-    let workspace = applied("");
-    let binary = |byte: &str| write(&workspace, "binary", &byte.repeat(2 << 20));
-    write(&workspace, "main.hcl", "output \"x\" { value = filesha256(\"binary\") }\n");
-    binary("a");
-    succeeds(&workspace, "quorate plan -out=saved");
-    assert!(path(&workspace, "saved").metadata().unwrap().len() < 1 << 20);
-    binary("b");
-    let why = refused(&workspace, "quorate apply saved", 1);
-    assert!(why.contains("binary differs"), "{why}");
-    binary("a");
-    let sha256 = quorate_engine::digest::sha256_hex(&vec![b'a'; 2 << 20]);
-    assert!(succeeds(&workspace, "quorate apply saved").contains(&sha256));
-
-    fs::rename(path(&workspace, "binary"), path(&workspace, "../binary")).unwrap();
-    symlink("../binary", path(&workspace, "binary")).unwrap();
-    let why = refused(&workspace, "QUORATE_CONFINE=. quorate plan", 1);
-    assert!(why.contains("outside QUORATE_CONFINE"), "{why}");
-}
-
-#[test]
 fn links_in_the_checkout_redirect_no_write() {
     for (link, command) in [("quorate.state.json.lock", "plan"), (".quorate/.gitignore", "init")] {
         let workspace = applied("");

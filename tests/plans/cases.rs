@@ -102,16 +102,16 @@ fn equivalent_values_cause_no_diff() {
 fn a_mistake_in_an_input_is_shown_where_it_is_written() {
     let dir = Directory::new(
         r#"module "etcd" {
-  source         = "builtin:etcd-systemd"
-  transport      = "directory"
-  root_dir       = "hosts"
-  members        = { infra0 = "10.0.0.6" }
-  binary_version = "3.5.21"
-  binaries       = { etcd = "release/etcd" }
+  source       = "builtin:etcd-systemd"
+  transport    = "directory"
+  root_dir     = "hosts"
+  members      = { infra0 = "10.0.0.6" }
+  etcd_version = "3.5.21"
+  etcd_mirror  = "ftp://mirror.example.org"
 }
 "#,
     );
-    golden("absent-binaries", &dir.quorate(&["validate"]));
+    golden("invalid-mirror", &dir.quorate(&["validate"]));
 }
 
 #[test]

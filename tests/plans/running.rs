@@ -116,7 +116,7 @@ impl Cluster {
         should_apply: bool,
         events: Arc<dyn Events>,
     ) -> RunResult {
-        let files = [("main.hcl", hcl.as_bytes().to_vec()), ("etcd", b"a program".to_vec())];
+        let files = [("main.hcl", hcl.as_bytes().to_vec())];
         let files: MemoryFiles = files.into_iter().collect();
         let (mut diagnostics, mut sources) = (Diagnostics::default(), Sources::default());
         let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics).unwrap();

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::config::FileSnapshot;
-use crate::digest::sha256_hex;
 use crate::value::Text;
 
 /// Function inputs other than arguments. They stay constant during a run.
@@ -24,10 +23,6 @@ pub struct Ambient {
 pub trait Files: std::fmt::Debug + Send + Sync {
     /// Returns the contents of a file.
     fn read(&self, path: &str) -> Result<Arc<[u8]>, FileError>;
-    /// Returns the SHA-256 of a file, in lower-case hex.
-    fn sha256(&self, path: &str) -> Result<String, FileError> {
-        self.read(path).map(|bytes| sha256_hex(&bytes))
-    }
     /// Returns the sorted relative paths of all files under `dir`.
     fn list(&self, dir: &str) -> Result<Vec<String>, FileError>;
     /// Returns `path.cwd`, the base of relative paths, if it is known.

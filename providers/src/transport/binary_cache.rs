@@ -5,18 +5,11 @@
 //! Each host has its own entries, because a compromised host can report any identity.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, UNIX_EPOCH};
 
-use super::local::local_file;
 use super::sh;
-
-/// The age from which a file's ctime is sure to change with its content. Timestamps are coarse, so
-/// an earlier write could leave it as it is. `is_cached` in `script/ask.sh` has the same rule.
-const SETTLED: Duration = Duration::from_secs(2);
 
 /// The identity of each binary with its version or digest, by host and then by name or path.
 type Known = BTreeMap<String, BTreeMap<String, (String, String)>>;
@@ -72,26 +65,6 @@ impl BinaryCache {
         cached.map(|(_, version)| version.clone()).unwrap_or_default()
     }
 
-    /// Returns the SHA-256 of a file on this machine, and saves the cache.
-    ///
-    /// # Errors
-    /// Fails if the file is unreadable.
-    pub fn local_sha256(&self, path: &Path) -> io::Result<String> {
-        let (name, file) = (path.to_string_lossy(), path.metadata()?);
-        let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
-        let identity = format!("{}.{}.{}.{times:?}", file.size(), file.dev(), file.ino());
-        let mut sha256 = self.resolve("", &name, &identity, "");
-        if sha256.is_empty() {
-            let now = UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(SETTLED);
-            sha256 = local_file(path)?.sha256;
-            if file.ctime() <= now.as_secs().cast_signed() {
-                self.resolve("", &name, &identity, &sha256);
-                self.save();
-            }
-        }
-        Ok(sha256)
-    }
-
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -108,25 +81,6 @@ mod tests {
         assert_eq!(versions.words("b"), "''");
         versions.resolve("b", "kubelet", "1.2.3", "1.20.2");
         assert_eq!(versions.resolve("a", "kubelet", "1.2.3", ""), "1.34.3");
-    }
-
-    #[test]
-    fn local_digest_is_cached_only_while_the_file_is_unchanged() {
-        let dir = tempfile::tempdir().unwrap();
-        let (file, binary) = (dir.path().join("cache.json"), dir.path().join("etcd"));
-        let sha256 = || BinaryCache::load(&file).local_sha256(&binary).unwrap();
-        let [old, new] = [b"old", b"new"].map(|text| quorate_engine::digest::sha256_hex(text));
-        std::fs::write(&binary, "old").unwrap();
-        assert_eq!((sha256(), file.exists()), (old.clone(), false), "the file is too recent");
-        std::thread::sleep(SETTLED);
-        assert_eq!(sha256(), old);
-        let marked = std::fs::read_to_string(&file).unwrap().replace(&old, "cached");
-        std::fs::write(&file, marked).unwrap();
-        assert_eq!(sha256(), "cached");
-        let modified = binary.metadata().unwrap().modified().unwrap();
-        std::fs::write(&binary, "new").unwrap();
-        std::fs::File::open(&binary).unwrap().set_modified(modified).unwrap();
-        assert_eq!(sha256(), new);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Transports to hosts, which implement [`Look`] and [`Act`].
 
 mod batching;
-pub mod binary_cache;
+mod binary_cache;
 pub mod connection;
 pub mod directory;
 pub mod directory_owners;

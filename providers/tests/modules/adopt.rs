@@ -169,9 +169,12 @@ async fn cluster_of_another_tool_is_adopted() {
 #[tokio::test(start_paused = true)]
 async fn members_keep_existing_config() {
     let (fakes, simulation) = simulated();
-    ALL[..4].iter().for_each(|(name, _)| drop(healthy_host(&fakes, name)));
+    for (name, _) in &ALL[..4] {
+        healthy_host(&fakes, name).put("/opt/etcd-v3.6.5/etcd", 0o755, b"etcd 3.6.5");
+    }
     let with = |members: &[(&str, &str)], more: &str| {
         with_systemd(&hcl_of(members, &format!("settings_file = \"/etc/etcd.env\"\n{more}")))
+            .replace("etcd_version = \"3.6.5\"", &crate::releases::unmanaged_inputs("3.6.5"))
     };
     let other = Bench::with(Hosts::with_fakes(fakes.clone()));
     let foreign = "restrict_peers = false\n extra_args = { snapshot-count = \"5000\" }";

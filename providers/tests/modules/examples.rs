@@ -14,11 +14,9 @@ fn all(dir: &str) -> Vec<String> {
     names
 }
 
-/// Switches the hosts to the `directory` transport, and adds dummy checksums for the binaries.
+/// Switches the hosts to the `directory` transport.
 fn in_dirs(hcl: &str, hosts: &Path) -> String {
     let dir = |name: &str| format!("root = \"{}/{name}\"", hosts.display());
-    let digests =
-        ["etcd", "etcdctl", "etcdutl"].map(|name| format!("{name} = \"{}\"", "0".repeat(64)));
     let version =
         if hcl.contains("etcd-static-pod") { "kubernetes_version = \"1.34\"" } else { "" };
     hcl.replace("host_user = \"root\"", &format!("transport          = \"directory\"\n  {version}"))
@@ -27,10 +25,6 @@ fn in_dirs(hcl: &str, hosts: &Path) -> String {
             &format!("= each.value\n  {}", dir("${each.key}")),
         )
         .replace("user    = \"root\"", &dir("other"))
-        .replace(
-            "settings_file ",
-            &format!("binary_checksums = {{ {} }}\n  settings_file ", digests.join(", ")),
-        )
 }
 
 #[tokio::test]

@@ -39,17 +39,9 @@ async fn unknown_attributes_are_refused_with_a_suggestion() {
 
 #[tokio::test]
 async fn inputs_without_effect_are_refused() {
-    let binaries =
-        |more| format!("binaries = {{ etcd = \"x\" }}\nbinary_version = \"3.6.4\"\n{more}");
     let certificates = r#"member_certificates = { b = { cert_file = "/a", key_file = "/b" } }"#;
     for (module, inputs, expected) in [
-        (
-            SYSTEMD,
-            &*binaries("package_versions = { etcd-server = \"1\" }"),
-            "remove package_versions",
-        ),
-        (SYSTEMD, &binaries("packages = [\"etcd\"]"), "Remove packages or binaries"),
-        (SYSTEMD, &binaries("binary_checksums = { etdc = \"0\" }"), "a key of binaries"),
+        (SYSTEMD, "etcd_version = \"3.6.4\"\npackages = [\"etcd\"]", "etcd_version replaces"),
         (SYSTEMD, "package_versions = { etcd = \"1\" }", "must be in packages"),
         (SYSTEMD, "binary_version = \"3.6.4\"", "binary_version has no effect"),
         (SYSTEMD, "binaries_dir = \"/opt/bin\"", "binaries_dir has no effect"),

@@ -124,10 +124,7 @@ impl Site {
         let inputs = inputs.filter(|(name, _)| *name != "packages");
         let mut inputs: String =
             inputs.map(|(name, value)| format!("{name} = {}\n", value.to_console())).collect();
-        // The test's own binary stays managed, so that a fourth member can join.
-        let mut imports = imports(&cluster)
-            + "import {\n for_each = local.members\n id = \"/usr/local/bin/etcd\"\n \
-               to = module.etcd.host_file.binary[\"${each.key}/etcd\"]\n}\n";
+        let mut imports = imports(&cluster);
         for ca in cluster.authorities() {
             let prefix = ca.prefix.replace('-', "_");
             inputs += &format!("{prefix}ca_certificate_pem = {:?}\n", ca.certificates);

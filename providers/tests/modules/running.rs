@@ -92,19 +92,24 @@ async fn down_member_causes_warning_but_no_change() {
     assert!(planned.warnings.contains("infra1 is unreachable."), "{}", planned.warnings);
 }
 
-/// /usr may be read-only. The old binary is kept until the member runs from the new directory.
 #[tokio::test(start_paused = true)]
-async fn binaries_go_to_another_directory_while_members_run() {
+async fn unmanaged_binaries_move_to_a_release_in_a_rolling_restart() {
     let (fakes, simulation) = simulated();
     let hosts = ALL.map(|(name, _)| healthy_host(&fakes, name));
+    hosts.iter().for_each(|host| host.put("/usr/local/bin/etcd", 0o755, b"etcd 3.6.4"));
     let bench = Bench::with(Hosts::with_fakes(fakes));
-    let at = |more: &str| with_systemd(&members::hcl(&ALL[..3], more));
-    bench.apply(&at("")).await;
-    assert_converges(&bench, &simulation, &at("binaries_dir = \"/opt/bin\""), &NAMES[..3]).await;
-    let world = hosts[0].world();
-    let position = |step: &str| world.done.iter().rposition(|op| op.to_string().starts_with(step));
-    let order =
-        ["write /opt/bin/etcd", "systemctl restart etcd.service", "remove /usr/local/bin/etcd"];
-    let order = order.map(position);
-    assert!(order[0].is_some() && order.is_sorted(), "{order:?}");
+    let release = with_systemd(&members::hcl(&ALL[..3], ""));
+    let unmanaged = "packages = []\n binary_version = \"3.6.4\"";
+    bench.apply(&release.replace("etcd_version = \"3.6.5\"", unmanaged)).await;
+    assert!(simulation.runs_only("3.6.4"));
+    simulation.forget_quorum_losses();
+    assert_converges(&bench, &simulation, &release, &NAMES[..3]).await;
+    assert!(simulation.runs_only("3.6.5"));
+    assert_eq!(hosts[0].world().text("/usr/local/bin/etcd"), Some("etcd 3.6.4"));
+
+    // /usr may be read-only.
+    let elsewhere = with_systemd(&members::hcl(&ALL[..3], "binaries_dir = \"/opt/bin\""));
+    assert_eq!(bench.apply(&elsewhere).await.moves, [""; 0]);
+    let has = |path| hosts[0].world().text(path).is_some();
+    assert_eq!(["/usr/local/bin/etcdctl", "/opt/bin/etcdctl"].map(has), [false, true]);
 }

@@ -12,13 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::context::{FileError, Files};
-use crate::digest::sha256_hex;
 use crate::value::Text;
 
 /// The maximum file size in bytes. Guards against wrong paths and endless device files.
 pub const MAX_FILE_SIZE: u64 = 64 << 20;
-/// The size in bytes above which `filesha256` keeps only the digest of a file.
-const LARGE_FILE_SIZE: u64 = 1 << 20;
 
 /// Reads configuration; nothing else in the engine opens a configuration file.
 pub trait Source: std::fmt::Debug + Send + Sync {
@@ -73,13 +70,8 @@ pub struct DiskFiles {
     confinement: Option<PathBuf>,
     contents: Memo<Arc<[u8]>>,
     listings: Memo<Vec<String>>,
-    /// Without a hasher, large files are read like any other.
-    hasher: Option<Hasher>,
-    digests: Memo<String>,
 }
 
-/// Returns the SHA-256 of a large file in lower-case hex, without holding the file in memory.
-type Hasher = fn(&Path) -> std::io::Result<String>;
 type Memo<T> = Mutex<BTreeMap<String, Result<T, FileError>>>;
 
 impl DiskFiles {
@@ -91,11 +83,6 @@ impl DiskFiles {
     /// Reads only below `confinement`, if given, and not in its `.git` directories.
     pub fn confined_to(confinement: Option<PathBuf>) -> Self {
         DiskFiles { confinement, ..Self::default() }
-    }
-
-    /// Leaves the digests of large files to `hasher`.
-    pub fn with_hasher(self, hasher: Hasher) -> Self {
-        DiskFiles { hasher: Some(hasher), ..self }
     }
 
     /// Returns true if a path leads out of the confinement or into `.git`. It need not exist.
@@ -130,7 +117,6 @@ impl DiskFiles {
     pub fn snapshot(&self) -> FileSnapshot {
         FileSnapshot {
             contents: successful_reads(&self.contents),
-            digests: successful_reads(&self.digests),
             listings: successful_reads(&self.listings),
         }
     }
@@ -193,17 +179,6 @@ impl Files for DiskFiles {
         memoized(&self.contents, path, || read().map(Arc::from))
     }
 
-    fn sha256(&self, path: &str) -> Result<String, FileError> {
-        memoized(&self.digests, path, || {
-            let real = self.resolve(path)?;
-            let is_large = real.metadata().is_ok_and(|file| file.len() > LARGE_FILE_SIZE);
-            match self.hasher.filter(|_| is_large) {
-                Some(hasher) => hasher(&real).map_err(|error| file_error(path, &error)),
-                None => Files::read(self, path).map(|bytes| sha256_hex(&bytes)),
-            }
-        })
-    }
-
     fn list(&self, dir: &str) -> Result<Vec<String>, FileError> {
         memoized(&self.listings, dir, || {
             let mut files = Vec::new();
@@ -233,8 +208,6 @@ fn successful_reads<T: Clone>(memo: &Memo<T>) -> BTreeMap<String, T> {
 pub struct FileSnapshot {
     /// File contents, keyed by the path passed to the function.
     pub contents: BTreeMap<String, Arc<[u8]>>,
-    /// The results of `filesha256`, by path.
-    pub digests: BTreeMap<String, String>,
     /// Recursive directory listings, keyed by directory path.
     pub listings: BTreeMap<String, Vec<String>>,
 }
@@ -242,10 +215,6 @@ pub struct FileSnapshot {
 impl Files for FileSnapshot {
     fn read(&self, path: &str) -> Result<Arc<[u8]>, FileError> {
         self.contents.get(path).cloned().ok_or_else(|| FileError::Absent(path.to_owned()))
-    }
-
-    fn sha256(&self, path: &str) -> Result<String, FileError> {
-        self.digests.get(path).cloned().ok_or_else(|| FileError::Absent(path.to_owned()))
     }
 
     fn list(&self, dir: &str) -> Result<Vec<String>, FileError> {

@@ -9,6 +9,7 @@ use globset::GlobBuilder;
 use super::encoding::sha512_hex;
 use super::signature::{Call, Function, FunctionError, Outcome, Param, Shape};
 use crate::context::FileError;
+use crate::digest::sha256_hex;
 use crate::value::{Type, Value};
 
 const PATH: &[Param] = &[Param::new("path", Shape::String)];
@@ -33,9 +34,7 @@ pub const TABLE: &[Function] = &[
         Err(FileError::Absent(_)) => Ok(false.into()),
         Err(error) => Err(unreadable(error)),
     }),
-    Function::new("filesha256", PATH, Shape::String, |c| {
-        Ok(c.ambient.files.sha256(c.text(0)?).map_err(unreadable)?.into())
-    }),
+    Function::new("filesha256", PATH, Shape::String, |c| Ok(sha256_hex(&bytes(c)?).into())),
     Function::new("filesha512", PATH, Shape::String, |c| Ok(sha512_hex(&bytes(c)?).into())),
     Function::new(
         "fileset",

@@ -86,8 +86,6 @@ struct Texts {
     config: BTreeMap<String, String>,
     /// The files that functions read, in Base64.
     files: BTreeMap<String, String>,
-    /// The results of `filesha256`.
-    digests: BTreeMap<String, String>,
 }
 
 /// Identifies the state that a plan was created from.
@@ -153,11 +151,11 @@ fn split_by_secrecy(inputs: &Inputs, files: &FileSnapshot, secrets: &[Value]) ->
     let sources = sources.map(|source| (source.name.to_string(), source.text.to_string()));
     let (hidden, config) =
         sources.partition(|(_, text)| secrets.iter().any(|secret| occurs_in(secret, text)));
-    let (contents, digests) = (files.contents.iter(), files.digests.clone());
+    let contents = files.contents.iter();
     let files = contents.map(|(path, bytes)| (path.clone(), STANDARD.encode(bytes))).collect();
     match secrets.is_empty() && !mentions_secrets(inputs) {
-        true => (Texts { config, files, digests }, Texts { config: hidden, ..Texts::default() }),
-        false => (Texts { config, ..Texts::default() }, Texts { config: hidden, files, digests }),
+        true => (Texts { config, files }, Texts { config: hidden, ..Texts::default() }),
+        false => (Texts { config, ..Texts::default() }, Texts { config: hidden, files }),
     }
 }
 
@@ -183,8 +181,8 @@ fn mentions_secrets(inputs: &Inputs) -> bool {
 impl Sealed {
     /// Returns the plaintext to seal, or `None` if there are no secrets.
     fn text(&self) -> serde_json::Result<Option<Zeroizing<Vec<u8>>>> {
-        let Sealed { secrets, texts: Texts { config, files, digests } } = self;
-        if secrets.is_empty() && config.is_empty() && files.is_empty() && digests.is_empty() {
+        let Sealed { secrets, texts: Texts { config, files } } = self;
+        if secrets.is_empty() && config.is_empty() && files.is_empty() {
             return Ok(None);
         }
         with_plaintext_secrets(|| serde_json::to_vec(self)).map(|text| Some(Zeroizing::new(text)))
@@ -266,11 +264,10 @@ impl Saved {
         };
         let contents = texts.files.iter().chain(&sealed.texts.files).map(file);
         let contents = contents.collect::<Option<_>>().ok_or(PlanFileError::Malformed("files"))?;
-        let digests = texts.digests.clone().into_iter().chain(sealed.texts.digests).collect();
         let config = texts.config.iter().chain(&sealed.texts.config);
         Ok(SavedInputs {
             config: config.map(|(path, text)| (path, text.as_str())).collect(),
-            files: FileSnapshot { contents, digests, listings: listings.clone() },
+            files: FileSnapshot { contents, listings: listings.clone() },
             variables,
             observed,
             options: part(&plan["options"], "options")?,

@@ -224,7 +224,7 @@ pub(crate) fn may_join(
 fn upgrade_first(runner: RunnerKind, first: EtcdRelease) -> String {
     let how = match runner {
         RunnerKind::Kubelet => "keep `kubernetes_version` and set `image`",
-        RunnerKind::Systemd => "set `binaries` and `binary_version`, or `package_versions`",
+        RunnerKind::Systemd => "set `etcd_version` or `package_versions`",
     };
     format!("Upgrade to etcd {first} first: {how}, and apply. Then continue the upgrade.")
 }

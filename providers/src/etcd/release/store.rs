@@ -187,8 +187,8 @@ impl ReleaseStore {
         bytes.map_err(|reason| {
             let detail = format!("Fetching {location} failed: {reason}. No host was changed.");
             let help = "Check the version, the network and HTTPS_PROXY. Without internet access, \
-                        set `etcd_mirror` to a URL or a directory, or replace `etcd_version` with \
-                        `binaries` or the distribution's package.";
+                        set `etcd_mirror` to a URL or a directory, or remove `etcd_version` to \
+                        install the distribution's package.";
             Diagnostic::external("Cannot download etcd", detail).help(help)
         })
     }
@@ -214,7 +214,8 @@ fn verify(what: &str, found: &str, expected: &str) -> Result<(), Diagnostic> {
         format!("{what} has SHA-256 {found}, but {expected} was expected. No host was changed.");
     let help = format!(
         "The file is damaged or was tampered with. The expected checksum is from {LOCK_FILE}, or \
-         from the mirror's SHA256SUMS for a new version. Compare both with the official release."
+         from the mirror's SHA256SUMS for a new version. Compare both with the official release. \
+         For a custom build, see docs/etcd-releases.md."
     );
     let mismatch = Diagnostic::external("Checksum mismatch", detail).help(help);
     if found == expected { Ok(()) } else { Err(mismatch) }

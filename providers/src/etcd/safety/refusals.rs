@@ -87,8 +87,8 @@ pub(super) fn package_in_use(member: &Process<'_>) -> Diagnostic {
         let help = format!("Remove {name} from keep_existing_config and plan again.");
         return refusal(IN_USE, detail, help).next(manage(name));
     }
-    let help = "Keep the package. Or install etcd in another directory with `etcd_version` or \
-                `binaries`, and apply without -target and -exclude.";
+    let help = "Keep the package. Or install etcd in another directory with `etcd_version`, and \
+                apply without -target and -exclude.";
     refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
 }
 

@@ -100,6 +100,7 @@ impl Run {
             ..self.desired.clone()
         };
         self.desired = adopted_config(&cluster, &goal);
+        self.has_unmanaged_binaries.set(true);
         let (started, steps) = (self.simulation.started(), self.steps());
         let result = self.apply(Default::default(), FOREVER).await?;
         if result.status != ApplyStatus::Complete

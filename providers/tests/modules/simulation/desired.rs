@@ -2,13 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::path::Path;
-
-use quorate_providers::etcd::simulation::FOREIGN_BINARY;
 
 use super::Rng;
 use super::run::HOSTS;
-use crate::digest;
+use crate::releases::{etcd_binary, unmanaged_inputs};
 
 /// The etcd versions. Each is a valid upgrade from the previous one.
 pub(super) const RELEASES: [&str; 3] = ["3.5.36", "3.6.17", "3.7.4"];
@@ -28,22 +25,19 @@ pub(super) enum Layout {
     Document,
 }
 
-/// A mistake in `binaries`, which is also the name of the local file that has it.
+/// A mistake in a custom build, which is also the name of the mirror that has it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum BadBinary {
     WrongArchitecture,
-    /// The file is not the version that `binary_version` names.
+    /// The file is not the version that `etcd_version` names.
     WrongVersion,
 }
 
 impl BadBinary {
     pub const ALL: [BadBinary; 2] = [BadBinary::WrongArchitecture, BadBinary::WrongVersion];
 
-    pub fn content(self) -> &'static str {
-        match self {
-            BadBinary::WrongArchitecture => FOREIGN_BINARY,
-            BadBinary::WrongVersion => "etcd 3.5.21",
-        }
+    pub fn content(self) -> String {
+        etcd_binary("", Some(&format!("{self:?}")))
     }
 }
 
@@ -58,6 +52,8 @@ pub(super) struct Desired {
     pub control_planes: Range<usize>,
     pub release: usize,
     pub bad_binary: Option<BadBinary>,
+    /// Whether the release is a custom build instead of the official one.
+    pub is_custom_build: bool,
     /// The user of members under systemd, if it is not the module's default.
     pub user: Option<&'static str>,
     pub flag: usize,
@@ -84,7 +80,7 @@ impl Desired {
     }
 
     /// Returns the module inputs that are specific to the runtime.
-    fn runtime_inputs(&self, binaries_dir: &Path) -> String {
+    fn runtime_inputs(&self, is_unmanaged: bool) -> String {
         let release = RELEASES[self.release];
         if !self.is_systemd {
             let nodes = self
@@ -97,16 +93,14 @@ impl Desired {
                 nodes.collect::<String>()
             );
         }
-        let file = self.bad_binary.map_or_else(|| release.to_owned(), |bad| format!("{bad:?}"));
-        let path = binaries_dir.join(file).display().to_string();
+        let mirror = self.bad_binary.map(|bad| format!("{bad:?}"));
+        let mirror = mirror.or(self.is_custom_build.then(|| "custom".to_owned()));
+        let mirror = mirror.map(|name| format!("\n etcd_mirror = {name:?}")).unwrap_or_default();
         let user = self.user.map(|user| format!("user = {user:?}\n")).unwrap_or_default();
         let install = match self.layout {
             Layout::Package => format!("package_versions = {{ etcd-server = \"{release}-1\" }}"),
-            _ => format!(
-                "binary_version = {release:?}\n binaries = {{ etcd = {path:?} }}\n \
-                 binary_checksums = {{ etcd = {:?} }}",
-                digest(&path)
-            ),
+            _ if is_unmanaged => unmanaged_inputs(release),
+            _ => format!("etcd_version = {release:?}{mirror}"),
         };
         format!("source = \"builtin:etcd-systemd\"\n {install}\n {user}{}", self.path_inputs())
     }
@@ -130,8 +124,9 @@ impl Desired {
         }
     }
 
-    pub fn hcl(&self, binaries_dir: &Path) -> String {
-        let (members, runtime_inputs) = (&self.members, self.runtime_inputs(binaries_dir));
+    /// Renders the configuration. If `is_unmanaged`, the release is already on the hosts.
+    pub fn hcl(&self, is_unmanaged: bool) -> String {
+        let (members, runtime_inputs) = (&self.members, self.runtime_inputs(is_unmanaged));
         let nodes = self.control_planes.clone().map(|host| (format!("m{host}"), host));
         let hosts = members.iter().map(|(name, (host, _))| (name.clone(), *host));
         let hosts: BTreeMap<String, usize> = hosts.chain(nodes).collect();
@@ -140,8 +135,12 @@ impl Desired {
         let of_one = self.flag_of.iter().filter(|name| members.contains_key(*name));
         let of_one: String =
             of_one.map(|name| format!("{name} = {{ log-level = \"debug\" }}")).collect();
-        // Members that keep their existing configuration cannot be made to trust another CA.
-        let may_stay = |name: &&String| members.contains_key(*name) && self.authorities.len() == 1;
+        // Members that keep their existing configuration cannot be made to trust another CA, or
+        // to run a release that Quorate installs.
+        let has_release = self.is_systemd && self.layout != Layout::Package && !is_unmanaged;
+        let may_stay = |name: &&String| {
+            members.contains_key(*name) && self.authorities.len() == 1 && !has_release
+        };
         let keep_existing_config: Vec<_> =
             self.keep_existing_config.iter().filter(may_stay).collect();
         let sans: Vec<String> = (0..self.sans).map(|n| format!("etcd{n}.example.org")).collect();

@@ -200,7 +200,7 @@ impl Run {
     /// Applies an edit together with a bad binary, which the operator then takes back.
     async fn apply_bad_binary(&mut self, rng: &mut Rng) -> Result<(), String> {
         self.desired.bad_binary = Some(BadBinary::ALL[rng.below(BadBinary::ALL.len())]);
-        self.log(format!("binaries: {:?}", self.desired.bad_binary));
+        self.log(format!("mirror: {:?}", self.desired.bad_binary));
         self.edit_and_apply(rng).await?;
         self.desired.bad_binary = None;
         self.applied.iter_mut().for_each(|applied| applied.bad_binary = None);

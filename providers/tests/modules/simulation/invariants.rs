@@ -10,12 +10,14 @@ use quorate_providers::etcd::simulation::revision;
 use quorate_providers::tls::{Certificate, CertificateInfo};
 use quorate_providers::transport::fake::{Fake, World};
 
-use super::desired::{BadBinary, DATA_DIRS};
+use super::desired::{BadBinary, DATA_DIRS, RELEASES};
 use super::outages::{MANIFEST, UNIT};
 use super::run::{ApplyStatus, MACHINES, Run};
 
-/// Where `binaries` installs etcd.
-pub(super) const BINARY: &str = "/usr/local/bin/etcd";
+/// Returns where `etcd_version` installs the etcd of a release.
+pub(super) fn binary_of(release: usize) -> String {
+    format!("{}/etcd", crate::releases::installed_in(RELEASES[release]))
+}
 
 /// The state of the simulation before an apply.
 pub(super) struct Before {
@@ -123,7 +125,8 @@ impl Run {
         }
         let has_bad_binary = |host: &Arc<Fake>| {
             let world = host.world();
-            BadBinary::ALL.iter().any(|bad| world.text(BINARY) == Some(bad.content()))
+            let mut installed = (0..RELEASES.len()).filter_map(|of| world.text(&binary_of(of)));
+            installed.any(|text| BadBinary::ALL.iter().any(|bad| text == bad.content()))
         };
         match self.hosts.iter().position(has_bad_binary) {
             Some(host) => Err(format!("a bad binary was installed | h{host}")),

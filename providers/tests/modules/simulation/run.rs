@@ -1,5 +1,6 @@
 //! One simulation run: a simulated cluster, and the operator who applies configurations to it.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -11,7 +12,8 @@ use quorate_providers::etcd::simulation::{OPERATOR, Simulation};
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fake, Fakes, HostFault, ServiceSimulator as _};
 
-use super::desired::{BadBinary, DATA_DIRS, Desired, RELEASES};
+use super::desired::{DATA_DIRS, Desired, RELEASES};
+use super::invariants::binary_of;
 use super::outages::Disk;
 use super::script::Act;
 use crate::Bench;
@@ -88,6 +90,8 @@ pub(super) struct Run {
     pub has_diverged_states: bool,
     /// Whether authentication is enabled before the next plain edit.
     pub enables_auth: bool,
+    /// True from an adoption until the configuration first has `etcd_version`.
+    pub has_unmanaged_binaries: Cell<bool>,
     /// How many seconds the operator's clock is ahead.
     ahead: i64,
     trace: SharedTrace,
@@ -104,12 +108,6 @@ impl Run {
         let mut bench = Bench::with(Hosts::with_fakes(fakes.clone()));
         bench.latency.pause = Duration::from_secs(4);
         simulation.set_time(bench.env.now);
-        for release in RELEASES {
-            std::fs::write(bench.dir.path().join(release), format!("etcd {release}")).unwrap();
-        }
-        for bad in BadBinary::ALL {
-            std::fs::write(bench.dir.path().join(format!("{bad:?}")), bad.content()).unwrap();
-        }
         let desired = Desired::new(count, is_systemd, release);
         let (abandoned, applied, clusters, snapshots) = (BTreeSet::new(), None, 1, 0);
         let run = Run {
@@ -129,6 +127,7 @@ impl Run {
             old_state: None,
             other_state: None,
             has_diverged_states: false,
+            has_unmanaged_binaries: Cell::new(false),
             enables_auth: false,
             ahead: 0,
             trace,
@@ -148,7 +147,15 @@ impl Run {
     }
 
     pub fn hcl(&self) -> String {
-        self.desired.hcl(self.bench.dir.path())
+        // The operator switches to `etcd_version` once no member keeps its configuration, or a host
+        // lacks the binary.
+        let Desired { members, release, keep_existing_config, .. } = &self.desired;
+        let has_binary = |(host, _): &(usize, String)| {
+            self.hosts[*host].world().text(&binary_of(*release)).is_some()
+        };
+        let stay = !keep_existing_config.is_empty() && members.values().all(has_binary);
+        self.has_unmanaged_binaries.set(self.has_unmanaged_binaries.get() && stay);
+        self.desired.hcl(self.has_unmanaged_binaries.get())
     }
 
     pub fn state_files(&self) -> StateFiles {

@@ -2,6 +2,7 @@
 
 use quorate_providers::tls::{Certificate, CertificateInfo};
 
+use super::super::invariants::binary_of;
 use super::*;
 
 fn from_a_package(desired: &mut Desired) {
@@ -193,6 +194,7 @@ async fn member_keeping_config_gets_no_binary_that_skips_a_minor() {
         |run| {
             Box::pin(async move {
                 run.adopt_with_ca_key().await?;
+                run.hosts[0].put(&binary_of(2), 0o755, b"etcd 3.7.4");
                 run.desired.release = 2;
                 assert_refused(run, PlanOptions::default(), "might not restart").await?;
                 run.converge().await
@@ -230,11 +232,16 @@ async fn binary_of_a_kept_member_is_not_older_than_the_running_one() {
     let edit = |desired: &mut Desired| (desired.is_systemd, desired.release) = (true, 1);
     scenario_from(1, edit, |run| {
         Box::pin(async move {
-            run.desired.keep_existing_config.insert("m0".to_owned());
-            run.apply(PlanOptions::default(), FOREVER).await?;
-            run.hosts[0].put("/usr/local/bin/etcd", 0o755, b"etcd 3.7.4");
+            run.adopt_with_ca_key().await?;
+            run.hosts[0].put(&binary_of(1), 0o755, b"etcd 3.7.4");
             run.kill_host(0);
             run.recover_all();
+            run.desired.blocks = format!(
+                "resource \"host_file\" \"etcd\" {{\n host = data.host.fake[\"h0\"]\n \
+                 path = {:?}\n content = \"etcd 3.6.17\"\n mode = \"0755\"\n \
+                 overwrite = true\n}}\n",
+                binary_of(1)
+            );
             assert_refused(run, PlanOptions::default(), "might not restart").await
         })
     })

@@ -8,7 +8,7 @@ use quorate_engine::world::Op;
 use quorate_providers::transport::fake::HostFault;
 
 use super::super::desired::{BadBinary, Desired, Layout, RELEASES, placement};
-use super::super::invariants::BINARY;
+use super::super::invariants::binary_of;
 use super::super::outages::Outage;
 use super::super::run::{ApplyStatus, FOREVER, Run};
 use super::{scenario_from, scenario_on_empty_hosts};
@@ -17,7 +17,7 @@ use crate::text;
 const CERTIFICATE: &str = "/etc/etcd/member.crt";
 const KEY: &str = "/etc/etcd/member.key";
 
-fn with_binaries(desired: &mut Desired) {
+fn with_release(desired: &mut Desired) {
     desired.is_systemd = true;
 }
 
@@ -67,7 +67,7 @@ async fn members_keep_access_to_their_keys_while_the_user_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn key_stays_readable_after_another_state_changed_the_user() {
-    scenario_from(3, with_binaries, |run| {
+    scenario_from(3, with_release, |run| {
         Box::pin(async move {
             let outdated = run.state_files();
             run.desired.user = Some("kv");
@@ -82,7 +82,7 @@ async fn key_stays_readable_after_another_state_changed_the_user() {
 
 #[tokio::test(start_paused = true)]
 async fn partially_created_member_keeps_access_to_its_key() {
-    scenario_from(3, with_binaries, |run| {
+    scenario_from(3, with_release, |run| {
         Box::pin(async move {
             run.desired.members.insert("m3".to_owned(), placement(3));
             run.begin_outage(3, Outage::Crashing);
@@ -97,7 +97,7 @@ async fn partially_created_member_keeps_access_to_its_key() {
 
 #[tokio::test(start_paused = true)]
 async fn members_keep_access_to_their_keys_until_a_restore_stops_them() {
-    scenario_from(3, with_binaries, |run| {
+    scenario_from(3, with_release, |run| {
         Box::pin(async move {
             run.desired.user = Some("kv");
             assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
@@ -112,7 +112,7 @@ async fn members_keep_access_to_their_keys_until_a_restore_stops_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_keep_running_between_package_and_binaries() {
+async fn members_keep_running_between_package_and_release() {
     scenario_from(3, with_package, |run| {
         Box::pin(async move {
             (run.desired.layout, run.desired.release) = (Layout::Quorate, 1);
@@ -120,7 +120,7 @@ async fn members_keep_running_between_package_and_binaries() {
             assert!(run.hosts.iter().all(|host| host.world().packages.is_empty()));
             run.desired.layout = Layout::Package;
             assert_applies(run).await?;
-            assert!(run.hosts.iter().all(|host| host.world().text(BINARY).is_none()));
+            assert!(run.hosts.iter().all(|host| host.world().text(&binary_of(1)).is_none()));
             Ok(())
         })
     })
@@ -130,12 +130,12 @@ async fn members_keep_running_between_package_and_binaries() {
 /// Asserts that an upgrade to a bad binary fails with this message and leaves the members as they
 /// were.
 async fn assert_rejected(run: &mut Run, bad: BadBinary, message: &str) -> Result<(), String> {
-    let before = (run.simulation.running(), contents(run, BINARY));
+    let before = (run.simulation.running(), contents(run, &binary_of(0)));
     (run.desired.bad_binary, run.desired.release) = (Some(bad), 1);
     let result = run.apply(PlanOptions::default(), FOREVER).await?;
     assert_ne!(result.status, ApplyStatus::Complete);
     assert!(text(&result.diagnostics).contains(message), "{}", text(&result.diagnostics));
-    assert_eq!((run.simulation.running(), contents(run, BINARY)), before);
+    assert_eq!((run.simulation.running(), contents(run, &binary_of(0))), before);
     assert_survives_reboot(run);
     run.desired.bad_binary = None;
     run.converge().await
@@ -143,7 +143,7 @@ async fn assert_rejected(run: &mut Run, bad: BadBinary, message: &str) -> Result
 
 #[tokio::test(start_paused = true)]
 async fn binary_for_another_architecture_replaces_nothing() {
-    scenario_from(3, with_binaries, |run| {
+    scenario_from(3, with_release, |run| {
         Box::pin(assert_rejected(run, BadBinary::WrongArchitecture, "Exec format error"))
     })
     .await;
@@ -151,7 +151,7 @@ async fn binary_for_another_architecture_replaces_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn binary_with_another_version_than_its_label_replaces_nothing() {
-    scenario_from(3, with_binaries, |run| {
+    scenario_from(3, with_release, |run| {
         Box::pin(assert_rejected(run, BadBinary::WrongVersion, "etcd Version: 3.5.21"))
     })
     .await;
@@ -173,7 +173,7 @@ async fn cluster_is_not_bootstrapped_with_a_mislabeled_binary() {
 
 #[tokio::test(start_paused = true)]
 async fn member_with_a_bad_binary_is_not_added() {
-    scenario_from(3, with_binaries, |run| {
+    scenario_from(3, with_release, |run| {
         Box::pin(async move {
             let before = run.simulation.describe();
             run.desired.bad_binary = Some(BadBinary::WrongArchitecture);
@@ -249,11 +249,10 @@ async fn rejected_certificate_is_rolled_back_after_a_kill_during_its_verificatio
 
 #[tokio::test(start_paused = true)]
 async fn new_build_of_the_same_version_restarts_every_member() {
-    scenario_from(3, with_binaries, |run| {
+    scenario_from(3, with_release, |run| {
         Box::pin(async move {
-            let (before, release) = (run.simulation.running(), RELEASES[0]);
-            std::fs::write(run.bench.dir.path().join(release), format!("etcd {release}\nrebuilt"))
-                .unwrap();
+            let before = run.simulation.running();
+            run.desired.is_custom_build = true;
             assert_applies_in_one_run(run).await?;
             assert!(run.simulation.running().iter().all(|(host, now)| before[host] != *now));
             let is_copy = |path: &String| path.contains("/.etcd-");
@@ -292,14 +291,17 @@ async fn package_stays_while_the_members_run_its_binary() {
 /// The unit already starts the package's binary, but the state still names the previous one.
 #[tokio::test(start_paused = true)]
 async fn package_stays_after_an_interrupted_move_to_it() {
-    scenario_from(1, with_binaries, |run| {
+    scenario_from(1, with_release, |run| {
         Box::pin(async move {
+            run.adopt_with_ca_key().await?;
+            run.desired.keep_existing_config.clear();
             run.desired.layout = Layout::Package;
             run.begin_outage(0, Outage::Crashing);
             run.apply(PlanOptions::default(), FOREVER).await?;
             run.recover_all();
             run.desired.layout = Layout::Quorate;
             run.desired.keep_existing_config.insert("m0".to_owned());
+            run.has_unmanaged_binaries.set(true);
             super::assert_refused(run, PlanOptions::default(), "would uninstall").await?;
             run.converge().await
         })

@@ -54,9 +54,9 @@ async fn member_that_keeps_its_configuration_keeps_its_binary() {
         Box::pin(async move {
             run.desired.keep_existing_config.insert("m2".to_owned());
             run.desired.layout = Layout::Package;
-            assert_refused(run, PlanOptions::default(), "remove /usr/local/bin/etcd from h2")
+            assert_refused(run, PlanOptions::default(), "remove /opt/etcd-v3.5.36/etcd from h2")
                 .await?;
-            run.desired.layout = Layout::Quorate;
+            run.desired.keep_existing_config.clear();
             run.desired.members.insert("m3".to_owned(), placement(3));
             run.desired.keep_existing_config.insert("m3".to_owned());
             assert_refused(run, PlanOptions::default(), "no configuration to keep").await

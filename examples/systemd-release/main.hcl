@@ -1,9 +1,6 @@
-# Three members from release binaries, with a YAML configuration, snapshots, metrics and a firewall.
-# Unpack etcd-v3.5.36-linux-amd64.tar.gz next to this file first.
+# Three members from an etcd release, with a YAML configuration, snapshots, metrics and a firewall.
 
 locals {
-  release = "etcd-v3.5.36-linux-amd64"
-
   # API server hosts that are not etcd members.
   api_servers = { master1 = "192.168.1.10" }
 }
@@ -18,8 +15,7 @@ module "etcd" {
     etcd-node3 = "192.168.1.3"
   }
 
-  binary_version = "3.5.36"
-  binaries       = { for name in ["etcd", "etcdctl", "etcdutl"] : name => "${local.release}/${name}" }
+  etcd_version = "3.6.17"
   settings_file  = "/etc/etcd/etcd-config.yml"
   ca_file        = "/etc/etcd/ca.crt"
   cert_file      = "/etc/etcd/server.crt"
