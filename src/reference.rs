@@ -8,18 +8,20 @@ pub(crate) mod tests;
 
 use std::fmt::{self, Display, Formatter};
 
-use quorate_engine::config::{MemoryFiles, Output, Variable, load};
+use quorate_engine::config::{MemoryFiles, load};
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::schema::{Attr, Role, Schema};
 use quorate_engine::source::Sources;
-use quorate_engine::value::{Text, Type, Value};
-use quorate_providers::modules::{DESCRIPTIONS, builtin_modules};
+use quorate_engine::value::{Type, Value};
+use quorate_providers::modules::{DESCRIPTIONS, ModuleFiles, builtin_modules};
 
 use crate::session::registry;
 use crate::view::json::value_json;
 
 /// Longer types are shortened to their kind, such as the `data.host` object that resources take.
 const LONGEST_TYPE: usize = 100;
+/// The heading of arguments that have no topic.
+const ARGUMENTS: &str = "Arguments";
 
 macro_rules! examples {
     ($($name:literal),+) => { [$(($name, include_str!(concat!("reference/examples/", $name, ".hcl")))),+] };
@@ -54,7 +56,8 @@ pub struct Entry {
     pub name: String,
     /// A one-sentence description.
     pub about: &'static str,
-    arguments: Vec<Field>,
+    /// The arguments under their headings. A type has one heading, and a module one per topic.
+    arguments: Vec<(&'static str, Vec<Field>)>,
     results: Vec<Field>,
     example: &'static str,
 }
@@ -90,7 +93,7 @@ fn of_schema(prefix: &str, schema: &Schema) -> Entry {
     Entry {
         name,
         about: schema.doc,
-        arguments: arguments.into_iter().map(attribute).collect(),
+        arguments: vec![(ARGUMENTS, arguments.into_iter().map(attribute).collect())],
         results: results.map(attribute).collect(),
         example,
     }
@@ -108,32 +111,46 @@ fn attribute(attr: &Attr) -> Field {
 }
 
 fn module(name: &str, about: &'static str, example: &'static str) -> Option<Entry> {
-    let files: MemoryFiles = builtin_modules().get(name)?.iter().copied().collect();
+    let texts = *builtin_modules().get(name)?;
+    let files: MemoryFiles = texts.iter().copied().collect();
     let (mut sources, mut diagnostics) = (Sources::default(), Diagnostics::default());
     let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics).ok()?;
     let module = config.modules.values().next()?;
-    let mut variables: Vec<(&Text, &Variable)> = module.variables.iter().collect();
-    variables.sort_by_key(|(_, variable)| variable.span.start);
-    let mut outputs: Vec<(&Text, &Output)> = module.outputs.iter().collect();
-    outputs.sort_by_key(|(_, output)| output.span.start);
-    let input = |(name, variable): (&Text, &Variable)| Field {
-        name: name.to_string(),
-        form: variable.ty.to_string()
-            + &variable.default.as_ref().map_or(", required".to_owned(), default_of),
-        about: variable.description.clone().unwrap_or_default(),
+    let mut arguments: Vec<(&str, Vec<Field>)> = Vec::new();
+    for (topic, name) in declarations(texts, "variable") {
+        let variable = module.variables.get(name)?;
+        let field = Field {
+            name: name.to_owned(),
+            form: variable.ty.to_string()
+                + &variable.default.as_ref().map_or(", required".to_owned(), default_of),
+            about: variable.description.clone().unwrap_or_default(),
+        };
+        match arguments.iter_mut().find(|(known, _)| *known == topic) {
+            Some((_, fields)) => fields.push(field),
+            None => arguments.push((topic, vec![field])),
+        }
+    }
+    let output = |(_, name): (&str, &str)| {
+        let about = module.outputs.get(name)?.description.clone().unwrap_or_default();
+        Some(Field { name: name.to_owned(), form: String::new(), about })
     };
-    let output = |(name, output): (&Text, &Output)| Field {
-        name: name.to_string(),
-        form: String::new(),
-        about: output.description.clone().unwrap_or_default(),
-    };
-    Some(Entry {
-        name: format!("builtin:{name}"),
-        about,
-        arguments: variables.into_iter().map(input).collect(),
-        results: outputs.into_iter().map(output).collect(),
-        example,
-    })
+    let results = declarations(texts, "output").into_iter().map(output).collect::<Option<_>>()?;
+    Some(Entry { name: format!("builtin:{name}"), about, arguments, results, example })
+}
+
+/// Returns the topic and name of each block of a kind, in source order. A comment that starts with
+/// `##` names the topic of the blocks below it.
+fn declarations(files: ModuleFiles, kind: &str) -> Vec<(&'static str, &'static str)> {
+    let (start, mut found) = (format!("{kind} \""), Vec::new());
+    for (_, text) in files {
+        let mut topic = ARGUMENTS;
+        for line in text.lines() {
+            topic = line.strip_prefix("## ").unwrap_or(topic);
+            let name = line.strip_prefix(&start).and_then(|rest| rest.split('"').next());
+            found.extend(name.map(|name| (topic, name)));
+        }
+    }
+    found
 }
 
 fn default_of(value: &Value) -> String {
@@ -153,7 +170,8 @@ impl Display for Entry {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "## {}\n\n{}", self.name, self.about)?;
         let results = if self.name.starts_with("builtin:") { "Outputs" } else { "Attributes" };
-        for (title, fields) in [("Arguments", &self.arguments), (results, &self.results)] {
+        let arguments = self.arguments.iter().map(|(title, fields)| (*title, fields));
+        for (title, fields) in arguments.chain([(results, &self.results)]) {
             if !fields.is_empty() {
                 writeln!(f, "\n{title}:\n")?;
             }

@@ -15,12 +15,12 @@ module "etcd" {
     etcd-node3 = "192.168.1.3"
   }
 
-  etcd_version = "3.6.17"
-  settings_file  = "/etc/etcd/etcd-config.yml"
-  ca_file        = "/etc/etcd/ca.crt"
-  cert_file      = "/etc/etcd/server.crt"
-  key_file       = "/etc/etcd/server.key"
-  extra_args     = { initial-cluster-token = "etcd-cluster" }
+  etcd_version  = "3.6.17"
+  settings_file = "/etc/etcd/etcd-config.yml"
+  ca_file       = "/etc/etcd/ca.crt"
+  cert_file     = "/etc/etcd/server.crt"
+  key_file      = "/etc/etcd/server.key"
+  extra_args    = { initial-cluster-token = "etcd-cluster" }
 
   snapshots    = { schedule = "*-*-* 02:00:00", keep = 14 }
   metrics_urls = ["http://0.0.0.0:2381"]

@@ -1,23 +1,19 @@
-data "host" "member" {
-  for_each = { for name, address in merge(var.control_planes, local.addresses) : name => address if !contains(keys(var.hosts), name) }
-
-  name      = each.key
-  transport = var.transport
-  address   = var.transport == "directory" ? null : each.value
-  user      = var.host_user
-  root      = var.transport == "directory" ? "${var.root_dir}/${each.key}" : null
+# The values that the files in ../etcd-common need.
+locals {
+  name                   = var.name
+  runner_unit            = "kubelet.service"
+  control_planes         = var.control_planes
+  kubernetes_version     = var.kubernetes_version
+  certificates_dir       = coalesce(var.certificates_dir, var.name == "etcd" ? "/etc/kubernetes/pki" : "/etc/kubernetes/pki/${var.name}")
+  restricts_new_clusters = false
+  peer_cas               = []
+  adopted_peer_ca        = { name = null, certificate_pem = null, chain_pem = null, private_key_pem = null }
 }
 
 locals {
-  hosts            = merge(data.host.member, var.hosts)
-  image            = var.etcd_version == null ? var.image : "registry.k8s.io/etcd:${var.etcd_version}-0"
-  data_dir         = coalesce(var.data_dir, "/var/lib/${var.name}")
-  certificates_dir = coalesce(var.certificates_dir, var.name == "etcd" ? "/etc/kubernetes/pki" : "/etc/kubernetes/pki/${var.name}")
-  ca               = pki_ca.this[var.certificate_authorities[0]]
-  ca_certificates  = "%{for name in var.certificate_authorities}${trimsuffix(pki_ca.this[name].certificate_pem, "\n")}\n%{endfor}"
-  ca_file          = "${local.certificates_dir}/etcd/ca.crt"
-  client_file      = "${local.certificates_dir}/apiserver-etcd-client"
-  snapshots        = var.snapshots == null ? null : { directory = coalesce(var.snapshots.directory, "/var/backups/${var.name}"), unit = "${var.name}-snapshot" }
+  image       = var.etcd_version == null ? var.image : "registry.k8s.io/etcd:${var.etcd_version}-0"
+  ca_file     = "${local.certificates_dir}/etcd/ca.crt"
+  client_file = "${local.certificates_dir}/apiserver-etcd-client"
 }
 
 # Depends only on the host, so the kubelet can start while certificates are issued. Skips control
@@ -32,28 +28,6 @@ resource "kubelet_dropin" "this" {
   manifests_dir        = var.manifests_dir
   requires_mounts_for  = local.data_dir
   keep_existing_config = contains(var.keep_existing_config, each.key) ? true : null
-}
-
-moved {
-  from = pki_ca.this
-  to   = pki_ca.this["etcd-ca"]
-}
-
-resource "pki_ca" "this" {
-  for_each = toset(var.certificate_authorities)
-
-  common_name        = each.key
-  kubernetes_version = var.kubernetes_version
-  algorithm          = var.key_algorithm
-  validity_hours     = var.ca_validity_hours
-  certificate_pem    = each.key == var.adopted_ca ? var.ca_certificate_pem : null
-  chain_pem          = each.key == var.adopted_ca ? var.ca_chain_pem : null
-  private_key_pem    = each.key == var.adopted_ca ? var.ca_private_key_pem : null
-
-  # A CA keeps its key. A new algorithm takes effect at the next CA rotation.
-  lifecycle {
-    ignore_changes = [algorithm, labels]
-  }
 }
 
 resource "host_file" "ca" {
@@ -227,7 +201,7 @@ resource "kubeadm_external_etcd" "this" {
   etcd_ca_certificate_pem = local.ca_certificates
   ca                      = local.ca
 
-  depends_on = [host_file.ca, pki_certificate.apiserver_etcd_client]
+  depends_on = [host_file.ca, pki_certificate.apiserver_etcd_client, systemd_service.firewall]
 }
 
 module "snapshots" {
@@ -252,11 +226,4 @@ module "snapshots" {
   s3_credentials = var.snapshot_s3_credentials
 
   depends_on = [etcd_cluster.this]
-}
-
-# After a migration from etcd-systemd, certificates keep the name that its members required.
-locals {
-  was_restricted = anytrue([for ca in pki_ca.this : try(ca.labels.restrict_peers, "") == "true"])
-  peer_names     = var.restrict_peers == true || local.was_restricted ? ["peer.etcd.invalid"] : []
-  peer_flags     = var.restrict_peers == true ? { peer-cert-allowed-hostname = "peer.etcd.invalid" } : {}
 }

@@ -3,7 +3,6 @@ locals {
   has_peer_files       = var.peer_ca_file != null || var.peer_cert_file != null || anytrue([for paths in var.member_certificates : paths.peer_cert_file != null || paths.peer_key_file != null])
   peer_cert_file       = coalesce(var.peer_cert_file, "/etc/etcd/peer.crt")
   peer_key_file        = coalesce(var.peer_key_file, "/etc/etcd/peer.key")
-  peer_cas             = var.peer_ca_file == null ? [] : var.peer_certificate_authorities
   peer_ca_certificates = "%{for name in local.peer_cas}${trimsuffix(pki_ca.this[name].certificate_pem, "\n")}\n%{endfor}"
 
   peer_files = {

@@ -9,9 +9,27 @@ use crate::etcd::adopt::Runner;
 /// The files of one module: name and text.
 pub type ModuleFiles = &'static [(&'static str, &'static str)];
 
+/// Embeds the files that a module has in each directory of `modules`.
+macro_rules! files {
+    ($($dir:literal: [$($file:literal),+]),+) => {
+        &[$($(($file, include_str!(concat!("../../modules/", $dir, "/", $file)))),+),+][..]
+    };
+}
+
 macro_rules! module {
+    ($name:literal, $($file:literal),+) => { ($name, files!($name: [$($file),+])) };
+}
+
+/// Like `module`, but also embeds the files that the etcd modules share.
+macro_rules! etcd_module {
     ($name:literal, $($file:literal),+) => {
-        ($name, &[$(($file, include_str!(concat!("../../modules/", $name, "/", $file)))),+][..])
+        ($name, files!(
+            "etcd-common": [
+                "common_outputs.hcl", "common_variables.hcl", "firewall.hcl",
+                "members.hcl", "pki.hcl"
+            ],
+            $name: [$($file),+]
+        ))
     };
 }
 
@@ -20,18 +38,9 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
     BTreeMap::from([
         module!("control-plane", "main.hcl", "outputs.hcl", "variables.hcl"),
         module!("etcd-snapshots", "main.hcl", "s3.hcl", "variables.hcl"),
-        module!("etcd-static-pod", "main.hcl", "members.hcl", "outputs.hcl", "variables.hcl"),
+        etcd_module!("etcd-static-pod", "main.hcl", "outputs.hcl", "variables.hcl"),
+        etcd_module!("etcd-systemd", "main.hcl", "peer_tls.hcl", "release.hcl", "variables.hcl"),
         module!("host-preparation", "main.hcl", "variables.hcl"),
-        module!(
-            "etcd-systemd",
-            "firewall.hcl",
-            "main.hcl",
-            "members.hcl",
-            "outputs.hcl",
-            "peer_tls.hcl",
-            "release.hcl",
-            "variables.hcl"
-        ),
     ])
 }
 
@@ -114,14 +123,19 @@ mod tests {
     #[test]
     fn every_file_of_a_module_is_in_the_binary() {
         for (name, files) in builtin_modules() {
-            let dir = format!("{}/../modules/{name}", env!("CARGO_MANIFEST_DIR"));
-            let mut on_disk: Vec<String> = std::fs::read_dir(dir)
-                .unwrap()
+            let is_etcd = [Runner::Kubelet, Runner::Systemd]
+                .iter()
+                .any(|runner| runner.module().ends_with(name));
+            let dirs = is_etcd.then_some("etcd-common").into_iter().chain([name]);
+            let dirs = dirs.map(|dir| format!("{}/../modules/{dir}", env!("CARGO_MANIFEST_DIR")));
+            let mut on_disk: Vec<String> = dirs
+                .flat_map(|dir| std::fs::read_dir(dir).unwrap())
                 .map(|entry| entry.unwrap().file_name().into_string().unwrap())
                 .filter(|file| file.ends_with(".hcl") && file != "example.hcl")
                 .collect();
             on_disk.sort();
-            let ours: Vec<_> = files.iter().map(|(file, _)| (*file).to_owned()).collect();
+            let mut ours: Vec<_> = files.iter().map(|(file, _)| (*file).to_owned()).collect();
+            ours.sort();
             assert_eq!(ours, on_disk, "{name}");
             assert!(DESCRIPTIONS.iter().any(|(described, ..)| *described == name), "{name}");
         }

@@ -41,11 +41,47 @@ fn reference_pages_are_up_to_date() {
     }
 }
 
+fn arguments(entry: &Entry) -> impl Iterator<Item = &Field> {
+    entry.arguments.iter().flat_map(|(_, fields)| fields)
+}
+
+#[test]
+fn etcd_modules_differ_only_in_the_listed_inputs_and_outputs() {
+    let modules = modules();
+    let [systemd, pod] = ["builtin:etcd-systemd", "builtin:etcd-static-pod"].map(|name| {
+        let entry = modules.iter().find(|entry| entry.name == name).unwrap();
+        let (topic, everyday) = &entry.arguments[0];
+        assert!(*topic == "Everyday inputs" && everyday.len() <= 12, "{name}");
+        [arguments(entry).collect(), Vec::from_iter(&entry.results)]
+    });
+    let only_in = |own: &[&Field], other: &[&Field]| {
+        let is_own = |field: &&&Field| other.iter().all(|of| of.to_string() != field.to_string());
+        own.iter().filter(is_own).map(|field| &*field.name).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(
+        only_in(&systemd[0], &pod[0]),
+        "etcd_mirror packages package_versions binaries_dir binary_version user settings_file \
+         ca_file cert_file key_file member_certificates peer_cert_file peer_key_file peer_ca_file \
+         peer_certificate_authorities adopted_peer_ca peer_ca_certificate_pem peer_ca_chain_pem \
+         peer_ca_private_key_pem"
+    );
+    assert_eq!(
+        only_in(&pod[0], &systemd[0]),
+        "kubernetes_version control_planes certificates_dir name image extra_envs manifests_dir \
+         manage_kubelet cgroup_driver tolerate_cgroup_v1"
+    );
+    assert_eq!(only_in(&systemd[1], &pod[1]), "");
+    assert_eq!(
+        only_in(&pod[1], &systemd[1]),
+        "ca_file apiserver_etcd_client_cert_file apiserver_etcd_client_key_file"
+    );
+}
+
 #[test]
 fn everything_is_described_and_has_an_example() {
     for entry in types().iter().chain(&modules()) {
         assert!(!entry.example.is_empty(), "{}", entry.name);
-        for field in entry.arguments.iter().chain(&entry.results) {
+        for field in arguments(entry).chain(&entry.results) {
             let is_sentence = field.about.ends_with('.') && !field.about.starts_with("Whether");
             assert!(is_sentence, "{} {}: {}", entry.name, field.name, field.about);
         }

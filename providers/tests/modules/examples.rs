@@ -41,7 +41,7 @@ async fn every_example_is_planned() {
 
 #[tokio::test]
 async fn every_module_applies_converges_and_destroys() {
-    for name in all("modules") {
+    for name in quorate_providers::modules::builtin_modules().keys() {
         let bench = Bench::new();
         let hcl = file(&format!("modules/{name}/example.hcl"));
         let hosts = bench.dir.path().join("hosts");
@@ -59,7 +59,7 @@ async fn every_module_applies_converges_and_destroys() {
 #[test]
 fn modules_are_valid_while_the_members_are_unknown() {
     for name in ["etcd-static-pod", "etcd-systemd"] {
-        for more in ["", "snapshots = {}\netcd_version = \"3.6.17\""] {
+        for more in ["", "snapshots = {}\nclients = []\netcd_version = \"3.6.17\""] {
             Bench::new().assert_valid(&format!(
                 "variable \"members\" {{\n}}\nmodule \"etcd\" {{\nsource = \"builtin:{name}\"\n\
                  members = var.members\n{more}\n}}\n"

@@ -1,6 +1,6 @@
 //! Tests that the built-in modules reject inputs that would have no effect or would inject text.
 
-use quorate_engine::plan::Goal;
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use crate::Bench;
 
@@ -124,4 +124,39 @@ async fn firewall_covers_additional_listeners() {
     let rules = bench.read("a/etc/etcd-firewall.nft");
     assert!(rules.contains("tcp dport { 2379, 2382 } ip saddr 10.0.1.0/24 accept"), "{rules}");
     assert!(rules.contains("tcp dport { 2379, 2382, 2380 } drop"), "{rules}");
+}
+
+#[tokio::test]
+async fn firewall_of_static_pods_admits_control_planes_and_precedes_the_kubelet() {
+    let bench = Bench::new();
+    let inputs = "clients = []\ncontrol_planes = { master = \"10.0.2.1\" }";
+    let options = PlanOptions {
+        extent: Extent::Only(vec!["module.m.systemd_service.firewall".parse().unwrap()]),
+        ..PlanOptions::default()
+    };
+    bench.attempt(&hcl(POD, inputs), options, true).await.unwrap();
+    let rules = bench.read("a/etc/etcd-firewall.nft");
+    assert!(rules.contains("tcp dport { 2379 } ip saddr 10.0.2.1 accept"), "{rules}");
+    assert!(!rules.contains("{ 2380 } ip saddr 10.0.2.1") && !rules.contains("2381"), "{rules}");
+    let unit = bench.read("a/etc/systemd/system/etcd-firewall.service");
+    assert!(unit.contains("Before=kubelet.service"), "{unit}");
+    assert!(!bench.dir.path().join("hosts/master/etc/etcd-firewall.nft").exists());
+}
+
+#[tokio::test]
+async fn second_cluster_has_its_own_firewall_and_outputs() {
+    let bench = Bench::new();
+    let inputs = "name = \"events\"\nclient_port = 2382\npeer_port = 2383\nmetrics_port = 2384\n\
+                  metrics_urls = [\"http://127.0.0.1:2384\", \"http://0.0.0.0:2385\"]\n\
+                  clients = []";
+    let outputs = "resource \"host_file\" \"outputs\" {\nhost = module.m.hosts.a\n\
+                   path = \"/outputs\"\n\
+                   content = join(\" \", concat(module.m.apiserver_flags, \
+                   [module.m.prometheus_scrape_config]))\n}\n";
+    bench.apply(&(hcl(POD, inputs) + outputs)).await;
+    let rules = bench.read("a/etc/events-firewall.nft");
+    assert!(rules.contains("table inet etcd-events {") && rules.contains("{ 2382, 2383 } drop"));
+    let outputs = bench.read("a/outputs");
+    assert!(outputs.contains("--etcd-cafile=/etc/kubernetes/pki/events/etcd/ca.crt"), "{outputs}");
+    assert!(outputs.contains("10.0.0.6:2385") && !outputs.contains("127.0.0.1"), "{outputs}");
 }

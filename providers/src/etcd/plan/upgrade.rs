@@ -325,13 +325,11 @@ mod tests {
 
     #[test]
     fn advice_names_only_the_inputs_of_the_members_module() {
-        for (runner, variables) in [
-            (
-                RunnerKind::Kubelet,
-                include_str!("../../../../modules/etcd-static-pod/variables.hcl"),
-            ),
-            (RunnerKind::Systemd, include_str!("../../../../modules/etcd-systemd/variables.hcl")),
-        ] {
+        for (runner, module) in
+            [(RunnerKind::Kubelet, "etcd-static-pod"), (RunnerKind::Systemd, "etcd-systemd")]
+        {
+            let files = crate::modules::builtin_modules()[module];
+            let variables: String = files.iter().map(|(_, text)| *text).collect();
             let check = |old| super::check(runner, old, "3.6.17", &PeerVersions::Directories);
             let (refused, risky) = (check("3.4.23").unwrap_err(), check("3.5.24").unwrap());
             for help in [refused.diagnostic.help.unwrap(), risky.unwrap().help.unwrap()] {

@@ -1,3 +1,13 @@
+data "host" "member" {
+  for_each = { for name, address in local.host_addresses : name => address if !contains(keys(var.hosts), name) }
+
+  name      = each.key
+  transport = var.transport
+  address   = var.transport == "directory" ? null : each.value
+  user      = var.host_user
+  root      = var.transport == "directory" ? "${var.root_dir}/${each.key}" : null
+}
+
 locals {
   # The entries of `members` in their long form.
   members = { for name, member in var.members : name => {
@@ -10,4 +20,9 @@ locals {
   addresses   = { for name, member in local.members : name => member.address }
   voters      = { for name, member in local.members : name => coalesce(member.peer_dns_name, member.peer_address, member.dns_name, member.address) if member.learner == null }
   member_sans = { for name, member in local.members : name => concat(compact([member.peer_address, member.dns_name, member.peer_dns_name]), lookup(var.member_sans, name, [])) }
+
+  host_addresses = merge(local.control_planes, local.addresses)
+  hosts          = merge(data.host.member, var.hosts)
+  data_dir       = coalesce(var.data_dir, "/var/lib/${local.name}")
+  snapshots      = var.snapshots == null ? null : { directory = coalesce(var.snapshots.directory, "/var/backups/${local.name}"), unit = "${local.name}-snapshot" }
 }

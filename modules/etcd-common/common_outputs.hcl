@@ -31,17 +31,17 @@ output "hosts" {
 output "apiserver_flags" {
   value = [
     "--etcd-servers=${join(",", etcd_cluster.this.endpoints)}",
-    "--etcd-cafile=/etc/kubernetes/pki/etcd/ca.crt",
-    "--etcd-certfile=/etc/kubernetes/pki/apiserver-etcd-client.crt",
-    "--etcd-keyfile=/etc/kubernetes/pki/apiserver-etcd-client.key",
+    "--etcd-cafile=${local.certificates_dir}/etcd/ca.crt",
+    "--etcd-certfile=${local.certificates_dir}/apiserver-etcd-client.crt",
+    "--etcd-keyfile=${local.certificates_dir}/apiserver-etcd-client.key",
   ]
-  description = "The API server flags for using this cluster, with certificates at kubeadm's default paths."
+  description = "The API server flags for using this cluster, with certificates at the paths that kubeadm uses."
 }
 
 output "prometheus_scrape_config" {
   value = yamlencode({
-    job_name       = "etcd"
-    static_configs = [{ targets = flatten([for url in var.metrics_urls : [for address in values(local.addresses) : replace(trimprefix(url, "http://"), "0.0.0.0", address)]]) }]
+    job_name       = local.name
+    static_configs = [{ targets = flatten([for url in var.metrics_urls : [for address in values(local.addresses) : replace(trimprefix(url, "http://"), "0.0.0.0", address)] if !can(regex("//(127\\.|localhost:|\\[::1\\])", url))]) }]
   })
   description = "A Prometheus scrape_configs entry. Requires a URL such as http://0.0.0.0:2381 in metrics_urls."
 }

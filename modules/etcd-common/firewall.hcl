@@ -1,7 +1,10 @@
 locals {
   filtered = { for name, address in var.members : name => address if var.clients != null }
   peers    = concat(["127.0.0.1", "::1"], values(local.addresses), compact([for member in local.members : member.peer_address]))
-  sources  = { client = distinct(concat(local.peers, var.clients == null ? [] : var.clients)), peer = local.peers }
+  sources  = { client = distinct(concat(local.peers, values(local.control_planes), var.clients == null ? [] : var.clients)), peer = local.peers }
+
+  # Each cluster on a host has its own table. The prefix keeps the name from being an nft keyword.
+  table = "inet ${startswith(local.name, "etcd") ? "" : "etcd-"}${local.name}"
 
   # The members' ports, and any others that the listen-*-urls flags open.
   ports = { for kind, default in { client = tostring(coalesce(var.client_port, 2379)), peer = tostring(coalesce(var.peer_port, 2380)) } : kind => join(", ", distinct(flatten([default, [
@@ -14,11 +17,11 @@ resource "host_file" "firewall" {
   for_each = local.filtered
 
   host    = local.hosts[each.key]
-  path    = "/etc/etcd-firewall.nft"
+  path    = "/etc/${local.name}-firewall.nft"
   content = <<-EOT
-    table inet etcd
-    delete table inet etcd
-    table inet etcd {
+    table ${local.table}
+    delete table ${local.table}
+    table ${local.table} {
       chain input {
         type filter hook input priority filter; policy accept;
         # A member that is being removed keeps its connections, because it still votes.
@@ -36,20 +39,20 @@ resource "host_file" "firewall_service" {
   for_each = local.filtered
 
   host    = local.hosts[each.key]
-  path    = "/etc/systemd/system/etcd-firewall.service"
+  path    = "/etc/systemd/system/${local.name}-firewall.service"
   content = <<-EOT
     [Unit]
     Description=Firewall rules for the etcd client and peer ports
     After=nftables.service
-    Before=etcd.service
+    Before=${local.runner_unit}
 
     [Service]
     ExecStartPre=/usr/sbin/nft -f ${host_file.firewall[each.key].path}
-    ExecStart=/bin/bash -c 'rules=$$(nft list table inet etcd) && \
-      while [ "$$(nft list table inet etcd 2>&1)" = "$$rules" ] || nft -f ${host_file.firewall[each.key].path}; do \
+    ExecStart=/bin/bash -c 'rules=$$(nft list table ${local.table}) && \
+      while [ "$$(nft list table ${local.table} 2>&1)" = "$$rules" ] || nft -f ${host_file.firewall[each.key].path}; do \
         read -rt 5 || [ $$? -gt 128 ] || break; \
-      done < <(nft monitor | grep --line-buffered "inet etcd"); exit 1'
-    ExecStopPost=-/bin/bash -c '[ "$$SERVICE_RESULT" != success ] || nft delete table inet etcd'
+      done < <(nft monitor | grep --line-buffered "${local.table}"); exit 1'
+    ExecStopPost=-/bin/bash -c '[ "$$SERVICE_RESULT" != success ] || nft delete table ${local.table}'
     Restart=on-failure
 
     [Install]
@@ -61,6 +64,6 @@ resource "systemd_service" "firewall" {
   for_each = local.filtered
 
   host       = local.hosts[each.key]
-  name       = "etcd-firewall.service"
+  name       = "${local.name}-firewall.service"
   restart_on = { rules = host_file.firewall[each.key].sha256, unit = host_file.firewall_service[each.key].sha256 }
 }
