@@ -3,9 +3,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 runs=${1:-5}
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}
-cargo build --release -q
-quorate=$(realpath "$CARGO_TARGET_DIR")/release/quorate
+. benches/binary.sh
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # Make Terraform ignore the user's CLI configuration and skip its update check.

@@ -2,22 +2,23 @@
 # Measures how long `validate` takes to report many errors in one large file, compared with
 # `terraform validate`: 10,000 lines with 1, 300 and 2,000 undeclared references, and a single
 # 10,000-line block with 300 and 3,000. Terraform times out after 90 s per case.
-# Usage: benches/diagnostics.sh [RUNS]
+# Usage: benches/diagnostics.sh [RUNS [LINES]]
 # shellcheck source=benches/common.sh
 . "$(dirname "$0")/common.sh"
+lines=${2:-10000}
 
-# Prints 2,000 five-line blocks, of which $1 contain an error.
+# Prints five-line blocks, of which $1 contain an error.
 blocks() {
-  awk -v wrong="$1" 'BEGIN { for (n = 0; n < 2000; n++) {
-    name = n * wrong % 2000 < wrong ? "missing" n : "known"
+  awk -v wrong="$1" -v count=$((lines / 5)) 'BEGIN { for (n = 0; n < count; n++) {
+    name = n * wrong % count < wrong ? "missing" n : "known"
     printf "resource \"terraform_data\" \"r%d\" {\n  input = {\n    value = local.%s\n  }\n}\n", n, name }
     printf "locals {\n  known = 1\n}\n" }'
 }
 
-# Prints a single 10,000-line block with $1 errors.
+# Prints a single block with $1 errors.
 dense() {
-  awk -v wrong="$1" 'BEGIN { printf "locals {\n  known = 1\n"; for (n = 0; n < 10000; n++)
-    printf "  l%d = local.%s\n", n, n * wrong % 10000 < wrong ? "missing" n : "known"; printf "}\n" }'
+  awk -v wrong="$1" -v count="$lines" 'BEGIN { printf "locals {\n  known = 1\n"; for (n = 0; n < count; n++)
+    printf "  l%d = local.%s\n", n, n * wrong % count < wrong ? "missing" n : "known"; printf "}\n" }'
 }
 
 # Runs a command that is expected to fail.
@@ -32,6 +33,7 @@ case_of() {
   cp "$work/$name/main.hcl" "$work/$name/main.tf"
   printf '%-28s quorate %s, %s messages' "$name" "$(timed "$quorate" -C "$work/$name" validate)" \
     "$(grep -c 'Error:' "$work/out" || true)"
+  grep -q 'local.missing' "$work/out"
   printf '; -json %s' "$(timed "$quorate" -C "$work/$name" validate -json)"
   if command -v terraform >/dev/null; then
     printf '; terraform %s' "$(cd "$work/$name" && runs=1 timed timeout 90 terraform validate -no-color)"

@@ -2,7 +2,9 @@
 """Benchmarks the engine against `terraform` on generated terraform_data configurations.
 
 Usage: benches/engine.py [--sizes 1000,10000,100000] [--chains 1000] [--runs N] [--terraform BINARY|none]
-                         [--terraform-at-most N] [--limit SECONDS] [--only SHAPE] [--no-build]
+                         [--terraform-at-most N] [--limit SECONDS] [--only SHAPE]
+
+Set QUORATE to use that binary instead of a release build.
 
 Each figure is the median over all runs. Times are wall time from process spawn to exit, without
 this script's overhead, unless labeled CPU (user plus system time, more reliable on a busy machine).
@@ -22,6 +24,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+GIVEN = os.environ.get("QUORATE")
 WIDTH = 100
 # Performance goals: (shape, objects, step) -> (seconds, megabytes).
 GOALS = {
@@ -157,11 +160,10 @@ def main():
     parser.add_argument("--terraform-at-most", type=int, help="maximum number of objects for Terraform, for all shapes")
     parser.add_argument("--limit", type=int, default=120, help="timeout per step, in seconds")
     parser.add_argument("--only", choices=SHAPES)
-    parser.add_argument("--no-build", action="store_true", help="use the existing binary and skip the loading benchmark")
     options = parser.parse_args()
-    if not options.no_build:
+    if not GIVEN:
         subprocess.run(["cargo", "build", "--release", "-q"], cwd=ROOT, check=True)
-    quorate = str((TARGET / "release" / "quorate").resolve())
+    quorate = str(pathlib.Path(GIVEN or TARGET / "release" / "quorate").resolve())
     terraform = shutil.which(options.terraform)
     with tempfile.TemporaryDirectory() as work:
         run(pathlib.Path(work), quorate, terraform, options)
@@ -192,17 +194,17 @@ def run(work, quorate, terraform, options):
                 row(shape, count, step, figures, theirs, known.get(count // 10, {}).get(step), limit)
             os.chdir(work)
             shutil.rmtree(directory)
-    if not options.no_build:
-        loading(work)
+    loading(work, min(10_000, max(numbers(options.sizes))))
 
 
-def loading(work):
+def loading(work, count):
     """Compares configuration loading with parsing alone, in-process: on one CPU, then on all."""
-    directory = prepared(work, "layered", 10_000)
+    directory = prepared(work, "layered", count)
     (directory / "main.tf").unlink()
     # Selecting the quorate package too reuses the dependencies already built for the binary.
     packages = ["-p", "quorate", "-p", "quorate-engine", "--features", "quorate-engine/testing"]
-    command = ["cargo", "bench", "-q", *packages, "--bench", "stages"]
+    # With a given binary, use the build of the tests instead of making a release build.
+    command = ["cargo", *(["test"] if GIVEN else ["bench", *packages]), "-q", "--bench", "stages"]
     subprocess.run([*command, "--no-run"], cwd=ROOT, check=True)
     for pinned in ["taskset", "-c", "0"], []:
         print(flush=True)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Benchmarks `fmt` against `terraform fmt` on files of 10,000 and 100,000 lines.
-# Usage: benches/fmt.sh [RUNS]
+# Usage: benches/fmt.sh [RUNS [LINES...]]
 # shellcheck source=benches/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -23,7 +23,8 @@ once() {
   "$@" -list=false "$work/now.tf" >/dev/null
 }
 
-for lines in 10000 100000; do
+[ $# -gt 1 ] || set -- "$runs" 10000 100000
+for lines in "${@:2}"; do
   text "$lines" >"$work/untidy"
   echo "$lines lines: quorate $(timed "$quorate" fmt)"
   cp "$work/now.tf" "$work/ours.tf"

@@ -4,15 +4,13 @@
 #                20 ms of added RTT. A second plan reuses the SSH connections of the first.
 #   first apply  vs. the kubeadm guide over multiplexed SSH connections (tests/lab/guide --mux)
 #   restore      from a snapshot onto new hosts, vs. the guide plus etcd's restore procedure
-#   Kubernetes   etcd plus two control planes, if `lab kubernetes` has been run
-# Needs root and the lab (tests/lab/setup). Usage: benches/lab.sh [RUNS]
+#   Kubernetes   etcd plus two control planes, unless the second argument is `etcd`
+# Needs root and the lab (tests/lab/setup). Usage: benches/lab.sh [RUNS [etcd|all]]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 runs=${1:-5}
 export LAB=${LAB:-labbench}
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}
-cargo build --release -q
-quorate=$(realpath "$CARGO_TARGET_DIR")/release/quorate
+. benches/binary.sh
 work=$(mktemp -d)
 trap 'tests/lab/lab down >/dev/null 2>&1 || true; rm -rf "$work"' EXIT
 export XDG_CONFIG_HOME=$work/config XDG_RUNTIME_DIR=$work
@@ -102,7 +100,7 @@ module "kubernetes" {
 HCL
 }
 
-if ls "${QUORATE_CACHE:-$HOME/.cache/quorate-lab}"/kubernetes-control-plane-* >/dev/null 2>&1; then
+if [ "${2:-all}" != etcd ]; then
   tests/lab/lab up 5 >/dev/null 2>&1
   eval "$(tests/lab/lab env)"
   cp "$work/main.hcl" "$work/etcd-alone"

@@ -25,7 +25,6 @@ from concurrent.futures import ThreadPoolExecutor
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 VERSION = "3.6.17"
-TOOLS = ("etcd", "etcdctl", "etcdutl")
 MEMBERS = (1, 2, 3)
 DATA = "/var/lib/etcd"
 CREDENTIALS = {"cacert": "ca.crt", "cert": "member.crt", "key": "member.key"}
@@ -92,6 +91,8 @@ class Lab:
     def __init__(self, work):
         self.work, self.outside = work, os.open("/proc/self/ns/net", os.O_RDONLY)
         self.binaries = pathlib.Path(run(ROOT / "tests/lab/etcd").strip()) / VERSION
+        mirror = run(ROOT / "tests/lab/mirror").strip()
+        self.release = f'etcd_version = "{VERSION}"\n  etcd_mirror = "{mirror}"'
 
     def lab(self, *arguments):
         outside = f"--net=/proc/{os.getpid()}/fd/{self.outside}"
@@ -178,8 +179,7 @@ class Cluster(Workspace):
     """The three members, with what an operator needs to work on them by hand."""
 
     def create(self, megabytes):
-        paths = ", ".join(f'{tool} = "{self.lab.binaries / tool}"' for tool in TOOLS)
-        self.installation = f'binaries = {{ {paths} }}\n  binary_version = "{VERSION}"'
+        self.installation = self.lab.release
         self.configure(self.installation)
         self.quorate("init")
         self.quorate("apply", "-auto-approve")
@@ -300,12 +300,13 @@ def plan(cluster):
     """The baseline is a copy of the workspace that leaves the binaries unmanaged."""
     shutil.copytree(cluster.dir, cluster.lab.work / "unmanaged")
     baseline = Workspace(cluster.lab, cluster.binary, "unmanaged")
-    baseline.configure(f'packages = []\n  binary_version = "{VERSION}"')
-    baseline.quorate("state", "rm", "module.etcd.host_file.binary")
-    baseline.quorate("apply", "-refresh-only", "-auto-approve")
+    unmanaged = "packages = []", f'binary_version = "{VERSION}"', f'binaries_dir = "/opt/etcd-v{VERSION}"'
+    baseline.configure("\n  ".join(unmanaged))
+    managed = "host_file.binary", "host_file.release", "host_directory.release"
+    baseline.quorate("state", "rm", *(f"module.etcd.{block}" for block in managed))
     both = cluster, baseline
     runs = [[timed(one.quorate, "plan", "-detailed-exitcode") for one in both] for _ in range(10)]
-    yield ratio("No-change plan with `binaries`", *map(statistics.median, zip(*runs[1:])), 1.3)
+    yield ratio("No-change plan with `etcd_version`", *map(statistics.median, zip(*runs[1:])), 1.3)
 
 
 def snapshot(cluster):
@@ -433,14 +434,10 @@ def survivor(cluster):
 
 
 def memory(cluster):
-    """Adds `etcd_version` and `-etcdutl`, on a cluster of its own, to the commands so far."""
-    lab, name = cluster.lab, f"etcd-v{VERSION}-linux-{run('dpkg', '--print-architecture').strip()}"
-    mirror = lab.work / "mirror" / f"v{VERSION}"
-    mirror.mkdir(parents=True)
-    run("sh", "-ec", f"""tar -C {lab.binaries} --transform 's,^,{name}/,' -c {" ".join(TOOLS)} |
-        gzip -1 >{name}.tar.gz; sha256sum {name}.tar.gz >SHA256SUMS""", cwd=mirror)
-    release = Workspace(lab, cluster.binary, "release", members=[4])
-    release.configure(f'etcd_version = "{VERSION}"\n  etcd_mirror = "{mirror.parent}"')
+    """Adds `-etcdutl`, on a cluster of its own, to the commands so far."""
+    lab = cluster.lab
+    release = Workspace(lab, cluster.binary, "etcdutl", members=[4])
+    release.configure(lab.release)
     release.quorate("init")
     release.quorate("apply", "-auto-approve")
     release.quorate("snapshot", "save", "small.db")
@@ -458,7 +455,8 @@ def arguments():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"{', '.join(ROWS)} (default: all)")
     parser.add_argument("--size", type=int, default=1100, help="in MB (default: 1100)")
-    parser.add_argument("--quorate", type=pathlib.Path, help="default: a release build")
+    parser.add_argument("--quorate", type=pathlib.Path, default=os.environ.get("QUORATE"),
+                        help="default: $QUORATE, or else a release build")
     parser.add_argument("--trace", action="store_true", help="show where the time goes")
     given = parser.parse_args()
     if unknown := set(given.rows) - set(ROWS):
@@ -477,7 +475,7 @@ def main():
         lab = Lab(pathlib.Path(work))
         try:
             lab.up()
-            cluster = Cluster(lab, given.quorate.resolve(), "binaries")
+            cluster = Cluster(lab, given.quorate.resolve(), "cluster")
             seconds = timed(cluster.create, given.size)
             Workspace.is_traced = given.trace
             megabytes = cluster.snapshot.stat().st_size / 1e6

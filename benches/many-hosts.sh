@@ -5,9 +5,8 @@
 # Needs root and the lab (tests/lab/setup). Usage: benches/many-hosts.sh [HOSTS...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export LAB=${LAB:-labmany} CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}
-cargo build --release -q
-quorate=$(realpath "$CARGO_TARGET_DIR")/release/quorate
+export LAB=${LAB:-labmany}
+. benches/binary.sh
 peers=${QUORATE_CACHE:-$HOME/.cache/quorate-lab}/peers
 [ -x "$peers/bin/ansible" ] || { python3 -m venv "$peers" && "$peers/bin/pip" install -q pyinfra==3.10.0 ansible-core==2.19.15; }
 work=$(mktemp -d)
@@ -79,7 +78,7 @@ for count in "$@"; do
   rm -f "$work"/quorate.state*
   "$quorate" -C "$work" init >/dev/null
   timed "first apply" "$quorate" -C "$work" apply -auto-approve
-  sleep 62 # until all SSH connections have expired
+  rm -rf "$work/quorate" # the SSH control sockets
   timed "first quiet plan" "$quorate" -C "$work" plan
   timed "second quiet plan" "$quorate" -C "$work" plan
   timed "pyinfra, first" "$peers/bin/pyinfra" -y "$work/inventory.py" "$work/deploy.py"

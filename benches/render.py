@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Measures how long rendering a large plan takes in each format, and whether the output streams.
 
-Usage: benches/render.py [--sizes 1000,10000] [--runs N] [--no-build]
+Usage: benches/render.py [--sizes 1000,10000] [--runs N]
+
+Set QUORATE to use that binary instead of a release build.
 
 Applies a terraform_data configuration, saves a plan that changes every object, and times `show` on
 it: time to first byte, total time, and CPU time (user plus system). No format prints anything until
@@ -67,13 +69,13 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--sizes", default="1000,10000")
     parser.add_argument("--runs", type=int, default=3)
-    parser.add_argument("--no-build", action="store_true")
     args = parser.parse_args()
-    if not args.no_build:
+    given = os.environ.get("QUORATE")
+    if not given:
         subprocess.run(["cargo", "build", "--release", "--quiet"], cwd=ROOT, check=True)
     for shape in SHAPES:
         for count in map(int, args.sizes.split(",")):
-            case(TARGET / "release" / "quorate", shape, count, args.runs)
+            case(pathlib.Path(given or TARGET / "release" / "quorate").resolve(), shape, count, args.runs)
 
 
 main()
