@@ -22,10 +22,10 @@ fn script(name: &str, args: &[&str]) {
 }
 
 /// A load balancer for the ready API servers. It is killed on drop.
-struct Balancer(Child);
+pub struct Balancer(Child);
 
 impl Balancer {
-    fn before(control_planes: &[&str]) -> Balancer {
+    pub fn before(control_planes: &[&str]) -> Balancer {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab/balancer");
         let backends = control_planes.iter().map(|host| format!("{}:6443", address(host)));
         Balancer(lab::operator(script).arg("6443").args(backends).spawn().unwrap())

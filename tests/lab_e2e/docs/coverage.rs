@@ -1,0 +1,82 @@
+//! Checks without hosts that no code block of the documentation goes untested.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use super::configuration;
+use super::page::{self, Action, Block};
+
+/// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
+const COVERED: [&str; 13] = [
+    "adopt.md",
+    "backup-and-restore.md",
+    "certificates.md",
+    "connect-clients.md",
+    "disaster-recovery.md",
+    "etcd-releases.md",
+    "host-inventories.md",
+    "kubernetes.md",
+    "quick-start.md",
+    "restart-and-reboot.md",
+    "scale-and-replace-members.md",
+    "upgrade-kubernetes.md",
+    "upgrade.md",
+];
+
+const CLUSTER: &str = r#"module "etcd" {
+  source  = "builtin:MODULE"
+  members = { infra0 = "10.0.0.6", infra1 = "10.0.0.7", infra2 = "10.0.0.8" }
+}
+"#;
+
+/// Returns the names of the files in a directory of the repository.
+fn files_in(directory: &str) -> Vec<String> {
+    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(directory)).unwrap();
+    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+/// A `Reader` then fails unless the procedure executes every block of the section.
+#[test]
+fn a_procedure_follows_every_section_with_code() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab_e2e/docs");
+    let read = |name: &String| fs::read_to_string(directory.join(name)).unwrap();
+    let procedures: String = files_in("tests/lab_e2e/docs").iter().map(read).collect();
+    let blocks = COVERED.into_iter().flat_map(page::blocks).filter(|block| block.is_run);
+    let missed = blocks.filter(|block| !procedures.contains(&format!("\"{}\"", block.section)));
+    let missed: Vec<String> = missed.map(|block| block.place).collect();
+    assert!(missed.is_empty(), "Add these blocks to a procedure, or mark them no_run: {missed:#?}");
+}
+
+/// The fragments of one second-level section build on each other. CI does not execute all
+/// Kubernetes procedures, so their fragments are validated here too.
+#[test]
+fn hcl_that_no_procedure_applies_is_valid() {
+    let guides = files_in("docs").into_iter().filter(|name| name.ends_with(".md"));
+    let readmes = ["", "modules/etcd-systemd/", "modules/etcd-static-pod/"];
+    for page in guides.chain(readmes.map(|directory| format!("../{directory}README.md"))) {
+        let has_pods = page.contains("kubernetes") || page.contains("static-pod");
+        let mut blocks = page::blocks(&page);
+        blocks.retain(|block| !block.is_run || has_pods || !COVERED.contains(&&*page));
+        for chapter in blocks.chunk_by(|one, next| one.chapter == next.chapter) {
+            validate(if has_pods { "etcd-static-pod" } else { "etcd-systemd" }, chapter);
+        }
+    }
+}
+
+fn validate(module: &str, blocks: &[Block]) {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("main.hcl"), CLUSTER.replace("MODULE", module)).unwrap();
+    let ca = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
+    for name in ["ca.crt", "root.crt", "intermediate.crt"] {
+        fs::write(dir.path().join(name), &ca).unwrap();
+    }
+    for block in blocks {
+        let Action::Edit { module } = &block.action else { continue };
+        configuration::edit(dir.path(), module, &block.text);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let output = command.arg("validate").current_dir(&dir).env_clear().output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{}:\n{errors}", block.place);
+    }
+}

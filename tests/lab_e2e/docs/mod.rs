@@ -1,0 +1,16 @@
+//! Executes the task pages of the documentation on lab hosts, as rustdoc executes examples.
+//!
+//! Each test is a procedure. It names the sections to follow, causes the failures that they recover
+//! from, and checks the result. The commands and the HCL come only from the Markdown.
+//! CONTRIBUTING.md lists the attributes that a code block can have.
+
+mod adoption;
+mod backups;
+mod configuration;
+mod coverage;
+mod everyday;
+mod kubernetes;
+mod page;
+mod reader;
+mod recovery;
+mod terminal;

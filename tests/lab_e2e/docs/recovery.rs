@@ -1,0 +1,57 @@
+//! The procedures of the disaster recovery page that need no backup of the data.
+
+use super::everyday::{THREE, invocations};
+use super::reader::{Hosts, MEMBERS, Reader, assert_contains};
+use crate::lab;
+
+#[test]
+#[ignore = "needs the lab"]
+fn quorum_is_recovered_on_new_machines() {
+    let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+    reader.reinstall(&["h2", "h3"]);
+    reader.follow("disaster-recovery.md#recover-from-quorum-loss");
+    reader.assert_converged(&THREE);
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn split_brain_is_resolved() {
+    let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+    for host in ["h2", "h3"] {
+        lab::lab(&["off", host]);
+    }
+    // The status is that of the hosts that were left out.
+    reader.run_expecting("quorate restore", 3);
+    reader.run("quorate etcdctl -member=infra0 put restored written");
+    for host in ["h2", "h3"] {
+        lab::lab(&["boot", host]);
+    }
+    lab::lab(&["ready", "h2", "h3"]);
+    let reports = |_| reader.terminal.run("quorate status").1.contains("Split brain detected");
+    assert!((0..20).any(reports), "status does not report the split brain");
+
+    reader.follow("disaster-recovery.md#resolve-a-split-brain");
+    reader.assert_converged(&THREE);
+    assert_eq!(reader.value("restored"), "written");
+    reader.run("ls .quorate/*.db");
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn lost_state_is_recovered() {
+    let section = "disaster-recovery.md#recover-a-lost-state";
+    let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+    let before = invocations();
+    reader.follow("reference/sealing.md#export-the-ca-key");
+    reader.run("mv ca.key ~/backup");
+    // This apply leaves a backup of the state.
+    reader.follow("connect-clients.md#get-the-endpoints");
+    reader.run("rm quorate.state.json");
+    assert_contains(&reader.step(section), "endpoints_csv");
+
+    reader.run("rm quorate.state.json*");
+    reader.follow(section);
+    reader.assert_converged(&THREE);
+    assert_eq!(invocations(), before);
+    reader.run("quorate cert issue app");
+}

@@ -1,0 +1,86 @@
+//! An operator's shell in a terminal, on a machine that has only Quorate and an SSH key.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use crate::lab;
+
+const PROMPT: &str = "Enter a value: ";
+
+/// Runs before each script, so that the directory and exported variables carry over to the next.
+const PROLOGUE: &str = r#"set -eo pipefail
+. ~/.session
+trap '{ export -p; printf "cd %q\n" "$PWD"; } > ~/.session; pwd > ~/.pwd' EXIT
+"#;
+
+/// A shell session. A new one has an empty home directory, and so an empty cache.
+pub struct Terminal {
+    home: tempfile::TempDir,
+}
+
+impl Terminal {
+    /// Opens a session whose `ssh` reaches the lab's hosts.
+    pub fn new() -> Terminal {
+        let terminal = Terminal { home: tempfile::tempdir().unwrap() };
+        let home = terminal.home();
+        fs::create_dir(home.join("bin")).unwrap();
+        fs::write(home.join(".session"), "").unwrap();
+        fs::write(home.join(".pwd"), home.display().to_string()).unwrap();
+        // OpenSSH finds ~/.ssh through the user database, not through HOME.
+        let ssh =
+            format!("#!/bin/sh\nexec /usr/bin/ssh -F {} \"$@\"\n", lab::env("LAB_SSH_CONFIG"));
+        fs::write(home.join("bin/ssh"), ssh).unwrap();
+        fs::set_permissions(home.join("bin/ssh"), fs::Permissions::from_mode(0o755)).unwrap();
+        terminal.install(Path::new(env!("CARGO_BIN_EXE_quorate")));
+        terminal
+    }
+
+    /// Puts a binary on the session's `PATH`.
+    pub fn install(&self, binary: &Path) {
+        symlink(binary, self.home().join("bin").join(binary.file_name().unwrap())).unwrap();
+    }
+
+    /// Returns the home directory.
+    pub fn home(&self) -> &Path {
+        self.home.path()
+    }
+
+    /// Returns the working directory.
+    pub fn dir(&self) -> PathBuf {
+        fs::read_to_string(self.home().join(".pwd")).unwrap().trim().into()
+    }
+
+    /// Runs commands until one fails, and confirms every prompt. Returns the exit status and the
+    /// output.
+    pub fn run(&self, script: &str) -> (Option<i32>, String) {
+        let home = self.home();
+        fs::write(home.join(".script"), format!("{PROLOGUE}{script}")).unwrap();
+        let mut command = lab::operator("script");
+        command.args(["-qec", "timeout --foreground 900 bash .script", "/dev/null"]);
+        command.env_clear().env("PATH", format!("{}/bin:{}", home.display(), lab::env("PATH")));
+        command.env("HOME", home).env("XDG_RUNTIME_DIR", home).env("TERM", "dumb");
+        command.current_dir(home).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        let (mut keyboard, mut screen) =
+            (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let (mut output, mut answered, mut chunk) = (Vec::new(), 0, [0; 4096]);
+        while let count @ 1.. = screen.read(&mut chunk).unwrap() {
+            output.extend(&chunk[..count]);
+            if output.ends_with(PROMPT.as_bytes()) {
+                let question = String::from_utf8_lossy(&output[answered..]);
+                writeln!(keyboard, "{}", answer(&question)).unwrap();
+                answered = output.len();
+            }
+        }
+        (child.wait().unwrap().code(), String::from_utf8_lossy(&output).replace('\r', ""))
+    }
+}
+
+/// Returns the word that a question asks for.
+fn answer(question: &str) -> &str {
+    let word = question.rsplit_once("` to confirm.").and_then(|(start, _)| start.rsplit_once('`'));
+    word.map_or("yes", |(_, word)| word)
+}
