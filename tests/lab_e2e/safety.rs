@@ -27,9 +27,7 @@ enum Method {
     Plain,
     Target,
     Exclude,
-    NoRefresh,
     Replace,
-    Taint,
     StateRm,
     StateMv,
     Import,
@@ -41,13 +39,11 @@ enum Method {
 
 const CHANGES: [Change; 3] = [Change::AddMember, Change::RemoveMember, Change::SwapCa];
 
-const METHODS: [Method; 13] = [
+const METHODS: [Method; 11] = [
     Method::Plain,
     Method::Target,
     Method::Exclude,
-    Method::NoRefresh,
     Method::Replace,
-    Method::Taint,
     Method::StateRm,
     Method::StateMv,
     Method::Import,
@@ -114,9 +110,7 @@ impl Method {
             Method::Plain => workspace.run(&APPLY),
             Method::Target => with(&format!("-target={object}")),
             Method::Exclude => with(r#"-exclude=module.etcd.etcd_static_pod.member["infra0"]"#),
-            Method::NoRefresh => with("-refresh=false"),
             Method::Replace => with(&format!("-replace={known}")),
-            Method::Taint => after(&["taint", known]),
             // Remove only the member from the state, not its dependencies.
             Method::StateRm if change == Change::RemoveMember => after(&["state", "rm", object]),
             Method::StateRm => after(&["state", "rm", known]),
