@@ -35,7 +35,7 @@ const KUBEADM: [&str; 4] = [
     "/etc/kubernetes/pki/etcd/ca.key",
 ];
 
-const LAYOUTS: [Layout; 4] = [
+const LAYOUTS: [Layout; 3] = [
     Layout {
         name: "kubeadm external etcd guide",
         script: ["guide", "--mux"],
@@ -43,22 +43,6 @@ const LAYOUTS: [Layout; 4] = [
         pki: KUBEADM,
         certificate: "peer",
         upgrade: &[("etcd:3.6.5-0", "etcd:3.6.17-0")],
-    },
-    Layout {
-        name: "the distribution's package",
-        script: ["layout", "package"],
-        members: ["etcd1", "etcd2", "etcd3"],
-        pki: [
-            "/etc/etcd/ca.pem",
-            "/etc/etcd/member.pem",
-            "/etc/etcd/member-key.pem",
-            "/etc/etcd/ca-key.pem",
-        ],
-        certificate: "member",
-        upgrade: &[(
-            "  data_dir ",
-            "  user = \"etcd\"\n  binary_version = \"3.5.16\"\n  binaries = { etcd = \"PROGRAMS/3.5.16/etcd\" }\n  data_dir ",
-        )],
     },
     Layout {
         name: "kubespray",

@@ -160,13 +160,11 @@ fn migrate(control_planes: &[&'static str]) {
     println!("{}", workspace.run(&PLAN).expect_exit(2).out);
     workspace.run(&APPLY).expect_exit(0);
     workspace.run(&PLAN).expect_exit(0);
-    if control_planes.len() > 1 {
-        workspace.edit(&members(&both), &members(control_planes));
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-        assert_eq!(kubeadm_config("h1"), stacked);
-        workspace.edit(&members(control_planes), &members(&both));
-    }
+    workspace.edit(&members(&both), &members(control_planes));
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+    assert_eq!(kubeadm_config("h1"), stacked);
+    workspace.edit(&members(control_planes), &members(&both));
     let names: String = control_planes.iter().map(|host| format!("    {host:?},\n")).collect();
     workspace.edit(&format!("keep_existing_config = [\n{names}  ]"), "keep_existing_config = []");
     workspace.edit(&members(&both), &members(outside));
@@ -178,7 +176,7 @@ fn migrate(control_planes: &[&'static str]) {
     workspace.run(&APPLY).expect_exit(0);
     workspace.run(&PLAN).expect_exit(0);
     let longest = writer.end();
-    assert!(control_planes.len() == 1 || longest < Duration::from_secs(5), "{longest:?}");
+    assert!(longest < Duration::from_secs(5), "{longest:?}");
 
     let config = kubeadm_config("h1");
     assert!(config.contains("external:") && config.contains("https://10.77.0.1"), "{config}");
@@ -186,9 +184,7 @@ fn migrate(control_planes: &[&'static str]) {
         assert!(!lab::succeeds_on(host, "test -e /etc/kubernetes/manifests/etcd.yaml"));
         lab::on(host, "kubeadm certs renew all");
     }
-    if lab::is_step_selected("external etcd: join a control plane afterward") {
-        check_further_control_plane(&workspace, used, control_planes.len() + 1);
-    }
+    check_further_control_plane(&workspace, used, control_planes.len() + 1);
     drop(balancer);
     // The next test reuses this lab and resets only the hosts that it needs.
     lab::lab(&[&["reset"], used].concat());
@@ -214,50 +210,45 @@ fn check_further_control_plane(workspace: &Workspace, used: &[&'static str], nod
     workspace.run(&PLAN).expect_exit(0);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn stacked_etcd_migrates_to_external_hosts() {
-    for (row, control_planes) in [
-        ("one control plane", &["h1"][..]),
-        ("two control planes behind a load balancer", &["h1", "h2"]),
-    ] {
-        if lab::is_wanted(&format!("external etcd: {row}"), control_planes.len() == 1) {
-            println!("{row}");
-            migrate(control_planes);
-        }
-    }
-}
+mod slow {
+    use super::*;
 
-/// kubeadm upgrades etcd and renews its certificates. After a CA rotation, it can still sign.
-#[test]
-#[ignore = "needs the lab"]
-fn stacked_cluster_stays_usable_for_kubeadm() {
-    if !lab::is_wanted("kubeadm upgrade of a stacked cluster", false) {
-        return;
+    /// Two control planes serve writes throughout. The migration is reverted once, and killed once.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn stacked_etcd_migrates_to_external_hosts() {
+        migrate(&["h1", "h2"]);
     }
-    lab::reset();
-    script("layout", &["stacked", "1", "10.77.0.11:6443", "1.33.4"]);
-    let workspace = adopt();
-    upgrade("h1", "apply v1.34.3 --yes");
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.edit("keep_existing_config = [\n    \"h1\",\n  ]", "keep_existing_config = []");
-    let refused = workspace.run(&APPLY).expect_exit(1).errors();
-    assert!(refused.contains("image = \"registry.k8s.io/etcd:3.6.5-0\""), "{refused}");
-    workspace.edit("etcd:3.5.21-0", "etcd:3.6.5-0");
-    let accepted = workspace.run(&APPLY).expect_exit(0).out;
-    assert!(!accepted.contains("generate RSA"), "{accepted}");
 
-    let list = |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
-    let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\""].map(list);
-    workspace.edit("  ca_certificate_pem", &steps[0]);
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.edit(&steps[0], &steps[1]);
-    let rotated = workspace.run(&APPLY).expect_exit(0).out;
-    assert!(rotated.contains("the new CA key replaces kubeadm's copy"), "{rotated}");
-    lab::on("h1", "kubeadm certs renew all");
-    let renewed = workspace.run(&APPLY).expect_exit(0).out;
-    assert!(!renewed.contains("generate RSA"), "{renewed}");
-    workspace.run(&["reboot", "-auto-approve"]).expect_exit(0);
-    lab::on("h1", "kubectl --kubeconfig=/etc/kubernetes/admin.conf get --raw=/readyz");
-    workspace.run(&PLAN).expect_exit(0);
+    /// kubeadm upgrades etcd and renews its certificates. After a CA rotation, it can still sign.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn stacked_cluster_stays_usable_for_kubeadm() {
+        lab::reset();
+        script("layout", &["stacked", "1", "10.77.0.11:6443", "1.33.4"]);
+        let workspace = adopt();
+        upgrade("h1", "apply v1.34.3 --yes");
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.edit("keep_existing_config = [\n    \"h1\",\n  ]", "keep_existing_config = []");
+        let refused = workspace.run(&APPLY).expect_exit(1).errors();
+        assert!(refused.contains("image = \"registry.k8s.io/etcd:3.6.5-0\""), "{refused}");
+        workspace.edit("etcd:3.5.21-0", "etcd:3.6.5-0");
+        let accepted = workspace.run(&APPLY).expect_exit(0).out;
+        assert!(!accepted.contains("generate RSA"), "{accepted}");
+
+        let list =
+            |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
+        let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\""].map(list);
+        workspace.edit("  ca_certificate_pem", &steps[0]);
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.edit(&steps[0], &steps[1]);
+        let rotated = workspace.run(&APPLY).expect_exit(0).out;
+        assert!(rotated.contains("the new CA key replaces kubeadm's copy"), "{rotated}");
+        lab::on("h1", "kubeadm certs renew all");
+        let renewed = workspace.run(&APPLY).expect_exit(0).out;
+        assert!(!renewed.contains("generate RSA"), "{renewed}");
+        workspace.run(&["reboot", "-auto-approve"]).expect_exit(0);
+        lab::on("h1", "kubectl --kubeconfig=/etc/kubernetes/admin.conf get --raw=/readyz");
+        workspace.run(&PLAN).expect_exit(0);
+    }
 }

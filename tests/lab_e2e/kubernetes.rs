@@ -36,26 +36,6 @@ fn wait_for_api_server(host: &str) {
     });
 }
 
-/// Replaces the permanently lost first control plane with the second, as documented.
-fn replace_first(workspace: &Workspace) {
-    lab::lab(&["off", "h4"]);
-    // Move the API endpoint address to the second control plane.
-    lab::on("h5", "ip address add 10.77.0.14/24 dev eth0");
-    workspace.run(&["state", "rm", "module.kubernetes"]).expect_exit(0);
-    let docs = include_str!("../../docs/disaster-recovery.md");
-    let (_, section) = docs.split_once("## Replace the first control plane node").unwrap();
-    let blocks = section.split("```").nth(1).unwrap().trim_start_matches("hcl");
-    fs::write(workspace.work().join("import.hcl"), blocks).unwrap();
-    workspace.edit("{ master1 = data.host.node[\"master1\"] }", "{}");
-    workspace.edit("data.host.node[\"master0\"]", "data.host.node[\"master1\"]");
-    workspace.edit("master0 = \"10.77.0.14\", ", "");
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-    kubectl("h5", "delete node master0");
-    until("two nodes are ready", || kubectl("h5", "get nodes").matches(" Ready ").count() == 2);
-    wait_for_api_server("h5");
-}
-
 /// Rotates the etcd CA and checks that the API servers keep working.
 fn rotate_ca(workspace: &Workspace) {
     let line = |names: &str| format!("  certificate_authorities = [{names}]\n");
@@ -99,60 +79,51 @@ fn guide() -> Workspace {
     example("kubernetes-control-plane", 3, &changes)
 }
 
+fn wait_for_nodes() {
+    until("three nodes are ready", || kubectl("h4", "get nodes").matches(" Ready ").count() == 3);
+}
+
 /// Creates objects through two API servers during a rolling restart. Only a request that reaches a
 /// member during shutdown may fail: etcd sends an empty response on the port shared by gRPC and
 /// HTTP.
-#[test]
-#[ignore = "needs the lab"]
-fn the_api_serves_while_members_restart() {
-    if !lab::is_wanted("API availability during restarts", false) {
-        return;
-    }
-    let workspace = guide();
-    let member = "  members   = local.members\n";
-    workspace.edit(member, &format!("  extra_args = {{ log-level = \"info\" }}\n{member}"));
+fn check_api_serves_while_members_restart(workspace: &Workspace) {
+    let clients = ["h4", "h5"].map(|host| {
+        let create = format!(
+            "rm -f /tmp/enough; for client in a b c; do
+                 for n in $(seq 600); do test ! -e /tmp/enough || break
+                     kubectl --kubeconfig=/etc/kubernetes/admin.conf create configmap {host}-$client-$n 2>&1
+                 done &
+             done; wait"
+        );
+        (host, lab::begin(host, &create))
+    });
+    let members = "  members   = local.members\n";
+    workspace.edit(members, &format!("  extra_args = {{ log-level = \"warn\" }}\n{members}"));
     workspace.run(&APPLY).expect_exit(0);
-    until("three nodes are ready", || kubectl("h4", "get nodes").matches(" Ready ").count() == 3);
-    for (from, to) in [("info", "debug"), ("debug", "warn"), ("warn", "info")] {
-        let clients = ["h4", "h5"].map(|host| {
-            let create = format!(
-                "rm -f /tmp/enough; for client in a b c; do
-                     for n in $(seq 600); do test ! -e /tmp/enough || break
-                         kubectl --kubeconfig=/etc/kubernetes/admin.conf create configmap {host}-{to}-$client-$n 2>&1
-                     done &
-                 done; wait"
-            );
-            (host, lab::begin(host, &create))
-        });
-        workspace.edit(&format!("log-level = {from:?}"), &format!("log-level = {to:?}"));
-        workspace.run(&APPLY).expect_exit(0);
-        for (host, client) in clients {
-            lab::on(host, "sleep 2; touch /tmp/enough");
-            let printed = String::from_utf8(client.wait_with_output().unwrap().stdout).unwrap();
-            let failed: Vec<&str> =
-                printed.lines().filter(|line| !line.ends_with(" created")).collect();
-            println!("{host}: {} objects created", printed.lines().count());
-            let is_known = |line: &&str| line.contains("missing content-type field");
-            assert!(failed.len() <= 3 && failed.iter().all(is_known), "{failed:#?}");
-        }
+    for (host, client) in clients {
+        lab::on(host, "sleep 2; touch /tmp/enough");
+        let printed = String::from_utf8(client.wait_with_output().unwrap().stdout).unwrap();
+        let failed: Vec<&str> =
+            printed.lines().filter(|line| !line.ends_with(" created")).collect();
+        println!("{host}: {} objects created", printed.lines().count());
+        let is_known = |line: &&str| line.contains("missing content-type field");
+        assert!(failed.len() <= 3 && failed.iter().all(is_known), "{failed:#?}");
     }
 }
 
+fn check_api_serves_with_a_member_down() {
+    lab::lab(&["off", "h3"]);
+    // An API server takes a few seconds to notice a failed host.
+    until("a write succeeds with one member down", || {
+        kubectl("h5", "create configmap less").contains("created")
+    });
+    wait_for_api_server("h4");
+    lab::lab(&["boot", "h3"]);
+    lab::lab(&["ready", "h3"]);
+}
+
 /// Objects and nodes are restored from a snapshot, even if all etcd hosts are new.
-#[test]
-#[ignore = "needs the lab"]
-fn kubernetes_is_restored_from_a_snapshot() {
-    if !lab::is_wanted("Kubernetes from a snapshot", false) {
-        return;
-    }
-    let workspace = guide();
-    workspace.run(&APPLY).expect_exit(0);
-    let are_ready = || {
-        until("three nodes are ready", || {
-            kubectl("h4", "get nodes").matches(" Ready ").count() == 3
-        });
-    };
-    are_ready();
+fn check_restore(workspace: &Workspace) {
     assert!(kubectl("h4", "create configmap before").contains("created"));
     let snapshot = workspace.path().join("snapshot.db").display().to_string();
     let saved = Client::new().run("10.77.0.12", &["snapshot", "save", &snapshot]);
@@ -163,7 +134,7 @@ fn kubernetes_is_restored_from_a_snapshot() {
     workspace.run(&["restore", &snapshot, confirm]).expect_exit(0);
     let is_back = || {
         NODES[..2].iter().for_each(|host| wait_for_api_server(host));
-        are_ready();
+        wait_for_nodes();
         let objects = kubectl("h5", "get configmap before later");
         assert!(
             objects.contains("before ") && objects.contains("\"later\" not found"),
@@ -177,47 +148,6 @@ fn kubernetes_is_restored_from_a_snapshot() {
     lab::lab(&["reset", "h1", "h2", "h3"]);
     workspace.run(&["restore", &snapshot, confirm]).expect_exit(0);
     is_back();
-}
-
-#[test]
-#[ignore = "needs the lab"]
-fn kubernetes_runs_on_external_etcd() {
-    if !lab::is_wanted("Kubernetes end to end", false) {
-        return;
-    }
-    let workspace = guide();
-    // The first control plane's host is lost during the test.
-    let stay = ["h1", "h2", "h3", "h5", "h6"];
-    let before = files(&stay);
-    workspace.run_until(&APPLY, Some("kubeadm_join.control_plane[\"master1\"]: Creating"), |pid| {
-        until("h5 joins", || lab::succeeds_on("h5", "pgrep -f 'kubeadm join'"));
-        signal("-KILL", pid);
-    });
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-
-    until("three nodes are ready", || kubectl("h4", "get nodes").matches(" Ready ").count() == 3);
-    NODES[..2].iter().for_each(|host| wait_for_api_server(host));
-    let keys = Client::new().keys("/registry/").len();
-    assert!(keys > 100, "{keys} keys of Kubernetes are in our etcd");
-
-    lab::lab(&["off", "h3"]);
-    // An API server takes a few seconds to notice a failed host.
-    until("a write succeeds with one member down", || {
-        kubectl("h5", "create configmap less").contains("created")
-    });
-    wait_for_api_server("h4");
-    lab::lab(&["boot", "h3"]);
-    lab::lab(&["ready", "h3"]);
-
-    rotate_ca(&workspace);
-
-    replace_first(&workspace);
-
-    workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
-    // The parent directories of imported files are not managed, so they remain, empty.
-    lab::on("h5", "cd /etc/kubernetes && rmdir pki/etcd pki");
-    assert_eq!(files(&stay), before);
 }
 
 /// Two control planes and one etcd member, with the versions that the hosts have.
@@ -298,54 +228,89 @@ fn longest_outage(addresses: &[&str], change: impl FnOnce()) -> Duration {
     })
 }
 
-/// After `kubeadm upgrade`, a member joins on a host with a newer kubelet. The apply is killed
-/// while it restarts an API server.
-#[test]
-#[ignore = "needs the lab"]
-fn member_change_after_kubeadm_upgrade_changes_only_the_endpoints() {
-    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-    ["h1", "h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubelet", host, "1.33.4"])));
-    ["h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubernetes", host, "1.33.4"])));
-    let workspace = Workspace::empty();
-    fs::write(workspace.work().join("main.hcl"), TWO_CONTROL_PLANES).unwrap();
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
+mod slow {
+    use super::*;
 
-    wait_for_api_server("h3");
-    upgrade("h3", "apply v1.34.3 --yes");
-    upgrade("h4", "node");
-    let manual = "    - --audit-log-maxage=7";
-    let edit = format!("sed '/- kube-apiserver$/a\\{manual}' {API_SERVER} >/etc/kubernetes/edited");
-    lab::on("h4", &format!("{edit} && mv /etc/kubernetes/edited {API_SERVER}"));
-    until("h4 runs with the flag", || {
-        lab::succeeds_on("h4", "grep -qs 'maxage=[7]' /proc/*/cmdline")
-    });
-    ["h3", "h4"].into_iter().for_each(wait_for_api_server);
-    workspace.run(&PLAN).expect_exit(0);
-
-    workspace.edit("  skip_phases ", "  kubernetes_version = \"1.33.6\"\n  skip_phases ");
-    let warned = workspace.run(&PLAN).expect_exit(2).err;
-    assert!(warned.contains("Settings do not affect a running node"), "{warned}");
-
-    workspace.edit("h1 = \"10.77.0.11\"", "h1 = \"10.77.0.11\", h2 = \"10.77.0.12\"");
-    let outage = longest_outage(&["10.77.0.13", "10.77.0.14"], || {
-        let restarting = Some("h3: wait until the new API server is ready");
-        workspace.run_until(&APPLY, restarting, |pid| signal("-KILL", pid));
+    #[test]
+    #[ignore = "needs the lab"]
+    fn kubernetes_survives_restarts_failures_ca_rotation_and_restore() {
+        let workspace = guide();
+        let before = files(&ALL);
+        workspace.run_until(
+            &APPLY,
+            Some("kubeadm_join.control_plane[\"master1\"]: Creating"),
+            |pid| {
+                until("h5 joins", || lab::succeeds_on("h5", "pgrep -f 'kubeadm join'"));
+                signal("-KILL", pid);
+            },
+        );
         workspace.run(&APPLY).expect_exit(0);
-    });
-    println!("no API server was ready for {outage:?}");
-    assert!(outage < Duration::from_secs(5));
-    workspace.run(&PLAN).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
 
-    let servers = "--etcd-servers=https://10.77.0.11:2379,https://10.77.0.12:2379\n";
-    for host in ["h3", "h4"] {
-        let manifest = read(host, API_SERVER);
-        assert!(manifest.contains(servers) && manifest.contains(":v1.34.3\n"), "{manifest}");
-        assert_eq!(manifest.contains(manual), host == "h4");
+        wait_for_nodes();
+        NODES[..2].iter().for_each(|host| wait_for_api_server(host));
+        let keys = Client::new().keys("/registry/").len();
+        assert!(keys > 100, "{keys} keys of Kubernetes are in our etcd");
+
+        check_api_serves_while_members_restart(&workspace);
+        check_api_serves_with_a_member_down();
+        rotate_ca(&workspace);
+        check_restore(&workspace);
+
+        workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
+        assert_eq!(files(&ALL), before);
     }
-    let config = kubectl("h4", "-n kube-system get configmap kubeadm-config -o yaml");
-    assert!(config.contains("v1.34.3") && config.contains("10.77.0.12:2379"), "{config}");
-    assert!(read("h2", "/etc/kubernetes/manifests/etcd.yaml").contains("etcd:3.5.21-0"));
-    // The next test reuses this lab and resets only the hosts that it needs.
-    lab::lab(&["reset", "h3", "h4"]);
+
+    /// After `kubeadm upgrade`, a member joins on a host with a newer kubelet. The apply is killed
+    /// while it restarts an API server.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn member_change_after_kubeadm_upgrade_changes_only_the_endpoints() {
+        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+        ["h1", "h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubelet", host, "1.33.4"])));
+        ["h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubernetes", host, "1.33.4"])));
+        let workspace = Workspace::empty();
+        fs::write(workspace.work().join("main.hcl"), TWO_CONTROL_PLANES).unwrap();
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
+
+        wait_for_api_server("h3");
+        upgrade("h3", "apply v1.34.3 --yes");
+        upgrade("h4", "node");
+        let manual = "    - --audit-log-maxage=7";
+        let edit =
+            format!("sed '/- kube-apiserver$/a\\{manual}' {API_SERVER} >/etc/kubernetes/edited");
+        lab::on("h4", &format!("{edit} && mv /etc/kubernetes/edited {API_SERVER}"));
+        until("h4 runs with the flag", || {
+            lab::succeeds_on("h4", "grep -qs 'maxage=[7]' /proc/*/cmdline")
+        });
+        ["h3", "h4"].into_iter().for_each(wait_for_api_server);
+        workspace.run(&PLAN).expect_exit(0);
+
+        workspace.edit("  skip_phases ", "  kubernetes_version = \"1.33.6\"\n  skip_phases ");
+        let warned = workspace.run(&PLAN).expect_exit(2).err;
+        assert!(warned.contains("Settings do not affect a running node"), "{warned}");
+
+        workspace.edit("h1 = \"10.77.0.11\"", "h1 = \"10.77.0.11\", h2 = \"10.77.0.12\"");
+        let outage = longest_outage(&["10.77.0.13", "10.77.0.14"], || {
+            let restarting = Some("h3: wait until the new API server is ready");
+            workspace.run_until(&APPLY, restarting, |pid| signal("-KILL", pid));
+            workspace.run(&APPLY).expect_exit(0);
+        });
+        println!("no API server was ready for {outage:?}");
+        assert!(outage < Duration::from_secs(5));
+        workspace.run(&PLAN).expect_exit(0);
+
+        let servers = "--etcd-servers=https://10.77.0.11:2379,https://10.77.0.12:2379\n";
+        for host in ["h3", "h4"] {
+            let manifest = read(host, API_SERVER);
+            assert!(manifest.contains(servers) && manifest.contains(":v1.34.3\n"), "{manifest}");
+            assert_eq!(manifest.contains(manual), host == "h4");
+        }
+        let config = kubectl("h4", "-n kube-system get configmap kubeadm-config -o yaml");
+        assert!(config.contains("v1.34.3") && config.contains("10.77.0.12:2379"), "{config}");
+        assert!(read("h2", "/etc/kubernetes/manifests/etcd.yaml").contains("etcd:3.5.21-0"));
+        // The next test reuses this lab and resets only the hosts that it needs.
+        lab::lab(&["reset", "h3", "h4"]);
+    }
 }

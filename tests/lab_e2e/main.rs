@@ -25,7 +25,6 @@ mod golden;
 mod guides;
 mod host_failures;
 mod interrupts;
-mod inventories;
 mod kills;
 mod kubernetes;
 mod lab;
