@@ -9,7 +9,7 @@ use crate::cluster::{Client, host_fingerprints};
 use crate::guides::{APPLY, PLAN};
 use crate::lab;
 use crate::traffic::Traffic;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, release};
 
 const ADDRESSES: [&str; 4] = ["10.77.0.11", "10.77.0.12", "10.77.0.13", "10.77.0.14"];
 
@@ -23,8 +23,7 @@ struct Layout {
     pki: [&'static str; 4],
     /// A certificate that is renewed.
     certificate: &'static str,
-    /// Configuration edits that upgrade etcd. `PROGRAMS` is replaced by the directory of the lab's
-    /// etcd binaries.
+    /// Configuration edits that upgrade etcd. `RELEASE` stands for the inputs of etcd 3.5.36.
     upgrade: &'static [(&'static str, &'static str)],
 }
 
@@ -56,8 +55,9 @@ const LAYOUTS: [Layout; 3] = [
         ],
         certificate: "member",
         upgrade: &[
-            ("\"3.5.16\"", "\"3.5.36\"\n  binaries = { etcd = \"PROGRAMS/3.5.36/etcd\" }"),
-            ("\"/usr/local/bin\"", "\"/opt/etcd\""),
+            // The unmanaged binaries stay in /usr/local/bin, so the release's tools go elsewhere.
+            ("\"/usr/local/bin\"", "\"/usr/local/sbin\""),
+            ("  binary_version ", "  RELEASE\n  # binary_version "),
         ],
     },
     Layout {
@@ -80,17 +80,6 @@ impl Layout {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab").join(script);
         let output = Command::new(script).arg(argument).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
-}
-
-#[test]
-#[ignore = "needs the lab"]
-fn existing_clusters_are_adopted() {
-    for layout in LAYOUTS.iter().filter(|layout| lab::is_wanted(layout.name, false)) {
-        println!("{}", layout.name);
-        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-        layout.make();
-        check_adoption(layout);
     }
 }
 
@@ -125,7 +114,7 @@ fn check_adoption(layout: &Layout) {
     let renewed = format!("-replace=module.etcd.pki_certificate.{certificate}[\"{first}\"]");
     workspace.run(&[&APPLY[..], &[&renewed]].concat()).expect_exit(0);
     for (from, to) in layout.upgrade {
-        workspace.edit(from, &to.replace("PROGRAMS", &lab::env("LAB_ETCD")));
+        workspace.edit(from, &to.replace("RELEASE", &release("3.5.36")));
     }
     workspace.run(&APPLY).expect_exit(0);
     let last = "= \"10.77.0.13\"\n";
@@ -138,63 +127,13 @@ fn check_adoption(layout: &Layout) {
     workspace.run(&PLAN).expect_exit(0);
 }
 
-/// The state is lost, and with it the only copy of the CA key. The members can still be adopted,
-/// and the CA rotated before it expires.
-#[test]
-#[ignore = "needs the lab"]
-fn cluster_is_adopted_after_state_loss() {
-    if !lab::is_wanted("a lost state", false) {
-        return;
-    }
-    lab::reset();
-    Workspace::new().run(&APPLY).expect_exit(0);
-    let client = Client::new();
-    let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
-    let refused = Workspace::new().run(&PLAN).expect_exit(1);
-    assert!(refused.errors().contains("adopt HOST"), "{}", refused.errors());
-
-    let workspace = Workspace::empty();
-    let before = host_fingerprints();
-    workspace.run(&["adopt", "root@10.77.0.12"]).expect_exit(0);
-    workspace.run(&APPLY).expect_exit(0);
-    std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
-    workspace.run(&PLAN).expect_exit(0);
-    for name in ["infra0", "infra1", "infra2"] {
-        workspace.edit(&format!("    \"{name}\",\n"), "");
-    }
-    workspace.run(&APPLY).expect_exit(0);
-    assert_eq!(host_fingerprints(), before);
-    let renewed = "-replace=module.etcd.pki_certificate.peer[\"infra0\"]";
-    let refused = workspace.run(&["plan", renewed]).expect_exit(1);
-    assert!(refused.errors().contains("The CA has no key"), "{}", refused.errors());
-
-    let authorities =
-        |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
-    let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\"", "\"next\""].map(authorities);
-    workspace.edit("  ca_certificate_pem", &steps[0]);
-    workspace.run(&APPLY).expect_exit(0);
-    traffic.end(&client).assert_no_disruption();
-    // Clients get the new ca.crt before the second step.
-    let client = Client::new();
-    let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
-    workspace.edit(&steps[0], &steps[1]);
-    workspace.run(&APPLY).expect_exit(0);
-    traffic.end(&client).assert_no_disruption();
-    workspace.edit(&steps[1], &steps[2]);
-    workspace.edit("ca_certificate_pem =", "# ca_certificate_pem =");
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-    Client::new().wait_until_healthy();
-}
-
 /// Popular guides restore a snapshot to a new directory and only repoint the volume. The old
 /// directory then looks like the member's data but lacks later writes.
 #[test]
 #[ignore = "needs the lab"]
 fn adopted_member_keeps_its_current_data_directory() {
     lab::lab(&["reset", "h1"]);
-    let maker = Workspace::new();
-    maker.edit(r#", infra1 = "10.77.0.12", infra2 = "10.77.0.13""#, "");
+    let maker = Workspace::static_pods().single_member();
     maker.run(&APPLY).expect_exit(0);
     lab::on(
         "h1",
@@ -241,4 +180,65 @@ fn adopt_rejects_unsupported_clusters() {
     let refused = workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(1);
     assert!(refused.errors().contains("serves clients without TLS"), "{}", refused.errors());
     assert!(!workspace.work().join("main.hcl").exists());
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn existing_clusters_are_adopted() {
+        for layout in LAYOUTS.iter().filter(|layout| lab::is_wanted(layout.name, true)) {
+            println!("{}", layout.name);
+            lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+            layout.make();
+            check_adoption(layout);
+        }
+    }
+
+    /// The state is lost, and with it the only copy of the CA key. The members can still be adopted,
+    /// and the CA rotated before it expires.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn cluster_is_adopted_after_state_loss() {
+        lab::reset();
+        Workspace::new().run(&APPLY).expect_exit(0);
+        let client = Client::new();
+        let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
+        let refused = Workspace::new().run(&PLAN).expect_exit(1);
+        assert!(refused.errors().contains("adopt HOST"), "{}", refused.errors());
+
+        let workspace = Workspace::empty();
+        let before = host_fingerprints();
+        workspace.run(&["adopt", "root@10.77.0.12"]).expect_exit(0);
+        workspace.run(&APPLY).expect_exit(0);
+        std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
+        workspace.run(&PLAN).expect_exit(0);
+        for name in ["infra0", "infra1", "infra2"] {
+            workspace.edit(&format!("    \"{name}\",\n"), "");
+        }
+        workspace.run(&APPLY).expect_exit(0);
+        assert_eq!(host_fingerprints(), before);
+        let renewed = "-replace=module.etcd.pki_certificate.member[\"infra0\"]";
+        let refused = workspace.run(&["plan", renewed]).expect_exit(1);
+        assert!(refused.errors().contains("The CA has no key"), "{}", refused.errors());
+
+        let authorities =
+            |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
+        let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\"", "\"next\""].map(authorities);
+        workspace.edit("  ca_certificate_pem", &steps[0]);
+        workspace.run(&APPLY).expect_exit(0);
+        traffic.end(&client).assert_no_disruption();
+        // Clients get the new ca.crt before the second step.
+        let client = Client::new();
+        let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
+        workspace.edit(&steps[0], &steps[1]);
+        workspace.run(&APPLY).expect_exit(0);
+        traffic.end(&client).assert_no_disruption();
+        workspace.edit(&steps[1], &steps[2]);
+        workspace.edit("ca_certificate_pem =", "# ca_certificate_pem =");
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
+        Client::new().wait_until_healthy();
+    }
 }

@@ -121,7 +121,7 @@ fn following_advice_repairs_the_cluster() {
         return;
     }
     lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.run(&APPLY).expect_exit(0);
     let scenario = Scenario { workspace, client: Client::new() };
     let all = [

@@ -13,11 +13,10 @@ use crate::clients::assert_etcdctl_is_transparent;
 use crate::cluster::{Client, combined_output};
 use crate::guides::{APPLY, PLAN};
 use crate::lab::{self, HOSTS};
-use crate::workspace::Workspace;
+use crate::workspace::{VERSION, Workspace};
 
 /// The password of the etcd user root. Its middle part is searched for.
 const PASSWORD: &str = r#"$( hunter2 '"\n"#;
-const INPUTS: &str = "  # inputs\n";
 
 /// How Quorate authenticates.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -30,14 +29,11 @@ enum By {
 }
 
 /// The etcd release of members under systemd, or `None` for static pods. CI runs the first row.
-const ROWS: [(Option<&str>, By); 8] = [
-    (Some("3.6.17"), By::Certificate),
-    (Some("3.4.23"), By::Certificate),
+const ROWS: [(Option<&str>, By); 5] = [
+    (Some(VERSION), By::Certificate),
     (Some("3.4.23"), By::Password),
-    (Some("3.5.16"), By::Password),
     (Some("3.5.36"), By::Certificate),
-    (Some("3.6.17"), By::PasswordOnly),
-    (Some("3.7.4"), By::Password),
+    (Some("3.7.4"), By::PasswordOnly),
     (None, By::Certificate),
 ];
 
@@ -51,22 +47,15 @@ struct Cluster {
 impl Cluster {
     fn create(release: Option<&str>, by: By) -> Cluster {
         lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-        let workspace = Workspace::new();
-        let local = "= local.members\n}";
-        workspace.edit(local, &format!("= local.members\n  snapshots = {{}}\n{INPUTS}}}"));
-        if let Some(release) = release {
-            workspace.edit("etcd-static-pod", "etcd-systemd");
-            workspace.edit("kubernetes_version = \"1.34.3\"", &crate::clients::release(release));
-        }
+        let workspace = release.map_or_else(Workspace::static_pods, Workspace::services);
+        workspace.with_inputs("snapshots = {}");
         if by == By::PasswordOnly {
             let off = "extra_args = { client-cert-auth = \"false\" }\n  \
                        override_flags = [\"client-cert-auth\"]";
-            workspace.edit(INPUTS, &format!("  {off}\n{INPUTS}"));
+            workspace.with_inputs(off);
         }
         workspace.run(&APPLY).expect_exit(0);
-        let files = ["ca.crt", "member.crt", "member.key"].map(|name| format!("/etc/etcd/{name}"));
-        let client = release.map_or_else(Client::new, |_| Client::with("h1", files));
-        let cluster = Cluster { workspace, client, by };
+        let cluster = Cluster { workspace, client: Client::new(), by };
         cluster.as_root(&["user", "add", &format!("root:{PASSWORD}")]);
         for command in ["user grant-role root root", "put before x", "auth enable"] {
             cluster.as_root(&Vec::from_iter(command.split(' ')));
@@ -124,7 +113,7 @@ impl Cluster {
     fn check_maintenance(&self) {
         let workspace = &self.workspace;
         let flag = "{ for name, _ in local.members : name => { snapshot-count = \"5000\" } }";
-        workspace.edit(INPUTS, &format!("  member_extra_args = {flag}\n"));
+        workspace.with_inputs(&format!("member_extra_args = {flag}"));
         workspace.run(&APPLY).expect_exit(0);
         lab::on("h2", "systemctl start etcd-snapshot.service");
         let status = workspace.run(&["status", "-hashkv"]).expect_exit(0);
@@ -163,7 +152,9 @@ impl Cluster {
     fn check_restores(&self) {
         let workspace = &self.workspace;
         let restore = ["restore", "-confirm=module.etcd", &lab::etcdutl_flag()];
-        let restore = &restore[..if lab::succeeds_on("h1", "test -d /etc/etcd") { 3 } else { 2 }];
+        // Only Debian's package lacks etcdutl.
+        let is_packaged = lab::succeeds_on("h1", "test -e /usr/bin/etcd");
+        let restore = &restore[..if is_packaged { 3 } else { 2 }];
         workspace.run(&["snapshot", "save", "new.db"]).expect_exit(0);
         self.as_root(&["put", "after", "x"]);
         workspace.run(&[restore, &["new.db"]].concat()).expect_exit(0);
@@ -177,10 +168,7 @@ impl Cluster {
 
     /// Checks the output, the working directory, the journal and the arguments of etcdctl.
     fn check_password_is_hidden(&self) {
-        // A saved plan contains the binaries, which makes it slow.
-        if self.by == By::PasswordOnly {
-            self.workspace.run(&["plan", "-out=saved.plan"]).expect_exit(0);
-        }
+        self.workspace.run(&["plan", "-out=saved.plan"]).expect_exit(0);
         let mut watcher = self.workspace.spawn(&["etcdctl", "watch", "a"]);
         let started = "for _ in $(seq 300); do pidof etcdctl && exit; sleep .1; done; false";
         lab::on("h1", started);
@@ -205,7 +193,8 @@ fn commands_work_with_authentication() {
         let mut cluster = Cluster::create(release, by);
         cluster.grant_access();
         cluster.check_maintenance();
-        if lab::is_step_selected(&format!("{row}, membership and recovery")) {
+        // These checks are slow, so they run once for each way to authenticate and each runner.
+        if release != Some("3.5.36") && lab::is_step_selected(&format!("{row}, recovery")) {
             assert_etcdctl_is_transparent(&cluster.workspace, 3);
             cluster.check_replacement(release.is_some());
             cluster.check_adoption();

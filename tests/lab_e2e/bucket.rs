@@ -233,7 +233,7 @@ fn check_errors(workspace: &mut Workspace, server: &Server, newest: &str) {
 /// Restores onto new hosts, from a new machine with only the configuration, state and identity.
 fn check_disaster_recovery(old: &Workspace, server: &Server, newest: &str) {
     lab::reset();
-    let mut workspace = Workspace::new();
+    let mut workspace = Workspace::static_pods();
     let from = old.path().display();
     workspace.shell(&format!(
         "rm -r .quorate; cp {from}/work/*.hcl {from}/work/quorate.state.json .
@@ -271,7 +271,7 @@ fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
         return;
     }
     lab::reset();
-    let (server, mut workspace) = (Server::start(), Workspace::new());
+    let (server, mut workspace) = (Server::start(), Workspace::static_pods());
     check_first_apply(&mut workspace, &server);
     let newest = check_uploads(&server);
     put("key/lost");

@@ -19,7 +19,7 @@ const MEMBERS: &str = "  members            = local.members";
 /// Applies while a client writes to the members in `stay`. Returns how often etcd started on each
 /// host.
 fn applied(workspace: &Workspace, client: &Client, stay: &[&str], hosts: &[&str]) -> Vec<usize> {
-    let starts = |host: &&str| cluster::starts(host);
+    let starts = |host: &&str| cluster::pod_starts(host);
     let before: Vec<usize> = hosts.iter().map(starts).collect();
     let traffic = Traffic::begin(client, stay);
     workspace.run(&APPLY).expect_exit(0);
@@ -32,7 +32,7 @@ fn applied(workspace: &Workspace, client: &Client, stay: &[&str], hosts: &[&str]
 #[ignore = "needs the lab"]
 fn ca_is_rotated_in_three_steps() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.run(&APPLY).expect_exit(0);
     let hosts = HOSTS.map(|(host, ..)| host);
     let mut names = "";
@@ -96,7 +96,7 @@ fn expired_ca_is_rotated_in_one_step() {
         return;
     }
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     let (end, (certificate, key)) =
         (Instant::now() + Duration::from_secs(75), short_lived_ca(Duration::from_secs(75)));
     fs::write(workspace.work().join("ca.crt"), certificate).unwrap();
@@ -132,7 +132,7 @@ fn expired_ca_is_rotated_in_one_step() {
 fn failed_host_is_replaced() {
     lab::reset();
     lab::lab(&["reset", "h4"]);
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.run(&APPLY).expect_exit(0);
     let client = Client::new();
     let id = client.assert_one_cluster(&ADDRESSES);

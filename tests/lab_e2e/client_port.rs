@@ -1,6 +1,5 @@
 //! Quorate needs only gRPC on a member's client port, and not etcd's JSON gateway.
 
-use crate::clients::release;
 use crate::guides::{APPLY, PLAN};
 use crate::lab;
 use crate::workspace::Workspace;
@@ -28,7 +27,8 @@ fn members_without_the_json_gateway_are_managed() {
             continue;
         }
         lab::lab(&["reset", "h1"]);
-        let workspace = Workspace::single_service(&format!("{}\n{inputs}", release(version)));
+        let workspace = Workspace::services(version).single_member();
+        workspace.with_inputs(inputs);
         workspace.run(&APPLY).expect_exit(0);
         // The quota comes from the metrics.
         let status = workspace.run(&["status", "-hashkv"]).expect_exit(0);

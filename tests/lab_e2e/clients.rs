@@ -2,20 +2,12 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
 use std::process::{Output, Stdio};
 
 use crate::cluster::combined_output;
 use crate::guides::{APPLY, PLAN};
 use crate::lab;
-use crate::workspace::{Workspace, signal};
-
-/// Returns the module inputs that install one of the lab's etcd releases.
-pub fn release(version: &str) -> String {
-    let dir = Path::new(&lab::env("LAB_ETCD")).join(version);
-    let [etcd, etcdctl] = ["etcd", "etcdctl"].map(|name| dir.join(name));
-    format!("binary_version = {version:?}\nbinaries = {{ etcd = {etcd:?}, etcdctl = {etcdctl:?} }}")
-}
+use crate::workspace::{RELEASE_DIR, Workspace, signal};
 
 fn etcdctl(workspace: &Workspace, args: &[&str], input: &[u8]) -> Output {
     let mut command = workspace.command(&[&["etcdctl"], args].concat());
@@ -70,7 +62,7 @@ urllib.request.urlopen(sys.argv[1], context=tls)";
 #[ignore = "needs the lab"]
 fn etcdctl_and_issued_certificate_work_behind_a_bastion() {
     lab::reset();
-    let workspace = Workspace::single_service(&release("3.5.16"));
+    let workspace = Workspace::new().single_member();
     let direct = lab::env("LAB_SSH_CONFIG");
     let settings =
         format!("Host 10.77.0.11\n  ProxyJump h2\n{}", fs::read_to_string(&direct).unwrap());
@@ -90,7 +82,7 @@ fn etcdctl_and_issued_certificate_work_behind_a_bastion() {
     workspace.run(&PLAN).expect_exit(0);
 
     for (attack, repair) in [("chown etcd", "chown root"), ("chmod g+w", "chmod g-w")] {
-        for path in ["/usr/local/bin/etcdctl", "/usr/local"] {
+        for path in [&format!("{RELEASE_DIR}/etcdctl"), "/opt"] {
             lab::on("h1", &format!("{attack} {path}"));
             let run = workspace.run(&["etcdctl", "version"]).expect_exit(3);
             assert!(run.err.contains("other than root can replace"), "{}", run.err);

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::lab::{self, HOSTS};
 
-/// A client with the health check's certificate.
+/// A client with a certificate from one of the hosts.
 pub struct Client(tempfile::TempDir);
 
 impl Client {
@@ -19,10 +19,14 @@ impl Client {
         Client::of(HOSTS[0].0)
     }
 
-    /// Returns a client with the certificate of that host.
+    /// Returns a client with the member's certificate, or the health check's for a static pod.
     pub fn of(host: &str) -> Client {
-        let names = ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"];
-        Client::with(host, names.map(|name| format!("/etc/kubernetes/pki/etcd/{name}")))
+        let (dir, name) = match lab::succeeds_on(host, "test -e /etc/etcd/member.key") {
+            true => ("/etc/etcd", "member"),
+            false => ("/etc/kubernetes/pki/etcd", "healthcheck-client"),
+        };
+        let names = ["ca.crt".to_owned(), format!("{name}.crt"), format!("{name}.key")];
+        Client::with(host, names.map(|name| format!("{dir}/{name}")))
     }
 
     /// Returns a client with the CA, the certificate and the key that have these paths on a host.
@@ -153,19 +157,27 @@ pub fn combined_output(output: &Output) -> String {
 }
 
 /// Returns a fingerprint of each host that any change alters: the PID and start time of etcd, and
-/// the checksums of all files that Quorate may write.
+/// the checksums of all files that Quorate may write. Releases are compared by modification time.
 pub fn host_fingerprints() -> Vec<String> {
     const LIST: &str = r#"for p in /proc/[0-9]*; do
         if grep -qsx etcd $p/comm; then echo "${p#/proc/} $(cut -d ' ' -f 22 $p/stat)"; fi
     done
+    find /opt -type f -printf '%p %T@\n' | sort
     find /etc/kubernetes /etc/systemd/system /etc/default /etc/etcd* /etc/ssl/etcd /usr/local/bin -type f \
         -exec sha256sum {} + 2>/dev/null | sort"#;
     HOSTS.iter().map(|(host, ..)| lab::on(host, LIST)).collect()
 }
 
+/// Returns how often systemd has started etcd on a host since it was set up.
+pub fn service_starts(host: &str) -> usize {
+    let runs = "journalctl --sync; journalctl _SYSTEMD_UNIT=etcd.service -o cat \
+                --output-fields=_SYSTEMD_INVOCATION_ID | sort -u | grep -c .; true";
+    lab::on(host, runs).trim().parse().unwrap()
+}
+
 /// Returns the number of etcd pods started on a host since it was set up. Counts pods rather than
 /// containers, because kubelet may need several attempts while the old pod holds the port.
-pub fn starts(host: &str) -> usize {
+pub fn pod_starts(host: &str) -> usize {
     let log = r"journalctl -u containerd -o cat | sed -n 's/.*within sandbox [^0-9a-f]*\([0-9a-f]*\).*Name:etcd,.*returns container id.*/\1/p' | sort -u | wc -l";
     lab::on(host, log).trim().parse().unwrap()
 }

@@ -12,9 +12,7 @@ const MAX_LINES: usize = 24;
 #[test]
 #[ignore = "needs the lab"]
 fn the_demo_replaces_a_machine() {
-    let mirror = tempfile::tempdir().unwrap();
-    lab::publish(mirror.path(), "3.6.17", "3.6.17");
-    let (printed, warnings) = run_demo("demo", &format!("file://{}", mirror.path().display()));
+    let (printed, warnings) = run_demo("demo", &format!("file://{}", lab::mirror()));
     for part in ["uses the etcd 3.6.17 release", "systemd runs etcd 3.6.17", "scheduled snapshot"] {
         assert!(printed.contains(part), "{part}: {printed}");
     }
@@ -23,15 +21,6 @@ fn the_demo_replaces_a_machine() {
     }
     if std::env::var("SNAPSHOTS").is_ok_and(|action| action == "overwrite") {
         record(Path::new(env!("CARGO_MANIFEST_DIR")), &printed);
-    }
-}
-
-#[test]
-#[ignore = "needs the lab"]
-fn the_demo_uses_the_package_without_internet_access() {
-    if lab::is_wanted("demo without internet access", false) {
-        let (printed, _) = run_demo("offline", "http://127.0.0.1:1");
-        assert!(printed.contains("uses Debian's older etcd package"), "{printed}");
     }
 }
 
@@ -69,5 +58,16 @@ fn shortened(part: &str) -> String {
             format!("{}\n  ⋮\n{}", lines[0], lines[lines.len() - MAX_LINES / 2..].join("\n"))
         }
         _ => format!("{}\n  ⋮", lines[..MAX_LINES].join("\n")),
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn the_demo_uses_the_package_without_internet_access() {
+        let (printed, _) = run_demo("offline", "http://127.0.0.1:1");
+        assert!(printed.contains("uses Debian's older etcd package"), "{printed}");
     }
 }

@@ -32,7 +32,7 @@ fn status_reports_slow_disk_clock_skew_and_corruption() {
     );
     let slow_down = || lab::lab(&["slowdisk", "h2", "/var/lib/etcd", "20"]);
     slow_down();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.edit("\"1.34.3\"", "\"1.31\"");
     let printed = workspace.run(&APPLY).expect_exit(0).err;
     assert!(printed.contains("infra1: an fsync takes "), "{printed}");
@@ -112,7 +112,7 @@ fn healthy_clusters_have_no_findings() {
         }
         println!("== {row}");
         lab::reset();
-        let workspace = Workspace::new();
+        let workspace = Workspace::static_pods();
         workspace.edit("\"1.34.3\"", &format!("\"{version}\""));
         let printed = workspace.run(&APPLY).expect_exit(0).err;
         assert!(!printed.contains("an fsync takes"), "{printed}");

@@ -384,7 +384,7 @@ impl Step {
 /// Asserts that the cause is reported in time, and that apply converges after the fix.
 fn check_reported_and_fixed(fault: &Fault) {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     fault.steps.iter().for_each(|step| step.take(&workspace));
     if !fault.words.is_empty() {
         workspace.assert_prints_within(&["apply", "-auto-approve"], fault.words, REPORT_DEADLINE);

@@ -27,7 +27,7 @@ pub fn example(name: &str, hosts: usize, changes: &[(&str, &str)]) -> Workspace 
         assert!(text.contains(from), "{from} is not in:\n{text}");
         text = text.replace(from, &to.replace("SSH", &ssh));
     }
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     fs::write(workspace.work().join("main.hcl"), text).unwrap();
     let addresses: Vec<String> = (11..11 + hosts).map(|n| format!("\"{n}\"")).collect();
     let hosts = format!(

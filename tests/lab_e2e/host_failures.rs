@@ -21,7 +21,7 @@ fn plan_fails(workspace: &Workspace, name: &str, args: &[&str]) {
 #[ignore = "needs the lab"]
 fn plan_reports_ssh_and_sudo_failures() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
 
     lab(&["off", "h3"]);
     plan_fails(&workspace, "unreachable.txt", &PLAN);
@@ -69,7 +69,7 @@ fn error_transcript(workspace: &Workspace, run: &Run) -> String {
 #[ignore = "needs the lab"]
 fn apply_reports_host_failures_and_resumes() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
 
     lab(&["fulldisk", "h2", "/etc/kubernetes"]);
     let full = workspace.run(&APPLY).expect_exit(3);

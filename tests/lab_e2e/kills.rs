@@ -60,7 +60,7 @@ struct Baseline {
 
 fn undisturbed() -> [Baseline; 3] {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     Stage::ALL.map(|stage| {
         stage.prepare(&workspace);
         let run = workspace.kill_when(&stage.command(), |_, _| false);
@@ -85,7 +85,7 @@ fn killed_runs_converge_to_the_same_result() {
     let (mut runs, mut killed) = (0, 0);
     while runs < kill_count() {
         lab::reset();
-        let workspace = Workspace::new();
+        let workspace = Workspace::static_pods();
         for (stage, baseline) in Stage::ALL.iter().zip(&baselines) {
             stage.prepare(&workspace);
             // These sequences spread any number of samples evenly.

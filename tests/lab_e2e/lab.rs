@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::LazyLock;
 
 /// The host name, member name and address of each host.
 pub const HOSTS: [(&str, &str, &str); 3] = [
@@ -119,14 +120,15 @@ pub fn skip(reason: &str) {
     println!("SKIPPED: {reason}");
 }
 
-/// Publishes one of the lab's etcd builds as `version`, in the layout of the official releases.
-pub fn publish(mirror: &Path, version: &str, build: &str) {
-    let script = r#"mkdir -p "$1/v$2" && cd "$1/v$2" && name=etcd-v$2-linux-$(dpkg --print-architecture)
-        tar -C "$3" --transform "s,^,$name/," -c etcd etcdctl etcdutl | gzip -1 >"$name.tar.gz"
-        sha256sum "$name.tar.gz" >SHA256SUMS"#;
-    let mut command = Command::new("sh");
-    command.args(["-ec", script, "sh"]).arg(mirror).arg(version);
-    assert!(command.arg(Path::new(&env("LAB_ETCD")).join(build)).status().unwrap().success());
+/// Returns the cached `etcd_mirror` that has the lab's builds of etcd 3.5 and later.
+pub fn mirror() -> &'static str {
+    static MIRROR: LazyLock<String> = LazyLock::new(|| {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab/mirror");
+        let output = Command::new(script).stderr(Stdio::inherit()).output().unwrap();
+        assert!(output.status.success(), "tests/lab/mirror failed");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    });
+    &MIRROR
 }
 
 /// Lists the paths that a cluster uses on a host, except etcd's periodic Raft snapshots.

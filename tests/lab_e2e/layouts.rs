@@ -4,12 +4,11 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::clients::release;
 use crate::cluster::{self, Client, combined_output, host_fingerprints};
 use crate::guides::{APPLY, PLAN};
 use crate::lab;
 use crate::traffic::{Report, Traffic};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, release};
 
 const HOSTS: [&str; 4] = ["h1", "h2", "h3", "h4"];
 /// The members' addresses once the fourth host has replaced the third.
@@ -139,102 +138,12 @@ impl Cluster {
     }
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn adopted_cluster_is_replaced_upgraded_restored_and_rebooted() {
-    for (row, layout, entry) in [
-        ("operations with authentication", "package", "\"10.77.0.14\"".to_owned()),
-        ("operations with DNS names and a peer network", "dns", format!("{{ {} }}", long_form(4))),
-    ] {
-        if !lab::is_wanted(row, false) {
-            continue;
-        }
-        let cluster = Cluster::install(layout);
-        if layout == "package" {
-            cluster.enable_authentication();
-        }
-        cluster.under_load(&["10.77.0.11", "10.77.0.12", "10.77.0.13"], || cluster.adopt());
-        cluster.under_load(&ADDRESSES[..2], || cluster.replace(&entry));
-        cluster.under_load(&ADDRESSES, || {
-            cluster.upgrade();
-            cluster.save();
-        });
-        cluster.restore();
-        cluster.reboot();
-        cluster.workspace.run(&["status"]).expect_exit(0);
-        cluster.workspace.run(&PLAN).expect_exit(0);
-        match layout {
-            "package" => assert!(cluster.etcdctl("auth status").contains("Status: true")),
-            _ => assert_eq!(
-                cluster.etcdctl("member list").matches(".peer.test:2380, https://h").count(),
-                3
-            ),
-        }
-    }
-}
-
 /// Asserts that `status` shows a healthy cluster, in which infra3 is or is not a learner.
 fn assert_role(workspace: &Workspace, is_learner: bool) {
     let status = workspace.run(&["status"]).expect_exit(0).out;
     let row = status.lines().find(|line| line.trim_start().starts_with("infra3")).unwrap();
     assert!(row.contains("healthy") && row.contains("learner") == is_learner, "{status}");
     assert_eq!(workspace.run(&["output"]).out.contains("//h4:"), !is_learner);
-}
-
-#[test]
-#[ignore = "needs the lab"]
-fn permanent_learner_is_created_adopted_restored_and_promoted() {
-    for (row, is_systemd) in [("learner under systemd", true), ("learner in a static pod", false)] {
-        if !lab::is_wanted(row, false) {
-            continue;
-        }
-        reset();
-        let workspace = Workspace::new();
-        let [one, two, three, four] = [1, 2, 3, 4].map(long_form);
-        let members = format!(
-            "infra0 = {{ {one} }}, infra1 = {{ {two} }}, infra2 = {{ {three} }}, infra3 = {{ {four}, learner = true }}"
-        );
-        workspace.edit(
-            r#"infra0 = "10.77.0.11", infra1 = "10.77.0.12", infra2 = "10.77.0.13""#,
-            &members,
-        );
-        workspace.edit("= each.value", "= each.value.address");
-        if is_systemd {
-            let inputs = format!(
-                "{}\nclient_port = 4001\npeer_port = 7001\nclients = []",
-                release("3.5.36")
-            );
-            HOSTS.iter().for_each(|host| {
-                drop(lab::on(host, "apt-get update && apt-get install -y nftables"))
-            });
-            workspace.edit("etcd-static-pod", "etcd-systemd");
-            workspace.edit("kubernetes_version = \"1.34.3\"", &inputs);
-        }
-        check_route_warnings(&workspace);
-        workspace.run(&APPLY).expect_exit(0);
-        if !is_systemd {
-            cluster::assert_manifests_match_kubeadm();
-        }
-        for command in [
-            "restart -auto-approve infra3",
-            "defrag -auto-approve -threshold=0",
-            "snapshot save etcd.db",
-        ] {
-            workspace.run(&Vec::from_iter(command.split(' '))).expect_exit(0);
-        }
-        workspace.run(&RESTORE).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-        assert_role(&workspace, true);
-
-        let adopter = Workspace::empty();
-        adopter.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
-        adopter.run(&APPLY).expect_exit(0);
-        assert_role(&adopter, true);
-
-        workspace.edit(", learner = true", "");
-        workspace.run(&APPLY).expect_exit(0);
-        assert_role(&workspace, false);
-    }
 }
 
 /// The fourth host first reaches its peers from another address, and then cannot resolve one.
@@ -250,4 +159,100 @@ fn check_route_warnings(workspace: &Workspace) {
     lab::on("h4", "cp /etc/hosts /root; grep -v h2.peer /root/hosts >/etc/hosts");
     assert!(warnings().contains("h2.peer.test is unknown"));
     lab::on("h4", "cat /root/hosts >/etc/hosts");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn adopted_cluster_is_replaced_upgraded_restored_and_rebooted() {
+        for (row, layout, entry) in [
+            ("operations with authentication", "package", "\"10.77.0.14\"".to_owned()),
+            (
+                "operations with DNS names and a peer network",
+                "dns",
+                format!("{{ {} }}", long_form(4)),
+            ),
+        ] {
+            if !lab::is_wanted(row, true) {
+                continue;
+            }
+            let cluster = Cluster::install(layout);
+            if layout == "package" {
+                cluster.enable_authentication();
+            }
+            cluster.under_load(&["10.77.0.11", "10.77.0.12", "10.77.0.13"], || cluster.adopt());
+            cluster.under_load(&ADDRESSES[..2], || cluster.replace(&entry));
+            cluster.under_load(&ADDRESSES, || {
+                cluster.upgrade();
+                cluster.save();
+            });
+            cluster.restore();
+            cluster.reboot();
+            cluster.workspace.run(&["status"]).expect_exit(0);
+            cluster.workspace.run(&PLAN).expect_exit(0);
+            match layout {
+                "package" => assert!(cluster.etcdctl("auth status").contains("Status: true")),
+                _ => assert_eq!(
+                    cluster.etcdctl("member list").matches(".peer.test:2380, https://h").count(),
+                    3
+                ),
+            }
+        }
+    }
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn permanent_learner_is_created_adopted_restored_and_promoted() {
+        for (row, is_systemd) in
+            [("learner under systemd", true), ("learner in a static pod", false)]
+        {
+            if !lab::is_wanted(row, true) {
+                continue;
+            }
+            reset();
+            let workspace =
+                if is_systemd { Workspace::services("3.5.36") } else { Workspace::static_pods() };
+            let [one, two, three, four] = [1, 2, 3, 4].map(long_form);
+            let members = format!(
+                "infra0 = {{ {one} }}, infra1 = {{ {two} }}, infra2 = {{ {three} }}, infra3 = {{ {four}, learner = true }}"
+            );
+            workspace.edit(
+                r#"infra0 = "10.77.0.11", infra1 = "10.77.0.12", infra2 = "10.77.0.13""#,
+                &members,
+            );
+            workspace.edit("= each.value", "= each.value.address");
+            if is_systemd {
+                HOSTS.iter().for_each(|host| {
+                    drop(lab::on(host, "apt-get update && apt-get install -y nftables"))
+                });
+                workspace.with_inputs("client_port = 4001\npeer_port = 7001\nclients = []");
+            }
+            check_route_warnings(&workspace);
+            workspace.run(&APPLY).expect_exit(0);
+            if !is_systemd {
+                cluster::assert_manifests_match_kubeadm();
+            }
+            for command in [
+                "restart -auto-approve infra3",
+                "defrag -auto-approve -threshold=0",
+                "snapshot save etcd.db",
+            ] {
+                workspace.run(&Vec::from_iter(command.split(' '))).expect_exit(0);
+            }
+            workspace.run(&RESTORE).expect_exit(0);
+            workspace.run(&PLAN).expect_exit(0);
+            assert_role(&workspace, true);
+
+            let adopter = Workspace::empty();
+            adopter.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+            adopter.run(&APPLY).expect_exit(0);
+            assert_role(&adopter, true);
+
+            workspace.edit(", learner = true", "");
+            workspace.run(&APPLY).expect_exit(0);
+            assert_role(&workspace, false);
+        }
+    }
 }

@@ -14,7 +14,7 @@ const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 #[ignore = "needs the lab"]
 fn cluster_is_created_repaired_and_destroyed() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     let before = HOSTS.map(|(host, ..)| lab::files(host));
 
     let plan = workspace.run(&PLAN).expect_exit(2);

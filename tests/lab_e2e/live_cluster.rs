@@ -1,35 +1,17 @@
-//! Apply is safe for the cluster as it is now: after it has changed since the plan, while binaries
-//! and keys change, and when data is missing.
-
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
+//! Apply is safe for the cluster as it is now: after it has changed since the plan, while keys
+//! change, and when data is missing.
 
 use crate::cluster::{self, Client};
 use crate::lab::{self, HOSTS};
 use crate::traffic::Traffic;
-use crate::workspace::{self, Workspace};
+use crate::workspace::{Workspace, signal};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
-const INPUTS: &str = "  # inputs\n";
 /// Makes `/var/lib/etcd` a separate file system, without which the host still boots.
 const MOUNT: &str = "mkdir -p /srv/disk /var/lib/etcd && \
     echo '/srv/disk /var/lib/etcd none bind,nofail 0 0' >> /etc/fstab && \
     systemctl daemon-reload && mount /var/lib/etcd";
-
-/// Returns the configuration of three members that systemd runs from Debian's package.
-pub fn packaged() -> Workspace {
-    lab::reset();
-    let workspace = Workspace::new();
-    workspace.edit("etcd-static-pod", "etcd-systemd");
-    workspace.edit("  kubernetes_version = \"1.34.3\"\n", INPUTS);
-    workspace
-}
-
-pub fn client() -> Client {
-    let paths = ["ca.crt", "member.crt", "member.key"].map(|name| format!("/etc/etcd/{name}"));
-    Client::with(HOSTS[0].0, paths)
-}
 
 fn partition(state: &str) {
     for [a, b] in [["h1", "h2"], ["h1", "h3"], ["h2", "h3"]] {
@@ -56,13 +38,6 @@ fn inject_log_line(host: &str, address: &str, text: &str) {
     lab::on(host, &format!("timeout 10 sh -c 'until {is_logged}; do sleep 0.1; done'"));
 }
 
-/// Makes the configuration install a release of the lab, labeled with a version.
-fn use_binaries(workspace: &Workspace, release: &str, label: &str) {
-    let source = format!("{}/{release}/etcd", lab::env("LAB_ETCD"));
-    fs::copy(source, workspace.work().join("etcd")).unwrap();
-    workspace.add(&format!("locals {{\n  label = {label:?}\n}}\n"));
-}
-
 /// Applies a configuration that must fail, and checks that clients notice nothing.
 fn assert_fails_harmlessly(workspace: &Workspace, client: &Client, cause: &str) {
     let failed = workspace.run(&APPLY).expect_exit(3);
@@ -73,19 +48,20 @@ fn assert_fails_harmlessly(workspace: &Workspace, client: &Client, cause: &str) 
 #[test]
 #[ignore = "needs the lab"]
 fn stale_plan_and_missing_mount_do_not_replace_data() {
-    let workspace = packaged();
+    lab::reset();
+    let workspace = Workspace::new();
     lab::on("h3", MOUNT);
     partition("on");
     let waits = Some("wait until all 3 members");
-    let is_applying = |pid| workspace::signal("-INT", pid);
+    let is_applying = |pid| signal("-INT", pid);
     workspace.run(&["plan", "-out=first"]).expect_exit(0);
     assert_ne!(workspace.run_until(&["apply", "first"], waits, is_applying).code, Some(0));
-    workspace.edit(INPUTS, "  extra_args = { snapshot-count = \"5000\" }\n");
+    workspace.with_argument("snapshot-count = \"5000\"");
     let plan = workspace.run(&["plan", "-out=second"]).expect_exit(0);
     assert!(plan.out.contains("never had quorum"), "{}", plan.out);
 
     partition("off");
-    let client = client();
+    let client = Client::new();
     client.wait_until_healthy();
     put_keys(&client);
     let refused = workspace.run(&["apply", "second"]).expect_exit(3);
@@ -127,78 +103,41 @@ fn stale_plan_and_missing_mount_do_not_replace_data() {
     assert_eq!(lab::on("h3", "ls -A /srv/disk"), "");
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn package_binaries_and_user_change_one_member_at_a_time() {
-    let workspace = packaged();
-    workspace.run(&APPLY).expect_exit(0);
-    let client = client();
-    put_keys(&client);
-
-    let apply_under_traffic = |owner: &str| {
-        let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
-        workspace.run(&APPLY).expect_exit(0);
-        traffic.end(&client).assert_no_disruption();
-        client.assert_healthy();
-        assert_eq!(lab::on("h1", "stat -c %U /etc/etcd/member.key").trim(), owner);
-    };
-
-    // Removing the package must not stop the service, and the user stays the same.
-    let binaries = "  binaries = { etcd = \"etcd\" }\n  binary_version = local.label\n";
-    workspace.edit(INPUTS, &format!("{binaries}{INPUTS}"));
-    use_binaries(&workspace, "3.5.36", "3.5.36");
-    apply_under_traffic("etcd");
-    assert!(lab::succeeds_on("h1", "test ! -e /usr/bin/etcd"));
-
-    // The members would restart, and then reject every write.
-    let quota = "  extra_args = { quota-backend-bytes = \"10000\" }\n";
-    workspace.edit(INPUTS, quota);
-    let refused = workspace.run(&APPLY).expect_exit(1);
-    assert!(refused.err.contains("Database exceeds the space quota"), "{}", refused.err);
-    workspace.edit(quota, INPUTS);
-
-    // The keys and the data get another owner.
-    workspace.edit(INPUTS, "  user = \"store\"\n");
-    apply_under_traffic("store");
-    workspace.run(&PLAN).expect_exit(0);
-
-    // The copy of the running binary is made before the new one is validated.
-    let fingerprints = || {
-        let lines = cluster::host_fingerprints().concat();
-        lines.lines().filter(|line| !line.contains("/.etcd-")).collect::<String>()
-    };
-    let before = fingerprints();
-    use_binaries(&workspace, "3.5.36", "3.6.17");
-    assert_fails_harmlessly(&workspace, &client, "etcd Version: 3.5.36");
-    fs::write(workspace.work().join("etcd"), b"\x7fELF for another architecture").unwrap();
-    assert_fails_harmlessly(&workspace, &client, "--version");
-    assert_eq!(fingerprints(), before);
-
-    // A build of the same version that does not start is rolled back, on the first member.
-    let script = "#!/bin/sh\n[ \"$1\" = --version ] && exec echo 'etcd Version: 3.5.36'\n\
-                  echo 'panic: broken build'; exit 1\n";
-    use_binaries(&workspace, "3.5.36", "3.5.36");
-    fs::write(workspace.work().join("etcd"), script).unwrap();
-    fs::set_permissions(workspace.work().join("etcd"), fs::Permissions::from_mode(0o755)).unwrap();
-    assert_fails_harmlessly(&workspace, &client, "rolled back");
-    let is_broken =
-        |host: &&str| lab::succeeds_on(host, "grep -q 'broken build' /usr/local/bin/etcd");
-    assert_eq!(["h1", "h2", "h3"].iter().filter(|host| is_broken(host)).count(), 1);
-    use_binaries(&workspace, "3.5.36", "3.5.36");
+/// Interrupts the first apply, which starts no new change, and completes it.
+fn check_interrupt_cancels_the_wait_for_kubelet(workspace: &Workspace) {
+    let kubelet = Some("  infra0: wait until kubelet is healthy");
+    let run = workspace.run_until(&APPLY, kubelet, |pid| signal("-INT", pid)).expect_exit(4);
+    let members = run.created().iter().filter(|made| made.contains("etcd_static_pod")).count();
+    assert_eq!(members, 0, "changes started after the interrupt:\n{}", run.out);
+    workspace.assert_state_tracks(&run);
     workspace.run(&APPLY).expect_exit(0);
     workspace.run(&PLAN).expect_exit(0);
-    assert!(has_keys(&client));
+}
+
+/// One host cannot pull the new image, which is detected before any member restarts. The upgrade is
+/// then reverted.
+fn check_missing_image_stops_no_member(workspace: &Workspace, client: &Client) {
+    let images = "ctr -n k8s.io images list -q | grep etcd:3.7 | xargs ctr -n k8s.io images remove";
+    lab::on("h1", images);
+    let traffic = Traffic::begin(client, &HOSTS.map(|(_, _, address)| address));
+    workspace.edit("\"1.34.3\"", "\"1.37\"");
+    assert_fails_harmlessly(workspace, client, "could not be fetched");
+    workspace.edit("\"1.37\"", "\"1.34.3\"");
+    workspace.run(&APPLY).expect_exit(0);
+    traffic.end(client).assert_no_disruption();
+    workspace.run(&PLAN).expect_exit(0);
 }
 
 #[test]
 #[ignore = "needs the lab"]
-fn rejected_certificate_is_rolled_back_and_empty_pods_do_not_bootstrap() {
+fn static_pods_survive_failed_changes_and_do_not_bootstrap_when_empty() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.edit("\"1.34.3\"\n", "\"1.34.3\"\n  sans = [\"peer.test\"]\n");
     workspace.with_argument("peer-cert-allowed-hostname = \"peer.test\"");
-    workspace.run(&APPLY).expect_exit(0);
+    check_interrupt_cancels_the_wait_for_kubelet(&workspace);
     let client = Client::new();
+    check_missing_image_stops_no_member(&workspace, &client);
 
     // Peers reject a certificate without that name.
     let peer_certificates =

@@ -40,7 +40,7 @@ fn named(members: &[(&str, usize)]) -> Vec<(String, usize)> {
 impl Scenario {
     fn begin(kubernetes: &str) -> Scenario {
         lab::lab(&[&["reset"], &HOSTS[..]].concat());
-        let workspace = Workspace::new();
+        let workspace = Workspace::static_pods();
         let three = named(&[("infra0", 1), ("infra1", 2), ("infra2", 3)]);
         let members = named(&[("infra0", 1)]);
         workspace.edit(&members_hcl(&three), &members_hcl(&members));

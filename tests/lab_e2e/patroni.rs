@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::clients::release;
 use crate::guides::APPLY;
 use crate::lab;
-use crate::workspace::{Workspace, signal};
+use crate::workspace::{VERSION, Workspace, signal};
 
 /// Patroni's default lifetime of the leader key.
 const TTL: Duration = Duration::from_secs(30);
@@ -80,44 +79,43 @@ fn leader_key(workspace: &Workspace) -> Value {
     serde_json::from_str::<Value>(&run.out).unwrap()["kvs"][0].clone()
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn patroni_keeps_its_leader_through_a_rolling_upgrade() {
-    if !lab::is_wanted("Patroni", false) {
-        return;
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn patroni_keeps_its_leader_through_a_rolling_upgrade() {
+        let Some(postgres) = postgres_binaries().filter(|_| Path::new("/usr/bin/patroni").exists())
+        else {
+            return lab::skip(
+                "install the packages patroni, python3-etcd, python3-idna and postgresql",
+            );
+        };
+        lab::reset();
+        let workspace = Workspace::new();
+        workspace.run(&APPLY).expect_exit(0);
+        let dir = tempfile::tempdir().unwrap();
+        let out = format!("-out={}/etcd", dir.path().display());
+        workspace.run(&["cert", "issue", "patroni", &out]).expect_exit(0);
+        workspace.shell(&format!("chown -R postgres: {}", dir.path().display()));
+
+        let leader = Node::start(dir.path(), &postgres, 1);
+        wait_for(&workspace, "leader", "node1");
+        let _replica = Node::start(dir.path(), &postgres, 2);
+        wait_for(&workspace, "members/node2", r#""state":"running""#);
+        let postmaster = || fs::read_to_string(dir.path().join("data1/postmaster.pid")).unwrap();
+        let before = (leader_key(&workspace), postmaster());
+
+        workspace.edit(VERSION, "3.7.4");
+        workspace.run(&APPLY).expect_exit(0);
+        let status = workspace.run(&["etcdctl", "endpoint", "status"]).expect_exit(0).out;
+        assert_eq!(status.matches(", 3.7.4,").count(), 3, "{status}");
+        // The key outlives its TTL only if Patroni renews the lease on etcd 3.7.
+        std::thread::sleep(TTL + Duration::from_secs(5));
+        // A demotion restarts PostgreSQL.
+        assert_eq!((leader_key(&workspace), postmaster()), before);
+
+        drop(leader);
+        wait_for(&workspace, "leader", "node2");
     }
-    let Some(postgres) = postgres_binaries().filter(|_| Path::new("/usr/bin/patroni").exists())
-    else {
-        return lab::skip(
-            "install the packages patroni, python3-etcd, python3-idna and postgresql",
-        );
-    };
-    lab::reset();
-    let workspace = Workspace::new();
-    workspace.edit("etcd-static-pod", "etcd-systemd");
-    workspace.edit("kubernetes_version = \"1.34.3\"", &release("3.6.17"));
-    workspace.run(&APPLY).expect_exit(0);
-    let dir = tempfile::tempdir().unwrap();
-    let out = format!("-out={}/etcd", dir.path().display());
-    workspace.run(&["cert", "issue", "patroni", &out]).expect_exit(0);
-    workspace.shell(&format!("chown -R postgres: {}", dir.path().display()));
-
-    let leader = Node::start(dir.path(), &postgres, 1);
-    wait_for(&workspace, "leader", "node1");
-    let _replica = Node::start(dir.path(), &postgres, 2);
-    wait_for(&workspace, "members/node2", r#""state":"running""#);
-    let postmaster = || fs::read_to_string(dir.path().join("data1/postmaster.pid")).unwrap();
-    let before = (leader_key(&workspace), postmaster());
-
-    workspace.edit("3.6.17", "3.7.4");
-    workspace.run(&APPLY).expect_exit(0);
-    let status = workspace.run(&["etcdctl", "endpoint", "status"]).expect_exit(0).out;
-    assert_eq!(status.matches(", 3.7.4,").count(), 3, "{status}");
-    // The key outlives its TTL only if Patroni renews the lease on etcd 3.7.
-    std::thread::sleep(TTL + Duration::from_secs(5));
-    // A demotion restarts PostgreSQL.
-    assert_eq!((leader_key(&workspace), postmaster()), before);
-
-    drop(leader);
-    wait_for(&workspace, "leader", "node2");
 }

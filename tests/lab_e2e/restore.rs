@@ -2,7 +2,6 @@
 //! loss.
 
 use std::fs;
-use std::path::Path;
 use std::time::Instant;
 
 use crate::cluster::{self, Client};
@@ -12,48 +11,6 @@ use crate::workspace::Workspace;
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 const ADDRESSES: [&str; 3] = [HOSTS[0].2, HOSTS[1].2, HOSTS[2].2];
-const KUBELET: &str = "  source             = \"builtin:etcd-static-pod\"\n";
-const VERSION: &str = "  kubernetes_version = \"1.34.3\"\n";
-
-/// An etcd release and the Kubernetes version that uses it.
-struct Release {
-    etcd: &'static str,
-    kubernetes: &'static str,
-    /// True if CI runs it, with kubelet and with systemd.
-    is_quick: [bool; 2],
-}
-
-const RELEASES: [Release; 5] = [
-    Release { etcd: "3.4.23", kubernetes: "1.20.2", is_quick: [false; 2] },
-    Release { etcd: "3.5.36", kubernetes: "1.33", is_quick: [false; 2] },
-    Release { etcd: "3.6.17", kubernetes: "1.34.1", is_quick: [false; 2] },
-    Release { etcd: "3.6.17", kubernetes: "1.34", is_quick: [true, false] },
-    Release { etcd: "3.7.4", kubernetes: "1.37", is_quick: [false; 2] },
-];
-
-impl Release {
-    fn file(&self, name: &str) -> String {
-        Path::new(&lab::env("LAB_ETCD")).join(self.etcd).join(name).display().to_string()
-    }
-
-    /// Configures the members to run from binaries under systemd.
-    fn by_systemd(&self, workspace: &Workspace) {
-        let names = ["etcd", "etcdctl", "etcdutl"].into_iter();
-        let names = names.filter(|name| Path::new(&self.file(name)).exists());
-        let binaries = names.map(|name| format!("{name} = \"{}\"", self.file(name)));
-        let binaries = binaries.collect::<Vec<_>>().join(", ");
-        let pki = "/etc/kubernetes/pki/etcd";
-        workspace.edit(KUBELET, "  source = \"builtin:etcd-systemd\"\n");
-        workspace.edit(
-            VERSION,
-            &format!(
-                "  binary_version = \"{}\"\n  binaries = {{ {binaries} }}\n  ca_file = \"{pki}/ca.crt\"\n  \
-                 cert_file = \"{pki}/healthcheck-client.crt\"\n  key_file = \"{pki}/healthcheck-client.key\"\n",
-                self.etcd
-            ),
-        );
-    }
-}
 
 fn put(client: &Client, key: &str) {
     let done = client.run(ADDRESSES[0], &["put", key, "x"]);
@@ -168,13 +125,9 @@ fn check_restore_in_place(workspace: &Workspace, restore: &[&str]) {
     assert_cluster_has_keys(workspace, &["key/before"]);
 }
 
-fn check_snapshot_restore(release: &Release, is_systemd: bool) {
+/// `etcdutl` is the version of the operator's etcdutl, if the hosts have none that is suitable.
+fn check_snapshot_restore(workspace: Workspace, etcdutl: Option<&str>) {
     lab::reset();
-    let workspace = Workspace::new();
-    match is_systemd {
-        true => release.by_systemd(&workspace),
-        false => workspace.edit("\"1.34.3\"", &format!("\"{}\"", release.kubernetes)),
-    }
     workspace.run(&APPLY).expect_exit(0);
     let client = Client::new();
     put(&client, "key/before");
@@ -186,12 +139,9 @@ fn check_snapshot_restore(release: &Release, is_systemd: bool) {
 
     // Restore while all members are running.
     let mut restore = vec!["restore", &snapshot, "-confirm=module.etcd"];
-    let etcdutl = match release.etcd < "3.5" {
-        true => lab::etcdutl_flag(),
-        false => format!("-etcdutl={}", release.file("etcdutl")),
-    };
-    // etcd 3.4.23 cannot bump the revision. The image of Kubernetes 1.34.1 has no etcdutl.
-    if release.etcd < "3.5" || !is_systemd && release.kubernetes == "1.34.1" {
+    let flag =
+        etcdutl.map(|version| format!("-etcdutl={}/{version}/etcdutl", lab::env("LAB_ETCD")));
+    if let Some(flag) = &flag {
         let refused = workspace.run(&restore);
         assert!(
             refused.code != Some(0) && refused.err.contains("-etcdutl=FILE"),
@@ -199,7 +149,7 @@ fn check_snapshot_restore(release: &Release, is_systemd: bool) {
             refused.err
         );
         assert_cluster_has_keys(&workspace, &["key/before", "key/later"]);
-        restore.push(&etcdutl);
+        restore.push(flag);
     }
     // The next run resumes a killed restore.
     let is_begun = || lab::succeeds_on("h1", "test -e /var/lib/etcd/quorate-restore/token");
@@ -216,7 +166,7 @@ fn check_snapshot_restore(release: &Release, is_systemd: bool) {
 
     HOSTS.iter().for_each(|(host, ..)| is_private(host));
     let database;
-    if is_systemd {
+    if lab::succeeds_on("h1", "systemctl is-active etcd") {
         // Only one host's data directory survives, and there is no snapshot.
         database = database_of("h1", &workspace);
         restore[1] = &database;
@@ -234,16 +184,7 @@ fn check_snapshot_restore(release: &Release, is_systemd: bool) {
 #[test]
 #[ignore = "needs the lab"]
 fn a_snapshot_restores_the_cluster() {
-    for release in &RELEASES {
-        for (runner, is_quick) in ["kubelet", "systemd"].into_iter().zip(release.is_quick) {
-            let row =
-                format!("restore etcd {} of {} by {runner}", release.etcd, release.kubernetes);
-            if lab::is_wanted(&row, is_quick) {
-                println!("-- {row}");
-                check_snapshot_restore(release, runner == "systemd");
-            }
-        }
-    }
+    check_snapshot_restore(Workspace::new(), None);
 }
 
 /// Succeeds if the host has no leftover data copy or temporary etcd process.
@@ -251,12 +192,11 @@ const TIDY: &str = "! test -e /var/lib/etcd/quorate-restore && ! test -e /var/li
                     ! systemctl is-active quorate-etcd";
 
 /// Loses a majority of the hosts, and restores the cluster from the survivors with one command.
-fn check_quorum_loss_recovery(members: usize, left: usize) {
+fn check_quorum_loss_recovery(workspace: Workspace, members: usize, left: usize) {
     let hosts: Vec<String> = (1..=members).map(|n| format!("h{n}")).collect();
     let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
     lab::lab(&[&["up"], &[&*members.to_string()][..]].concat());
     lab::lab(&[&["reset"], &hosts[..]].concat());
-    let workspace = Workspace::new();
     let more: String =
         (3..members).map(|n| format!(", infra{n} = \"10.77.0.1{}\"", n + 1)).collect();
     workspace.edit("\"10.77.0.13\" }", &format!("\"10.77.0.13\"{more} }}"));
@@ -268,10 +208,14 @@ fn check_quorum_loss_recovery(members: usize, left: usize) {
     away.iter().for_each(|host| drop(lab::lab(&["off", host])));
     lab::lab(&[&["reset"], &hosts[left + 1..members - away.len()]].concat());
     // One more member survives, but with a damaged database.
-    let damage = "systemctl stop kubelet; kill -9 $(pidof etcd); \
-                  dd if=/dev/urandom of=/var/lib/etcd/member/snap/db bs=32k count=1 conv=notrunc; \
-                  systemctl start kubelet";
-    lab::on(hosts[left], damage);
+    let is_service = lab::succeeds_on("h1", "systemctl is-active etcd");
+    let unit = if is_service { "etcd" } else { "kubelet" };
+    let damage = format!(
+        "systemctl stop {unit}; pkill -KILL -x etcd
+         dd if=/dev/urandom of=/var/lib/etcd/member/snap/db bs=32k count=1 conv=notrunc
+         systemctl start --no-block {unit}"
+    );
+    lab::on(hosts[left], &damage);
     let refused = workspace.run(&APPLY);
     assert!(refused.err.contains("quorate restore"), "{}", refused.err);
     // Without confirmation, nothing is copied.
@@ -280,7 +224,7 @@ fn check_quorum_loss_recovery(members: usize, left: usize) {
         asked.out.contains("Inspect the data of the surviving members") && asked.code != Some(0)
     );
     lab::on("h1", TIDY);
-    let result = workspace.run(&["restore", "-confirm=module.etcd", &lab::etcdutl_flag()]);
+    let result = workspace.run(&["restore", "-confirm=module.etcd"]);
     assert!(result.out.contains("only the lost members had"), "{}", result.out);
     assert!(result.err.contains("but exited"), "{}", result.err);
     assert!(result.out.contains("is restored in place"), "{}", result.out);
@@ -314,61 +258,78 @@ fn check_healthy_majority_is_not_left_out(workspace: &Workspace, restore: &[&str
     assert!(refused.err.contains("Restore would cause a split brain"), "{}", refused.err);
 }
 
-/// Split brain: three of five hosts return after the other two were restored, so two clusters
-/// accept writes.
-#[test]
-#[ignore = "needs the lab"]
-fn restore_rejoins_returning_members_after_split_brain() {
-    if !lab::is_wanted("members return after a restore", false) {
-        return;
-    }
-    let hosts = ["h1", "h2", "h3", "h4", "h5"];
-    lab::lab(&["up", "5"]);
-    lab::lab(&[&["reset"], &hosts[..]].concat());
-    let workspace = Workspace::new();
-    let more = ", infra3 = \"10.77.0.14\", infra4 = \"10.77.0.15\" }";
-    workspace.edit("\"10.77.0.13\" }", &format!("\"10.77.0.13\"{more}"));
-    workspace.run(&APPLY).expect_exit(0);
-    put(&Client::new(), "key/before");
-    let restore = ["restore", "-confirm=module.etcd", &lab::etcdutl_flag()];
-    check_healthy_majority_is_not_left_out(&workspace, &restore, &hosts[2..]);
-    hosts[2..].iter().for_each(|host| drop(lab::lab(&["off", host])));
-    workspace.run(&restore).expect_exit(3);
-    put(&Client::new(), "key/next");
-    for host in &hosts[2..] {
-        lab::lab(&["boot", host]);
-        lab::lab(&["ready", host]);
-    }
-    let mut result = std::iter::repeat_with(|| workspace.run(&["status"])).take(60);
-    let status = result.find(|result| result.err.contains("Split brain detected")).unwrap();
-    assert!(!status.expect_exit(3).err.contains("Run that command again"));
-    workspace.run(&PLAN).expect_exit(3);
-    assert!(workspace.run(&APPLY).err.contains("quorate restore"));
-    workspace.run(&["restore", "-confirm=module.etcd"]).expect_exit(0);
-    lab::power_cycle(&hosts);
-    let client = Client::new();
-    client.wait_until_healthy();
-    client.assert_one_cluster(&[
-        "10.77.0.11",
-        "10.77.0.12",
-        "10.77.0.13",
-        "10.77.0.14",
-        "10.77.0.15",
-    ]);
-    assert!(client.keys("key").contains("key/next"));
-    workspace.run(&PLAN).expect_exit(0);
-}
-
 #[test]
 #[ignore = "needs the lab"]
 fn restore_recovers_from_surviving_members() {
-    check_quorum_loss_recovery(3, 1);
+    check_quorum_loss_recovery(Workspace::new(), 3, 1);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn restore_recovers_from_two_of_five_members() {
-    if lab::is_wanted("three of five members are lost", false) {
-        check_quorum_loss_recovery(5, 2);
+mod slow {
+    use super::*;
+
+    /// etcd 3.4.23 cannot bump the revision.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn a_snapshot_restores_etcd_3_4_with_a_newer_etcdutl() {
+        check_snapshot_restore(Workspace::packaged(), Some("3.5.16"));
+    }
+
+    /// The image of Kubernetes 1.34.1 has no etcdutl.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn a_snapshot_restores_static_pods_without_etcdutl() {
+        let workspace = Workspace::static_pods();
+        workspace.edit("1.34.3", "1.34.1");
+        check_snapshot_restore(workspace, Some("3.6.17"));
+    }
+
+    /// Split brain: three of five hosts return after the other two were restored, so two clusters
+    /// accept writes.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn restore_rejoins_returning_members_after_split_brain() {
+        let hosts = ["h1", "h2", "h3", "h4", "h5"];
+        lab::lab(&["up", "5"]);
+        lab::lab(&[&["reset"], &hosts[..]].concat());
+        // With `etcd_version`, a restore still fails while a host is off.
+        let workspace = Workspace::static_pods();
+        let more = ", infra3 = \"10.77.0.14\", infra4 = \"10.77.0.15\" }";
+        workspace.edit("\"10.77.0.13\" }", &format!("\"10.77.0.13\"{more}"));
+        workspace.run(&APPLY).expect_exit(0);
+        put(&Client::new(), "key/before");
+        let restore = ["restore", "-confirm=module.etcd", &lab::etcdutl_flag()];
+        check_healthy_majority_is_not_left_out(&workspace, &restore, &hosts[2..]);
+        hosts[2..].iter().for_each(|host| drop(lab::lab(&["off", host])));
+        workspace.run(&restore).expect_exit(3);
+        put(&Client::new(), "key/next");
+        for host in &hosts[2..] {
+            lab::lab(&["boot", host]);
+            lab::lab(&["ready", host]);
+        }
+        let mut result = std::iter::repeat_with(|| workspace.run(&["status"])).take(60);
+        let status = result.find(|result| result.err.contains("Split brain detected")).unwrap();
+        assert!(!status.expect_exit(3).err.contains("Run that command again"));
+        workspace.run(&PLAN).expect_exit(3);
+        assert!(workspace.run(&APPLY).err.contains("quorate restore"));
+        workspace.run(&["restore", "-confirm=module.etcd"]).expect_exit(0);
+        lab::power_cycle(&hosts);
+        let client = Client::new();
+        client.wait_until_healthy();
+        client.assert_one_cluster(&[
+            "10.77.0.11",
+            "10.77.0.12",
+            "10.77.0.13",
+            "10.77.0.14",
+            "10.77.0.15",
+        ]);
+        assert!(client.keys("key").contains("key/next"));
+        workspace.run(&PLAN).expect_exit(0);
+    }
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn restore_recovers_from_two_of_five_members() {
+        // With `etcd_version`, a restore still fails while a host is off.
+        check_quorum_loss_recovery(Workspace::static_pods(), 5, 2);
     }
 }

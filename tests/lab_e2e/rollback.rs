@@ -50,22 +50,19 @@ fn member_is_rolled_back_or_recreated() {
     let client = Client::new();
 
     // This flag makes etcd exit at startup.
-    let version = "  kubernetes_version = \"1.34.3\"\n";
-    let broken = format!(
-        "{version}  extra_args = {{ auth-token = \"jwt,pub-key=/etc/kubernetes/pki/etcd/none,sign-method=RS256\" }}\n"
-    );
+    let broken = "extra_args = { auth-token = \"jwt,pub-key=/none,sign-method=RS256\" }";
     assert_healthy_after(&client, || {
-        workspace.edit(version, &broken);
+        workspace.with_inputs(broken);
         let failed = workspace.run(&APPLY).expect_exit(3);
         assert!(failed.err.contains("The change was rolled back"), "{}", failed.err);
         assert!(failed.out.contains("Rolling back. The step"), "{}", failed.out);
-        workspace.edit(&broken, version);
+        workspace.edit(broken, "");
     });
     workspace.run(&APPLY).expect_exit(0);
     workspace.run(&PLAN).expect_exit(0);
 
     // An earlier failed join left a stale member.
-    let infra2 = r#"-replace=module.etcd.etcd_static_pod.member["infra2"]"#;
+    let infra2 = r#"-replace=module.etcd.etcd_service.member["infra2"]"#;
     for kind in [&["--learner"][..], &[]] {
         etcdctl(&client, &[&["member", "add", "old", STRANGER], kind].concat());
         assert_healthy_after(&client, || {
@@ -82,7 +79,7 @@ fn member_is_rolled_back_or_recreated() {
     assert_eq!(set_aside("h3"), 3);
 
     // A member that was removed with `keep_data` is added again.
-    workspace.edit(version, &format!("{version}  keep_data = true\n"));
+    workspace.with_inputs("keep_data = true");
     workspace.run(&APPLY).expect_exit(0);
     workspace.edit(&format!(", {LAST}"), "");
     workspace.run(&APPLY).expect_exit(0);
@@ -92,28 +89,5 @@ fn member_is_rolled_back_or_recreated() {
     assert_eq!(set_aside("h3"), 4);
     lab::power_cycle(&HOSTS.map(|(host, ..)| host));
     client.wait_until_healthy();
-    workspace.run(&PLAN).expect_exit(0);
-}
-
-/// One host cannot pull the new image, which is detected before any member restarts. The upgrade is
-/// then reverted.
-#[test]
-#[ignore = "needs the lab"]
-fn member_keeps_running_when_its_image_is_missing() {
-    lab::reset();
-    let workspace = Workspace::new();
-    workspace.run(&APPLY).expect_exit(0);
-    let client = Client::new();
-    let images = "ctr -n k8s.io images list -q | grep etcd:3.7 | xargs ctr -n k8s.io images remove";
-    lab::on("h1", images);
-    assert_healthy_after(&client, || {
-        workspace.edit("\"1.34.3\"", "\"1.37\"");
-        let failed = workspace.run(&APPLY).expect_exit(3);
-        assert!(failed.err.contains("could not be fetched"), "{}", failed.err);
-    });
-    assert_healthy_after(&client, || {
-        workspace.edit("\"1.37\"", "\"1.34.3\"");
-        workspace.run(&APPLY).expect_exit(0);
-    });
     workspace.run(&PLAN).expect_exit(0);
 }

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::Client;
 use crate::lab::{self, HOSTS};
-use crate::live_cluster::{client, packaged};
 use crate::traffic::Traffic;
 use crate::workspace::Workspace;
 
@@ -55,94 +54,94 @@ fn restart_and_reboot(workspace: &Workspace, client: &Client) {
 #[test]
 #[ignore = "needs the lab"]
 fn services_restart_and_reboot_without_losing_writes() {
-    let workspace = packaged();
+    lab::reset();
+    let workspace = Workspace::new();
     let direct = fs::read_to_string(lab::env("LAB_SSH_CONFIG")).unwrap();
     let ssh_config = workspace.work().join("ssh_config");
     fs::write(&ssh_config, &direct).unwrap();
     workspace.edit(&lab::env("LAB_SSH_CONFIG"), "ssh_config");
     workspace.edit("var.user", "\"ops\"");
     workspace.run(&APPLY).expect_exit(0);
-    restart_and_reboot(&workspace, &client());
+    restart_and_reboot(&workspace, &Client::new());
 
     fs::write(&ssh_config, format!("Host 10.77.0.11\n  ProxyJump h2\n{direct}")).unwrap();
     let refused = workspace.run(&["reboot", "-auto-approve"]).expect_exit(1);
     assert!(refused.err.contains("infra1 is a bastion"), "{}", refused.err);
     fs::write(&ssh_config, &direct).unwrap();
 
-    assert_eq!(on_all("apt-mark showhold"), ["etcd-client\netcd-server"; 3]);
     // needrestart evaluates the file as Perl, and matches each unit against the keys.
     let restarts = format!(
         r#"perl -e 'do "{NEEDRESTART}"; %all = %{{$nrconf{{override_rc}}}};
            print map {{ $all{{$_}} }} grep {{ "etcd.service" =~ $_ }} keys %all'"#
     );
     assert_eq!(lab::on("h1", &restarts), "0");
-    lab::on("h1", "apt-mark unhold etcd-server");
-    let repaired = workspace.run(&APPLY).expect_exit(0);
-    assert!(repaired.out.contains("apt-mark hold etcd-server"), "{}", repaired.out);
     workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
-    assert_eq!(on_all("apt-mark showhold; ls -d /etc/needrestart 2>/dev/null; true"), [""; 3]);
+    let leftovers = "find /etc/needrestart /opt/etcd* /usr/local/bin/etcd* 2>/dev/null; true";
+    assert_eq!(on_all(leftovers), [""; 3]);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn static_pods_restart_and_reboot_without_losing_writes() {
-    if !lab::is_wanted("rolling reboot of static pods", false) {
-        return;
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn static_pods_restart_and_reboot_without_losing_writes() {
+        lab::reset();
+        let workspace = Workspace::static_pods();
+        workspace.add(EVENTS);
+        workspace.run(&APPLY).expect_exit(0);
+        restart_and_reboot(&workspace, &Client::new());
+
+        // A reboot also stops the members of a second cluster, so that cluster can refuse it.
+        let reboot = ["reboot", "-auto-approve", TARGET, "infra0"];
+        let preview = workspace.run(&["reboot", TARGET, "infra0"]).expect_exit(1).out;
+        assert_eq!(preview.matches("infra0: wait until infra0 is healthy").count(), 2, "{preview}");
+        lab::on("h2", "mv /etc/kubernetes/manifests/etcd-events.yaml /root");
+        lab::on("h2", "while [ $(pidof etcd | wc -w) != 1 ]; do sleep 0.2; done");
+        let refused = workspace.run(&reboot).expect_exit(1);
+        assert!(
+            refused.err.contains("module.events") && refused.err.contains("quorum would be lost")
+        );
     }
-    lab::reset();
-    let workspace = Workspace::new();
-    workspace.add(EVENTS);
-    workspace.run(&APPLY).expect_exit(0);
-    restart_and_reboot(&workspace, &Client::new());
 
-    // A reboot also stops the members of a second cluster, so that cluster can refuse it.
-    let reboot = ["reboot", "-auto-approve", TARGET, "infra0"];
-    let preview = workspace.run(&["reboot", TARGET, "infra0"]).expect_exit(1).out;
-    assert_eq!(preview.matches("infra0: wait until infra0 is healthy").count(), 2, "{preview}");
-    lab::on("h2", "mv /etc/kubernetes/manifests/etcd-events.yaml /root");
-    lab::on("h2", "while [ $(pidof etcd | wc -w) != 1 ]; do sleep 0.2; done");
-    let refused = workspace.run(&reboot).expect_exit(1);
-    assert!(refused.err.contains("module.events") && refused.err.contains("quorum would be lost"));
-}
+    #[test]
+    #[ignore = "needs the lab"]
+    fn reboot_resumes_after_a_kill_and_a_host_that_stays_down() {
+        lab::reset();
+        let workspace = Workspace::new();
+        workspace.run(&APPLY).expect_exit(0);
+        let before =
+            "-before=echo done >>/root/patched; [ ! -e /root/break ] || systemctl disable ssh";
+        let reboot = ["reboot", "-auto-approve", "-timeout=45s", before];
+        let patched = || on_all("cat /root/patched 2>/dev/null | wc -l");
 
-#[test]
-#[ignore = "needs the lab"]
-fn reboot_resumes_after_a_kill_and_a_host_that_stays_down() {
-    if !lab::is_wanted("rolling reboot resumes", false) {
-        return;
+        // The first host comes back without sshd.
+        on_all("touch /root/break");
+        let failed = workspace.run(&reboot).expect_exit(3);
+        let (_, name, _) = HOSTS[patched().iter().position(|count| count == "1").unwrap()];
+        assert!(
+            failed.err.contains("did not come back") && failed.err.contains(name),
+            "{}",
+            failed.err
+        );
+        workspace.run(&reboot).expect_exit(1);
+        on_all("rm /root/break; systemctl enable --now ssh");
+
+        // The next run is killed while the second host reboots.
+        let is_wait = |line: &str| line.starts_with("  infra") && line.contains("new boot ID");
+        let printed = || fs::read_to_string(workspace.path().join("said")).unwrap();
+        let before = on_all(BOOT_ID);
+        assert!(workspace.kill_when(&reboot, |_, _| printed().lines().any(is_wait)).killed);
+        let second = printed().lines().find(|line| is_wait(line)).unwrap().trim().to_owned();
+        let index = HOSTS.iter().position(|(_, name, _)| second.starts_with(name)).unwrap();
+        let has_rebooted = format!("[ $({BOOT_ID}) != {} ]", before[index]);
+        let until = Instant::now() + Duration::from_secs(120);
+        while !lab::succeeds_on(HOSTS[index].0, &has_rebooted) {
+            assert!(Instant::now() < until, "the host did not reboot");
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        lab::lab(&["ready", HOSTS[index].0]);
+        workspace.run(&reboot).expect_exit(0);
+        assert_eq!(patched(), ["1"; 3]);
     }
-    let workspace = packaged();
-    workspace.run(&APPLY).expect_exit(0);
-    let before = "-before=echo done >>/root/patched; [ ! -e /root/break ] || systemctl disable ssh";
-    let reboot = ["reboot", "-auto-approve", "-timeout=45s", before];
-    let patched = || on_all("cat /root/patched 2>/dev/null | wc -l");
-
-    // The first host comes back without sshd.
-    on_all("touch /root/break");
-    let failed = workspace.run(&reboot).expect_exit(3);
-    let (_, name, _) = HOSTS[patched().iter().position(|count| count == "1").unwrap()];
-    assert!(
-        failed.err.contains("did not come back") && failed.err.contains(name),
-        "{}",
-        failed.err
-    );
-    workspace.run(&reboot).expect_exit(1);
-    on_all("rm /root/break; systemctl enable --now ssh");
-
-    // The next run is killed while the second host reboots.
-    let is_wait = |line: &str| line.starts_with("  infra") && line.contains("new boot ID");
-    let printed = || fs::read_to_string(workspace.path().join("said")).unwrap();
-    let before = on_all(BOOT_ID);
-    assert!(workspace.kill_when(&reboot, |_, _| printed().lines().any(is_wait)).killed);
-    let second = printed().lines().find(|line| is_wait(line)).unwrap().trim().to_owned();
-    let index = HOSTS.iter().position(|(_, name, _)| second.starts_with(name)).unwrap();
-    let has_rebooted = format!("[ $({BOOT_ID}) != {} ]", before[index]);
-    let until = Instant::now() + Duration::from_secs(120);
-    while !lab::succeeds_on(HOSTS[index].0, &has_rebooted) {
-        assert!(Instant::now() < until, "the host did not reboot");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-    lab::lab(&["ready", HOSTS[index].0]);
-    workspace.run(&reboot).expect_exit(0);
-    assert_eq!(patched(), ["1"; 3]);
 }

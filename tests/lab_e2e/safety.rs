@@ -153,7 +153,7 @@ impl Method {
 /// Creates a three-member cluster and returns its workspace.
 fn cluster() -> Workspace {
     lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.run(&APPLY).expect_exit(0);
     workspace.keep();
     workspace

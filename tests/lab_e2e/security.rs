@@ -1,9 +1,7 @@
 //! Attacks by a local user, by etcd's own user, and by an application with a client certificate.
 
-use std::path::Path;
-
 use crate::lab;
-use crate::workspace::Workspace;
+use crate::workspace::{RELEASE_DIR, VERSION, Workspace};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const RESTORE: [&str; 2] = ["restore", "-confirm=module.etcd"];
@@ -22,19 +20,11 @@ const APPLICATION: &str = r#"resource "pki_certificate" "app" {
 }
 "#;
 
-fn binary(name: &str) -> String {
-    Path::new(&lab::env("LAB_ETCD")).join("3.5.16").join(name).display().to_string()
-}
-
 /// Configures systemd members on the first hosts, with additional module inputs.
 fn systemd_cluster(members: usize, inputs: &str) -> Workspace {
     lab::reset();
     let workspace = Workspace::new();
-    workspace.edit("etcd-static-pod", "etcd-systemd");
-    let [etcd, etcdctl] = ["etcd", "etcdctl"].map(binary);
-    let binaries = format!("binaries = {{ etcd = {etcd:?}, etcdctl = {etcdctl:?} }}");
-    let inputs = format!("binary_version = \"3.5.16\"\n{binaries}\n{inputs}");
-    workspace.edit("kubernetes_version = \"1.34.3\"", &inputs);
+    workspace.with_inputs(inputs);
     for (_, name, address) in &lab::HOSTS[members..] {
         workspace.edit(&format!(", {name} = {address:?}"), "");
     }
@@ -125,7 +115,7 @@ fn service_user_cannot_become_root() {
     assert_eq!(victim(), before, "bootstrap");
 
     let (snapshot, etcdutl) =
-        (save_snapshot(&workspace), format!("-etcdutl={}", binary("etcdutl")));
+        (save_snapshot(&workspace), format!("-etcdutl={}/{VERSION}/etcdutl", lab::env("LAB_ETCD")));
     let restore = [&RESTORE[..], &[&snapshot, &etcdutl]].concat();
     for file in [".", "prepared", "data"] {
         let attacker = lab::begin("h1", &format!("{AS_ETCD} perl -e '{SWAP}' {file}"));
@@ -136,7 +126,7 @@ fn service_user_cannot_become_root() {
     }
     workspace.run(&restore).expect_exit(0);
 
-    workspace.edit("binary_version", "user = \"ops\"\nbinary_version");
+    workspace.with_inputs("user = \"ops\"");
     workspace.run(&APPLY).expect_exit(0);
     assert_eq!(victim(), before, "change of user");
 }
@@ -162,17 +152,17 @@ fn root_trusts_no_binary_or_link_that_another_user_controls() {
     // Both ends of the link belong to root, but the link in between does not.
     let plant =
         "printf '#!/bin/sh\\ntouch /victim/executed\\n' >/srv/planted; chmod +x /srv/planted
-        ln -s /srv/planted /srv/own/hop; cd /usr/local/bin
+        ln -s /srv/planted /srv/own/hop
         for name in etcd etcdctl; do mv $name $name.real; ln -s /srv/own/hop $name; done";
-    let link = "cd /usr/local/bin; for name in etcd etcdctl; do ln -sf $name.real $name; done";
-    lab::on("h1", plant);
+    let link = "for name in etcd etcdctl; do ln -sf $name.real $name; done";
+    lab::on("h1", &format!("cd {RELEASE_DIR}; {plant}"));
     refused(&["snapshot", "verify", &snapshot]);
     workspace.run(&["etcdctl", "version"]).expect_exit(3);
     workspace.run(&["plan"]);
-    lab::on("h1", &format!("{link}; chmod g+w ."));
+    lab::on("h1", &format!("cd {RELEASE_DIR}; {link}; chmod g+w ."));
     refused(&[&RESTORE[..], &[&snapshot]].concat());
     assert_eq!(victim(), before, "binaries");
-    lab::on("h1", "chmod g-w /usr/local/bin");
+    lab::on("h1", &format!("chmod g-w {RELEASE_DIR}"));
 
     // A certificate and a binary may be links that only root controls.
     lab::on("h1", "cd /etc/etcd; mv ca.crt /srv; ln -s ../../srv/ca.crt; chown -h daemon ca.crt");
@@ -248,31 +238,11 @@ fn new_member_is_sandboxed_and_rejects_applications_as_peers() {
     };
     assert_runs_as("etcd");
     assert_peer_port_is_restricted(MEMBER);
-    workspace.edit("binary_version", "user = \"root\"\nbinary_version");
+    workspace.with_inputs("user = \"root\"");
     assert_runs_as("root");
     // Existing clusters make this change when they get the new default.
     workspace.edit("user = \"root\"\n", "");
     assert_runs_as("etcd");
-}
-
-#[test]
-#[ignore = "needs the lab"]
-fn running_static_pods_are_restricted_on_request() {
-    if !lab::is_wanted("restrict the peers of static pods", false) {
-        return;
-    }
-    lab::reset();
-    let workspace = Workspace::new();
-    workspace.add(APPLICATION);
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.edit("kubernetes_version", "restrict_peers = true\nkubernetes_version");
-    workspace.run(&APPLY).expect_exit(0);
-    let peer = "/etc/kubernetes/pki/etcd/peer";
-    assert_peer_port_is_restricted(&format!("cert={peer}.crt,key={peer}.key"));
-    // A new member makes the cluster resource probe the peer ports.
-    lab::lab(&["reset", "h4"]);
-    workspace.edit("\"10.77.0.13\" }", "\"10.77.0.13\", infra3 = \"10.77.0.14\" }");
-    workspace.run(&APPLY).expect_exit(0);
 }
 
 #[test]
@@ -316,4 +286,25 @@ fn local_user_cannot_forge_the_log_of_a_stopped_member() {
     // systemd reports a failed exec in this way, after it has changed to the unit's user.
     let genuine = status_after_logging(AS_ETCD);
     assert!(genuine.contains("crc mismatch"), "{genuine}");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn running_static_pods_are_restricted_on_request() {
+        lab::reset();
+        let workspace = Workspace::static_pods();
+        workspace.add(APPLICATION);
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.edit("kubernetes_version", "restrict_peers = true\nkubernetes_version");
+        workspace.run(&APPLY).expect_exit(0);
+        let peer = "/etc/kubernetes/pki/etcd/peer";
+        assert_peer_port_is_restricted(&format!("cert={peer}.crt,key={peer}.key"));
+        // A new member makes the cluster resource probe the peer ports.
+        lab::lab(&["reset", "h4"]);
+        workspace.edit("\"10.77.0.13\" }", "\"10.77.0.13\", infra3 = \"10.77.0.14\" }");
+        workspace.run(&APPLY).expect_exit(0);
+    }
 }

@@ -1,4 +1,5 @@
-//! Replays a simulation run on real hosts: `QUORATE_SEEDS=17 tests/run-lab simulation`.
+//! Replays a simulation run on real hosts:
+//! `QUORATE_SEEDS=17 QUORATE_LAB_ROWS=all tests/run-lab simulation`.
 //!
 //! The simulation records a script of the run. The replay omits faults between steps, delayed
 //! responses and clock changes, so individual results may differ. It must still end with one
@@ -19,12 +20,12 @@ use serde_json::Value as Json;
 
 use crate::cluster::Client;
 use crate::lab;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, release};
 
 const HOSTS: usize = 9;
 const IDENTITY: &str = "home/.config/quorate/identity.txt";
-/// The seeds that `QUORATE_LAB_ROWS=all` replays. Each one has exposed a bug.
-const SEEDS: [&str; 3] = ["56", "182", "865"];
+/// The seed that is replayed unless `QUORATE_SEEDS` names another.
+const SEED: &str = "56";
 
 /// Address fragments of objects that only the simulation imports.
 const MISSING: [&str; 4] = ["host_package", "kubeadm_external_etcd", "\"m7\"", "\"m8\""];
@@ -47,7 +48,7 @@ fn host(number: usize) -> String {
     format!("h{}", number + 1)
 }
 
-/// Adapts a configuration to the lab's hosts, addresses and binaries.
+/// Adapts a configuration to the lab's hosts, addresses and releases.
 fn adapt_to_lab(hcl: &str, import_values: &ImportValues) -> String {
     let ssh_config = format!("config_file = {:?}", lab::env("LAB_SSH_CONFIG"));
     let mut hcl = addresses(hcl).replace("transport = \"fake\"", &ssh_config);
@@ -56,12 +57,10 @@ fn adapt_to_lab(hcl: &str, import_values: &ImportValues) -> String {
     }
     let lines = [""].into_iter().chain(hcl.lines()).zip(hcl.lines());
     let line = |(before, line): (&str, &str)| match line.trim().split_once(" = ") {
-        Some(("binary_version", version)) => binaries(version.trim_matches('"')),
+        Some(("etcd_version", version)) => release(version.trim_matches('"')),
         // The lab has no packages of these versions, and no API servers.
-        Some(("package_versions", versions)) => {
-            binaries(versions.split(['"', '-']).nth(2).unwrap())
-        }
-        Some(("binaries" | "binary_checksums" | "control_planes", _)) => String::new(),
+        Some(("package_versions", versions)) => release(versions.split(['"', '-']).nth(2).unwrap()),
+        Some(("etcd_mirror" | "control_planes", _)) => String::new(),
         // etcd requires a peer's source address to be in its certificate.
         Some(("sans", names)) => {
             format!("sans = concat({names}, formatlist(\"10.77.0.%d\", range(11, 20)))")
@@ -86,13 +85,6 @@ fn addresses(text: &str) -> String {
         let text = text.replace(&format!("10.0.0.{old}"), &format!("10.77.0.{new}"));
         text.replace(&format!("10.1.0.{old}"), &format!("10.77.1.{new}"))
     })
-}
-
-fn binaries(version: &str) -> String {
-    let dir = Path::new(&lab::env("LAB_ETCD")).join(version);
-    let entries = ["etcd", "etcdctl", "etcdutl"]
-        .map(|name| format!("{name} = {:?}", dir.join(name).display().to_string()));
-    format!("binary_version = {version:?}\nbinaries = {{ {} }}", entries.join(", "))
 }
 
 /// The values needed to import a cluster.
@@ -262,14 +254,12 @@ fn replay_seed(seed: &str) {
     replay.workspace.run(&["status"]).expect_exit(0);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn simulation_runs_replay_on_real_hosts() {
-    match std::env::var("QUORATE_SEEDS") {
-        Ok(seed) => replay_seed(&seed),
-        Err(_) if lab::is_wanted("simulation replay", false) => {
-            SEEDS.into_iter().for_each(replay_seed)
-        }
-        Err(_) => {}
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn simulation_runs_replay_on_real_hosts() {
+        replay_seed(&std::env::var("QUORATE_SEEDS").unwrap_or_else(|_| SEED.to_owned()));
     }
 }

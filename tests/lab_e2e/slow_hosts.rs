@@ -21,7 +21,7 @@ fn slow_host_causes_no_diff() {
         return;
     }
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.run(&APPLY).expect_exit(0);
     lab::on("h2", SLOW);
     let plan = workspace.run(&PLAN).expect_exit(0);
@@ -48,7 +48,7 @@ const UPDATE: &str = r#"mkdir -p /var/lib/apt/lists && exec perl -MFcntl -e '
 #[ignore = "needs the lab"]
 fn apply_waits_for_the_apt_lock() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.add(
         "resource \"host_package\" \"client\" {\n  host  = data.host.member[\"infra0\"]\n  names = [\"etcd-client\"]\n}\n",
     );

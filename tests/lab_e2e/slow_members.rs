@@ -3,11 +3,10 @@
 use std::process::Command;
 use std::time::Instant;
 
-use crate::clients::release;
+use crate::cluster::Client;
 use crate::guides::{APPLY, PLAN};
 use crate::lab::{self, HOSTS};
-use crate::live_cluster::{client, packaged};
-use crate::workspace;
+use crate::workspace::{self, Workspace};
 
 const REPLACE: &str = r#"-replace=module.etcd.etcd_service.member["infra2"]"#;
 /// With so few entries kept, a new member needs a snapshot.
@@ -41,41 +40,49 @@ fn tc(command: &str) -> bool {
     status.unwrap().success()
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn learner_on_a_slow_link_joins() {
-    if !lab::is_wanted("slow learner", false) {
-        return;
-    }
-    let workspace = packaged();
-    workspace.edit("  # inputs\n", &format!("{}\n{FLAGS}\n", release("3.6.17")));
-    workspace.run(&APPLY).expect_exit(0);
-    let (client, value) = (client(), "x".repeat(120_000));
-    for key in 0..280 {
-        assert!(client.run(HOSTS[0].2, &["put", &format!("key{key}"), &value]).status.success());
-    }
-    let replace = [&APPLY[..], &[REPLACE]].concat();
-    let process = || lab::on("h3", "systemctl show -p MainPID etcd");
+mod slow {
+    use super::*;
 
-    // 39 MB take almost six minutes.
-    let (throttle, begun) = (Throttle::to("1mbit"), Instant::now());
-    let joined = workspace.run(&replace).expect_exit(0);
-    println!("{}", joined.out);
-    assert!(begun.elapsed().as_secs() > 240, "{}", joined.out);
-    let is_progress =
-        |line: &&str| line.contains("receiving a snapshot: ") && line.ends_with("left");
-    assert!(joined.out.lines().filter(is_progress).count() > 10, "{}", joined.out);
+    #[test]
+    #[ignore = "needs the lab"]
+    fn learner_on_a_slow_link_joins() {
+        lab::reset();
+        let workspace = Workspace::new();
+        workspace.with_inputs(FLAGS);
+        workspace.run(&APPLY).expect_exit(0);
+        let (client, value) = (Client::new(), "x".repeat(120_000));
+        for key in 0..280 {
+            assert!(
+                client.run(HOSTS[0].2, &["put", &format!("key{key}"), &value]).status.success()
+            );
+        }
+        let replace = [&APPLY[..], &[REPLACE]].concat();
+        let process = || lab::on("h3", "systemctl show -p MainPID etcd");
 
-    // An interrupted join is resumed without a restart.
-    let interrupt = |pid| workspace::signal("-INT", pid);
-    let stopped = workspace.run_until(&replace, Some("receiving a snapshot"), interrupt);
-    assert!(!format!("{}{}", stopped.out, stopped.err).contains("-replace="), "{}", stopped.out);
-    let (before, status) = (process(), workspace.run(&["status"]));
-    println!("{}", status.out);
-    assert!(status.out.contains("is receiving a snapshot"), "{}\n{}", status.out, status.err);
-    let resumed = workspace.run_until(&APPLY, Some("receiving a snapshot"), |_| drop(throttle));
-    resumed.expect_exit(0);
-    assert_eq!(process(), before);
-    client.assert_one_cluster(&HOSTS.map(|(_, _, address)| address));
-    workspace.run(&PLAN).expect_exit(0);
+        // 39 MB take almost six minutes.
+        let (throttle, begun) = (Throttle::to("1mbit"), Instant::now());
+        let joined = workspace.run(&replace).expect_exit(0);
+        println!("{}", joined.out);
+        assert!(begun.elapsed().as_secs() > 240, "{}", joined.out);
+        let is_progress =
+            |line: &&str| line.contains("receiving a snapshot: ") && line.ends_with("left");
+        assert!(joined.out.lines().filter(is_progress).count() > 10, "{}", joined.out);
+
+        // An interrupted join is resumed without a restart.
+        let interrupt = |pid| workspace::signal("-INT", pid);
+        let stopped = workspace.run_until(&replace, Some("receiving a snapshot"), interrupt);
+        assert!(
+            !format!("{}{}", stopped.out, stopped.err).contains("-replace="),
+            "{}",
+            stopped.out
+        );
+        let (before, status) = (process(), workspace.run(&["status"]));
+        println!("{}", status.out);
+        assert!(status.out.contains("is receiving a snapshot"), "{}\n{}", status.out, status.err);
+        let resumed = workspace.run_until(&APPLY, Some("receiving a snapshot"), |_| drop(throttle));
+        resumed.expect_exit(0);
+        assert_eq!(process(), before);
+        client.assert_one_cluster(&HOSTS.map(|(_, _, address)| address));
+        workspace.run(&PLAN).expect_exit(0);
+    }
 }

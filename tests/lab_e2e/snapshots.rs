@@ -9,16 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::cluster::Client;
 use crate::findings::findings;
 use crate::lab::{self, HOSTS};
-use crate::workspace::{Run, Workspace};
+use crate::workspace::{RELEASE_DIR, Run, Workspace};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
-/// Releases of etcd, each with the kubeadm that runs it.
-const RELEASES: [(&str, &str); 4] =
-    [("3.4.23", "1.20.2"), ("3.5.36", "1.33"), ("3.6.17", "1.34"), ("3.7.4", "1.37")];
-const MEMBERS: &str = "  members            = local.members\n";
 /// Snapshots are sent to the operator's side of the network, once `/send` exists on the host.
-const SETTINGS: &str = r#"  snapshots = { keep = 2, copy = "[ ! -e /send ] || gzip > /dev/tcp/10.77.0.1/7777" }
-"#;
+const SETTINGS: &str =
+    r#"snapshots = { keep = 2, copy = "[ ! -e /send ] || gzip > /dev/tcp/10.77.0.1/7777" }"#;
 const SAVE: &str = "systemctl start etcd-snapshot.service";
 /// Listens on etcd's port from a directory with a fake `etcdctl`, which creates `/marker`.
 const IMPOSTOR: &str = r#"mkdir /tmp/x; cd /tmp/x; cp /usr/bin/perl .
@@ -55,43 +51,12 @@ pub fn assert_prints(run: &Run, words: &str) {
     assert!(printed.contains(words), "{words}\n{}\n{}", run.out, run.err);
 }
 
-/// Configures static pods with the image of a kubeadm version.
-fn pods(workspace: &Workspace, (_, kubeadm): (&str, &str)) {
-    workspace.edit("\"1.34.3\"", &format!("\"{kubeadm}\""));
-}
-
-/// Configures systemd services with the release's binaries or Debian's package.
-fn services(workspace: &Workspace, (release, _): (&str, &str)) {
-    workspace.edit("builtin:etcd-static-pod", "builtin:etcd-systemd");
-    let dir = format!("{}/{release}", lab::env("LAB_ETCD"));
-    let binaries = format!(
-        "  binary_version = \"{release}\"\n  binaries = {{ etcd = \"{dir}/etcd\", etcdctl = \"{dir}/etcdctl\" }}\n"
-    );
-    let binaries = if release == RELEASES[0].0 { "" } else { &binaries };
-    workspace.edit("  kubernetes_version = \"1.34.3\"\n", binaries);
-}
-
-fn snapshots_are_saved(by: &str, members: fn(&Workspace, (&str, &str))) {
-    for release in RELEASES {
-        let row = format!("snapshots of {} by {by}", release.0);
-        let is_first = release == RELEASES[0];
-        if lab::is_wanted(&row, is_first) {
-            println!("-- {row}");
-            lab::reset();
-            let workspace = Workspace::new();
-            workspace.edit(MEMBERS, &format!("{MEMBERS}{SETTINGS}"));
-            members(&workspace, release);
-            check_scheduled_snapshots(&workspace);
-        }
-    }
-}
-
 fn check_scheduled_snapshots(workspace: &Workspace) {
+    lab::reset();
+    workspace.with_inputs(SETTINGS);
     workspace.run(&APPLY).expect_exit(0);
     assert_eq!(kept().len(), 1, "apply runs the job once");
-    let is_pod = lab::succeeds_on("h1", "test -e /etc/kubernetes/manifests/etcd.yaml");
-    let files = ["ca.crt", "member.crt", "member.key"].map(|name| format!("/etc/etcd/{name}"));
-    let client = if is_pod { Client::new() } else { Client::with("h1", files) };
+    let client = Client::new();
     assert!(client.run(HOSTS[0].2, &["put", "before", "yes"]).status.success());
     lab::on("h1", &format!("rm /var/backups/etcd/*; touch /send; {IMPOSTOR}"));
     let list = || workspace.run(&["snapshot", "list"]).expect_exit(0);
@@ -177,14 +142,8 @@ fn check_manual_snapshots(workspace: &Workspace) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn snapshots_of_pods_are_saved_copied_and_checked() {
-    snapshots_are_saved("kubelet", pods);
-}
-
-#[test]
-#[ignore = "needs the lab"]
 fn snapshots_of_services_are_saved_copied_and_checked() {
-    snapshots_are_saved("systemd", services);
+    check_scheduled_snapshots(&Workspace::new());
 }
 
 #[test]
@@ -212,17 +171,17 @@ fn snapshot_job_is_verified_by_apply_and_trusts_only_root() {
     lab::on("h1", "systemd-analyze security --threshold=30 etcd-snapshot.service >&2");
 
     for (weaken, undo) in [
-        ("chmod o+w /usr/bin", "chmod o-w /usr/bin"),
-        ("chown daemon /usr/bin/etcdctl", "chown root /usr/bin/etcdctl"),
+        ("chmod o+w .", "chmod o-w ."),
+        ("chown daemon etcdctl", "chown root etcdctl"),
         ("chown daemon /var/it*", "chown root /var/it*"),
         // Both ends of the link belong to root, but the link in between does not.
         (
-            "install -d -o daemon /srv/own && mv /usr/bin/etcdctl /srv && \
-             ln -s /srv/etcdctl /srv/own && ln -s ../../srv/own/etcdctl /usr/bin",
-            "mv /srv/etcdctl /usr/bin",
+            "install -d -o daemon /srv/own && mv etcdctl /srv && \
+             ln -s /srv/etcdctl /srv/own && ln -s ../../srv/own/etcdctl .",
+            "mv /srv/etcdctl .",
         ),
     ] {
-        lab::on("h1", &format!("{weaken} && ! {SAVE} && {undo}"));
+        lab::on("h1", &format!("cd {RELEASE_DIR} && {weaken} && ! {SAVE} && {undo}"));
     }
     let log = lab::on("h1", "journalctl --sync; journalctl -t bash -o cat");
     assert_eq!(log.matches("writable only by root").count(), 4, "{log}");
@@ -285,4 +244,25 @@ fn defrag_recovers_a_full_database() {
     lab::lab(&["lat", "h3", "200"]);
     assert_eq!(findings(&workspace, &["-for=50s"], 2), ["\"high_peer_latency\" \"infra2\""]);
     lab::lab(&["lat", "h3", "0"]);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn snapshots_of_packaged_services_are_saved_copied_and_checked() {
+        check_scheduled_snapshots(&Workspace::packaged().single_member());
+    }
+
+    /// The images of etcd 3.4 and 3.7 have different tools.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn snapshots_of_pods_are_saved_copied_and_checked() {
+        for kubernetes in ["1.20.2", "1.37"] {
+            let workspace = Workspace::static_pods().single_member();
+            workspace.edit("1.34.3", kubernetes);
+            check_scheduled_snapshots(&workspace);
+        }
+    }
 }

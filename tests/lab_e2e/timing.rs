@@ -14,7 +14,7 @@ const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 #[ignore = "needs the lab"]
 fn apply_refuses_on_clock_skew_or_hung_members() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.run(&APPLY).expect_exit(0);
 
     // A world-readable key makes the certificate due for renewal.
@@ -53,7 +53,7 @@ fn leadership_transfers_to_a_running_member() {
     }
     lab::lab(&["up", "5"]);
     lab::lab(&["reset", "h1", "h2", "h3", "h4", "h5"]);
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     let more = ", infra3 = \"10.77.0.14\", infra4 = \"10.77.0.15\" }";
     workspace.edit("\"10.77.0.13\" }", &format!("\"10.77.0.13\"{more}"));
     workspace.run(&APPLY).expect_exit(0);

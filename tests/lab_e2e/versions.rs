@@ -13,11 +13,11 @@ const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 fn apply_rolling_change(workspace: &Workspace, client: &Client) {
     let addresses = HOSTS.map(|(_, _, address)| address);
     let id = client.assert_one_cluster(&addresses);
-    let starts = HOSTS.map(|(host, ..)| cluster::starts(host));
+    let starts = HOSTS.map(|(host, ..)| cluster::pod_starts(host));
     let traffic = Traffic::begin(client, &addresses);
     workspace.run(&APPLY).expect_exit(0);
     traffic.end(client).assert_no_disruption();
-    assert_eq!(HOSTS.map(|(host, ..)| cluster::starts(host)), starts.map(|count| count + 1));
+    assert_eq!(HOSTS.map(|(host, ..)| cluster::pod_starts(host)), starts.map(|count| count + 1));
     assert_eq!(client.assert_one_cluster(&addresses), id);
     client.assert_healthy();
     workspace.run(&PLAN).expect_exit(0);
@@ -33,7 +33,7 @@ fn runs_version(client: &Client, start: &str) -> bool {
 #[ignore = "needs the lab"]
 fn upgraded_one_minor_at_a_time() {
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     workspace.edit("1.34.3", "1.20.2");
     workspace.run(&APPLY).expect_exit(0);
     let client = Client::new();
@@ -73,7 +73,7 @@ fn members_promoted_under_an_old_patch_stay_voters() {
         return;
     }
     lab::reset();
-    let workspace = Workspace::new();
+    let workspace = Workspace::static_pods();
     let all = "  members            = local.members\n";
     let one = "  members            = { infra0 = local.members.infra0 }\n";
     workspace.edit("\"1.34.3\"", "\"1.32\"\n  image = \"registry.k8s.io/etcd:3.5.16-0\"");

@@ -13,6 +13,13 @@ use crate::lab;
 /// The timeout for every command.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
+/// The release that `Workspace::new` installs, and its directory on the hosts.
+pub const VERSION: &str = "3.6.17";
+pub const RELEASE_DIR: &str = "/opt/etcd-v3.6.17";
+
+/// The last input of the module.
+const MEMBERS: &str = "  members            = local.members\n";
+
 /// The configuration of all tests: three members, one on each host.
 const CONFIGURATION: &str = r#"variable "user" {
   type    = string
@@ -33,9 +40,8 @@ data "host" "member" {
 }
 
 module "etcd" {
-  source             = "builtin:etcd-static-pod"
+  source             = "builtin:MODULE"
   hosts              = data.host.member
-  kubernetes_version = "1.34.3"
   members            = local.members
 }
 
@@ -92,32 +98,61 @@ pub struct Workspace {
 }
 
 impl Workspace {
-    /// Returns a workspace with an identity, in which nothing was applied.
+    /// Returns a workspace with an identity, in which nothing was applied. As after `quorate init`,
+    /// systemd runs the default release.
     pub fn new() -> Workspace {
+        Workspace::services(VERSION)
+    }
+
+    /// Returns a workspace whose members systemd runs from a release in the lab's mirror. etcd
+    /// 3.4.23 comes from Debian's package instead.
+    pub fn services(version: &str) -> Workspace {
+        match version {
+            "3.4.23" => Workspace::packaged(),
+            _ => Workspace::of("etcd-systemd", &release(version)),
+        }
+    }
+
+    /// Returns a workspace whose members systemd runs from Debian's package.
+    pub fn packaged() -> Workspace {
+        Workspace::of("etcd-systemd", "")
+    }
+
+    /// Returns a workspace whose members are static pods.
+    pub fn static_pods() -> Workspace {
+        Workspace::of("etcd-static-pod", "kubernetes_version = \"1.34.3\"")
+    }
+
+    fn of(module: &str, inputs: &str) -> Workspace {
         let dir = tempfile::tempdir().unwrap();
         lab::explain_failures(dir.path());
         fs::create_dir_all(dir.path().join("home")).unwrap();
         fs::create_dir_all(dir.path().join("work")).unwrap();
         let text = CONFIGURATION.replace("SSH_CONFIG", &lab::env("LAB_SSH_CONFIG"));
-        fs::write(dir.path().join("work/main.hcl"), text).unwrap();
+        fs::write(dir.path().join("work/main.hcl"), text.replace("MODULE", module)).unwrap();
         let workspace = Workspace { dir, printed: RefCell::default(), variables: Vec::new() };
+        workspace.with_inputs(inputs);
         workspace.run(&["init"]).expect_exit(0);
         workspace
     }
 
-    /// Returns a workspace with one `etcd-systemd` member on h1, and additional module inputs.
+    /// Removes all members but the one on h1 from the configuration.
+    pub fn single_member(self) -> Workspace {
+        self.edit(", infra1 = \"10.77.0.12\", infra2 = \"10.77.0.13\"", "");
+        self
+    }
+
+    /// Returns the default workspace with one member on h1, and additional module inputs.
     pub fn single_service(inputs: &str) -> Workspace {
-        let workspace = Workspace::new();
-        workspace.edit(", infra1 = \"10.77.0.12\", infra2 = \"10.77.0.13\"", "");
-        workspace.edit("builtin:etcd-static-pod", "builtin:etcd-systemd");
-        workspace.edit("kubernetes_version = \"1.34.3\"", inputs);
+        let workspace = Workspace::new().single_member();
+        workspace.with_inputs(inputs);
         workspace
     }
 
     /// Returns a workspace without a configuration, whose `ssh` is preconfigured for the lab's
     /// hosts.
     pub fn empty() -> Workspace {
-        let workspace = Workspace::new();
+        let workspace = Workspace::packaged();
         fs::remove_file(workspace.work().join("main.hcl")).unwrap();
         let ssh = workspace.path().join("bin/ssh");
         fs::create_dir_all(workspace.path().join("bin")).unwrap();
@@ -246,10 +281,14 @@ impl Workspace {
         self.variables.push((name, value));
     }
 
+    /// Adds inputs to the module.
+    pub fn with_inputs(&self, inputs: &str) {
+        self.edit(MEMBERS, &format!("  {inputs}\n{MEMBERS}"));
+    }
+
     /// Adds an etcd flag to all members.
     pub fn with_argument(&self, argument: &str) {
-        let members = "  members            = local.members\n";
-        self.edit(members, &format!("{members}  extra_args         = {{ {argument} }}\n"));
+        self.with_inputs(&format!("extra_args = {{ {argument} }}"));
     }
 
     /// Changes a part of the configuration.
@@ -327,7 +366,7 @@ impl Workspace {
         assert!(lost.is_empty(), "created, but not in the state: {lost:?}");
     }
 
-    /// Returns all output so far, and every file of the working directory.
+    /// Returns all output so far, and every file of the working directory except etcd's binaries.
     pub fn everything(&self) -> Vec<(String, String)> {
         let printed = self.printed.borrow();
         let mut all: Vec<_> =
@@ -335,6 +374,11 @@ impl Workspace {
         collect(&self.work(), &mut all);
         all
     }
+}
+
+/// Returns the module inputs that install a release from the lab's mirror.
+pub fn release(version: &str) -> String {
+    format!("etcd_version = {version:?}\n  etcd_mirror = {:?}", lab::mirror())
 }
 
 /// Sends a signal to a process.
@@ -360,6 +404,9 @@ fn interrupt(child: &mut Child) {
 fn collect(dir: &Path, all: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
+        if path.to_string_lossy().contains("/.quorate/etcd-v") {
+            continue;
+        }
         if path.is_dir() {
             collect(&path, all);
         } else if let Ok(bytes) = fs::read(&path) {
