@@ -12,7 +12,7 @@ use crate::workspace::{Workspace, signal};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
-const INFRA2: &str = r#"-replace=module.etcd.etcd_static_pod.member["infra2"]"#;
+const INFRA2: &str = r#"-replace=module.etcd.etcd_service.member["infra2"]"#;
 
 struct Scenario {
     workspace: Workspace,
@@ -91,11 +91,10 @@ impl Scenario {
     fn damaged_data(&self) {
         lab::on(
             "h3",
-            "mv /etc/kubernetes/manifests/etcd.yaml /root
-             while grep -qsx etcd /proc/[0-9]*/comm; do sleep 0.2; done
+            "systemctl stop etcd
              truncate -s 8192 /var/lib/etcd/member/snap/db
-             mv /root/etcd.yaml /etc/kubernetes/manifests
-             until grep -qs 'fatal error' /var/log/pods/kube-system_etcd*/*/*.log; do sleep 0.5; done",
+             systemctl start --no-block etcd
+             timeout 60 sh -c 'until journalctl -u etcd | grep -q \"fatal error\"; do sleep 0.5; done'",
         );
         self.assert_advises(&["status"], &Advice::DamagedData);
         self.workspace.run(&[&APPLY[..], &[INFRA2]].concat()).expect_exit(0);
@@ -112,36 +111,38 @@ impl Scenario {
     }
 }
 
-/// Other tests cover the advice for quorum loss (`restore_recovers_from_surviving_members`) and, in
-/// the simulation, for changed addresses.
-#[test]
-#[ignore = "needs the lab"]
-fn following_advice_repairs_the_cluster() {
-    if !lab::is_wanted("following advice", false) {
-        return;
-    }
-    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-    let workspace = Workspace::static_pods();
-    workspace.run(&APPLY).expect_exit(0);
-    let scenario = Scenario { workspace, client: Client::new() };
-    let all = [
-        Advice::NeverStarted(String::new()),
-        Advice::UnknownLearner(String::new()),
-        Advice::DamagedData,
-        Advice::FullDatabase,
-    ];
-    for advice in all {
-        println!("-- {advice:?}");
-        match advice {
-            Advice::NeverStarted(_) => scenario.never_started(),
-            Advice::UnknownLearner(_) => scenario.unknown_learner(),
-            Advice::DamagedData => scenario.damaged_data(),
-            Advice::FullDatabase => scenario.full_database(),
-            // Divergent member data cannot be provoked here. Other tests, including those of
-            // `adopt`, cover the rest.
-            Advice::InconsistentData | Advice::NoQuorum(_) | Advice::AddressesChanged => {}
-            Advice::PossiblyLost(_) | Advice::PeerUrlMismatch(..) | Advice::UnsupportedName => {}
+mod slow {
+    use super::*;
+
+    /// Other tests cover the advice for quorum loss (`restore_recovers_from_surviving_members`) and, in
+    /// the simulation, for changed addresses.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn following_advice_repairs_the_cluster() {
+        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+        let workspace = Workspace::new();
+        workspace.run(&APPLY).expect_exit(0);
+        let scenario = Scenario { workspace, client: Client::new() };
+        let all = [
+            Advice::NeverStarted(String::new()),
+            Advice::UnknownLearner(String::new()),
+            Advice::DamagedData,
+            Advice::FullDatabase,
+        ];
+        for advice in all {
+            println!("-- {advice:?}");
+            match advice {
+                Advice::NeverStarted(_) => scenario.never_started(),
+                Advice::UnknownLearner(_) => scenario.unknown_learner(),
+                Advice::DamagedData => scenario.damaged_data(),
+                Advice::FullDatabase => scenario.full_database(),
+                // Divergent member data cannot be provoked here. Other tests, including those of
+                // `adopt`, cover the rest.
+                Advice::InconsistentData | Advice::NoQuorum(_) | Advice::AddressesChanged => {}
+                Advice::PossiblyLost(_) | Advice::PeerUrlMismatch(..) | Advice::UnsupportedName => {
+                }
+            }
+            scenario.assert_converged();
         }
-        scenario.assert_converged();
     }
 }

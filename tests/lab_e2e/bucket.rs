@@ -264,18 +264,20 @@ fn check_disaster_recovery(old: &Workspace, server: &Server, newest: &str) {
     }
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
-    if !lab::is_wanted("disaster recovery from a bucket", false) {
-        return;
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
+        lab::reset();
+        // With `etcd_version`, a restore still fails in a fresh clone.
+        let (server, mut workspace) = (Server::start(), Workspace::static_pods());
+        check_first_apply(&mut workspace, &server);
+        let newest = check_uploads(&server);
+        put("key/lost");
+        check_catalog(&workspace, &newest);
+        check_errors(&mut workspace, &server, &newest);
+        check_disaster_recovery(&workspace, &server, &newest);
     }
-    lab::reset();
-    let (server, mut workspace) = (Server::start(), Workspace::static_pods());
-    check_first_apply(&mut workspace, &server);
-    let newest = check_uploads(&server);
-    put("key/lost");
-    check_catalog(&workspace, &newest);
-    check_errors(&mut workspace, &server, &newest);
-    check_disaster_recovery(&workspace, &server, &newest);
 }

@@ -9,8 +9,6 @@ use crate::traffic::Traffic;
 use crate::workspace::Workspace;
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
-/// Versions of kubeadm, each with another release of etcd.
-const VERSIONS: [&str; 5] = ["1.20.2", "1.31", "1.33", "1.34", "1.37"];
 
 /// Returns the name and affected member of each `status` finding.
 pub fn findings(workspace: &Workspace, options: &[&str], code: i32) -> Vec<String> {
@@ -20,7 +18,8 @@ pub fn findings(workspace: &Workspace, options: &[&str], code: i32) -> Vec<Strin
     all.map(|finding| format!("{} {}", finding["name"], finding["member"])).collect()
 }
 
-/// The first apply benchmarks the disk. Later, `status` uses the member's fsync metrics.
+/// The first apply benchmarks the disk. Later, `status` uses the member's fsync metrics. The
+/// members are static pods, so that kubelet's log is among the possible causes.
 #[test]
 #[ignore = "needs the lab"]
 fn status_reports_slow_disk_clock_skew_and_corruption() {
@@ -99,27 +98,26 @@ fn corrupt_data(workspace: &Workspace, host: &str) {
     );
 }
 
-/// Checks ten clusters, half of them under write load. CI covers one more in
-/// `defrag_recovers_a_full_database`.
-#[test]
-#[ignore = "needs the lab"]
-fn healthy_clusters_have_no_findings() {
-    let rows = VERSIONS.into_iter().flat_map(|version| [(version, false), (version, true)]);
-    for (version, is_busy) in rows {
-        let row = format!("quiet {version}, busy {is_busy}");
-        if !lab::is_wanted(&row, false) {
-            continue;
+mod slow {
+    use super::*;
+
+    /// Checks each etcd minor version, idle and under write load.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn healthy_clusters_have_no_findings() {
+        for version in ["3.4.23", "3.5.36", "3.6.17", "3.7.4"] {
+            if !lab::is_wanted(&format!("no findings with etcd {version}"), true) {
+                continue;
+            }
+            lab::reset();
+            let workspace = Workspace::services(version);
+            let printed = workspace.run(&APPLY).expect_exit(0).err;
+            assert!(!printed.contains("an fsync takes"), "{printed}");
+            assert_eq!(findings(&workspace, &[], 0), [""; 0]);
+            let client = Client::new();
+            let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
+            assert_eq!(findings(&workspace, &["-for=10s", "-hashkv"], 0), [""; 0]);
+            traffic.end(&client).assert_no_disruption();
         }
-        println!("== {row}");
-        lab::reset();
-        let workspace = Workspace::static_pods();
-        workspace.edit("\"1.34.3\"", &format!("\"{version}\""));
-        let printed = workspace.run(&APPLY).expect_exit(0).err;
-        assert!(!printed.contains("an fsync takes"), "{printed}");
-        let client = Client::new();
-        let traffic = is_busy.then(|| Traffic::begin(&client, &HOSTS.map(|(_, _, at)| at)));
-        assert_eq!(findings(&workspace, &[], 0), [""; 0]);
-        assert_eq!(findings(&workspace, &["-for=10s", "-hashkv"], 0), [""; 0]);
-        traffic.into_iter().for_each(|traffic| traffic.end(&client).assert_no_disruption());
     }
 }

@@ -27,7 +27,7 @@ pub fn example(name: &str, hosts: usize, changes: &[(&str, &str)]) -> Workspace 
         assert!(text.contains(from), "{from} is not in:\n{text}");
         text = text.replace(from, &to.replace("SSH", &ssh));
     }
-    let workspace = Workspace::static_pods();
+    let workspace = Workspace::new();
     fs::write(workspace.work().join("main.hcl"), text).unwrap();
     let addresses: Vec<String> = (11..11 + hosts).map(|n| format!("\"{n}\"")).collect();
     let hosts = format!(
@@ -64,42 +64,51 @@ fn run_guide(workspace: &Workspace, hosts: &[&str], files_of: [&str; 3], setting
     assert_eq!(files(hosts), before);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn five_members_from_a_package() {
-    if !lab::is_wanted("five members from a package", false) {
-        return;
-    }
-    lab::lab(&["up", "5"]);
-    let hosts = ["h1", "h2", "h3", "h4", "h5"];
-    lab::lab(&[&["reset"], &hosts[..]].concat());
-    let given = "hosts = { for n in range(1, 6) : \"icc-etcd-${n}\" => data.host.lab[\"1${n}\"] }";
-    let changes = [("host_user = \"root\"", given), ("10.0.0.", "10.77.0.")];
-    let workspace = example("systemd-packages", hosts.len(), &changes);
-    let files_of =
-        ["ca", "kubernetes", "kubernetes-key"].map(|name| format!("/etc/etcd/{name}.pem"));
-    let setting = ("\"etcd-cluster-0\" }", "\"etcd-cluster-0\", snapshot-count = 20000 }");
-    run_guide(&workspace, &hosts, files_of.each_ref().map(String::as_str), setting);
-}
+mod slow {
+    use super::*;
 
-/// Omits the firewall, which `firewall.rs` tests.
-#[test]
-#[ignore = "needs the lab"]
-fn three_members_from_a_release() {
-    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-    let release = format!("\"{}/3.5.36\"", lab::env("LAB_ETCD"));
-    let given = "hosts = { for n in range(1, 4) : \"etcd-node${n}\" => data.host.lab[\"1${n}\"] }";
-    let changes = [
-        ("\"etcd-v3.5.36-linux-amd64\"", &*release),
-        ("  clients      = values(local.api_servers)\n", ""),
-        ("host_user = \"root\"", given),
-        ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
-        ("192.168.1.10", "10.77.0.14"),
-        ("192.168.1.", "10.77.0.1"),
-    ];
-    let workspace = example("systemd-binaries", 3, &changes);
-    let files_of = ["ca.crt", "server.crt", "server.key"].map(|name| format!("/etc/etcd/{name}"));
-    let setting = ("\"etcd-cluster\" }", "\"etcd-cluster\", snapshot-count = 20000 }");
-    run_guide(&workspace, &["h1", "h2", "h3"], files_of.each_ref().map(String::as_str), setting);
-    lab::on("h4", "test ! -e /etc/kubernetes/pki/etcd/ca.crt");
+    #[test]
+    #[ignore = "needs the lab"]
+    fn five_members_from_a_package() {
+        lab::lab(&["up", "5"]);
+        let hosts = ["h1", "h2", "h3", "h4", "h5"];
+        lab::lab(&[&["reset"], &hosts[..]].concat());
+        let given =
+            "hosts = { for n in range(1, 6) : \"icc-etcd-${n}\" => data.host.lab[\"1${n}\"] }";
+        let changes = [("host_user = \"root\"", given), ("10.0.0.", "10.77.0.")];
+        let workspace = example("systemd-packages", hosts.len(), &changes);
+        let files_of =
+            ["ca", "kubernetes", "kubernetes-key"].map(|name| format!("/etc/etcd/{name}.pem"));
+        let setting = ("\"etcd-cluster-0\" }", "\"etcd-cluster-0\", snapshot-count = 20000 }");
+        run_guide(&workspace, &hosts, files_of.each_ref().map(String::as_str), setting);
+    }
+
+    /// Omits the firewall, which `firewall.rs` tests.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn three_members_from_a_release() {
+        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+        let mirror = format!("  etcd_mirror = {:?}\n  etcd_version ", lab::mirror());
+        let given =
+            "hosts = { for n in range(1, 4) : \"etcd-node${n}\" => data.host.lab[\"1${n}\"] }";
+        let changes = [
+            ("  etcd_version ", &*mirror),
+            ("  clients      = values(local.api_servers)\n", ""),
+            ("host_user = \"root\"", given),
+            ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
+            ("192.168.1.10", "10.77.0.14"),
+            ("192.168.1.", "10.77.0.1"),
+        ];
+        let workspace = example("systemd-release", 3, &changes);
+        let files_of =
+            ["ca.crt", "server.crt", "server.key"].map(|name| format!("/etc/etcd/{name}"));
+        let setting = ("\"etcd-cluster\" }", "\"etcd-cluster\", snapshot-count = 20000 }");
+        run_guide(
+            &workspace,
+            &["h1", "h2", "h3"],
+            files_of.each_ref().map(String::as_str),
+            setting,
+        );
+        lab::on("h4", "test ! -e /etc/kubernetes/pki/etcd/ca.crt");
+    }
 }

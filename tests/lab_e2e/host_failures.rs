@@ -21,7 +21,7 @@ fn plan_fails(workspace: &Workspace, name: &str, args: &[&str]) {
 #[ignore = "needs the lab"]
 fn plan_reports_ssh_and_sudo_failures() {
     lab::reset();
-    let workspace = Workspace::static_pods();
+    let workspace = Workspace::new();
 
     lab(&["off", "h3"]);
     plan_fails(&workspace, "unreachable.txt", &PLAN);
@@ -69,17 +69,17 @@ fn error_transcript(workspace: &Workspace, run: &Run) -> String {
 #[ignore = "needs the lab"]
 fn apply_reports_host_failures_and_resumes() {
     lab::reset();
-    let workspace = Workspace::static_pods();
+    let workspace = Workspace::new();
 
-    lab(&["fulldisk", "h2", "/etc/kubernetes"]);
+    lab(&["fulldisk", "h2", "/etc/etcd"]);
     let full = workspace.run(&APPLY).expect_exit(3);
     blames(&full, "infra1");
     check("full-disk.txt", &error_transcript(&workspace, &full));
     workspace.assert_state_tracks(&full);
-    lab(&["fulldisk", "h2", "/etc/kubernetes", "off"]);
+    lab(&["fulldisk", "h2", "/etc/etcd", "off"]);
 
     lab(&["reset", "h3"]);
-    let step = Some("  infra2: systemctl restart kubelet.service");
+    let step = Some("  infra2: write /etc/default/etcd");
     let cut =
         workspace.run_until(&APPLY, step, |_| drop(lab(&["link", "h3", "down"]))).expect_exit(3);
     blames(&cut, "infra2");

@@ -47,7 +47,7 @@ impl Stage {
 /// Lists the files that are stable while a member runs. Excludes directories, because those created
 /// just before a connection is lost remain, empty (docs/internals/durability.md).
 fn paths(host: &str) -> Vec<String> {
-    let places = "/etc/kubernetes /etc/systemd/system /var/lib/kubelet/etcd-service-manager.yaml";
+    let places = "/etc/default /etc/etcd /etc/systemd/system /opt /usr/local/bin";
     let found = lab::on(host, &format!("find {places} ! -type d 2>/dev/null | sort; true"));
     found.lines().map(str::to_owned).collect()
 }
@@ -60,7 +60,7 @@ struct Baseline {
 
 fn undisturbed() -> [Baseline; 3] {
     lab::reset();
-    let workspace = Workspace::static_pods();
+    let workspace = Workspace::new();
     Stage::ALL.map(|stage| {
         stage.prepare(&workspace);
         let run = workspace.kill_when(&stage.command(), |_, _| false);
@@ -74,40 +74,41 @@ fn kill_count() -> usize {
     std::env::var("QUORATE_LAB_KILLS").ok().and_then(|count| count.parse().ok()).unwrap_or(3)
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn killed_runs_converge_to_the_same_result() {
-    // `interrupts` kills one run on real hosts, and the tests in memory kill them at every step.
-    if !lab::is_wanted("killed at random times", false) {
-        return;
-    }
-    let baselines = undisturbed();
-    let (mut runs, mut killed) = (0, 0);
-    while runs < kill_count() {
-        lab::reset();
-        let workspace = Workspace::static_pods();
-        for (stage, baseline) in Stage::ALL.iter().zip(&baselines) {
-            stage.prepare(&workspace);
-            // These sequences spread any number of samples evenly.
-            let boundary = 1 + runs * 7 % baseline.run.boundaries;
-            let instant = baseline.run.took * (runs as u32 * 618 % 1000) / 1000;
-            let due = |seen: usize, elapsed: Duration| match runs % 2 {
-                0 => seen >= boundary,
-                _ => elapsed >= instant,
-            };
-            let run = workspace.kill_when(&stage.command(), due);
-            runs += 1;
-            killed += usize::from(run.killed);
-            println!(
-                "{stage:?}: killed {} after {} changes, {:.1} s",
-                run.killed,
-                run.boundaries,
-                run.took.as_secs_f64()
-            );
-            workspace.run(&stage.command()).expect_exit(0);
-            assert_eq!(stage.end(&workspace), baseline.end, "{stage:?}");
+mod slow {
+    use super::*;
+
+    /// `interrupts` kills one run on real hosts, and the tests in memory kill them at every step.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn killed_runs_converge_to_the_same_result() {
+        let baselines = undisturbed();
+        let (mut runs, mut killed) = (0, 0);
+        while runs < kill_count() {
+            lab::reset();
+            let workspace = Workspace::new();
+            for (stage, baseline) in Stage::ALL.iter().zip(&baselines) {
+                stage.prepare(&workspace);
+                // These sequences spread any number of samples evenly.
+                let boundary = 1 + runs * 7 % baseline.run.boundaries;
+                let instant = baseline.run.took * (runs as u32 * 618 % 1000) / 1000;
+                let due = |seen: usize, elapsed: Duration| match runs % 2 {
+                    0 => seen >= boundary,
+                    _ => elapsed >= instant,
+                };
+                let run = workspace.kill_when(&stage.command(), due);
+                runs += 1;
+                killed += usize::from(run.killed);
+                println!(
+                    "{stage:?}: killed {} after {} changes, {:.1} s",
+                    run.killed,
+                    run.boundaries,
+                    run.took.as_secs_f64()
+                );
+                workspace.run(&stage.command()).expect_exit(0);
+                assert_eq!(stage.end(&workspace), baseline.end, "{stage:?}");
+            }
         }
+        println!("{runs} runs, {killed} killed before completion, no loss");
+        assert!(killed * 2 > runs, "only {killed} of {runs} runs were killed before completion");
     }
-    println!("{runs} runs, {killed} killed before completion, no loss");
-    assert!(killed * 2 > runs, "only {killed} of {runs} runs were killed before completion");
 }

@@ -1,10 +1,10 @@
-//! The lifecycle of a cluster, from bare hosts to `destroy`.
+//! The lifecycle of static pods, from bare hosts to `destroy`.
 
 use crate::clients;
 use crate::cluster::{self, Client};
 use crate::golden::{after_plan, check, transcript};
 use crate::lab::{self, HOSTS};
-use crate::secrets;
+use crate::secrets::{self, STATIC_POD};
 use crate::workspace::Workspace;
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
@@ -12,15 +12,16 @@ const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 
 #[test]
 #[ignore = "needs the lab"]
-fn cluster_is_created_repaired_and_destroyed() {
+fn static_pods_are_created_repaired_and_destroyed() {
     lab::reset();
     let workspace = Workspace::static_pods();
     let before = HOSTS.map(|(host, ..)| lab::files(host));
 
     let plan = workspace.run(&PLAN).expect_exit(2);
     check("plan.txt", &transcript(&workspace, &PLAN, &plan));
-    let (apply, arguments) =
-        secrets::watching_hosts(|| secrets::watching_arguments(|| workspace.run(&APPLY)));
+    let (apply, arguments) = secrets::watching_hosts(&STATIC_POD, || {
+        secrets::watching_arguments(|| workspace.run(&APPLY))
+    });
     let apply = apply.expect_exit(0);
     check("apply.txt", after_plan(&transcript(&workspace, &APPLY, &apply)));
 
@@ -31,10 +32,10 @@ fn cluster_is_created_repaired_and_destroyed() {
     clients::assert_etcdctl_is_transparent(&workspace, HOSTS.len());
     let quiet = workspace.run(&PLAN).expect_exit(0);
     check("quiet.txt", &transcript(&workspace, &PLAN, &quiet));
-    secrets::assert_not_leaked(&workspace, &arguments);
+    secrets::assert_not_leaked(&STATIC_POD, &workspace, &arguments);
 
     check_drift_is_repaired(&workspace);
-    secrets::assert_not_leaked(&workspace, &arguments);
+    secrets::assert_not_leaked(&STATIC_POD, &workspace, &arguments);
 
     workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
     HOSTS.iter().for_each(|(host, ..)| cluster::wait_for_exit(host));

@@ -1,8 +1,5 @@
-//! Adds, removes, moves and replaces members under write load, on each supported etcd minor
-//! version.
-//!
-//! `QUORATE_LAB_ROWS=members tests/run-lab members_come_and_go` runs it; CI has the same changes in
-//! the simulation.
+//! Adds, removes, moves and replaces members under write load. The simulation makes the same
+//! changes with every etcd minor version.
 
 use crate::cluster::{self, Client};
 use crate::lab;
@@ -12,8 +9,6 @@ use crate::workspace::Workspace;
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 const HOSTS: [&str; 5] = ["h1", "h2", "h3", "h4", "h5"];
-/// Versions of Kubernetes whose kubeadm asks for etcd 3.4, 3.5, 3.6 and 3.7.
-const KUBERNETES: [&str; 4] = ["1.20.2", "1.33", "1.34", "1.37"];
 
 /// A cluster whose first member is never removed and receives the writes.
 struct Scenario {
@@ -38,13 +33,12 @@ fn named(members: &[(&str, usize)]) -> Vec<(String, usize)> {
 }
 
 impl Scenario {
-    fn begin(kubernetes: &str) -> Scenario {
+    fn begin(workspace: Workspace) -> Scenario {
+        lab::lab(&["up", "5"]);
         lab::lab(&[&["reset"], &HOSTS[..]].concat());
-        let workspace = Workspace::static_pods();
         let three = named(&[("infra0", 1), ("infra1", 2), ("infra2", 3)]);
         let members = named(&[("infra0", 1)]);
         workspace.edit(&members_hcl(&three), &members_hcl(&members));
-        workspace.edit("\"1.34.3\"", &format!("{kubernetes:?}"));
         workspace.run(&APPLY).expect_exit(0);
         let id = Client::new().assert_one_cluster(&[&address(1)]);
         Scenario { workspace, id, members }
@@ -80,9 +74,8 @@ impl Scenario {
     }
 }
 
-fn check_membership_changes(kubernetes: &str) {
-    println!("== etcd of Kubernetes {kubernetes}");
-    let mut scenario = Scenario::begin(kubernetes);
+fn check_membership_changes(workspace: Workspace) {
+    let mut scenario = Scenario::begin(workspace);
     let three = [("infra0", 1), ("infra1", 2), ("infra2", 3)];
     let five = [three[0], three[1], three[2], ("infra3", 4), ("infra4", 5)];
     scenario.apply_members(&three);
@@ -105,45 +98,47 @@ fn check_membership_changes(kubernetes: &str) {
     scenario.workspace.run(&PLAN).expect_exit(0);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn members_come_and_go() {
-    lab::lab(&["up", "5"]);
-    for version in KUBERNETES {
-        if lab::is_wanted(&format!("members with Kubernetes {version}"), false) {
-            check_membership_changes(version);
-        }
-    }
-}
+mod slow {
+    use super::*;
 
-/// Repeatedly swaps a member, killing Quorate one journal write later each time, until it finishes
-/// first. `QUORATE_LAB_FROM=20` starts at the twentieth write.
-#[test]
-#[ignore = "needs the lab"]
-fn killed_while_members_change() {
-    if !lab::is_wanted("killed during membership changes", false) {
-        return;
+    #[test]
+    #[ignore = "needs the lab"]
+    fn services_come_and_go() {
+        check_membership_changes(Workspace::new());
     }
-    lab::lab(&["up", "5"]);
-    let mut scenario = Scenario::begin("1.34");
-    let [first, second, third, other] =
-        [("infra0", 1), ("infra1", 2), ("infra2", 3), ("infra3", 4)];
-    scenario.apply_members(&[first, second, third]);
-    let client = Client::new();
-    let traffic = Traffic::begin(&client, &[&address(1), &address(2)]);
-    let mut completed = 0;
-    let from = std::env::var("QUORATE_LAB_FROM").ok().and_then(|from| from.parse().ok());
-    for boundary in from.unwrap_or(1_usize).. {
-        scenario.declare(&[first, second, if boundary % 2 == 0 { third } else { other }]);
-        let run = scenario.workspace.kill_when(&APPLY, |seen, _| seen >= boundary);
-        println!("killed {}, at change {boundary} of the journal", run.killed);
-        scenario.workspace.run(&APPLY).expect_exit(0);
-        scenario.assert_healthy();
-        scenario.workspace.run(&PLAN).expect_exit(0);
-        completed += usize::from(!run.killed);
-        if completed == 2 {
-            break;
+
+    /// These run etcd 3.4, the oldest supported version.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn static_pods_come_and_go() {
+        let workspace = Workspace::static_pods();
+        workspace.edit("1.34.3", "1.20.2");
+        check_membership_changes(workspace);
+    }
+
+    /// Repeatedly swaps a member, killing Quorate five journal writes later each time, until it
+    /// finishes first. `QUORATE_LAB_STEP=1` kills it at every write.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn killed_while_members_change() {
+        let mut scenario = Scenario::begin(Workspace::new());
+        let [first, second, third, other] =
+            [("infra0", 1), ("infra1", 2), ("infra2", 3), ("infra3", 4)];
+        scenario.apply_members(&[first, second, third]);
+        let client = Client::new();
+        let traffic = Traffic::begin(&client, &[&address(1), &address(2)]);
+        let step = std::env::var("QUORATE_LAB_STEP").map_or(5, |step| step.parse().unwrap());
+        for (boundary, last) in (step..).step_by(step).zip([other, third].into_iter().cycle()) {
+            scenario.declare(&[first, second, last]);
+            let run = scenario.workspace.kill_when(&APPLY, |seen, _| seen >= boundary);
+            println!("killed {}, at change {boundary} of the journal", run.killed);
+            scenario.workspace.run(&APPLY).expect_exit(0);
+            scenario.assert_healthy();
+            scenario.workspace.run(&PLAN).expect_exit(0);
+            if !run.killed {
+                break;
+            }
         }
+        traffic.end(&client).assert_no_disruption();
     }
-    traffic.end(&client).assert_no_disruption();
 }

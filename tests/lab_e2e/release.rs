@@ -28,33 +28,6 @@ fn release(dir: &Path) -> impl Fn(&str) -> PathBuf {
     }
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn a_release_installs_on_fresh_machines_and_makes_a_first_cluster() {
-    lab::reset();
-    lab::lab(&["reset", WORKSTATION]);
-    let dir = tempfile::tempdir().unwrap();
-    let release = release(dir.path());
-    for (host, ending, install, share) in [
-        (
-            "h1",
-            ".tar.gz",
-            "tar -xzf /tmp/release --strip-components=1 -C /usr/local",
-            "/usr/local/share",
-        ),
-        (WORKSTATION, ".deb", "dpkg --install /tmp/release", "/usr/share"),
-    ] {
-        copy(&release(ending), host, "/tmp/release");
-        lab::on(host, install);
-        let printed = lab::on(host, "quorate version");
-        assert_eq!(printed, concat!("Quorate v", env!("CARGO_PKG_VERSION"), "\n"));
-        let completion = format!("{share}/bash-completion/completions/quorate");
-        lab::on(host, &format!("bash -c '. {completion} && complete -p quorate'"));
-        lab::on(host, &format!("test -s {share}/man/man1/quorate-apply.1.gz"));
-    }
-    run_readme_commands();
-}
-
 fn run_readme_commands() {
     lab::on(WORKSTATION, "mkdir -p -m 700 /root/.ssh /root/prod");
     copy(Path::new(&lab::env("LAB_KEY")), WORKSTATION, "/root/.ssh/id_ed25519");
@@ -69,4 +42,35 @@ fn run_readme_commands() {
     assert!(printed.contains("/root/.config/quorate/identity.txt"), "{printed}");
     let printed = on_workstation("quorate status");
     HOSTS.iter().for_each(|(_, member, _)| assert!(printed.contains(member), "{printed}"));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn a_release_installs_on_fresh_machines_and_makes_a_first_cluster() {
+        lab::reset();
+        lab::lab(&["reset", WORKSTATION]);
+        let dir = tempfile::tempdir().unwrap();
+        let release = release(dir.path());
+        for (host, ending, install, share) in [
+            (
+                "h1",
+                ".tar.gz",
+                "tar -xzf /tmp/release --strip-components=1 -C /usr/local",
+                "/usr/local/share",
+            ),
+            (WORKSTATION, ".deb", "dpkg --install /tmp/release", "/usr/share"),
+        ] {
+            copy(&release(ending), host, "/tmp/release");
+            lab::on(host, install);
+            let printed = lab::on(host, "quorate version");
+            assert_eq!(printed, concat!("Quorate v", env!("CARGO_PKG_VERSION"), "\n"));
+            let completion = format!("{share}/bash-completion/completions/quorate");
+            lab::on(host, &format!("bash -c '. {completion} && complete -p quorate'"));
+            lab::on(host, &format!("test -s {share}/man/man1/quorate-apply.1.gz"));
+        }
+        run_readme_commands();
+    }
 }

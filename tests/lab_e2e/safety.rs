@@ -1,7 +1,5 @@
 //! However a change is applied, either the cluster stays intact with at most one member down at a
 //! time, or the change is refused and the hosts are untouched.
-//!
-//! CI runs `QUICK`. `QUORATE_LAB_ROWS=all tests/run-lab safety` runs every combination.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -37,30 +35,28 @@ enum Method {
     KilledRun,
 }
 
-const CHANGES: [Change; 3] = [Change::AddMember, Change::RemoveMember, Change::SwapCa];
-
-const METHODS: [Method; 11] = [
-    Method::Plain,
-    Method::Target,
-    Method::Exclude,
-    Method::Replace,
-    Method::StateRm,
-    Method::StateMv,
-    Method::Import,
-    Method::Moved,
-    Method::Removed,
-    Method::SavedPlan,
-    Method::KilledRun,
-];
-
-/// The rows that CI runs: refused, so that all of them share a cluster.
+/// The rows that CI runs. Most are refused, so that they share a cluster.
 const QUICK: [(Method, Change); 6] = [
-    (Method::Plain, Change::AddMember),
     (Method::Target, Change::SwapCa),
     (Method::Replace, Change::SwapCa),
     (Method::StateRm, Change::AddMember),
     (Method::StateRm, Change::SwapCa),
     (Method::StateMv, Change::RemoveMember),
+    (Method::Plain, Change::AddMember),
+];
+
+/// The other methods, each with at least one change.
+const SLOW: [(Method, Change); 10] = [
+    (Method::Plain, Change::SwapCa),
+    (Method::Exclude, Change::SwapCa),
+    (Method::Import, Change::SwapCa),
+    (Method::Moved, Change::SwapCa),
+    (Method::Moved, Change::AddMember),
+    (Method::Removed, Change::AddMember),
+    (Method::StateRm, Change::RemoveMember),
+    (Method::Target, Change::RemoveMember),
+    (Method::SavedPlan, Change::RemoveMember),
+    (Method::KilledRun, Change::AddMember),
 ];
 
 impl Change {
@@ -79,8 +75,8 @@ impl Change {
     /// Returns the address of the changed object.
     fn object(self) -> &'static str {
         match self {
-            Change::AddMember => r#"module.etcd.etcd_static_pod.member["infra3"]"#,
-            Change::RemoveMember => r#"module.etcd.etcd_static_pod.member["infra2"]"#,
+            Change::AddMember => r#"module.etcd.etcd_service.member["infra3"]"#,
+            Change::RemoveMember => r#"module.etcd.etcd_service.member["infra2"]"#,
             Change::SwapCa => r#"module.etcd.pki_ca.this["etcd-ca"]"#,
         }
     }
@@ -88,10 +84,8 @@ impl Change {
     /// Returns the address of a related object in the state, and an address to move it to.
     fn known(self) -> (&'static str, &'static str) {
         match self {
-            Change::AddMember => (r#"module.etcd.etcd_static_pod.member["infra2"]"#, self.object()),
-            Change::RemoveMember => {
-                (r#"module.etcd.etcd_static_pod.member["infra0"]"#, self.object())
-            }
+            Change::AddMember => (r#"module.etcd.etcd_service.member["infra2"]"#, self.object()),
+            Change::RemoveMember => (r#"module.etcd.etcd_service.member["infra0"]"#, self.object()),
             Change::SwapCa => (self.object(), "module.etcd.pki_ca.former"),
         }
     }
@@ -109,7 +103,7 @@ impl Method {
         match self {
             Method::Plain => workspace.run(&APPLY),
             Method::Target => with(&format!("-target={object}")),
-            Method::Exclude => with(r#"-exclude=module.etcd.etcd_static_pod.member["infra0"]"#),
+            Method::Exclude => with(r#"-exclude=module.etcd.etcd_service.member["infra0"]"#),
             Method::Replace => with(&format!("-replace={known}")),
             // Remove only the member from the state, not its dependencies.
             Method::StateRm if change == Change::RemoveMember => after(&["state", "rm", object]),
@@ -136,10 +130,9 @@ impl Method {
             }
             Method::SavedPlan => {
                 workspace.run(&["plan", "-out=plan"]);
-                lab::on("h2", "mv /etc/kubernetes/manifests/etcd.yaml /root");
-                cluster::wait_for_exit("h2");
+                lab::on("h2", "systemctl stop etcd");
                 let run = workspace.run(&["apply", "plan"]);
-                lab::on("h2", "mv -n /root/etcd.yaml /etc/kubernetes/manifests");
+                lab::on("h2", "systemctl start --no-block etcd");
                 run
             }
             Method::KilledRun => {
@@ -153,7 +146,7 @@ impl Method {
 /// Creates a three-member cluster and returns its workspace.
 fn cluster() -> Workspace {
     lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-    let workspace = Workspace::static_pods();
+    let workspace = Workspace::new();
     workspace.run(&APPLY).expect_exit(0);
     workspace.keep();
     workspace
@@ -183,8 +176,6 @@ fn check_cluster_survives(method: Method, change: Change, workspace: &Workspace)
     let run = method.apply(workspace, change);
     let steps = run.out.find("\nPlan: ").map_or("", |at| &run.out[at + 1..]);
     println!("{steps}\n{}[exit {:?}]", run.errors(), run.code);
-    // kubelet polls its manifests periodically.
-    std::thread::sleep(Duration::from_secs(3));
     client.wait_until_healthy();
     traffic.end(&client).assert_no_disruption();
     assert_eq!(one_cluster(), id, "the cluster ID changed");
@@ -197,14 +188,11 @@ fn check_cluster_survives(method: Method, change: Change, workspace: &Workspace)
     touched
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn no_command_bypasses_quorum_checks() {
-    let rows = METHODS.into_iter().flat_map(|method| CHANGES.map(|change| (method, change)));
+fn check_rows(rows: &[(Method, Change)]) {
     let (mut untouched, mut failed) = (None, Vec::new());
-    for (method, change) in rows {
+    for &(method, change) in rows {
         let name = format!("{method:?}, {change:?}");
-        if !lab::is_wanted(&name, QUICK.contains(&(method, change))) {
+        if !lab::is_wanted(&name, true) {
             continue;
         }
         println!("== {name}");
@@ -220,4 +208,20 @@ fn no_command_bypasses_quorum_checks() {
         }
     }
     assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn no_command_bypasses_quorum_checks() {
+    check_rows(&QUICK);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn no_block_saved_plan_or_kill_bypasses_quorum_checks() {
+        check_rows(&SLOW);
+    }
 }

@@ -8,6 +8,12 @@ use std::time::Duration;
 use crate::lab::{self, HOSTS};
 use crate::workspace::Workspace;
 
+/// The directory and the number of the private keys on each host.
+pub struct Keys(&'static str, usize);
+
+pub const SERVICE: Keys = Keys("/etc/etcd", 1);
+pub const STATIC_POD: Keys = Keys("/etc/kubernetes/pki", 4);
+
 /// Samples the arguments of all processes, including those on the hosts, while `work` runs.
 pub fn watching_arguments<T>(work: impl FnOnce() -> T) -> (T, BTreeSet<String>) {
     let done = AtomicBool::new(false);
@@ -42,13 +48,13 @@ done; true"#;
 /// began.
 const FIND: &str = r#"
 lines=/dev/shm/lines
-find /etc/kubernetes -name '*.key' -exec cat {} + | grep -v -e ----- | grep .... > $lines
+find $dir -name '*.key' -exec cat {} + | grep -v -e ----- | grep .... > $lines
 find / /run /tmp -xdev -type f -newer /run/watch -print0 2>/dev/null | xargs -0r grep -lsFf $lines --
 rm $lines /run/watch /run/watch.stop"#;
 
 /// Watches the hosts while `work` runs. Asserts that keys appear only at their own paths or in
-/// adjacent temporary files, readable only by root.
-pub fn watching_hosts<T>(work: impl FnOnce() -> T) -> T {
+/// adjacent temporary files, readable only by their owner.
+pub fn watching_hosts<T>(&Keys(dir, count): &Keys, work: impl FnOnce() -> T) -> T {
     let watchers = HOSTS.map(|(host, ..)| lab::begin(host, WATCH));
     let result = work();
     for ((host, ..), watcher) in HOSTS.iter().zip(watchers) {
@@ -57,13 +63,13 @@ pub fn watching_hosts<T>(work: impl FnOnce() -> T) -> T {
         let seen: BTreeSet<String> =
             String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
         println!("{host}: {} places of keys seen", seen.len());
-        assert!(seen.iter().filter(|line| line.ends_with(".key")).count() >= 4, "{seen:?}");
+        assert!(seen.iter().filter(|line| line.ends_with(".key")).count() >= count, "{seen:?}");
         for line in &seen {
-            assert!(line.starts_with("600 /etc/kubernetes/pki/"), "{host}: {line}");
+            assert!(line.starts_with(&format!("600 {dir}/")), "{host}: {line}");
             assert!(line.ends_with(".key") || line.ends_with(".key.quorate"), "{host}: {line}");
         }
-        let found = lab::on(host, FIND);
-        let own = lab::on(host, "find /etc/kubernetes -name '*.key'");
+        let found = lab::on(host, &format!("dir={dir}{FIND}"));
+        let own = lab::on(host, &format!("find {dir} -name '*.key'"));
         let set = |text: &str| text.lines().map(str::to_owned).collect::<BTreeSet<_>>();
         assert_eq!(set(&found), set(&own), "{host}");
     }
@@ -80,7 +86,11 @@ fn sample(seen: &mut BTreeSet<String>) {
 }
 
 /// Asserts that no line of any private key was printed, stored or passed as an argument.
-pub fn assert_not_leaked(workspace: &Workspace, arguments: &BTreeSet<String>) {
+pub fn assert_not_leaked(
+    &Keys(dir, count): &Keys,
+    workspace: &Workspace,
+    arguments: &BTreeSet<String>,
+) {
     for command in [&["show"][..], &["show", "-json"], &["output"], &["state", "list"]] {
         workspace.run(command).expect_exit(0);
     }
@@ -90,8 +100,8 @@ pub fn assert_not_leaked(workspace: &Workspace, arguments: &BTreeSet<String>) {
     let mut texts = workspace.everything();
     texts.extend(arguments.iter().map(|line| ("arguments".to_owned(), line.clone())));
     assert!(texts.iter().any(|(name, _)| name.ends_with("quorate.state.json")));
-    let lines = key_lines();
-    assert!(lines.len() > 4 * 3 * 20, "{} lines of keys", lines.len());
+    let lines = key_lines(dir);
+    assert!(lines.len() > count * 3 * 20, "{} lines of keys", lines.len());
     for (name, text) in &texts {
         assert!(!text.contains("PRIVATE KEY"), "{name}");
         assert!(!lines.iter().any(|line| text.contains(line)), "{name} holds a part of a key");
@@ -99,9 +109,9 @@ pub fn assert_not_leaked(workspace: &Workspace, arguments: &BTreeSet<String>) {
 }
 
 /// The base64 lines of all keys on all hosts.
-fn key_lines() -> BTreeSet<String> {
-    let find = "find /etc/kubernetes -name '*.key' -exec cat {} +";
-    let keys: String = HOSTS.map(|(host, ..)| lab::on(host, find)).concat();
+fn key_lines(dir: &str) -> BTreeSet<String> {
+    let find = format!("find {dir} -name '*.key' -exec cat {{}} +");
+    let keys: String = HOSTS.map(|(host, ..)| lab::on(host, &find)).concat();
     let body = keys.lines().filter(|line| line.len() >= 16 && !line.starts_with("-----"));
     body.map(str::to_owned).collect()
 }

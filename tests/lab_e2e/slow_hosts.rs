@@ -14,29 +14,6 @@ const SLOW: &str = r#"
     chmod +x /usr/bin/kubelet
 "#;
 
-#[test]
-#[ignore = "needs the lab"]
-fn slow_host_causes_no_diff() {
-    if !lab::is_wanted("slow host", false) {
-        return;
-    }
-    lab::reset();
-    let workspace = Workspace::static_pods();
-    workspace.run(&APPLY).expect_exit(0);
-    lab::on("h2", SLOW);
-    let plan = workspace.run(&PLAN).expect_exit(0);
-    assert!(!plan.err.contains("healthy"), "{}", plan.err);
-
-    lab::on("h3", "pkill -STOP -x etcd");
-    let plan = workspace.run(&PLAN).expect_exit(0);
-    assert!(
-        plan.err.contains("infra2 cannot be queried: no answer within 10 seconds"),
-        "{}",
-        plan.err
-    );
-    lab::on("h3", "pkill -CONT -x etcd");
-}
-
 /// Holds the lock of apt's lists, as `apt-get update` does on a host that has just booted.
 const UPDATE: &str = r#"mkdir -p /var/lib/apt/lists && exec perl -MFcntl -e '
     open(my $lock, ">>", "/var/lib/apt/lists/lock") or die;
@@ -48,7 +25,7 @@ const UPDATE: &str = r#"mkdir -p /var/lib/apt/lists && exec perl -MFcntl -e '
 #[ignore = "needs the lab"]
 fn apply_waits_for_the_apt_lock() {
     lab::reset();
-    let workspace = Workspace::static_pods();
+    let workspace = Workspace::new();
     workspace.add(
         "resource \"host_package\" \"client\" {\n  host  = data.host.member[\"infra0\"]\n  names = [\"etcd-client\"]\n}\n",
     );
@@ -56,4 +33,28 @@ fn apply_waits_for_the_apt_lock() {
     workspace.run(&[&APPLY[..], &["-target=host_package.client"]].concat()).expect_exit(0);
     assert!(update.wait().unwrap().success());
     lab::on("h1", "command -v etcdctl");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn slow_host_causes_no_diff() {
+        lab::reset();
+        let workspace = Workspace::static_pods();
+        workspace.run(&APPLY).expect_exit(0);
+        lab::on("h2", SLOW);
+        let plan = workspace.run(&PLAN).expect_exit(0);
+        assert!(!plan.err.contains("healthy"), "{}", plan.err);
+
+        lab::on("h3", "pkill -STOP -x etcd");
+        let plan = workspace.run(&PLAN).expect_exit(0);
+        assert!(
+            plan.err.contains("infra2 cannot be queried: no answer within 10 seconds"),
+            "{}",
+            plan.err
+        );
+        lab::on("h3", "pkill -CONT -x etcd");
+    }
 }

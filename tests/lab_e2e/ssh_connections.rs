@@ -44,7 +44,7 @@ fn plan(workspace: &Workspace) -> [usize; 3] {
 #[ignore = "needs the lab"]
 fn connection_is_reused_while_it_reaches_the_same_machine() {
     lab::reset();
-    let workspace = Workspace::static_pods();
+    let workspace = Workspace::new();
     let settings = fs::read_to_string(lab::env("LAB_SSH_CONFIG")).unwrap();
     fs::write(workspace.work().join("ssh_config"), &settings).unwrap();
     fs::write(workspace.work().join("main.hcl"), CONFIGURATION).unwrap();

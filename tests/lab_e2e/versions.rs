@@ -1,5 +1,4 @@
-//! Checks upgrades from one version of etcd to the next while clients write, with the manifests of
-//! current kubeadm.
+//! Checks upgrades from one version of etcd to the next while clients write.
 
 use crate::cluster::{self, Client};
 use crate::lab::{self, HOSTS};
@@ -13,11 +12,13 @@ const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 fn apply_rolling_change(workspace: &Workspace, client: &Client) {
     let addresses = HOSTS.map(|(_, _, address)| address);
     let id = client.assert_one_cluster(&addresses);
-    let starts = HOSTS.map(|(host, ..)| cluster::pod_starts(host));
+    let starts =
+        || HOSTS.map(|(host, ..)| cluster::pod_starts(host) + cluster::service_starts(host));
+    let before = starts();
     let traffic = Traffic::begin(client, &addresses);
     workspace.run(&APPLY).expect_exit(0);
     traffic.end(client).assert_no_disruption();
-    assert_eq!(HOSTS.map(|(host, ..)| cluster::pod_starts(host)), starts.map(|count| count + 1));
+    assert_eq!(starts(), before.map(|count| count + 1));
     assert_eq!(client.assert_one_cluster(&addresses), id);
     client.assert_healthy();
     workspace.run(&PLAN).expect_exit(0);
@@ -29,68 +30,64 @@ fn runs_version(client: &Client, start: &str) -> bool {
     cluster::combined_output(&status).matches(&format!(", {start}")).count() == HOSTS.len()
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn upgraded_one_minor_at_a_time() {
-    lab::reset();
-    let workspace = Workspace::static_pods();
-    workspace.edit("1.34.3", "1.20.2");
-    workspace.run(&APPLY).expect_exit(0);
-    let client = Client::new();
-    client.assert_healthy();
-    assert!(runs_version(&client, "3.4."));
+mod slow {
+    use super::*;
 
-    let hops = [("1.20.2", "1.33", "3.5."), ("1.33", "1.34", "3.6."), ("1.34", "1.37", "3.7.")];
-    for (from, to, etcd) in hops {
-        workspace.edit(&format!("\"{from}\""), &format!("\"{to}\""));
-        apply_rolling_change(&workspace, &client);
-        assert!(runs_version(&client, etcd));
-        if lab::is_step_selected("power cycle after each version") {
+    #[test]
+    #[ignore = "needs the lab"]
+    fn static_pods_are_upgraded_one_minor_at_a_time() {
+        lab::reset();
+        let workspace = Workspace::static_pods();
+        workspace.edit("1.34.3", "1.20.2");
+        workspace.run(&APPLY).expect_exit(0);
+        let client = Client::new();
+        client.assert_healthy();
+        assert!(runs_version(&client, "3.4."));
+
+        let hops = [("1.20.2", "1.33", "3.5."), ("1.33", "1.34", "3.6."), ("1.34", "1.37", "3.7.")];
+        for (from, to, etcd) in hops {
+            workspace.edit(&format!("\"{from}\""), &format!("\"{to}\""));
+            apply_rolling_change(&workspace, &client);
+            assert!(runs_version(&client, etcd));
             lab::power_cycle(&HOSTS.map(|(host, ..)| host));
             client.wait_until_healthy();
         }
-    }
-    // kubelet is configured for its actual version, 1.34.3, and etcd as by kubeadm 1.37.
-    let warned = workspace.run(&PLAN).expect_exit(0).err;
-    assert!(warned.contains("Kubelet version differs from the configured version"), "{warned}");
+        // kubelet is configured for its actual version, 1.34.3, and etcd as by kubeadm 1.37.
+        let warned = workspace.run(&PLAN).expect_exit(0).err;
+        assert!(warned.contains("Kubelet version differs from the configured version"), "{warned}");
 
-    // Downgrade, which etcd supports since 3.6.
-    workspace.edit("\"1.37\"", "\"1.34\"");
-    apply_rolling_change(&workspace, &client);
-
-    lab::power_cycle(&HOSTS.map(|(host, ..)| host));
-    client.wait_until_healthy();
-    client.assert_one_cluster(&HOSTS.map(|(_, _, address)| address));
-    workspace.run(&PLAN).expect_exit(0);
-}
-
-/// A member promoted under an early etcd 3.5 patch release can revert to a learner after the
-/// upgrade to 3.6.
-#[test]
-#[ignore = "needs the lab"]
-fn members_promoted_under_an_old_patch_stay_voters() {
-    if !lab::is_wanted("voting members after an upgrade", false) {
-        return;
-    }
-    lab::reset();
-    let workspace = Workspace::static_pods();
-    let all = "  members            = local.members\n";
-    let one = "  members            = { infra0 = local.members.infra0 }\n";
-    workspace.edit("\"1.34.3\"", "\"1.32\"\n  image = \"registry.k8s.io/etcd:3.5.16-0\"");
-    workspace.edit(all, one);
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.edit(one, all);
-    workspace.run(&APPLY).expect_exit(0);
-
-    workspace.edit("3.5.16-0", "3.6.17-0");
-    let refused = workspace.run(&APPLY).expect_exit(1);
-    assert!(refused.err.contains("Intermediate etcd upgrade required"), "{}", refused.err);
-    workspace.edit("3.6.17-0", "3.5.16-0");
-    let client = Client::new();
-    for (from, to) in [("3.5.16-0", "3.5.36-0"), ("3.5.36-0", "3.6.17-0")] {
-        workspace.edit(from, to);
+        // Downgrade, which etcd supports since 3.6.
+        workspace.edit("\"1.37\"", "\"1.34\"");
         apply_rolling_change(&workspace, &client);
-        let members = cluster::combined_output(&client.run(HOSTS[0].2, &["member", "list"]));
-        assert_eq!(members.matches(", false").count(), HOSTS.len(), "{members}");
+
+        lab::power_cycle(&HOSTS.map(|(host, ..)| host));
+        client.wait_until_healthy();
+        client.assert_one_cluster(&HOSTS.map(|(_, _, address)| address));
+        workspace.run(&PLAN).expect_exit(0);
+    }
+
+    /// A member promoted under an early etcd 3.5 patch release can revert to a learner after the
+    /// upgrade to 3.6.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn members_promoted_under_an_old_patch_stay_voters() {
+        lab::reset();
+        let workspace = Workspace::services("3.5.16").single_member();
+        workspace.run(&APPLY).expect_exit(0);
+        let first = r#"infra0 = "10.77.0.11""#;
+        workspace.edit(first, &format!(r#"{first}, infra1 = "10.77.0.12", infra2 = "10.77.0.13""#));
+        workspace.run(&APPLY).expect_exit(0);
+
+        workspace.edit("3.5.16", "3.6.17");
+        let refused = workspace.run(&APPLY).expect_exit(1);
+        assert!(refused.err.contains("Intermediate etcd upgrade required"), "{}", refused.err);
+        workspace.edit("3.6.17", "3.5.16");
+        let client = Client::new();
+        for (from, to) in [("3.5.16", "3.5.36"), ("3.5.36", "3.6.17")] {
+            workspace.edit(from, to);
+            apply_rolling_change(&workspace, &client);
+            let members = cluster::combined_output(&client.run(HOSTS[0].2, &["member", "list"]));
+            assert_eq!(members.matches(", false").count(), HOSTS.len(), "{members}");
+        }
     }
 }
