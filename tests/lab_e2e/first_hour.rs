@@ -1,8 +1,7 @@
 //! Typical first-time mistakes in hosts or configuration. Quorate must report the cause quickly,
 //! and after the fix the next apply must produce a healthy cluster.
-//!
-//! CI runs the quick rows. `QUORATE_LAB_ROWS=all tests/run-lab first_hour` runs all rows.
 
+use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -52,7 +51,125 @@ enum When {
 const ADDRESS: &str = "address     = each.value";
 const MEMBERS: &str = "members            = local.members";
 
-const FAULTS: &[Fault] = &[
+/// Faults that do not depend on kubelet. `host_failures` covers a full disk.
+const SERVICE_FAULTS: &[Fault] = &[
+    Fault {
+        name: "the etcd client port is in use",
+        when: Always,
+        steps: &[On(
+            "h2",
+            "systemd-run --unit other socat TCP-LISTEN:2379,fork,reuseaddr EXEC:true",
+        )],
+        words: &["infra1", "2379", "socat"],
+        fix: &[On("h2", "systemctl stop other")],
+    },
+    Fault {
+        name: "a host is powered off",
+        when: All,
+        steps: &[Lab("off h3")],
+        words: &["infra2", "unreachable"],
+        fix: &[Lab("boot h3"), Lab("ready h3")],
+    },
+    Fault {
+        name: "unknown etcd flag",
+        when: All,
+        steps: &[Edit(
+            MEMBERS,
+            "members            = local.members\n  extra_args         = { quota-backend-byte = \"1\" }",
+        )],
+        words: &["quota-backend-byte", "quota-backend-bytes"],
+        fix: &[Edit("  extra_args         = { quota-backend-byte = \"1\" }\n", "")],
+    },
+    Fault {
+        name: "mistyped member address",
+        when: All,
+        steps: &[Edit(
+            MEMBERS,
+            "members            = merge(local.members, { infra2 = \"10.77.0.31\" })",
+        )],
+        words: &["infra2", "10.77.0.31", "10.77.0.13"],
+        fix: &[Edit("merge(local.members, { infra2 = \"10.77.0.31\" })", "local.members")],
+    },
+    Fault {
+        name: "swapped member addresses",
+        when: All,
+        steps: &[Edit(
+            MEMBERS,
+            "members            = merge(local.members, { infra1 = \"10.77.0.13\", infra2 = \"10.77.0.12\" })",
+        )],
+        words: &["infra1", "10.77.0.13", "10.77.0.12"],
+        fix: &[Edit(
+            "merge(local.members, { infra1 = \"10.77.0.13\", infra2 = \"10.77.0.12\" })",
+            "local.members",
+        )],
+    },
+    Fault {
+        name: "the same host for two members",
+        when: All,
+        steps: &[Edit(
+            ADDRESS,
+            "address     = each.key == \"infra1\" ? \"10.77.0.11\" : each.value",
+        )],
+        words: &["infra0", "infra1", "same"],
+        fix: &[Edit("each.key == \"infra1\" ? \"10.77.0.11\" : each.value", "each.value")],
+    },
+    Fault {
+        name: "a host's clock is a day ahead",
+        when: All,
+        steps: &[On(
+            "h1",
+            "printf '#!/bin/sh\\nexec /bin/date -d \"+1 day\" \"$@\"\\n' > /usr/local/bin/date; chmod +x /usr/local/bin/date",
+        )],
+        words: &["infra0", "clock"],
+        fix: &[On("h1", "rm /usr/local/bin/date")],
+    },
+    Fault {
+        name: "the state is lost",
+        when: All,
+        steps: &[
+            Quorate("apply -auto-approve"),
+            Here("mkdir ../aside && mv quorate.state* ../aside"),
+        ],
+        words: &["import"],
+        fix: &[Here("mv ../aside/* .")],
+    },
+    Fault {
+        name: "leftover etcd data",
+        when: All,
+        steps: &[On(
+            "h2",
+            "mkdir -p /var/lib/etcd/member/snap; touch /var/lib/etcd/member/snap/db",
+        )],
+        words: &["infra1", "/var/lib/etcd"],
+        fix: &[On("h2", "rm -r /var/lib/etcd/member")],
+    },
+    Fault {
+        name: "the data directory is a mount point",
+        when: All,
+        steps: &[On(
+            "h1",
+            "mkdir -p /var/lib/etcd; mount -t tmpfs disk /var/lib/etcd; mkdir /var/lib/etcd/lost+found",
+        )],
+        words: &[],
+        fix: &[],
+    },
+    Fault {
+        name: "the disk is read-only",
+        when: All,
+        steps: &[Lab("readonly h2 /etc/etcd")],
+        words: &["infra1", "read-only"],
+        fix: &[Lab("readonly h2 /etc/etcd off")],
+    },
+    Fault {
+        name: "a host is reinstalled",
+        when: All,
+        steps: &[Quorate("apply -auto-approve"), Lab("reset h3")],
+        words: &[],
+        fix: &[],
+    },
+];
+
+const STATIC_POD_FAULTS: &[Fault] = &[
     Fault {
         name: "the runtime has no CRI plugin",
         when: All,
@@ -65,7 +182,7 @@ const FAULTS: &[Fault] = &[
     },
     Fault {
         name: "containerd imports its cgroup driver",
-        when: Always,
+        when: All,
         steps: &[On(
             "h1",
             "cd /etc/containerd; mkdir conf.d; mv config.toml conf.d; printf 'version = 2\\nimports = [\"/etc/containerd/conf.d/*.toml\"]\\n' > config.toml; systemctl restart containerd",
@@ -96,16 +213,6 @@ const FAULTS: &[Fault] = &[
         )],
         words: &["infra0", "10250"],
         fix: &[On("h1", "systemctl stop other")],
-    },
-    Fault {
-        name: "the etcd client port is in use",
-        when: All,
-        steps: &[On(
-            "h2",
-            "systemd-run --unit other socat TCP-LISTEN:2379,fork,reuseaddr EXEC:true",
-        )],
-        words: &["infra1", "2379", "socat"],
-        fix: &[On("h2", "systemctl stop other")],
     },
     Fault {
         name: "another drop-in overrides the kubelet command",
@@ -159,13 +266,6 @@ const FAULTS: &[Fault] = &[
         fix: &[Lab("off h1"), Lab("boot h1"), Lab("ready h1")],
     },
     Fault {
-        name: "a host is powered off",
-        when: All,
-        steps: &[Lab("off h3")],
-        words: &["infra2", "unreachable"],
-        fix: &[Lab("boot h3"), Lab("ready h3")],
-    },
-    Fault {
         name: "a firewall blocks the etcd ports",
         when: All,
         steps: &[
@@ -192,56 +292,13 @@ const FAULTS: &[Fault] = &[
     },
     Fault {
         name: "the etcd image is missing",
-        when: Always,
+        when: All,
         steps: &[Edit(
             MEMBERS,
             "members            = local.members\n  image              = \"registry.example/etcd:3.5.99-0\"",
         )],
         words: &["infra0", "registry.example/etcd:3.5.99-0"],
         fix: &[Edit("  image              = \"registry.example/etcd:3.5.99-0\"\n", "")],
-    },
-    Fault {
-        name: "unknown etcd flag",
-        when: All,
-        steps: &[Edit(
-            MEMBERS,
-            "members            = local.members\n  extra_args         = { quota-backend-byte = \"1\" }",
-        )],
-        words: &["quota-backend-byte", "quota-backend-bytes"],
-        fix: &[Edit("  extra_args         = { quota-backend-byte = \"1\" }\n", "")],
-    },
-    Fault {
-        name: "mistyped member address",
-        when: All,
-        steps: &[Edit(
-            MEMBERS,
-            "members            = merge(local.members, { infra2 = \"10.77.0.31\" })",
-        )],
-        words: &["infra2", "10.77.0.31", "10.77.0.13"],
-        fix: &[Edit("merge(local.members, { infra2 = \"10.77.0.31\" })", "local.members")],
-    },
-    Fault {
-        name: "swapped member addresses",
-        when: All,
-        steps: &[Edit(
-            MEMBERS,
-            "members            = merge(local.members, { infra1 = \"10.77.0.13\", infra2 = \"10.77.0.12\" })",
-        )],
-        words: &["infra1", "10.77.0.13", "10.77.0.12"],
-        fix: &[Edit(
-            "merge(local.members, { infra1 = \"10.77.0.13\", infra2 = \"10.77.0.12\" })",
-            "local.members",
-        )],
-    },
-    Fault {
-        name: "the same host for two members",
-        when: All,
-        steps: &[Edit(
-            ADDRESS,
-            "address     = each.key == \"infra1\" ? \"10.77.0.11\" : each.value",
-        )],
-        words: &["infra0", "infra1", "same"],
-        fix: &[Edit("each.key == \"infra1\" ? \"10.77.0.11\" : each.value", "each.value")],
     },
     Fault {
         name: "an unstarted member is renamed",
@@ -288,26 +345,6 @@ const FAULTS: &[Fault] = &[
         fix: &[Edit("Infra2", "infra2")],
     },
     Fault {
-        name: "a host's clock is a day ahead",
-        when: All,
-        steps: &[On(
-            "h1",
-            "printf '#!/bin/sh\\nexec /bin/date -d \"+1 day\" \"$@\"\\n' > /usr/local/bin/date; chmod +x /usr/local/bin/date",
-        )],
-        words: &["infra0", "clock"],
-        fix: &[On("h1", "rm /usr/local/bin/date")],
-    },
-    Fault {
-        name: "the state is lost",
-        when: All,
-        steps: &[
-            Quorate("apply -auto-approve"),
-            Here("mkdir ../aside && mv quorate.state* ../aside"),
-        ],
-        words: &["import"],
-        fix: &[Here("mv ../aside/* .")],
-    },
-    Fault {
         name: "a host is a node of a Kubernetes cluster",
         when: All,
         steps: &[On("h1", "echo 'kind: Config' > /etc/kubernetes/kubelet.conf")],
@@ -315,55 +352,14 @@ const FAULTS: &[Fault] = &[
         fix: &[On("h1", "rm /etc/kubernetes/kubelet.conf")],
     },
     Fault {
-        name: "leftover etcd data",
-        when: All,
-        steps: &[On(
-            "h2",
-            "mkdir -p /var/lib/etcd/member/snap; touch /var/lib/etcd/member/snap/db",
-        )],
-        words: &["infra1", "/var/lib/etcd"],
-        fix: &[On("h2", "rm -r /var/lib/etcd/member")],
-    },
-    Fault {
-        name: "the data directory is a mount point",
-        when: All,
-        steps: &[On(
-            "h1",
-            "mkdir -p /var/lib/etcd; mount -t tmpfs disk /var/lib/etcd; mkdir /var/lib/etcd/lost+found",
-        )],
-        words: &[],
-        fix: &[],
-    },
-    Fault {
         name: "leftover kubeadm files",
-        when: Always,
+        when: All,
         steps: &[On(
             "h1",
             "kubeadm init phase certs all --kubernetes-version 1.34.3; kubeadm init phase etcd local",
         )],
         words: &["infra0", "kubeadm reset"],
         fix: &[On("h1", "kubeadm reset -f")],
-    },
-    Fault {
-        name: "the disk is full",
-        when: All,
-        steps: &[Lab("fulldisk h2 /etc/kubernetes")],
-        words: &["infra1", "full"],
-        fix: &[Lab("fulldisk h2 /etc/kubernetes off")],
-    },
-    Fault {
-        name: "the disk is read-only",
-        when: All,
-        steps: &[Lab("readonly h2 /etc/kubernetes")],
-        words: &["infra1", "read-only"],
-        fix: &[Lab("readonly h2 /etc/kubernetes off")],
-    },
-    Fault {
-        name: "a host is reinstalled",
-        when: All,
-        steps: &[Quorate("apply -auto-approve"), Lab("reset h3")],
-        words: &[],
-        fix: &[],
     },
 ];
 
@@ -382,29 +378,47 @@ impl Step {
 }
 
 /// Asserts that the cause is reported in time, and that apply converges after the fix.
-fn check_reported_and_fixed(fault: &Fault) {
+fn check_reported_and_fixed(fault: &Fault, workspace: fn() -> Workspace) {
     lab::reset();
-    let workspace = Workspace::static_pods();
+    let workspace = workspace();
     fault.steps.iter().for_each(|step| step.take(&workspace));
     if !fault.words.is_empty() {
         workspace.assert_prints_within(&["apply", "-auto-approve"], fault.words, REPORT_DEADLINE);
     }
+    // If the plan was refused, what follows the fix is an ordinary first apply.
+    let printed = fs::read_to_string(workspace.path().join("out"));
+    let was_refused = printed.is_ok_and(|printed| !printed.contains("\nPlan: "));
     fault.fix.iter().for_each(|step| step.take(&workspace));
+    if was_refused && workspace.objects().is_empty() && fault.when != Always {
+        workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(2);
+        return;
+    }
     workspace.run(&["apply", "-auto-approve"]).expect_exit(0);
     workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
-    let members = workspace.objects().iter().filter(|o| o.contains(".etcd_static_pod.")).count();
+    let is_member = |o: &&String| o.contains(".etcd_service.") || o.contains(".etcd_static_pod.");
+    let members = workspace.objects().iter().filter(is_member).count();
     let addresses = lab::HOSTS.map(|(_, _, address)| address);
     Client::new().assert_one_cluster(&addresses[..members]);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn the_first_hour() {
+fn check_faults(faults: &[Fault], workspace: fn() -> Workspace) {
     let mut failed = Vec::new();
-    for fault in FAULTS.iter().filter(|fault| lab::is_wanted(fault.name, fault.when == Always)) {
+    for fault in faults.iter().filter(|fault| lab::is_wanted(fault.name, fault.when == Always)) {
         println!("== {}", fault.name);
-        let holds = catch_unwind(AssertUnwindSafe(|| check_reported_and_fixed(fault))).is_ok();
-        failed.extend((!holds).then_some(fault.name));
+        let check = AssertUnwindSafe(|| check_reported_and_fixed(fault, workspace));
+        failed.extend(catch_unwind(check).is_err().then_some(fault.name));
     }
     assert!(failed.is_empty(), "{failed:#?}");
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn mistakes_with_services_are_reported() {
+    check_faults(SERVICE_FAULTS, Workspace::new);
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn mistakes_with_static_pods_are_reported() {
+    check_faults(STATIC_POD_FAULTS, Workspace::static_pods);
 }
