@@ -65,8 +65,6 @@ impl Cluster {
 
     /// Runs `work` under write load, and asserts that no acknowledged write is lost.
     fn under_load(&self, addresses: &[&str], work: impl FnOnce()) -> Report {
-        // Each run writes the same keys, so earlier ones would hide a loss.
-        self.etcdctl("del --prefix traffic/");
         let traffic = Traffic::begin_with_grpc(&self.client, addresses);
         work();
         let report = traffic.end(&self.client);

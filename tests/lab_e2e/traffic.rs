@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::process::Child;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -26,6 +26,8 @@ const INTERVAL: Duration = Duration::from_millis(20);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The prefix of all keys that are written.
 const PREFIX: &str = "traffic/";
+/// The number of the next key. No key is written again, because its old value would hide a loss.
+static NEXT_KEY: AtomicUsize = AtomicUsize::new(0);
 
 /// Two clients per member: a writer that fails over to the next member, and an availability probe.
 pub struct Traffic {
@@ -267,12 +269,13 @@ fn write(
     seen: &Mutex<Seen>,
     mut put: impl FnMut(&str, &str) -> bool,
 ) {
-    let (mut key, mut at) = (0, own);
+    let next_key = || NEXT_KEY.fetch_add(1, Ordering::Relaxed);
+    let (mut key, mut at) = (next_key(), own);
     while !stop.load(Ordering::Relaxed) {
         let name = format!("{PREFIX}{own}/{key}");
         if put(&urls[at], &name) {
             seen.lock().unwrap().acknowledged.push((Instant::now(), name));
-            key += 1;
+            key = next_key();
         } else {
             at = (at + 1) % urls.len();
         }
