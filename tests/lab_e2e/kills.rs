@@ -1,7 +1,7 @@
 //! Sends SIGKILL to the binary on real hosts, at journal writes and in between. A rerun must reach
 //! the same result as an uninterrupted run, and the next plan must be empty.
 //!
-//! `QUORATE_LAB_ROWS=killed QUORATE_LAB_KILLS=12 tests/run-lab killed` kills that many runs;
+//! `QUORATE_LAB_ROWS=all QUORATE_LAB_KILLS=12 tests/run-lab killed` kills that many runs;
 //! otherwise three.
 
 use std::time::Duration;
