@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::cluster::{Client, host_fingerprints};
+use crate::firewall::check_static_pod_firewall;
 use crate::guides::{APPLY, PLAN};
 use crate::lab;
 use crate::traffic::Traffic;
@@ -132,9 +133,10 @@ fn check_adoption(layout: &Layout) {
 #[test]
 #[ignore = "needs the lab"]
 fn adopted_member_keeps_its_current_data_directory() {
-    lab::lab(&["reset", "h1"]);
+    lab::reset();
     let maker = Workspace::static_pods().single_member();
     maker.run(&APPLY).expect_exit(0);
+    check_static_pod_firewall(&maker);
     lab::on(
         "h1",
         "rm /etc/kubernetes/kubeadmcfg.yaml

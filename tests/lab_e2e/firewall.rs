@@ -1,4 +1,4 @@
-//! The `clients` firewall of `etcd-systemd`, with real nftables.
+//! The `clients` firewall of both etcd modules, with real nftables.
 
 use crate::guides::{APPLY, PLAN};
 use crate::lab;
@@ -42,6 +42,18 @@ fn firewall_admits_clients_to_the_client_port_only_and_survives_a_reload() {
     workspace.run(&APPLY).expect_exit(0);
     assert!(!connects("h3", 2379));
 
+    workspace.edit("clients = ", "# clients = ");
+    workspace.run(&APPLY).expect_exit(0);
+    assert!(connects("h3", 2379));
+}
+
+/// h1 is the only member, h2 is a client, and h3 is neither.
+pub fn check_static_pod_firewall(workspace: &Workspace) {
+    lab::on("h1", "apt-get update && apt-get install -y nftables");
+    workspace.with_inputs("clients = [\"10.77.0.12\"]");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+    assert!(connects("h2", 2379) && !connects("h2", 2380) && !connects("h3", 2379));
     workspace.edit("clients = ", "# clients = ");
     workspace.run(&APPLY).expect_exit(0);
     assert!(connects("h3", 2379));
