@@ -13,7 +13,8 @@ const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 fn plan_fails(workspace: &Workspace, name: &str, args: &[&str]) {
     let run = workspace.run(args).expect_exit(3);
     assert!(run.err.contains("infra2"), "{}", run.err);
-    check(name, &transcript(workspace, args, &run));
+    assert!(!run.out.contains("resource \"etcd_service\""), "a member is planned:\n{}", run.out);
+    check(name, &error_transcript(workspace, args, &run));
     assert!(workspace.objects().is_empty());
 }
 
@@ -60,9 +61,9 @@ fn blames(run: &Run, member: &str) {
 }
 
 /// Returns a transcript of the errors only.
-fn error_transcript(workspace: &Workspace, run: &Run) -> String {
+fn error_transcript(workspace: &Workspace, args: &[&str], run: &Run) -> String {
     let quiet = Run { code: run.code, out: String::new(), err: run.errors() };
-    transcript(workspace, &APPLY, &quiet)
+    transcript(workspace, args, &quiet)
 }
 
 #[test]
@@ -74,7 +75,7 @@ fn apply_reports_host_failures_and_resumes() {
     lab(&["fulldisk", "h2", "/etc/etcd"]);
     let full = workspace.run(&APPLY).expect_exit(3);
     blames(&full, "infra1");
-    check("full-disk.txt", &error_transcript(&workspace, &full));
+    check("full-disk.txt", &error_transcript(&workspace, &APPLY, &full));
     workspace.assert_state_tracks(&full);
     lab(&["fulldisk", "h2", "/etc/etcd", "off"]);
 

@@ -67,10 +67,11 @@ impl Run {
         self
     }
 
-    /// Returns the errors, without the warnings between them.
+    /// Returns the errors, without the warnings and notices between them.
     pub fn errors(&self) -> String {
         let messages = self.err.split_inclusive("╵\n");
-        messages.filter(|message| message.contains("│ Error: ")).collect()
+        let errors = messages.filter(|message| message.contains("│ Error: "));
+        errors.map(|error| &error[error.find('╷').unwrap_or(0)..]).collect()
     }
 
     /// Returns the addresses that the run reported as created.
