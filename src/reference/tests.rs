@@ -91,7 +91,7 @@ fn everything_is_described_and_has_an_example() {
 #[test]
 fn examples_form_a_valid_configuration() {
     let texts = EXAMPLES.iter().map(|(name, text)| (format!("{name}.hcl"), *text));
-    assert_valid(texts.chain([("former-ca.crt".to_owned(), "")]).collect());
+    assert_valid(texts.chain([("existing-ca.crt".to_owned(), "")]).collect());
 }
 
 /// Asserts that `quorate validate` reports nothing for a configuration without variables.

@@ -129,11 +129,11 @@ impl Resource for PkiCertificate {
         }
         let host = attrs::host(request.proposed)?;
         let [cert_path, key_path] = profile::paths(request.config, request.proposed)?;
-        let previous = request.prior.and_then(|prior| Made::of(prior).former_address());
+        let previous = request.prior.and_then(|prior| Made::of(prior).previous_address());
         let settled = [
             Place::cert_path(cert_path),
             Place::key_path(key_path),
-            Made::former_address(previous),
+            Made::previous_address(previous),
             Made::imported_subject(None),
         ];
         let wanted = attrs::with(request.proposed, settled);

@@ -226,7 +226,7 @@ pub(super) fn renews_signed_names(object: &Value, seen: &Value) -> bool {
         let ca = Signed::of(object).ca()?.certificate_pem?;
         let renewed = with_own_names(seen, object).unwrap_or_else(|| object.clone());
         let profile =
-            profile::profile(&attrs::with(&renewed, [Made::former_address(None)])).ok()?;
+            profile::profile(&attrs::with(&renewed, [Made::previous_address(None)])).ok()?;
         let is_covered = |format| {
             let template = profile.template(format);
             template.subject == subject

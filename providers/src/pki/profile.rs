@@ -85,7 +85,7 @@ attributes! {
         /// The certificate in PEM, followed by the chain of an intermediate CA.
         computed certificate_pem: Option<String>,
         /// The member's previous address, which stays in the certificate during an address change.
-        computed former_address: Option<String> [bookkeeping()],
+        computed previous_address: Option<String> [bookkeeping()],
         /// The subject of an imported certificate, if it differs from the profile's. Reissued
         /// certificates keep it until the configured subject changes.
         computed imported_subject: Option<ImportedSubject> [bookkeeping()],
@@ -116,7 +116,7 @@ pub(super) fn profile(object: &Value) -> Result<Profile, Refusal> {
 fn configured_profile(object: &Value) -> Result<Profile, Refusal> {
     let mut wanted = Identity::read(object)?;
     // A member is reached at its old address until it has restarted with the new one.
-    wanted.sans.extend(Made::of(object).former_address());
+    wanted.sans.extend(Made::of(object).previous_address());
     match &*wanted.profile {
         "server" => Ok(Profile::Server(wanted.member()?)),
         "peer" => Ok(Profile::Peer(wanted.member()?)),

@@ -47,7 +47,7 @@ pub(super) fn with_previous_address(prior: &Value, wanted: &Value) -> Value {
     let [before, after] = [prior, wanted].map(|object| Identity::of(object).address());
     attrs::with(
         wanted,
-        [Made::former_address(before.filter(|before| Some(before) != after.as_ref()))],
+        [Made::previous_address(before.filter(|before| Some(before) != after.as_ref()))],
     )
 }
 

@@ -3,12 +3,12 @@ resource "pki_ca" "etcd" {
 }
 
 # To use an existing CA, provide its certificate and import it by common name.
-resource "pki_ca" "former" {
-  common_name     = "former-ca"
-  certificate_pem = file("former-ca.crt")
+resource "pki_ca" "existing" {
+  common_name     = "existing-ca"
+  certificate_pem = file("existing-ca.crt")
 }
 
 import {
-  to = pki_ca.former
-  id = "former-ca"
+  to = pki_ca.existing
+  id = "existing-ca"
 }

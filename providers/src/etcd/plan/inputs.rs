@@ -183,7 +183,7 @@ impl<'a> Reader<'a> {
         let replaced = planned.steps.iter().filter(|step| !is_missing(&step.op));
         let paths = replaced.filter_map(|step| written(&step.op));
         let paths = paths.filter(|path| self.is_certificate_or_key(path));
-        paths.map(|path| [path.clone(), previous(path)]).collect()
+        paths.map(|path| [path.clone(), backup_path(path)]).collect()
     }
 
     /// Backs up the TLS files, tests client and peer connections, and rolls back on failure.
@@ -251,7 +251,7 @@ fn written(op: &Op) -> Option<&String> {
 }
 
 /// Returns the path at which a file is kept until its replacement is verified.
-fn previous(path: &str) -> String {
+fn backup_path(path: &str) -> String {
     let (dir, name) = path.rsplit_once('/').unwrap_or_default();
     format!("{dir}/.{name}.previous")
 }
