@@ -1,82 +1,22 @@
 //! Backups in a bucket of SeaweedFS, which checks signatures, and disaster recovery from there.
 
 use std::fs;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::cluster::Client;
 use crate::lab::{self, HOSTS};
+use crate::s3_server::{ENDPOINT, S3Server};
 use crate::snapshots::assert_prints;
 use crate::workspace::{Workspace, signal};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const RESTORE: [&str; 3] = ["restore", "-confirm=module.etcd", "latest"];
-const ENDPOINT: &str = "http://10.77.0.1:8333";
 const SECRET: &str = "hunter2-of-the-bucket";
 const PREFIX: &str = "s3://backups/etcd/prod/";
 const MEMBERS: &str = "  members            = local.members\n";
 
-/// The S3 server, on the operator's side of the network.
-struct Server {
-    process: Child,
-    dir: tempfile::TempDir,
-}
-
-impl Server {
-    fn start() -> Server {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/seaweedfs");
-        let weed = Command::new(script).stderr(Stdio::inherit()).output().unwrap();
-        assert!(weed.status.success());
-        let dir = tempfile::tempdir().unwrap();
-        let users = serde_json::json!({ "identities": [{ "name": "backup", "actions": ["Admin"],
-            "credentials": [{ "accessKey": "backup", "secretKey": SECRET }] }] });
-        fs::write(dir.path().join("s3.json"), users.to_string()).unwrap();
-        let flags = "server -dir=. -ip=10.77.0.1 -s3 -s3.config=s3.json -volume.max=100 \
-                     -master.telemetry=false -master.volumeSizeLimitMB=64";
-        let mut command = lab::operator(String::from_utf8(weed.stdout).unwrap().trim());
-        command.args(flags.split_whitespace()).current_dir(&dir).env_clear();
-        command.env("PATH", lab::env("PATH")).stdout(Stdio::null()).stderr(Stdio::null());
-        let (server, started) = (Server { process: command.spawn().unwrap(), dir }, Instant::now());
-        while server.request(&[], "").is_none() {
-            assert!(started.elapsed() < Duration::from_secs(120), "SeaweedFS did not start");
-            std::thread::sleep(Duration::from_millis(500));
-        }
-        server
-    }
-
-    fn request(&self, flags: &[&str], path: &str) -> Option<Vec<u8>> {
-        let mut curl = lab::operator("curl");
-        curl.args(["-sf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
-        curl.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-u"]);
-        curl.arg(format!("backup:{SECRET}")).args(flags).arg(format!("{ENDPOINT}/{path}"));
-        let output = curl.current_dir(&self.dir).output().unwrap();
-        output.status.success().then_some(output.stdout)
-    }
-
-    fn put(&self, name: &str, content: &[u8]) {
-        fs::write(self.dir.path().join("upload"), content).unwrap();
-        self.request(&["-T", "upload"], &format!("backups/etcd/prod/{name}")).unwrap();
-    }
-
-    /// Returns the sorted names of all objects.
-    fn names(&self) -> Vec<String> {
-        let listing = String::from_utf8(self.request(&[], "backups").unwrap()).unwrap();
-        let keys = listing.split("<Key>etcd/prod/").skip(1);
-        let mut names = Vec::from_iter(keys.map(|key| key.split('<').next().unwrap().to_owned()));
-        names.sort();
-        names
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-    }
-}
-
 /// Runs the snapshot job on these hosts in turn, and returns the new objects.
-fn run_jobs(server: &Server, hosts: &[&str]) -> Vec<String> {
+fn run_jobs(server: &S3Server, hosts: &[&str]) -> Vec<String> {
     let before = server.names();
     for host in hosts {
         lab::on(host, "sleep 1; systemctl start etcd-snapshot.service");
@@ -102,7 +42,7 @@ fn put(key: &str) {
     assert!((0..5).any(|_| client.run(HOSTS[0].2, &["put", key, "x"]).status.success()));
 }
 
-fn check_first_apply(workspace: &mut Workspace, server: &Server) {
+fn check_first_apply(workspace: &mut Workspace, server: &S3Server) {
     let identity = fs::read_to_string(workspace.path().join("home/.config/quorate/identity.txt"));
     let recipient =
         identity.unwrap().split_whitespace().find(|w| w.starts_with("age1")).map(String::from);
@@ -132,7 +72,7 @@ fn check_first_apply(workspace: &mut Workspace, server: &Server) {
 }
 
 /// Returns the name of the newest object, which was uploaded in parts.
-fn check_uploads(server: &Server) -> String {
+fn check_uploads(server: &S3Server) -> String {
     // After this round, the hosts know of each other's uploads during the apply.
     run_jobs(server, &["h1", "h2", "h3", "h3", "h1", "h2"]);
     let newest = server.names().pop().unwrap();
@@ -195,7 +135,7 @@ fn check_catalog(workspace: &Workspace, newest: &str) {
     assert!(downloads(workspace).is_empty());
 }
 
-fn check_errors(workspace: &mut Workspace, server: &Server, newest: &str) {
+fn check_errors(workspace: &mut Workspace, server: &S3Server, newest: &str) {
     let source = format!("{PREFIX}{newest}");
     let refused = |workspace: &Workspace, source: &str, words| {
         let run = workspace.run(&[RESTORE[0], RESTORE[1], source]);
@@ -231,7 +171,7 @@ fn check_errors(workspace: &mut Workspace, server: &Server, newest: &str) {
 }
 
 /// Restores onto new hosts, from a new machine with only the configuration, state and identity.
-fn check_disaster_recovery(old: &Workspace, server: &Server, newest: &str) {
+fn check_disaster_recovery(old: &Workspace, server: &S3Server, newest: &str) {
     lab::reset();
     let mut workspace = Workspace::static_pods();
     let from = old.path().display();
@@ -272,7 +212,7 @@ mod slow {
     fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
         lab::reset();
         // With `etcd_version`, a restore still fails in a fresh clone.
-        let (server, mut workspace) = (Server::start(), Workspace::static_pods());
+        let (server, mut workspace) = (S3Server::start("backup", SECRET), Workspace::static_pods());
         check_first_apply(&mut workspace, &server);
         let newest = check_uploads(&server);
         put("key/lost");

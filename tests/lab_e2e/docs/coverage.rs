@@ -54,17 +54,20 @@ fn a_procedure_follows_every_section_with_code() {
 fn hcl_that_no_procedure_applies_is_valid() {
     let guides = files_in("docs").into_iter().filter(|name| name.ends_with(".md"));
     let readmes = ["", "modules/etcd-systemd/", "modules/etcd-static-pod/"];
+    let mut errors = String::new();
     for page in guides.chain(readmes.map(|directory| format!("../{directory}README.md"))) {
         let has_pods = page.contains("kubernetes") || page.contains("static-pod");
         let mut blocks = page::blocks(&page);
         blocks.retain(|block| !block.is_run || has_pods || !COVERED.contains(&&*page));
         for chapter in blocks.chunk_by(|one, next| one.chapter == next.chapter) {
-            validate(if has_pods { "etcd-static-pod" } else { "etcd-systemd" }, chapter);
+            errors += &validate(if has_pods { "etcd-static-pod" } else { "etcd-systemd" }, chapter);
         }
     }
+    assert!(errors.is_empty(), "{errors}");
 }
 
-fn validate(module: &str, blocks: &[Block]) {
+/// Applies the fragments in turn, and returns the errors of the first that is invalid.
+fn validate(module: &str, blocks: &[Block]) -> String {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("main.hcl"), CLUSTER.replace("MODULE", module)).unwrap();
     let ca = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
@@ -76,7 +79,9 @@ fn validate(module: &str, blocks: &[Block]) {
         configuration::edit(dir.path(), module, &block.text);
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         let output = command.arg("validate").current_dir(&dir).env_clear().output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}:\n{errors}", block.place);
+        if !output.status.success() {
+            return format!("{}:\n{}", block.place, String::from_utf8_lossy(&output.stderr));
+        }
     }
+    String::new()
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
-use std::path::PathBuf;
 use std::time::Instant;
 
 use regex::{Captures, Regex};
@@ -161,7 +160,7 @@ impl Reader {
             && main.contains("etcd_version")
             && !main.contains("etcd_mirror")
         {
-            self.configure("etcd", &format!("etcd_mirror = {:?}", mirror()));
+            self.configure("etcd", &format!("etcd_mirror = {:?}", lab::mirror()));
         }
     }
 
@@ -181,7 +180,7 @@ impl Reader {
         let init = Regex::new(r"quorate init (\S+=)").unwrap();
         match self.hosts {
             Hosts::Bare => {
-                let mirrored = format!("quorate init -etcd-mirror={} $1", mirror().display());
+                let mirrored = format!("quorate init -etcd-mirror={} $1", lab::mirror());
                 init.replace_all(&text, mirrored).into_owned()
             }
             Hosts::WithKubelet => text.into_owned(),
@@ -237,11 +236,6 @@ impl Drop for Reader {
         let skipped: Vec<&String> = skipped.collect();
         assert!(skipped.is_empty() || std::thread::panicking(), "not executed: {skipped:?}");
     }
-}
-
-/// Returns the directory that stands in for etcd's releases on GitHub.
-fn mirror() -> PathBuf {
-    script("mirror", &[]).trim().into()
 }
 
 /// Runs a script in `tests/lab`, and returns its output.
