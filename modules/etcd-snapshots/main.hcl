@@ -72,7 +72,8 @@ resource "host_file" "script" {
     [ "$available" -ge $((2 * db_size)) ] ||
       fail "Not enough disk space in $PWD: $available bytes are free, and twice the database size of $db_size bytes is required."
     ${local.read_header}
-    export SNAPSHOT=etcd-$(date -u +%Y%m%dT%H%M%SZ).db
+    SNAPSHOT=etcd-$(date -u +%Y%m%dT%H%M%SZ).db
+    export SNAPSHOT
     partial=$PWD/$SNAPSHOT.part
     etcdctl snapshot save "$partial"
     expected=$(tail -c 32 "$partial" | od -An -v -tx1 | tr -d ' \n')
