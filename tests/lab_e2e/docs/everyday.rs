@@ -69,9 +69,9 @@ fn read_hosts_from_inventories(reader: &mut Reader) {
         ("host-inventories.md#read-an-ansible-inventory", "22"),
     ] {
         reader.follow_and_apply(section);
-        let hosts =
-            "jsonencode([for host in data.host.etcd : [host.user, host.address, host.port]])";
-        let hosts = reader.run(&format!("echo '{hosts}' | quorate console")).replace('\\', "");
+        let members = r#".objects | with_entries(select(.key | contains("etcd_service")))"#;
+        let hosts = format!("{members} | map(.attributes.host | [.user, .address, .port])");
+        let hosts = reader.run(&format!("quorate state pull | jq -cM '{hosts}'"));
         let expected = r#"["ops","10.77.0.11",null],["ops","10.77.0.12",PORT],["ops","h3",null]"#;
         assert_contains(&hosts, &expected.replace("PORT", port));
     }

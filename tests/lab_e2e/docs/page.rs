@@ -95,9 +95,9 @@ fn anchor(heading: &str) -> String {
 fn blocks_have_their_section_action_and_text() {
     let markdown = "## Do it\n### 1. First (step)\n1. Run:\n   ```sh host=h status=3\n   # comment\n   \
                     ```\n```text\noutput\n```\n## Next\n```hcl no_run\n  a = 1\n```\n";
-    let [run, edit] = &parse("p.md", markdown)[..] else { panic!("expected two blocks") };
-    assert_eq!([&run.section, &run.chapter], ["p.md#1-first-step", "p.md#do-it"]);
-    assert_eq!([&run.place, &run.text], ["docs/p.md:4", "# comment\n"]);
+    let [run, edit] = &parse("upgrade.md", markdown)[..] else { panic!("expected two blocks") };
+    assert_eq!([&run.section, &run.chapter], ["upgrade.md#1-first-step", "upgrade.md#do-it"]);
+    assert_eq!([&run.place, &run.text], ["docs/upgrade.md:4", "# comment\n"]);
     assert_eq!(run.action, Action::Run { host: Some("h".to_owned()), status: 3 });
-    assert_eq!((&*edit.section, run.is_run, edit.is_run), ("p.md#next", true, false));
+    assert_eq!((&*edit.section, run.is_run, edit.is_run), ("upgrade.md#next", true, false));
 }
