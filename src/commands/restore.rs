@@ -162,8 +162,12 @@ async fn fetch(
     let mut clusters = recorded_clusters(state);
     clusters.retain(|of| of.attr("members").is_some_and(|all| all.parts().any(is_member)));
     let (hosts, inputs) = (&*session.hosts, Some(&session.inputs));
+    let earlier = context.diagnostics.len();
     let mut catalog = Catalog { context, hosts, state, clusters, inputs };
     let source = catalog.resolve(given).await?;
+    // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
+    let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;
+    ui.report(&diagnostics.split_off(earlier), sources);
     if let Some(snapshot) = catalog.inspect(&source).await? {
         return Ok((source, snapshot));
     }
