@@ -61,7 +61,11 @@ impl Terminal {
         let mut command = lab::operator("script");
         command.args(["-qec", "timeout --foreground 900 bash .script", "/dev/null"]);
         command.env_clear().env("PATH", format!("{}/bin:{}", home.display(), lab::env("PATH")));
-        command.env("HOME", home).env("XDG_RUNTIME_DIR", home).env("TERM", "dumb");
+        command
+            .env("PAGER", "cat")
+            .env("HOME", home)
+            .env("XDG_RUNTIME_DIR", home)
+            .env("TERM", "dumb");
         command.current_dir(home).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let (mut keyboard, mut screen) =
