@@ -198,8 +198,8 @@ mod slow {
         }
     }
 
-    /// The state is lost, and with it the only copy of the CA key. The members can still be adopted,
-    /// and the CA rotated before it expires.
+    /// The state is lost, and with it the only copy of the CA key. The members can still be
+    /// adopted, and the CA rotated before it expires.
     #[test]
     #[ignore = "needs the lab"]
     fn cluster_is_adopted_after_state_loss() {

@@ -114,8 +114,8 @@ impl Scenario {
 mod slow {
     use super::*;
 
-    /// Other tests cover the advice for quorum loss (`restore_recovers_from_surviving_members`) and, in
-    /// the simulation, for changed addresses.
+    /// Other tests cover the advice for quorum loss (`restore_recovers_from_surviving_members`)
+    /// and, in the simulation, for changed addresses.
     #[test]
     #[ignore = "needs the lab"]
     fn following_advice_repairs_the_cluster() {
