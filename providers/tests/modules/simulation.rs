@@ -6,11 +6,11 @@
 //! Once all hosts are back, applying must converge on the configuration by following the next steps
 //! that errors advise. Finally, the state is lost and the cluster is adopted.
 //!
-//! To run many seeds: `QUORATE_SEEDS=0..5000 cargo test --profile sim --workspace --all-features
-//! --test modules simulation::random_runs`. The build takes a few minutes, and each run about 1 s
-//! of CPU time. `QUORATE_SEEDS=17` runs one seed, and shrinks it if it fails. `QUORATE_SCRIPT=FILE`
-//! saves its actions for replay in the lab, and `QUORATE_NO_SHRINK=1` skips shrinking.
-//! `QUORATE_COVERAGE=1` prints how often each decision and each error was reached.
+//! To run many seeds: `QUORATE_SEEDS=0..5000 cargo test --test modules simulation::random_runs`.
+//! Each run takes one or two seconds of CPU time. `QUORATE_SEEDS=17` runs one seed, and shrinks it
+//! if it fails. `QUORATE_SCRIPT=FILE` saves its actions for replay in the lab, and
+//! `QUORATE_NO_SHRINK=1` skips shrinking. `QUORATE_COVERAGE=1` prints how often each decision and
+//! each error was reached.
 
 mod adopted;
 mod apply;
