@@ -1,14 +1,12 @@
 //! The private files in `.quorate` that hold snapshots from a host or a bucket.
 //!
-//! A download outlives its command only if an unfinished restore needs it to resume, or if the
-//! process is killed. The next `restore` or `snapshot verify` then removes it.
+//! A download outlives its command only if the process is killed. The next `restore` or
+//! `snapshot verify` then removes it.
 
 use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
-
-use quorate_engine::state::State;
 
 use crate::backend::WORKING_DIR;
 use crate::text::stamp;
@@ -23,8 +21,6 @@ pub fn create(saved: Option<i64>) -> io::Result<(File, PathBuf)> {
     let suffix = saved.map_or_else(|| ".db".to_owned(), |saved| format!("-{}.db", stamp(saved)));
     let file = tempfile::Builder::new().prefix(PREFIX).suffix(&suffix).tempfile_in(WORKING_DIR)?;
     let (file, path) = file.keep()?;
-    // The state records the path, so it must not depend on the location of the checkout.
-    let path = Path::new(WORKING_DIR).join(path.file_name().unwrap_or_default());
     Ok((file, OWN.get_or_init(|| path).clone()))
 }
 
@@ -33,13 +29,11 @@ pub fn remove_own() {
     let _ = OWN.get().map(fs::remove_file);
 }
 
-/// Removes all downloads that no unfinished restore uses. The caller holds the state lock.
-pub fn remove_unused(state: &State) {
-    let unfinished = || state.restores.values().filter(|record| !record.is_over);
+/// Removes all downloads. The caller holds the state lock.
+pub fn remove_all() {
     for entry in fs::read_dir(WORKING_DIR).into_iter().flatten().flatten() {
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
-        let is_used = unfinished().any(|record| record.restore.snapshot.path == path);
-        if name.starts_with(PREFIX) && name.ends_with(".db") && !is_used {
+        if name.starts_with(PREFIX) && name.ends_with(".db") {
             let _ = fs::remove_file(path);
         }
     }

@@ -252,7 +252,7 @@ pub const RESTART: Question = Question {
 /// The prompt for `restore`.
 pub const RESTORE: Question = Question {
     title: "Do you want to replace the data of this cluster?",
-    explanation: "All members will be stopped and restarted with the data from the snapshot.",
+    explanation: "All members will be stopped. One starts with this data, and the others join it.",
     unattended: "Review the plan and run the command again with -confirm=NAME, or in a terminal.",
 };
 

@@ -68,7 +68,19 @@ pub enum NextStep {
         /// The import ID.
         id: String,
     },
-    /// Run `quorate restore`. An interrupted restore resumes with the same snapshot.
+    /// Revert a pending change of a member's attribute, then retry.
+    Revert {
+        /// The attribute.
+        attribute: &'static str,
+        /// A member that has the value to return to.
+        member: String,
+    },
+    /// Run `quorate restore` again with `-exclude-survivor`, if the members' data may be lost.
+    ExcludeSurvivors {
+        /// The names of the members.
+        names: Vec<String>,
+    },
+    /// Run `quorate restore` without a snapshot. It also resumes an interrupted restore.
     Restore,
     /// Run `quorate restore` with a snapshot, because no member has data.
     RestoreSnapshot,

@@ -112,7 +112,6 @@ pub async fn observe(
         let asked = started..=context.clock();
         declared.extend(hosts_of(&lookups, options.goal == Goal::RenewOnly));
         for (lookup, replies) in lookups.into_iter().zip(answers) {
-            let replies = replies.map(|replies| without_moved(&lookup.asks, replies, options));
             record_replies(inputs, lookup, replies, &asked, &mut observed, diagnostics);
         }
         if last || diagnostics.has_errors() {
@@ -121,6 +120,12 @@ pub async fn observe(
     }
     if options.goal == Goal::RenewOnly {
         query_clocks(&declared, context, &mut observed).await;
+    }
+    if !options.restore.is_empty() {
+        // The members that a restore replaces need no probe, so the first plan can have them.
+        let none = BTreeSet::new();
+        let listed = probe_members(inputs, config_graph, state, options, &none, context, &observed);
+        observed.members = Some(listed.await.0);
     }
     refuse_without_hosts(&observed, &declared, diagnostics);
     diagnostics.reported().map(|()| observed)
@@ -216,12 +221,14 @@ pub(crate) async fn probe_members(
         // not left yet. Only probing shows whether they form one cluster.
         let blocks: BTreeSet<_> = touched.iter().map(block_of).collect();
         let all = group_into_clusters(&member_objects, &membership).into_iter();
-        let affected =
-            all.filter(|s| s.members.keys().any(|addr| blocks.contains(&block_of(addr))));
+        let is_wanted =
+            |of: &InstanceAddr| blocks.contains(&block_of(of)) || options.is_in_restore(of);
+        let affected = all.filter(|cluster| cluster.members.keys().any(is_wanted));
         for (addr, member) in affected.flat_map(|cluster| cluster.members) {
             let attrs = member.attrs().cloned().unwrap_or(Value::NULL);
             let asks = membership(&addr).map_or(Vec::new(), |membership| membership.look(&attrs));
-            if !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host)) {
+            let is_reached = !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host));
+            if is_reached && !options.is_in_restore(&addr) {
                 lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
             }
             members.insert(addr, member);
@@ -550,21 +557,6 @@ pub(crate) async fn query_host(
         }),
     });
     (host, result)
-}
-
-/// Marks the files that the command is about to move aside as absent.
-fn without_moved(asks: &[Ask], mut replies: Vec<Reply>, options: &PlanOptions) -> Vec<Reply> {
-    for (ask, reply) in asks.iter().zip(&mut replies) {
-        if let Query::File { path, .. } = &ask.query
-            && options
-                .moved_away
-                .iter()
-                .any(|(host, moved)| *host == ask.host.name && moved == path)
-        {
-            *reply = Reply::Absent;
-        }
-    }
-    replies
 }
 
 fn record_replies(

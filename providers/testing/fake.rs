@@ -106,7 +106,7 @@ pub enum HostFault {
     Unreachable,
 }
 
-/// Returns the bytes that a step writes. Simulated snapshots have no file, and are empty.
+/// Returns the bytes that a step writes. A missing local file is empty.
 fn bytes_of(content: &Content) -> Option<Vec<u8>> {
     match content {
         Content::File(file) => Some(std::fs::read(&file.path).unwrap_or_default()),

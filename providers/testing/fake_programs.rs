@@ -69,20 +69,42 @@ impl World {
             ["sed", "--in-place", change, path] => self.edit_api_server(change, path),
             ["kubeadm", "join", ..] => set("/etc/kubernetes/kubelet.conf", "made by kubeadm"),
             [_, "snapshot", "restore", .., "--help"] => {}
-            [_, "snapshot", "restore", _, flags @ ..] => {
-                let flag = |name: &str| {
-                    flags.iter().find_map(|flag| flag.strip_prefix(name)).unwrap_or_default()
-                };
-                let (token, all) = (flag("--initial-cluster-token="), flag("--initial-cluster="));
-                set(&format!("{}/member/wal/0.wal", flag("--data-dir=")), "");
-                let id = format!("{}/member/id", flag("--data-dir="));
-                set(&id, &format!("restored {token} {all}"));
-                // Every simulated snapshot is at revision 0.
-                set(&format!("{}/member/revision", flag("--data-dir=")), flag("--bump-revision="));
+            [_, "snapshot", "restore", file, flags @ ..] => self.restore_snapshot(file, flags),
+            ["install", _, "--", from, to] => drop(self.copy(from, to)),
+            ["cp", "--archive", .., from, to] => {
+                let below = self.files.iter().filter_map(|(path, file)| {
+                    Some((path.strip_prefix(&format!("{from}/"))?.to_owned(), file.clone()))
+                });
+                for (name, file) in Vec::from_iter(below) {
+                    self.put(&format!("{to}/{name}"), file);
+                }
             }
             ["mv", "--no-target-directory", from, to] => self.rename(from, to),
             ["swapoff", "-a"] => set("/proc/swaps", "Filename Type Size Used Priority\n"),
             _ => {}
+        }
+    }
+
+    /// Returns the revision of a simulated snapshot, which is its whole content, or of the database
+    /// in a data directory.
+    pub fn snapshot_revision(&self, path: &str) -> u64 {
+        let text = self.text(&path.replace("/member/snap/db", "/member/revision"));
+        text.and_then(|text| text.parse().ok()).unwrap_or_default()
+    }
+
+    /// Simulates `etcdutl snapshot restore`.
+    fn restore_snapshot(&mut self, file: &str, flags: &[&str]) {
+        let flag =
+            |name: &str| flags.iter().find_map(|of| of.strip_prefix(name)).unwrap_or_default();
+        let (token, all) = (flag("--initial-cluster-token="), flag("--initial-cluster="));
+        let revision = self.snapshot_revision(file) + flag("--bump-revision=").parse().unwrap_or(0);
+        let id = format!("restored {token} {all}");
+        for (name, text) in
+            [("wal/0.wal", String::new()), ("id", id), ("revision", revision.to_string())]
+        {
+            let (owner, group) = ("root".to_owned(), "root".to_owned());
+            let file = FakeFile { mode: 0o644, owner, group, content: text.into_bytes() };
+            self.put(&format!("{}/member/{name}", flag("--data-dir=")), file);
         }
     }
 

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use quorate_engine::world::{Query, Reply};
+
 use super::simulation_api_servers::FILES;
-use super::{Inner, Process, Simulation};
+use super::{DEFAULT_VERSION, Header, Inner, Process, Simulation, Status, derive_id};
 use crate::transport::fake::{FakeFile, World};
 
 /// The file that holds the latest revision, relative to the data directory.
@@ -14,6 +16,21 @@ const REVISION: &str = "/member/revision";
 pub fn revision(world: &World, data_dir: &str) -> u64 {
     let text = world.text(&format!("{data_dir}{REVISION}"));
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
+/// Answers a query to the temporary etcd on the copy of a survivor's data. TLS and authentication
+/// are not simulated.
+pub(super) fn ask_temporary_etcd(world: &World, query: &Query) -> Option<Reply> {
+    match query {
+        Query::Unit { name } if name == "quorate-etcd.service" => {}
+        Query::Api { request } if request.get("endpoint")?.as_str()?.contains(":23790") => {}
+        _ => return None,
+    }
+    let mut dirs = world.files.keys().filter_map(|path| path.strip_suffix("/member/id"));
+    let Some(dir) = dirs.find(|dir| dir.ends_with("/copy")) else { return Some(Reply::Absent) };
+    let (cluster, _) = world.text(&format!("{dir}/member/id"))?.split_once(' ')?;
+    let header = Header::new(&derive_id(cluster), "1", revision(world, dir));
+    Some(Status::new(header, Some("1"), DEFAULT_VERSION).reply())
 }
 
 impl Simulation {

@@ -120,12 +120,6 @@ pub fn progress(context: &mut Context) -> Result<Arc<Progress>, Stop> {
 /// Reports each unreachable host as an error: the plan is valid, but incomplete.
 pub fn report_unreached(context: &mut Context, plan: &Plan) {
     for host in &plan.unreached {
-        // `restore` has no `-exclude`, and its summary names the hosts that it leaves out.
-        let is_restore = plan.options.is_restore();
-        context.diagnostics.error(if is_restore {
-            host.error.diagnostic()
-        } else {
-            host.diagnostic()
-        });
+        context.diagnostics.error(host.diagnostic());
     }
 }

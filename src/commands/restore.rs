@@ -2,43 +2,40 @@
 //! [`quorate_providers::etcd::restore`].
 
 mod messages;
-mod rescue;
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueHint};
 use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
+use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Plan, Target};
+use quorate_engine::plan::{PlanOptions, Planning, Target, configured_values};
 use quorate_engine::quorum::RestoreRecord;
-use quorate_engine::state::{LockedState, State};
-use quorate_engine::value::Value;
+use quorate_engine::state::State;
 use quorate_engine::world::{Host, LocalFile};
 use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::backup::source::SnapshotSource;
 use quorate_providers::etcd::restore::{
-    Cluster, KnownMember, ObservedCluster, Operator, Proposal, Restoring, find_cluster,
+    Cluster, KnownMember, Operator, Proposal, Request, Restoring, Survey,
 };
 use quorate_providers::transport::local::local_file;
 
 use super::apply::{Work, finish};
-use super::maintenance::Maintenance;
 use super::reporter::Reporter;
-use super::resume_hint;
 use super::snapshot::catalog::{self, Catalog};
-use super::status::recorded_clusters;
+use super::{new_ca, resume_hint};
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::backend::WORKING_DIR;
 use crate::context::{Context, Stop};
 use crate::downloads;
 use crate::exit::Exit;
 use crate::interrupt::runtime;
-use crate::session::Session;
+use crate::session::{PlanResult, Session};
 use crate::text::{shell_word, stamp};
 use crate::trust;
-use crate::ui::{JOIN, KEEP_CLUSTER, Question, RESTORE};
+use crate::ui::{JOIN, KEEP_CLUSTER, Question, READ_COPIES, RESTORE};
 use crate::view::meter::ticker;
 use crate::view::progress::Command;
 
@@ -60,13 +57,19 @@ pub struct RestoreArgs {
     /// an etcd older than 3.4.27 or 3.5.10.
     #[arg(long, value_name = "FILE")]
     pub etcdutl: Option<PathBuf>,
-    /// The cluster to restore, if the state contains several.
+    /// Confirm that the unreachable hosts of these members are powered off.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub powered_off: Vec<String>,
+    /// Recover without the data of these members, and lose any writes that only they have.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "snapshot")]
+    pub exclude_survivor: Vec<String>,
+    /// The cluster to restore, if there are several.
     #[arg(long, value_name = "NAME")]
     pub target: Option<Target>,
     /// Values of input variables.
     #[command(flatten)]
     pub variables: VariableArgs,
-    /// Show every step before the prompt.
+    /// Show the steps that restore the first member before the prompt.
     #[arg(long)]
     pub verbose: bool,
     /// State locking options.
@@ -105,6 +108,8 @@ struct Terminal<'a> {
     context: &'a mut Context,
     cluster: &'a Cluster,
     work: &'a Work<'a>,
+    /// True once the restored cluster serves.
+    is_restored: bool,
 }
 
 /// Plans a restore, asks for confirmation and runs it.
@@ -113,9 +118,12 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let reporter = &Reporter::begin(context, false)?;
     let session = &Session::open(context, &args.variables)?;
     let state = &mut session.lock_for(context, Command::Restore.name(), &args.work())?;
-    let cluster = &find_cluster(state.state(), &session.inputs.registry, args.target.as_slice())?;
+    let Session { inputs, config_graph, .. } = session;
+    let cluster =
+        &Cluster::to_restore(inputs, config_graph, state.state(), args.target.as_slice())?;
+    let cas = new_ca::cas(state.state());
     let (runtime, interrupts) = runtime(state.lease(), session.hosts.clone())?;
-    let work = &Work { session, command: Command::Restore, reporter, interrupts: &interrupts };
+    let work = &Work { session, command: Command::Apply, reporter, interrupts: &interrupts };
     let fetch = |given| runtime.block_on(fetch(context, session, state.state(), cluster, given));
     let fetched = args.snapshot.as_ref().map(fetch).transpose();
     let fetched = fetched.inspect_err(|_| {
@@ -123,27 +131,38 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         runtime.block_on(work.close());
     });
     let (source, snapshot) = fetched?.unzip();
+    let [powered_off, excluded_survivors] =
+        [&args.powered_off, &args.exclude_survivor].map(|names| names.iter().cloned().collect());
     let mut restoring = Restoring {
         run: session.run(reporter.events(), PARALLELISM, interrupts.stop.clone()),
         state,
-        cluster,
-        snapshot,
-        etcdutl,
-        operator: Terminal { args, source, context, cluster, work },
+        cluster: cluster.clone(),
+        request: Request { snapshot, etcdutl, powered_off, excluded_survivors },
+        operator: Terminal { args, source, context, cluster, work, is_restored: false },
         diagnostics: Diagnostics::default(),
         stopped: Vec::new(),
     };
+    let earlier = restoring.records();
     let outcome = runtime.block_on(restoring.run());
     runtime.block_on(work.close());
     runtime.shutdown_background();
-    downloads::remove_unused(restoring.state.state());
-    let is_unfinished = restoring.recorded().is_some_and(|record| !record.is_over);
+    downloads::remove_all();
+    let last = restoring.records().pop().filter(|last| !earlier.contains(last));
     let Restoring { operator, diagnostics, stopped, .. } = restoring;
-    let resume = operator.resume_command(false);
-    let retry = operator.resume_command(!is_unfinished && stopped.is_empty());
+    let (next, is_restored) = (operator.next_command(), operator.is_restored);
     context.diagnostics.extend(diagnostics);
-    context.diagnostics.extend_with(messages::still_stopped(&stopped, &resume));
-    outcome?.map_or(Ok(Exit::Success), |outcome| finish(context, work, outcome, &retry))
+    let unfinished = last.and_then(|last| last.unfinished_error()).map(Diagnostic::as_warning);
+    context
+        .diagnostics
+        .extend_with(unfinished.map(|of| of.help(format!("To resume, run: {next}"))));
+    context.diagnostics.extend_with(messages::still_stopped(&stopped, &next));
+    let exit =
+        outcome.and_then(|of| of.map_or(Ok(Exit::Success), |of| finish(context, work, of, &next)));
+    new_ca::print_next_steps(context, session, state, &cas)?;
+    if is_restored && (exit.is_err() || context.diagnostics.has_errors()) {
+        context.diagnostics.push(messages::only_apply_remains(&next));
+    }
+    exit
 }
 
 /// Resolves the given snapshot among those of the cluster, and downloads it unless it can
@@ -155,15 +174,16 @@ async fn fetch(
     cluster: &Cluster,
     given: &SnapshotSource,
 ) -> Result<(SnapshotSource, Snapshot), Stop> {
-    let is_member = |member: &Value| {
-        let url = member.attr("client_url").and_then(Value::as_str);
-        cluster.members.iter().any(|known| url == Some(&known.client_url))
-    };
-    let mut clusters = recorded_clusters(state);
-    clusters.retain(|of| of.attr("members").is_some_and(|all| all.parts().any(is_member)));
+    let stored = state.objects.iter().filter_map(|(addr, stored)| {
+        Some((addr.clone(), stored.value(addr, &session.inputs.registry)?))
+    });
+    let mut objects = stored.chain(configured_values(&session.inputs, &session.config_graph));
+    let own = objects.find(|(addr, object)| cluster.is_described_by(addr, object));
+    let clusters = Vec::from_iter(own.map(|(_, object)| object));
+    let members = cluster.members.iter().map(|member| member.object.clone()).collect();
     let (hosts, inputs) = (&*session.hosts, Some(&session.inputs));
     let earlier = context.diagnostics.len();
-    let mut catalog = Catalog { context, hosts, state, clusters, inputs };
+    let mut catalog = Catalog { context, hosts, members, clusters, inputs };
     let source = catalog.resolve(given).await?;
     // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
     let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;
@@ -177,63 +197,70 @@ async fn fetch(
 impl Operator for Terminal<'_> {
     type Error = Stop;
 
-    fn fetch_releases(&self, plan: &Plan, observed: &Observed) -> Result<(), Diagnostic> {
-        self.work.session.releases.fetch_planned(plan, observed)
+    async fn plan(
+        &mut self,
+        state: &State,
+        options: &PlanOptions,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<(Planning, Observed), Stop> {
+        let Work { session, reporter, .. } = *self.work;
+        let planning = session.plan(state, options, &IgnoreEvents, diagnostics);
+        let PlanResult { planning, observed } = reporter.during(0, planning).await?;
+        Ok((planning, observed))
     }
 
-    fn approve(&mut self, proposal: &Proposal<'_>, state: &LockedState) -> Result<(), Stop> {
-        let (plan, question) = match *proposal {
-            Proposal::Replace { source, found, preparation, plan } => {
-                self.print_snapshot(source, found)?;
-                self.print_preparation(preparation)?;
-                (plan, &RESTORE)
+    fn approve(
+        &mut self,
+        proposal: &Proposal<'_>,
+        found: &Survey,
+        state: &State,
+    ) -> Result<(), Stop> {
+        let (preview, question) = match *proposal {
+            Proposal::ReadSurvivors { survivors, .. } => {
+                // Only the state names these hosts and binaries.
+                let sources = Vec::from_iter(survivors.iter().map(|of| of.object.clone()));
+                let inputs = Some(self.work.session.inputs.clone());
+                trust::check_state(self.context, state, &sources)?;
+                trust::check_destinations(self.context, inputs, &sources, None)?;
+                (None, &READ_COPIES)
             }
-            Proposal::Join { record, found, plan } => {
-                self.print_two_clusters(record, &found.members)?;
-                let has_foreign = found.members.foreign(record).next().is_some();
-                (plan, if has_foreign { &JOIN } else { &KEEP_CLUSTER })
-            }
-            Proposal::Abandon { stopped } => {
-                self.print_unchanged(stopped)?;
-                return self.is_approved(&KEEP_CLUSTER);
-            }
+            Proposal::Replace { preview, .. } => (Some(preview), &RESTORE),
+            Proposal::Rejoin { preview, .. } => (Some(preview), &JOIN),
+            Proposal::Abandon => (None, &KEEP_CLUSTER),
         };
-        self.print_plan(plan)?;
-        if self.args.confirm.is_none() {
-            self.context.report_warnings();
-        }
+        let warnings = preview.iter().flat_map(|preview| &preview.plan().warnings);
+        warnings.for_each(|warning| self.context.diagnostics.push(warning.clone()));
+        self.context.report_warnings();
+        self.print_proposal(proposal, found)?;
+        self.work.interrupts.end_changes();
         self.is_approved(question)?;
-        self.work.session.prepare_secrets(self.context, state.state(), plan)?;
-        Ok(self.context.ui.line("")?)
+        if let Some(preview) = preview {
+            self.work.session.prepare_secrets(self.context, state, preview.plan())?;
+        }
+        self.work.interrupts.begin_changes();
+        self.context.ui.line("")?;
+        Ok(self.context.ui.page().flush()?)
     }
 
-    fn begin_changes(&mut self) {
-        self.work.interrupts.begin_changes();
+    fn restored(&mut self, record: &RestoreRecord) -> Result<(), Stop> {
+        self.is_restored = true;
+        let mut page = self.context.ui.page();
+        page.gap()?;
+        page.prose(&format!(
+            "Restore complete! {} serves as cluster {}. Any other members join it now. If that is \
+             interrupted, run `quorate apply`.",
+            self.cluster.name, record.cluster_id
+        ))?;
+        page.gap()?;
+        Ok(page.flush()?)
     }
 
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T {
         self.work.reporter.during(jobs, work).await
     }
 
-    async fn reopen(
-        &mut self,
-        file: &LocalFile,
-        member: Option<&KnownMember>,
-        state: &LockedState,
-    ) -> Result<Snapshot, Stop> {
-        let Session { hosts, inputs, .. } = self.work.session;
-        let found = match member {
-            Some(KnownMember { host, object, .. }) => {
-                // Only the state names this host, and its data replaces that of the cluster.
-                let sources = std::slice::from_ref(object);
-                trust::check_state(self.context, state.state(), sources)?;
-                trust::check_destinations(self.context, Some(inputs.clone()), sources, None)?;
-                remote::inspect(hosts, host, &file.path.to_string_lossy()).await
-            }
-            None => Snapshot::read(&file.path).ok(),
-        };
-        let found = found.filter(|found| found.sha256 == file.sha256);
-        Ok(found.ok_or_else(|| messages::snapshot_changed(file))?)
+    async fn inspect(&mut self, host: &Host, path: &str) -> Option<Snapshot> {
+        remote::inspect(&self.work.session.hosts, host, path).await
     }
 
     async fn download(&mut self, host: &Host, snapshot: &Snapshot) -> Result<Snapshot, Stop> {
@@ -247,18 +274,6 @@ impl Operator for Terminal<'_> {
         std::fs::create_dir_all(WORKING_DIR)?;
         save::save(&self.work.session.hosts, &member.source(), &path, ticker()).await?;
         Ok(self.context.ui.line(format_args!("  saved {} from {}", path.display(), member.name))?)
-    }
-
-    async fn recover(
-        &mut self,
-        unfinished: Option<&RestoreRecord>,
-        members: &ObservedCluster,
-        locked: &mut LockedState,
-    ) -> Result<Snapshot, Stop> {
-        let Work { session, interrupts, .. } = *self.work;
-        let (hosts, now) = (&*session.hosts, session.inputs.now);
-        let maintenance = &mut Maintenance { hosts, interrupts, locked, now };
-        rescue::copy_latest(self, maintenance, members, unfinished).await
     }
 }
 
@@ -281,17 +296,17 @@ impl Terminal<'_> {
         Err(Stop::Cancelled)
     }
 
-    /// Returns the command that resumes this run. It includes the snapshot only if `starts_over`,
-    /// because repeating a finished restore would discard all writes made since.
-    fn resume_command(&self, starts_over: bool) -> String {
+    /// Returns the command that continues this run. It never includes the snapshot, because
+    /// repeating a finished restore would discard all writes made since.
+    fn next_command(&self) -> String {
         let (work, config) = (self.args.work(), &self.work.session.inputs.config);
         let (dir, outcome) = (self.context.chdir.as_deref(), Outcome::default());
-        let command = resume_hint::command(Command::Restore, false, &work, dir, config, &outcome);
-        let word = |path: &PathBuf| shell_word(&path.display().to_string()).to_string();
-        let etcdutl = self.args.etcdutl.iter().map(|path| format!("-etcdutl={}", word(path)));
-        let snapshot = self.source.iter().filter(|_| starts_over);
-        let snapshot = snapshot.map(|source| shell_word(&source.to_string()));
-        [command].into_iter().chain(etcdutl).chain(snapshot).collect::<Vec<_>>().join(" ")
+        let command = |command| resume_hint::command(command, false, &work, dir, config, &outcome);
+        match &*self.args.powered_off.join(",") {
+            _ if self.is_restored => command(Command::Apply),
+            "" => command(Command::Restore),
+            names => format!("{} -powered-off={}", command(Command::Restore), shell_word(names)),
+        }
     }
 }
 

@@ -7,8 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::{Subcommand, ValueHint};
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::config_graph::build;
+use quorate_engine::diag::{Diagnostic, Diagnostics};
+use quorate_engine::plan::configured_values;
 use quorate_engine::state::LockedState;
+use quorate_engine::value::Value;
+use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::backup::list::SnapshotLocation;
 use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
@@ -133,7 +137,10 @@ fn no_healthy() -> Diagnostic {
 fn list(context: &mut Context) -> Result<Exit, Stop> {
     let state = &trust::peek(context)?;
     let mut clusters = recorded_clusters(state);
-    clusters.retain(|cluster| SnapshotLocation::of(cluster).is_some());
+    if clusters.is_empty() {
+        clusters.extend(configured_clusters(context).into_iter().flatten());
+    }
+    clusters.retain(|of| SnapshotLocation::of(of).is_some() || Bucket::of(of).is_some());
     if clusters.is_empty() {
         let detail = "No cluster in the state has scheduled snapshots.";
         let help =
@@ -141,7 +148,8 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
     }
     with_hosts(None, async |hosts, _| {
-        let mut catalog = Catalog { context, hosts, state, clusters, inputs: None };
+        let mut catalog =
+            Catalog { context, hosts, members: members(state), clusters, inputs: None };
         for cluster in &catalog.clusters.clone() {
             let mut entries = catalog.on_hosts(cluster).await;
             match catalog.in_bucket(cluster).await {
@@ -153,6 +161,14 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         }
         Ok(catalog.context.diagnostics.reported().map(|()| Exit::Success)?)
     })
+}
+
+/// Returns the `etcd_cluster` objects of the configuration, whose buckets outlive the state.
+fn configured_clusters(context: &Context) -> Option<Vec<Value>> {
+    let inputs = trust::checkout(&context.environment)?;
+    let graph = build(&inputs.config, &mut Diagnostics::default()).ok()?;
+    let objects = configured_values(&inputs, &graph).into_iter();
+    Some(objects.filter(|(addr, _)| &*addr.block.kind == "etcd_cluster").map(|of| of.1).collect())
 }
 
 fn print_entries(context: &mut Context, entries: &[CatalogEntry]) -> std::io::Result<()> {
@@ -176,7 +192,8 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     let counted = with_hosts(locked.lease(), async |hosts, interrupts| {
         let (state, clusters) = (locked.state(), recorded_clusters(locked.state()));
         trust::check_state(context, state, &[])?;
-        let mut catalog = Catalog { context, hosts, state, clusters, inputs: None };
+        let mut catalog =
+            Catalog { context, hosts, members: members(state), clusters, inputs: None };
         let source = catalog.resolve(of).await?;
         let snapshot = catalog.fetch(&source, &identity).await?;
         print_snapshot(context, &format!("Intact: {source}"), &snapshot)?;
@@ -185,7 +202,7 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
         let maintenance = Maintenance { hosts, interrupts, locked: &mut locked, now: now() };
         load(context, maintenance, &trial, &snapshot).await
     });
-    downloads::remove_unused(locked.state());
+    downloads::remove_all();
     let (revision, keys) = counted?;
     context.ui.line(format_args!("etcd loaded the snapshot: revision {revision}, {keys} keys."))?;
     Ok(Exit::Success)

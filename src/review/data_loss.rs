@@ -12,8 +12,6 @@ use crate::text::clean;
 /// Lists the directory trees and the keys that the plan permanently deletes.
 pub fn losses(plan: &Plan) -> Vec<String> {
     let steps = plan.objects.iter().flat_map(|object| object.change.steps());
-    // A restore renames data, and deletes only its own temporary files.
-    let steps = steps.filter(|_| !plan.options.is_restore());
     let trees = steps.filter(|step| matches!(step.op, Op::RemoveTree { .. })).map(step_line);
     trees.chain(plan.objects.iter().filter_map(lost_key)).collect()
 }

@@ -192,10 +192,9 @@ fn temporary_etcd_runs_only_the_configured_executable() {
         edit_objects(&workspace, |objects| objects[member]["attributes"][name] = json!(value));
         let why = verify();
         assert!(why.contains(&format!("{name}={value}")) && !why.contains("Starting"), "{why}");
-        for line in ["quorate restore -confirm=module.etcd", "quorate etcdctl version"] {
-            let why = text(&workspace.run(line));
-            assert!(why.contains(&format!("{name}={value}")), "{why}");
-        }
+        // `restore_recovers_from_surviving_members` checks the same for `restore`, on real hosts.
+        let why = text(&workspace.run("quorate etcdctl version"));
+        assert!(why.contains(&format!("{name}={value}")), "{why}");
     }
 }
 

@@ -8,9 +8,9 @@ use super::stored::output_store_error;
 use super::{Coordinator, Stop};
 use crate::addr::ModulePath;
 use crate::config_graph::Node;
-use crate::plan::{Action, Goal, Job, Target};
+use crate::plan::{Action, Goal, Job};
 use crate::quorum::{RestoreRecord, host_address};
-use crate::state::{Entry, Record, State, Stored, StoredOutput};
+use crate::state::{Entry, Record, Stored, StoredOutput};
 use crate::value::{Text, Type};
 
 impl Coordinator<'_> {
@@ -47,13 +47,17 @@ impl Coordinator<'_> {
     /// Removes the restore records of clusters that no longer exist, and the excluded hosts that
     /// have rejoined.
     fn prune_restore_records(&mut self) {
-        let State { restores, objects, .. } = self.state.state();
+        let (state, registry) = (self.state.state(), &self.run.inputs.registry);
+        let restores = &state.restores;
+        // A restore without a state is recorded before its first member.
+        let is_whole = self.plan.options.goal == Goal::Destroy
+            || self.plan.options == Goal::Converge.into() && self.plan.unreached.is_empty();
         let is_gone = |of: &&Text| {
-            let members = of.parse::<Target>();
-            !members.is_ok_and(|members| objects.keys().any(|addr| members.contains(addr)))
+            (is_whole || restores[*of].unfinished.is_none())
+                && restores[*of].members(state, registry).next().is_none()
         };
         let changed = self.plan.objects.iter().filter(|object| {
-            let is_member = self.run.inputs.registry.membership(&object.addr).is_some();
+            let is_member = registry.membership(&object.addr).is_some();
             is_member && self.outcome.is_complete() && !object.change.steps().is_empty()
         });
         let rejoined: BTreeSet<Text> =

@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::addr::{AddrError, BlockAddr, ConfigAddr, InstanceAddr, Key, ModuleInstance};
 use crate::diag::Diagnostic;
 use crate::evaluation::InstanceAt;
-use crate::quorum::Restore;
 use crate::value::Text;
 
 /// The goal of a plan.
@@ -48,16 +46,10 @@ pub struct PlanOptions {
     pub replace: BTreeSet<InstanceAddr>,
     /// The part of the configuration that the plan covers.
     pub extent: Extent,
-    /// The snapshot to restore clusters from.
-    pub restore: Option<Arc<Restore>>,
-    /// The names of members that hold data from before a restore. They rejoin as if they had no
-    /// data. `Some`, possibly empty, when resuming an interrupted restore.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rejoin: Option<BTreeSet<Text>>,
-    /// The files, as host name and path, that the command moves aside before applying. The plan
-    /// treats them as absent.
+    /// The modules or blocks of the cluster that `quorate restore` replaces. Each of its members is
+    /// planned as a new object that starts alone, from data that the command puts in place.
     #[serde(skip)]
-    pub moved_away: BTreeSet<(Text, String)>,
+    pub restore: Vec<Target>,
     /// The objects to import from the command line, with their import IDs.
     #[serde(skip)]
     pub import: BTreeMap<InstanceAddr, Text>,
@@ -89,9 +81,9 @@ impl From<Goal> for PlanOptions {
 }
 
 impl PlanOptions {
-    /// Returns true if the plan restores a cluster from a snapshot.
-    pub fn is_restore(&self) -> bool {
-        self.restore.is_some() || self.rejoin.is_some()
+    /// Returns true if an object belongs to the cluster that `quorate restore` replaces.
+    pub(crate) fn is_in_restore(&self, addr: &InstanceAddr) -> bool {
+        self.restore.iter().any(|target| target.contains(addr))
     }
 
     /// Returns an instance's import ID from the command line or, in a normal plan, from an `import`
@@ -147,7 +139,6 @@ impl PlanOptions {
     fn option(&self) -> Option<&'static str> {
         match self.extent {
             Extent::All => None,
-            Extent::Only(_) if self.is_restore() => None,
             Extent::Only(_) => Some("-target"),
             Extent::Except(_) => Some("-exclude"),
         }

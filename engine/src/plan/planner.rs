@@ -98,28 +98,27 @@ pub fn make(
     let (state, reconnected) = reconnected(&prior.state, &machines);
     let failed: BTreeSet<Host> = observed.failed.keys().cloned().collect();
     let is_partial = options.extent != Extent::All || !failed.is_empty();
-    let desired =
-        is_partial.then(|| Desired::find(inputs, config_graph, &state, observed, options));
+    let has_restore = state.restores.values().any(|record| record.unfinished.is_some());
+    let desired = (is_partial || has_restore)
+        .then(|| Desired::find(inputs, config_graph, &state, observed, options));
     let targeting = desired.as_ref().map_or_else(Targeting::default, |desired| {
         Targeting::of(options, inputs, config_graph, &state, desired, &failed)
     });
-    let is_touched = |addr: &InstanceAddr| {
-        let is_declared = desired.as_ref().is_none_or(|desired| desired.objects.contains_key(addr));
-        let is_declared_member = is_declared && inputs.registry.membership(addr).is_some();
-        targeting.covers(addr) && (is_declared_member || targeting.covers_stored(addr))
-    };
-    let touches = |cluster: &super::Target| {
-        let declared = desired.iter().flat_map(|desired| desired.objects.keys());
-        let members = declared.filter(|addr| inputs.registry.membership(addr).is_some());
-        state.objects.keys().chain(members).any(|addr| cluster.contains(addr) && is_touched(addr))
-    };
     if options.goal == Goal::Converge && member_types::are_mixed(inputs, &state) {
         let desired = Desired::find(inputs, config_graph, &state, observed, options);
         if let Some(error) = member_types::check(inputs, &state, &desired) {
             return Err(diagnostics.error(error));
         }
     }
-    checks::refuse_unfinished_restores(&state, options, &touches, diagnostics);
+    if let Some(desired) = &desired {
+        let scope = (options, &targeting);
+        diagnostics.extend_with(checks::unfinished_restore(
+            &state,
+            &inputs.registry,
+            desired,
+            scope,
+        ));
+    }
     diagnostics.reported()?;
     let planner = || {
         let mut planner = Planner::new(inputs, config_graph, &state, observed, options, &targeting);
@@ -190,12 +189,7 @@ impl<'a> Planner<'a> {
             state,
             stored: state.objects.iter().collect(),
             observed,
-            clusters: members::observed_clusters(
-                observed,
-                state,
-                &inputs.registry,
-                (options, targeting),
-            ),
+            clusters: members::observed_clusters(observed, state, &inputs.registry, options),
             turns: Turns::default(),
             options,
             targeting,

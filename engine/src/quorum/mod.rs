@@ -24,7 +24,7 @@ pub use observed_cluster::{
     ClusterCondition, ListedMember, MemberKey, MemberReport, MemberView, Membership,
     ObservedCluster, ObservedMember, ProbeResult,
 };
-pub use restore::{Restore, RestoreRecord, host_address};
+pub use restore::{RestoreRecord, RestoredMember, host_address};
 pub(crate) use restore::{excluded_by, replaced_by};
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
 pub(crate) use topology::block_of;

@@ -1,12 +1,11 @@
 //! Derives the condition of a cluster from the probe results of its members.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::topology::{ListEntry, MemberId, MemberIdentity, MembershipOf, match_members};
-use super::{Cluster, Member, Restore};
+use super::{Cluster, Member};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::resource::{Planned, Seen, WaitStatus};
@@ -198,6 +197,9 @@ pub struct ObservedMember {
     /// The object's entry in the member list. Set once the objects are grouped into clusters.
     #[serde(skip)]
     pub listed: Option<Member>,
+    /// True for a new member whose host still has a member that a restore left out.
+    #[serde(skip)]
+    pub is_returning: bool,
 }
 
 impl ObservedMember {
@@ -219,10 +221,6 @@ pub struct ObservedCluster {
     pub members: BTreeMap<InstanceAddr, ObservedMember>,
     /// The condition of the cluster.
     pub condition: ClusterCondition,
-    /// The names of the members that `quorate restore` rejoins without their data.
-    pub rejoin: BTreeSet<Text>,
-    /// True if the plan belongs to `quorate restore`, which restores or reunites this cluster.
-    pub is_in_restore: bool,
 }
 
 /// The probe result of a member.
@@ -262,8 +260,8 @@ pub enum ClusterCondition {
     SplitBrain(BTreeMap<Text, Text>),
     /// The members report different member lists. Maps each member name to its list.
     MemberListMismatch(BTreeMap<Text, Vec<Text>>),
-    /// The cluster is being restored from a snapshot, regardless of its previous condition.
-    Restoring(Arc<Restore>),
+    /// `quorate restore` replaces the cluster, so its members were not probed.
+    Restoring,
 }
 
 impl ObservedCluster {
@@ -292,17 +290,12 @@ impl ObservedCluster {
             }
             mark_dropped_initial_members(cluster, &members, membership);
         }
-        ObservedCluster { members, condition, ..ObservedCluster::default() }
+        ObservedCluster { members, condition }
     }
 
     /// Returns true if a member is an object in the state or the configuration.
     pub fn is_managed(&self, member: &Member) -> bool {
         self.members.values().filter_map(|own| own.listed.as_ref()).any(|own| own.id == member.id)
-    }
-
-    /// Returns true if `quorate restore` replaces a member's data.
-    pub fn replaces_data_of(&self, name: &str) -> bool {
-        matches!(self.condition, ClusterCondition::Restoring(_)) || self.rejoin.contains(name)
     }
 
     /// Returns true if no client can have written anything yet, so members can safely be recreated.

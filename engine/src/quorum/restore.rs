@@ -1,86 +1,50 @@
-//! Describes the restore of a cluster from a snapshot.
+//! The state's record of a restore.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::{ObservedCluster, ProbeResult};
-use crate::addr::{InstanceAddr, shell_quoted};
+use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, NextStep};
-use crate::plan::Target;
 use crate::resource::Registry;
 use crate::state::State;
 use crate::value::{Text, Value};
-use crate::world::LocalFile;
 
-/// A restore that replaces the data of all members of a cluster with a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Restore {
-    /// The snapshot.
-    pub snapshot: LocalFile,
-    /// The name of the host that has the snapshot, if it is not a local file. Only the member on
-    /// that host is restored, and the others join it as learners.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub source_host: Option<Text>,
-    /// The hosts that build their data before the plan is applied, by name.
-    #[serde(skip)]
-    pub prepared: BTreeSet<Text>,
-    /// The server version that wrote the snapshot, if the snapshot records it.
-    pub version: Option<Text>,
-    /// The cluster token. It differs from the previous cluster's, so that old and new members never
-    /// communicate.
-    pub token: Text,
-    /// The binary that restores the snapshot, if it is not the one installed on the members.
-    pub program: Option<LocalFile>,
-    /// The value of `--bump-revision`, which is added to the snapshot's revision.
-    pub revision_bump: u64,
-    /// The first revision of the restored cluster.
-    pub revision: u64,
-    /// True if the snapshot has no checksum, because it is a copy of a member's database file.
-    pub lacks_checksum: bool,
-    /// Notes on the hosts that an interrupted run already restored, by host name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub done: BTreeMap<Text, Text>,
-}
-
-impl Restore {
-    /// The amount added to the highest known revision on restore, to cover writes that clients saw
-    /// but no reachable member reports. See `op-guide/recovery` in the etcd docs.
-    pub const REVISION_MARGIN: u64 = 1_000_000_000;
-
-    /// Returns true if the snapshot is a copy of a surviving member's database on its own host.
-    pub fn is_from_survivor(&self) -> bool {
-        self.source_host.is_some() && self.lacks_checksum
-    }
-}
-
-/// The state's record of a cluster's last restore. It is written before the first member stops, and
-/// marked complete once the reachable members are serving again.
+/// A restore of a cluster. The record is written before the first member stops. It names no
+/// address in the configuration, so it follows the cluster when a module is renamed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreRecord {
-    /// The snapshot and the restore options.
-    #[serde(flatten)]
-    pub restore: Restore,
     /// The ID of the restored cluster.
-    pub service: Text,
+    pub cluster_id: Text,
     /// The start time, in RFC 3339 format.
     pub since: String,
-    /// True once the members are serving.
-    pub is_over: bool,
-    /// True if this restore superseded an unfinished one that had already replaced some members'
-    /// data. The old cluster then cannot resume, even before this restore has changed a member.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub follows_unfinished: bool,
-    /// True if the restored cluster was seen with quorum before the restore finished.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_served: bool,
+    /// The first revision of the restored cluster. It is higher than that of any earlier record.
+    pub revision: u64,
+    /// The peer URLs of the previous and the configured members.
+    pub peer_urls: BTreeSet<Text>,
     /// The addresses of the hosts that the restore left out and that have not rejoined. They still
     /// have the files and data of the previous cluster.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub excluded: BTreeSet<Text>,
-    /// The last finished restore. Its record applies again if this restore is abandoned.
+    /// The member that has the restored data, until it serves and so finishes the restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous: Option<Box<RestoreRecord>>,
+    pub unfinished: Option<RestoredMember>,
+}
+
+/// The member for which a restore has built the data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredMember {
+    /// The member's name.
+    pub name: Text,
+    /// The peer URL, which is part of the data.
+    pub peer_url: Text,
+    /// The data directory.
+    pub data_dir: String,
+    /// The server version that the member starts with, if it is known.
+    pub version: Option<String>,
+    /// True if the data is that of a surviving member, and false for a snapshot.
+    pub is_from_survivor: bool,
 }
 
 /// Returns the address of an object's host, or the host's name if it has no address.
@@ -97,9 +61,9 @@ pub(crate) fn excluded_by<'s>(
     addr: &InstanceAddr,
     attrs: &Value,
 ) -> Option<&'s RestoreRecord> {
-    let (_, record) = state.restores.iter().find(|(of, record)| {
+    let record = state.restores.values().find(|record| {
         host_address(attrs).is_some_and(|address| record.excluded.contains(&address))
-            && of.parse::<Target>().is_ok_and(|cluster| cluster.contains(addr))
+            && record.members(state, registry).any(|of| addr.module.0.starts_with(&of.module.0))
     })?;
     let members = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
     let mut members = members.filter_map(|(addr, stored)| stored.value(addr, registry));
@@ -110,27 +74,41 @@ pub(crate) fn excluded_by<'s>(
 /// that respond are on hosts that the restore left out.
 pub(crate) fn replaced_by<'s>(
     state: &'s State,
+    registry: &Registry,
     cluster: &ObservedCluster,
 ) -> Option<&'s RestoreRecord> {
-    let found = state.restores.iter().find(|(of, record)| {
-        let is_own = |of: Target| cluster.members.keys().any(|addr| of.contains(addr));
-        let mut members = cluster.members.values();
-        of.parse().is_ok_and(is_own)
-            && cluster.running().is_some_and(|running| running.id != record.service)
+    state.restores.values().find(|record| {
+        cluster.running().is_some_and(|running| running.id != record.cluster_id)
+            && record.members(state, registry).any(|addr| cluster.members.contains_key(addr))
             && !record.excluded.is_empty()
-            && members.all(|member| {
+            && cluster.members.values().all(|member| {
                 let address = member.attrs().and_then(host_address);
                 !matches!(member.probe, Some(ProbeResult::Responding(_)))
                     || address.is_some_and(|address| record.excluded.contains(&address))
             })
-    });
-    found.map(|(_, record)| record)
+    })
 }
 
 impl RestoreRecord {
-    /// Returns this record if its restore has finished, or else that of the last one that has.
-    pub fn last_finished(&self) -> Option<RestoreRecord> {
-        if self.is_over { Some(self) } else { self.previous.as_deref() }.cloned()
+    /// Returns the members in the state that belong to the record's cluster.
+    pub fn members<'s>(
+        &self,
+        state: &'s State,
+        registry: &Registry,
+    ) -> impl Iterator<Item = &'s InstanceAddr> {
+        let all = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
+        let own = all.filter(|(addr, stored)| {
+            stored.member.as_ref().is_some_and(|id| id.cluster_id == self.cluster_id)
+                || stored.value(addr, registry).is_some_and(|of| self.lists(addr, &of, registry))
+        });
+        own.map(|(addr, _)| addr)
+    }
+
+    /// Returns true if an object is a member at one of the record's peer URLs, or has such a peer.
+    pub fn lists(&self, addr: &InstanceAddr, attrs: &Value, registry: &Registry) -> bool {
+        registry.membership(addr).and_then(|of| of.member_key(attrs)).is_some_and(|key| {
+            key.peers.values().chain([&key.peer_url]).any(|url| self.peer_urls.contains(url))
+        })
     }
 
     /// Warns that a running cluster is the one that this restore replaced.
@@ -138,23 +116,24 @@ impl RestoreRecord {
         let detail = format!(
             "The members of cluster {cluster_id} were left out of the restore that started at {}, \
              and serve the data from before it. The restored cluster is {}.",
-            self.since, self.service
+            self.since, self.cluster_id
         );
         let help = "Keep clients away from these members. Start the restored members, then run \
                     `quorate restore` to join these members to the restored cluster.";
         Diagnostic::warning("Members predate the last restore", detail).help(help)
     }
 
-    /// Returns the error for an unfinished restore of the cluster in a module or block.
-    pub fn unfinished(&self, of: &str) -> Diagnostic {
+    /// Returns the error that keeps other commands from changing the cluster, if the restore is
+    /// unfinished.
+    pub fn unfinished_error(&self) -> Option<Diagnostic> {
+        let RestoredMember { name, peer_url, .. } = self.unfinished.as_ref()?;
         let detail = format!(
-            "The restore of {of} from {}, started at {}, did not finish. Its members may have \
-             inconsistent data, so none of them will be started or changed.",
-            self.restore.snapshot.path.display(),
+            "The restore that started at {} ended before {name} ({peer_url}) was known to serve. \
+             The other members may still have the previous data, so no member will be started or \
+             changed.",
             self.since
         );
-        let of = shell_quoted(of);
-        let help = format!("To review and resume the restore, run: quorate restore -target={of}");
-        Diagnostic::external("Unfinished restore", detail).help(help).next(NextStep::Restore)
+        let help = "To review and resume the restore, run: quorate restore";
+        Some(Diagnostic::external("Unfinished restore", detail).help(help).next(NextStep::Restore))
     }
 }

@@ -21,7 +21,9 @@ pub use statement::{Statement, statements};
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::config::Config;
 use crate::diag::{Diagnostic, Reported};
+use crate::resource::Registry;
 use crate::state::State;
+use crate::value::Value;
 
 /// The state with every object at its address in the current configuration.
 #[derive(Debug)]
@@ -48,6 +50,22 @@ impl<'s> Prior<'s> {
             false => Cow::Owned(relocated(state, &moved_from)),
         };
         Ok(Prior { state, moved_from, blocked })
+    }
+
+    /// Like [`Prior::of`], but also follows the `configured` objects that were renamed without a
+    /// `moved` block.
+    ///
+    /// # Errors
+    /// Fails if the moves form a cycle.
+    pub fn with_renames(
+        config: &Config,
+        state: &'s State,
+        configured: &BTreeMap<InstanceAddr, Value>,
+        registry: &Registry,
+    ) -> Result<Prior<'s>, Box<Diagnostic>> {
+        let prior = Prior::of(config, state)?;
+        let renamed = renamed(&prior.state, configured, &Removals::of(config), registry);
+        Ok(prior.readdressed(&renamed))
     }
 
     /// Applies additional moves, keyed by new address.

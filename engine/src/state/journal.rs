@@ -96,9 +96,9 @@ pub enum Entry {
     },
     /// A cluster is being restored from a snapshot, or has been restored.
     Restore {
-        /// The module or block that declares the members.
+        /// The ID of the restored cluster.
         of: Text,
-        /// The record, or `None` if no member was restored and the cluster is unchanged.
+        /// The record, or `None` if the restore was abandoned or superseded.
         record: Option<Box<RestoreRecord>>,
     },
 }

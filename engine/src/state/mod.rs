@@ -77,7 +77,7 @@ pub struct State {
     /// The machine IDs of the hosts that the objects connect to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub machines: Vec<Machine>,
-    /// The last snapshot restore of each cluster, by the module or block of its members.
+    /// Each cluster's last finished restore and its unfinished ones, by restored cluster ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restores: BTreeMap<Text, RestoreRecord>,
     /// The unfinished rolling restarts and reboots, by command and cluster.

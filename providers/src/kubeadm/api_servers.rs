@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::observe::join_all;
-use quorate_engine::value::Text;
 use quorate_engine::world::{Content, Host, Look, Query, Reply, Step, WantContent, WorldError};
 
 use super::node::{self, MANIFEST, STOPPED};
@@ -38,11 +37,6 @@ impl ApiServer {
     /// Returns the steps that start the API server by moving its manifest back.
     pub fn start(&self) -> Vec<Step> {
         self.moved(STOPPED, MANIFEST)
-    }
-
-    /// Returns the host name and the path of the manifest, which is absent while stopped.
-    pub fn manifest_location(&self) -> (Text, String) {
-        (self.host.name.clone(), MANIFEST.to_owned())
     }
 
     /// Returns true if the API server uses any of `members`, given as (host, client URL).

@@ -1,7 +1,5 @@
 //! Tests network layouts together with PKI layouts, authentication and scheduled snapshots.
 
-use std::collections::BTreeMap;
-
 use quorate_engine::plan::Goal;
 use quorate_providers::etcd::adopt::discover;
 use quorate_providers::tls::Certificate;
@@ -11,7 +9,6 @@ use crate::adopted::{imports, resolve_host};
 use crate::layouts::{BOTH, LEARNER, WITH_LEARNER, hcl};
 use crate::members::{ALL, NAMES, assert_converges, with_systemd};
 use crate::pki_layouts::{Ca, MEMBER, PEER, PEER_CA, Site, constrained};
-use crate::restore::{self, restore};
 use crate::status::status;
 use crate::{Bench, text};
 
@@ -71,7 +68,7 @@ async fn learner_with_a_peer_ca_is_renewed_rotated_and_restored() {
     for names in [&["old", "etcd-ca"][..], &["etcd-ca", "old"], &["etcd-ca"]] {
         converge(&site, &with(names)).await;
     }
-    assert!(restore(&site.bench, &with(&["etcd-ca"]), BTreeMap::new()).await.is_complete());
+    site.bench.restore(&with(&["etcd-ca"])).await.unwrap();
     site.simulation.forget_quorum_losses();
     converge(&site, &with_systemd(&long_form(PORTS))).await;
 }
@@ -154,10 +151,11 @@ async fn restore_refuses_to_change_the_peer_cas() {
     for (before, after) in [(PEER_CA, &*two), ("", PEER_CA), (PEER_CA, "")] {
         let site = Site::new();
         site.converge(&with(before), 3).await;
-        let options = restore::options(BTreeMap::new());
-        let refused = site.bench.attempt(&with(after), options, false).await;
-        let refused = refused.map(|(planned, _)| planned.changes).unwrap_err();
-        assert!(refused.contains("Cannot change the peer CAs during a restore"), "{refused}");
+        let refused = site.bench.restore(&with(after)).await.unwrap_err();
+        assert!(
+            refused.contains("A restore cannot change settings") && refused.contains("`peer_c"),
+            "{refused}"
+        );
     }
 }
 
@@ -182,7 +180,7 @@ fn with_next_ca(prefix: &str) -> String {
 async fn restore_replaces_an_expired_ca_while_the_other_is_valid() {
     for prefix in ["peer_", ""] {
         let site = with_expired_ca(prefix).await;
-        assert!(restore(&site.bench, &with_next_ca(prefix), BTreeMap::new()).await.is_complete());
+        site.bench.restore(&with_next_ca(prefix)).await.unwrap();
     }
 }
 

@@ -39,7 +39,7 @@ impl PendingPlan {
 }
 
 impl Bench {
-    fn context(&self) -> ObserveContext<'_> {
+    pub(crate) fn context(&self) -> ObserveContext<'_> {
         ObserveContext { look: &*self.hosts, env: &*self.env, events: &IgnoreEvents }
     }
 

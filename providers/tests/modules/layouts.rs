@@ -1,6 +1,5 @@
 //! Tests clusters with a separate peer network, DNS names, other ports or a permanent learner.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use quorate_engine::plan::PlanOptions;
@@ -15,7 +14,6 @@ use crate::Bench;
 use crate::adopted::{ca, fake_host, imports, resolve_host};
 use crate::cluster::{healthy_host, simulated};
 use crate::members::{self, ALL, NAMES, assert_converges, with_systemd};
-use crate::restore::restore;
 use crate::status::status;
 
 /// The attributes of a member besides `address`. `#` stands for its index.
@@ -116,7 +114,7 @@ async fn running_cluster_moves_to_a_peer_network_and_dns_names() {
     assert_converges(&bench, &simulation, &hcl(&[BOTH; 3], ""), &NAMES[..3]).await;
     let replaced = hcl(&[BOTH, BOTH, "-", BOTH], "");
     assert_converges(&bench, &simulation, &replaced, &["infra0", "infra1", "infra3"]).await;
-    assert!(restore(&bench, &replaced, BTreeMap::new()).await.is_complete());
+    bench.restore(&replaced).await.unwrap();
     simulation.forget_quorum_losses();
     assert_converges(&bench, &simulation, &replaced, &["infra0", "infra1", "infra3"]).await;
 }
@@ -165,7 +163,7 @@ async fn learner_is_created_restarted_restored_and_promoted() {
         assert_converges(&bench, &simulation, &changed, &NAMES[..3]).await;
         assert_eq!(simulation.started(), started + 4);
 
-        assert!(restore(&bench, &changed, BTreeMap::new()).await.is_complete());
+        bench.restore(&changed).await.unwrap();
         assert_eq!((simulation.healthy().len(), simulation.clusters().len()), (4, 1));
         assert_eq!(simulation.voters(), NAMES[..3]);
         assert_eq!(bench.plan(&changed).await.changes, [""; 0]);

@@ -3,188 +3,246 @@
 
 use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::{Action, Plan};
+use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::RestoreRecord;
-use quorate_engine::world::{Host, LocalFile};
+use quorate_engine::world::Host;
+use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::restore::{ObservedCluster, Preparation, RestoreSource, Survey};
+use quorate_providers::etcd::restore::{KnownMember, Origin, Preview, Proposal, Survey};
 use quorate_providers::kubeadm::api_servers::ApiServer;
 
 use super::Terminal;
 use crate::commands::maintenance::printer;
 use crate::context::Stop;
-use crate::review::plan_counts;
 use crate::text::{clean, rfc3339};
 
+/// What precedes a prompt.
+struct Summary {
+    title: String,
+    rows: Vec<String>,
+    /// The most important paragraph is last, beside the prompt.
+    paragraphs: Vec<String>,
+}
+
 impl Terminal<'_> {
-    /// Prints the snapshot, the writes that will be lost and the API servers that will stop.
-    pub fn print_snapshot(&mut self, source: &RestoreSource, found: &Survey) -> Result<(), Stop> {
-        let RestoreSource { snapshot, earlier, .. } = source;
+    /// Prints what the operator is about to approve.
+    pub fn print_proposal(&mut self, proposal: &Proposal<'_>, found: &Survey) -> Result<(), Stop> {
+        let name = &self.cluster.name.to_string();
+        let Summary { title, rows, paragraphs } = match *proposal {
+            Proposal::ReadSurvivors { space, .. } => inspection(name, space),
+            Proposal::Replace { origin, member, steps, preview } => {
+                if self.args.verbose {
+                    self.context.ui.line(format_args!("\nThese steps restore {}:", member.name))?;
+                    steps.iter().map(Progress::Started).for_each(printer(self.context));
+                }
+                self.print_other_changes(preview)?;
+                let mut summary = self.origin(origin, found);
+                summary.rows.extend(self.member_rows(member, preview, found));
+                let effects = [
+                    self.version_change(member),
+                    new_ca(preview, found),
+                    Some(downtime(found)),
+                    last_restore(found),
+                ];
+                summary.paragraphs.splice(0..0, effects.into_iter().flatten());
+                summary
+            }
+            Proposal::Rejoin { record, preview } => {
+                self.print_other_changes(preview)?;
+                rejoin(name, record, found)
+            }
+            Proposal::Abandon => abandon(name),
+        };
         let mut page = self.context.ui.page();
-        let path = snapshot.path.display().to_string();
-        let from = self.source.clone().unwrap_or(match &snapshot.host {
-            Some(host) => SnapshotSource::Host { host: host.to_string(), path },
-            None => SnapshotSource::File(path.into()),
-        });
-        let name = &self.cluster.name;
-        page.line_after_gap(clean(&format!("Restore {name} from {from}")))?;
+        page.line_after_gap(clean(&title))?;
         page.gap()?;
-        page.prose(&lost(source, found.members.revision()))?;
-        page.line_after_gap(format!("  revision  {}", snapshot.revision))?;
-        if !source.is_rescued {
-            let saved = snapshot.saved.map_or_else(|| "unknown".to_owned(), rfc3339);
-            page.line(format!("  saved     {saved}"))?;
-            page.line(format!("  SHA-256   {}", snapshot.sha256))?;
+        rows.iter().try_for_each(|row| page.line(format!("  {}", clean(row))))?;
+        Ok(paragraphs.iter().try_for_each(|text| page.gap().and_then(|()| page.prose(text)))?)
+    }
+
+    /// Counts the changes of objects other than members, or lists them with `-verbose`.
+    fn print_other_changes(&mut self, preview: &Preview) -> Result<(), Stop> {
+        let registry = &self.work.session.inputs.registry;
+        let others =
+            preview.plan().objects.iter().filter(|of| registry.membership(&of.addr).is_none());
+        let changed = Vec::from_iter(others.filter(|of| !of.change.steps().is_empty()));
+        if self.args.verbose {
+            for object in changed {
+                self.context.ui.line(format_args!("\n{}:", object.addr))?;
+                object
+                    .change
+                    .steps()
+                    .into_iter()
+                    .map(Progress::Started)
+                    .for_each(printer(self.context));
+            }
+        } else if !changed.is_empty() {
+            let deleted = changed.iter().filter(|of| of.change.action() == Action::Delete).count();
+            self.context.ui.line(format_args!(
+                "\nOther resources: {} to add or change, {deleted} to destroy. Add -verbose to see them.",
+                changed.len() - deleted
+            ))?;
         }
-        page.gap()?;
-        if matches!(from, SnapshotSource::Bucket(_)) {
-            page.prose(
+        Ok(())
+    }
+
+    /// Describes the data, and the writes that are lost with it.
+    fn origin(&self, origin: Origin<'_>, found: &Survey) -> Summary {
+        let name = &self.cluster.name;
+        let (title, rows, caution, loss) = match origin {
+            Origin::Snapshot(snapshot) => {
+                let from = self.source.as_ref().map(ToString::to_string).unwrap_or_default();
+                let saved = snapshot.saved.map_or_else(|| "unknown".to_owned(), rfc3339);
+                let rows = vec![
+                    format!("revision  {}", snapshot.revision),
+                    format!("saved     {saved}"),
+                    format!("SHA-256   {}", snapshot.sha256),
+                ];
+                let loss = "All current data is replaced: every write that is not in the snapshot is lost.";
+                (format!("Restore {name} from {from}"), rows, self.caution(snapshot), loss)
+            }
+            Origin::Survivor(survivor, snapshot) => {
+                let own = self.cluster.members.iter().find(|member| *member.name == *survivor);
+                let mut left_out = found.last.iter().flat_map(|record| &record.excluded);
+                let caution = own.filter(|own| left_out.any(|address| *address == own.address));
+                let caution = caution.map(|_| {
+                    "The last restore left this member out. Its data predates that restore, so all \
+                     writes to the restored cluster are lost."
+                });
+                let loss = "Writes that only the lost members had will be lost, and possibly the \
+                            last writes before the failure.";
+                let rows = vec![format!("revision  {}", snapshot.revision)];
+                (format!("Restore {name} from the data of {survivor}"), rows, caution, loss)
+            }
+            Origin::Interrupted(record) => {
+                let loss = "The restored member keeps the restored data, and any writes to it. The \
+                            data of the other members is replaced.";
+                (format!("Resume the restore of {name} from {}", record.since), vec![], None, loss)
+            }
+        };
+        let now =
+            found.members.revision().map(|now| format!(" The members are at revision {now}."));
+        let loss =
+            format!("{loss}{} The current data is renamed, not deleted.", now.unwrap_or_default());
+        Summary {
+            title,
+            rows,
+            paragraphs: caution.map(str::to_owned).into_iter().chain([loss]).collect(),
+        }
+    }
+
+    fn caution(&self, snapshot: &Snapshot) -> Option<&'static str> {
+        match self.source {
+            Some(SnapshotSource::Bucket(_)) => Some(
                 "Anyone who can write to the bucket could have created this snapshot. Check that \
                  its time and revision are what you expect.",
-            )?;
-        }
-        if let Some(host) = &snapshot.host {
-            page.prose(&format!(
-                "The member on {host} is restored in place, as a single-member cluster. The other \
-                 members then join it as learners, one at a time."
-            ))?;
-        } else if !snapshot.has_checksum && !source.is_rescued {
-            page.prose(
+            ),
+            _ if !snapshot.has_checksum => Some(
                 "This file has no checksum because it was copied from a member's data directory. \
                  It may lack the latest writes or be damaged. Check it with `quorate snapshot \
                  verify`.",
-            )?;
-        }
-        if let Some(earlier) = earlier {
-            page.prose(&format!(
-                "This resumes the restore that started at {}. Members that are already restored \
-                 keep their data.",
-                earlier.since
-            ))?;
-        }
-        self.print_affected_hosts(found)
-    }
-
-    /// Prints the API servers that will stop, and the hosts that the restore leaves out.
-    fn print_affected_hosts(&mut self, found: &Survey) -> Result<(), Stop> {
-        let mut page = self.context.ui.page();
-        let servers = names(found.api_servers.iter().map(|server| &server.host));
-        page.prose(&match servers.is_empty() {
-            true => "No API server was found on the hosts in the state. Stop any API server that \
-                     uses this cluster before you continue."
-                .to_owned(),
-            false => format!(
-                "These API servers are stopped once the new data is ready: {servers}. Stop any \
-                 others that use this cluster before you continue."
             ),
-        })?;
-        if !found.members.unreached.is_empty() {
-            page.prose(&format!(
-                "These hosts are unreachable and excluded from the restore: {}. Power them off \
-                 first: if their members are still running, they may form a second cluster. When \
-                 the hosts are back, \"quorate plan\" shows how to rejoin the members that are \
-                 still configured. Keep a host powered off if you removed it from `members`, because \
-                 Quorate no longer queries it.",
-                names(&found.members.unreached)
-            ))?;
+            _ => None,
         }
-        Ok(())
     }
 
-    /// With `-verbose`, prints the steps of the first phase.
-    pub fn print_preparation(&mut self, preparation: &Preparation) -> Result<(), Stop> {
-        if self.args.verbose {
-            self.context.ui.line("\nThese steps run first, while the cluster still serves:")?;
-            preparation.steps().map(Progress::Started).for_each(printer(self.context));
-        }
-        Ok(())
-    }
-
-    /// Prints which members belong to the restored cluster and which must rejoin it.
-    pub fn print_two_clusters(
-        &mut self,
-        record: &RestoreRecord,
-        before: &ObservedCluster,
-    ) -> Result<(), Stop> {
-        let mut page = self.context.ui.page();
-        page.line_after_gap(format!(
-            "Rejoin members to {}, restored from {} at {}",
-            self.cluster.name,
-            record.restore.snapshot.path.display(),
-            record.since
-        ))?;
-        page.gap()?;
-        let (foreign, own): (Vec<_>, Vec<_>) =
-            before.members.iter().partition(|member| member.is_foreign(record));
-        let responds = foreign.iter().any(|member| member.endpoint_status.is_some());
-        let help = match (foreign.is_empty(), responds) {
-            (true, _) => {
-                "All members are already restored. This only finishes the restore and keeps all \
-                 writes made since. To restore the snapshot again, rerun the command afterwards."
-            }
-            (false, true) => {
-                "A snapshot of the rejoining members is saved locally first. To keep their data \
-                 instead, restore that snapshot afterwards."
-            }
-            (false, false) => {
-                "No rejoining member is running, so no snapshot of their data is saved. Their \
-                 databases remain on their hosts, as member-TIMESTAMP/snap/db."
-            }
+    /// Returns what happens to each member.
+    fn member_rows(&self, first: &KnownMember, preview: &Preview, found: &Survey) -> Vec<String> {
+        let others = preview.members.iter().filter(|member| member.name != first.name);
+        let is_kept = |old: &&KnownMember| preview.members.iter().any(|new| new.addr == old.addr);
+        let (left_out, removed): (Vec<_>, Vec<_>) = (self.cluster.members.iter())
+            .filter(|old| !is_kept(old))
+            .partition(|old| found.members.unreached.contains(&old.host));
+        let groups = [
+            ("restored", vec![first], ""),
+            ("joining", others.collect(), " (afterward, one at a time)"),
+            ("removed", removed, ""),
+            ("left out", left_out, " (unreachable)"),
+        ];
+        let groups = groups.into_iter().filter(|(_, members, _)| !members.is_empty());
+        let row = |(label, members, note): (_, Vec<&KnownMember>, _)| {
+            format!(
+                "{label:8}  {}{note}",
+                Vec::from_iter(members.iter().map(|of| &*of.name)).join(", ")
+            )
         };
-        for (members, what) in [(own, "keeps its data"), (foreign, "rejoins without its data")] {
-            for member in members {
-                page.line(format!("  {}  {}  {what}", member.name, member.status()))?;
-            }
-        }
-        page.gap()?;
-        Ok(page.prose(help)?)
+        groups.map(row).collect()
     }
 
-    /// Explains that the unfinished restore changed no member and will be aborted.
-    pub fn print_unchanged(&mut self, servers: &[ApiServer]) -> Result<(), Stop> {
-        let mut page = self.context.ui.page();
-        page.line_after_gap(format!(
-            "{} is serving, and no member needs a restore",
-            self.cluster.name
-        ))?;
-        page.gap()?;
-        page.prose(&match servers.is_empty() {
-            true => "The unfinished restore will be aborted.".to_owned(),
-            false => format!(
-                "The unfinished restore will be aborted, and the API servers that it stopped will \
-                 be started again: {}.",
-                names(servers.iter().map(|server| &server.host))
-            ),
-        })?;
-        Ok(page.prose("Afterwards, run `quorate apply` to start any member that it stopped.")?)
-    }
-
-    /// Prints the plan's totals, or the whole plan with `-verbose`.
-    pub fn print_plan(&mut self, plan: &Plan) -> Result<(), Stop> {
-        if self.args.verbose {
-            return self.work.reporter.report_plan(self.context, plan);
-        }
-        self.work.reporter.report_reviewed(self.context, plan);
-        let mut page = self.context.ui.page();
-        page.gap()?;
-        for object in plan.objects.iter().filter(|o| o.change.action() == Action::Delete) {
-            page.line(format!("  - destroy {}", object.addr))?;
-        }
-        Ok(page.prose(&format!("Plan: {}. Add -verbose to see every step.", plan_counts(plan)))?)
+    fn version_change(&self, restored: &KnownMember) -> Option<String> {
+        let new = restored.release?;
+        let old =
+            self.cluster.members.iter().find_map(|of| of.release.filter(|old| *old != new))?;
+        Some(match new < old {
+            true => format!("This rolls etcd back from {old} to {new}."),
+            false => format!("This changes etcd from {old} to {new}."),
+        })
     }
 }
 
-/// Describes the lost writes. Even at the same revision, the snapshot may hold different data.
-fn lost(source: &RestoreSource, now: Option<u64>) -> String {
-    let loss = match source.is_rescued {
-        true => {
-            "Writes that only the lost members had will be lost, and possibly the last writes \
-                 before the failure."
-        }
-        false => "All current data is replaced: every write that is not in the snapshot is lost.",
+/// Names the clients that the restored cluster rejects, if it gets a new CA.
+fn new_ca(preview: &Preview, found: &Survey) -> Option<String> {
+    let is_generated = |of: &&PlannedObject| {
+        let certificate = of.change.after().and_then(|ca| ca.attr("certificate_pem"));
+        &*of.addr.block.kind == "pki_ca" && certificate.is_some_and(|pem| pem.is_unknown())
     };
-    let now = now.map(|now| format!(" The members are at revision {now}.")).unwrap_or_default();
-    format!("{loss}{now} The current data directories are renamed, not deleted.")
+    preview.plan().objects.iter().find(is_generated)?;
+    let servers = match &*names(found.api_servers.iter().map(|server| &server.host)) {
+        "" => "any Kubernetes API server".to_owned(),
+        hosts => format!("the API servers on {hosts}"),
+    };
+    Some(format!(
+        "The cluster gets a new CA, so every client needs the new CA certificate and a new \
+         certificate of its own: {servers}, and all clients of `quorate cert issue`."
+    ))
+}
+
+/// Keeps the operator from repeating a restore whose output was lost.
+fn last_restore(found: &Survey) -> Option<String> {
+    let last = found.last.as_ref().filter(|last| last.unfinished.is_none())?;
+    Some(format!("This cluster was already restored at {}.", last.since))
+}
+
+fn downtime(found: &Survey) -> String {
+    match &*names(found.api_servers.iter().map(|server| &server.host)) {
+        "" => "No API server was found on the hosts. Stop any API server that uses this cluster \
+               before you continue."
+            .to_owned(),
+        servers => format!(
+            "These API servers are stopped once the new data is ready: {servers}. Stop any others \
+             that use this cluster before you continue."
+        ),
+    }
+}
+
+fn inspection(cluster: &str, space: &[(Host, u64, u64)]) -> Summary {
+    let row = |(host, needed, free): &(Host, u64, u64)| {
+        let (needed, free) = (needed / 1_000_000, free / 1_000_000);
+        format!("{host}  temporarily needs up to {needed} MB, has {free} MB free")
+    };
+    let how = "On each host, the member's data is copied and opened by a temporary, isolated etcd. \
+               The cluster is then restored from the copy with the highest revision.";
+    let title = format!("Inspect the data of the surviving members of {cluster}");
+    Summary { title, rows: space.iter().map(row).collect(), paragraphs: vec![how.to_owned()] }
+}
+
+fn rejoin(cluster: &str, record: &RestoreRecord, found: &Survey) -> Summary {
+    let rows = found.members.members.iter().map(|of| {
+        let what = if of.is_foreign(record) { "  rejoins without its data" } else { "" };
+        format!("{}  {}{what}", of.known.name, of.status())
+    });
+    let backup = "A snapshot of the rejoining members is saved locally first. To keep their data \
+                  instead, restore that snapshot afterward.";
+    let title = format!("Rejoin members to {cluster}, which was restored at {}", record.since);
+    Summary { title, rows: rows.collect(), paragraphs: vec![backup.to_owned()] }
+}
+
+fn abandon(cluster: &str) -> Summary {
+    let effect = "The unfinished restore will be abandoned, and the API servers that it stopped \
+                  will be started. Afterward, run `quorate apply` to start any member that it \
+                  stopped.";
+    let title = format!("{cluster} is serving, and no member needs a restore");
+    Summary { title, rows: Vec::new(), paragraphs: vec![effect.to_owned()] }
 }
 
 fn names<'h>(hosts: impl IntoIterator<Item = &'h Host>) -> String {
@@ -204,13 +262,10 @@ pub fn still_stopped(servers: &[ApiServer], resume_command: &str) -> Option<Diag
     (!servers.is_empty()).then_some(warning)
 }
 
-/// Returns the error for an interrupted restore whose snapshot cannot be read again.
-pub fn snapshot_changed(LocalFile { path, sha256, .. }: &LocalFile) -> Diagnostic {
-    let detail = format!(
-        "The interrupted restore used {}, which is missing or has changed (SHA-256 {sha256}).",
-        path.display()
-    );
-    let help = "Pass the same snapshot again: quorate restore SNAPSHOT. A different snapshot \
-                restarts the restore on all members.";
-    Diagnostic::error("Snapshot not found", detail).help(help)
+/// Keeps the operator from repeating a restore because of an error that followed it.
+pub fn only_apply_remains(apply_command: &str) -> Diagnostic {
+    let detail = "The restored cluster serves, but the errors above left other changes undone. Do \
+                  not repeat the restore, which would discard the writes made since.";
+    let help = format!("Fix the cause, then run: {apply_command}");
+    Diagnostic::warning("The restore is complete", detail).help(help)
 }

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::evaluation::Inputs;
-use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket};
@@ -15,18 +14,19 @@ use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote, timestamp
 use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, latest};
 use quorate_providers::transport::Hosts;
 
-use crate::commands::{init, status};
+use crate::commands::init;
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
 use crate::identity::LocalIdentity;
 use crate::view::meter::ticker;
 use crate::{downloads, trust};
 
-/// The scheduled snapshots of the clusters in the state.
+/// The scheduled snapshots of some clusters.
 pub struct Catalog<'a> {
     pub context: &'a mut Context,
     pub hosts: &'a Hosts,
-    pub state: &'a State,
+    /// The members whose hosts may have a snapshot.
+    pub members: Vec<Value>,
     /// The `etcd_cluster` objects whose snapshots count.
     pub clusters: Vec<Value>,
     /// The configuration, if the command has loaded it.
@@ -56,7 +56,7 @@ impl Catalog<'_> {
             return Ok(source.clone());
         }
         let [cluster] = &self.clusters.clone()[..] else {
-            return Err(not_found("`latest` requires a state with exactly one cluster."));
+            return Err(not_found("`latest` requires exactly one cluster."));
         };
         // Without the bucket, an older snapshot could pass for the latest.
         let all = [self.in_bucket(cluster).await?, self.on_hosts(cluster).await].concat();
@@ -65,14 +65,14 @@ impl Catalog<'_> {
     }
 
     /// Verifies a resolved snapshot, which is downloaded first unless it is a local file. The
-    /// caller holds the state lock, and ends with [`downloads::remove_unused`].
+    /// caller holds the state lock, and ends with [`downloads::remove_all`].
     pub async fn fetch(
         &mut self,
         source: &SnapshotSource,
         identity: &LocalIdentity,
     ) -> Result<Snapshot, Stop> {
         if !matches!(source, SnapshotSource::File(_)) {
-            downloads::remove_unused(self.state);
+            downloads::remove_all();
         }
         match source {
             SnapshotSource::File(path) => Ok(read_file(path)?),
@@ -117,13 +117,13 @@ impl Catalog<'_> {
 
     /// Finds a member's host by its name or address.
     fn member_host(&self, name: &str) -> Result<Host, Stop> {
-        let found = status::members(self.state).into_iter().find_map(|member| {
+        let found = self.members.iter().cloned().find_map(|member| {
             let host = member.attr("host")?;
             let has = |attr| host.attr(attr).and_then(Value::as_str) == Some(name);
             let host = Host::from_value(host).filter(|_| has("name") || has("address"))?;
             Some((member, host))
         });
-        let unknown = || not_found(&format!("The state has no member on a host named {name}."));
+        let unknown = || not_found(&format!("The cluster has no member on a host named {name}."));
         let (member, host) = found.ok_or_else(unknown)?;
         trust::check_destinations(self.context, self.inputs.cloned(), &[member], None)?;
         Ok(host)

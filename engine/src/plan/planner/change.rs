@@ -31,6 +31,12 @@ impl Planner<'_> {
             let imported = ImportedObject::find(id, &at.addr, configured, resource, seen)?;
             return self.plan_imported(at, configured, resource, &imported);
         }
+        if resource.membership().is_some() && self.options.is_in_restore(&at.addr) {
+            // The restore removes the member's files before this change runs.
+            let request = Request { in_flight: true, ..self.request(at) };
+            let planned = request.plan(resource, configured, None, &at.addr)?;
+            return Ok((Change::Create { planned }, None, request, None));
+        }
         let seen = self.observed.objects.get(&at.addr);
         let stored_value = stored
             .map(|stored| stored.revealed_by(schema, Some(&configured.typed), seen))

@@ -10,9 +10,12 @@ use crate::clock_skew;
 use crate::config_graph::Node;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Evaluator;
-use crate::plan::{Change, Extent, Goal, PlanOptions, PlannedObject, Target, import};
+use crate::plan::{
+    Change, Desired, Extent, Goal, PlanOptions, PlannedObject, Target, Targeting, import,
+};
 use crate::quorum::ClusterCondition;
 use crate::refactor::{self, Prior};
+use crate::resource::Registry;
 use crate::state::State;
 use crate::suggest::did_you_mean;
 
@@ -21,23 +24,30 @@ const MAX_SUGGESTIONS: usize = 5;
 
 /// Refuses to change a cluster with an unfinished restore, because some members may still have the
 /// old data. Destroying the whole cluster is allowed.
-pub(super) fn refuse_unfinished_restores(
+pub(super) fn unfinished_restore(
     state: &State,
-    options: &PlanOptions,
-    touches: &dyn Fn(&Target) -> bool,
-    diagnostics: &mut Diagnostics,
-) {
-    if !matches!(options.goal, Goal::Converge | Goal::Destroy) || options.is_restore() {
-        return;
-    }
-    for (of, record) in state.restores.iter().filter(|(_, record)| !record.is_over) {
-        let Ok(members) = of.parse::<Target>() else { continue };
-        let mut objects = state.objects.keys().filter(|addr| members.contains(addr));
-        let destroys_all = options.goal == Goal::Destroy && objects.all(|at| options.selects(at));
-        if !destroys_all && touches(&members) {
-            diagnostics.push(record.unfinished(of));
-        }
-    }
+    registry: &Registry,
+    desired: &Desired,
+    (options, targeting): (&PlanOptions, &Targeting),
+) -> Option<Diagnostic> {
+    let changes_members = matches!(options.goal, Goal::Converge | Goal::Destroy);
+    state.restores.values().filter(|_| changes_members).find_map(|record| {
+        let error = record.unfinished_error()?;
+        let declared = desired.objects.iter().filter(|(at, of)| record.lists(at, of, registry));
+        let members =
+            Vec::from_iter(record.members(state, registry).chain(declared.map(|of| of.0)));
+        let is_allowed = members.iter().any(|addr| options.is_in_restore(addr))
+            || options.goal == Goal::Destroy && members.iter().all(|addr| options.selects(addr));
+        let declared = desired.objects.keys().filter(|addr| targeting.covers(addr));
+        let stored = state.objects.keys().filter(|addr| !desired.objects.contains_key(addr));
+        let mut covered = declared.chain(stored.filter(|addr| targeting.covers_stored(addr)));
+        let is_beside = |addr: &InstanceAddr, member: &InstanceAddr| {
+            addr.module == member.module
+                && (!addr.module.0.is_empty() || addr.block == member.block)
+        };
+        let touches = covered.any(|addr| members.iter().any(|member| is_beside(addr, member)));
+        (touches && !is_allowed).then_some(error)
+    })
 }
 
 impl Planner<'_> {

@@ -10,11 +10,11 @@ use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
 use crate::observed::Observed;
-use crate::plan::{Change, Goal, PlanOptions, PlannedObject, Targeting};
+use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 use crate::quorum::{
     ChangePhase, ChangeRef, Cluster, ClusterCondition, ListEntry, Member, MemberChange,
-    MemberChangeKind, MemberIdentity, MembershipOf, ObservedCluster, ObservedMember, ProbeResult,
-    Rollout, Turn, UnsafeChange, excluded_by, group_into_clusters, replaced_by,
+    MemberChangeKind, MemberIdentity, ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn,
+    UnsafeChange, excluded_by, group_into_clusters, replaced_by,
 };
 use crate::resource::{Registry, Resource};
 use crate::state::State;
@@ -34,7 +34,7 @@ pub(super) fn observed_clusters(
     observed: &Observed,
     state: &State,
     registry: &Registry,
-    (options, targeting): (&PlanOptions, &Targeting),
+    options: &PlanOptions,
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
     let mut by_executable: BTreeMap<&str, BTreeMap<InstanceAddr, ObservedMember>> = BTreeMap::new();
@@ -42,16 +42,8 @@ pub(super) fn observed_clusters(
     for (addr, peer) in observed.members.iter().flatten() {
         let Some(membership) = membership(addr) else { continue };
         let mut peer = peer.clone();
-        let key = peer.attrs().and_then(|attrs| membership.member_key(attrs));
-        // Members of other clusters may have the same names.
-        let mut rejoin = options.rejoin.iter().flatten().filter(|_| options.selects(addr));
-        // Treat a member with data from before the restore as new.
-        let rejoins = returning.contains_key(addr)
-            || key.is_some_and(|key| rejoin.any(|name| *name == key.name));
-        // An interrupted restore may have moved the member, so that only this probe finds it.
-        let is_restored = matches!(&peer.probe, Some(ProbeResult::Responding(view))
-            if state.restores.values().any(|record| record.service == view.cluster_id));
-        if peer.probe.is_some() && rejoins && !is_restored {
+        peer.is_returning = returning.contains(addr);
+        if peer.is_returning {
             peer.probe = Some(ProbeResult::NoData);
         }
         by_executable.entry(membership.executable()).or_default().insert(addr.clone(), peer);
@@ -59,22 +51,9 @@ pub(super) fn observed_clusters(
     let mut all = ClustersByMember::default();
     for peers in by_executable.values() {
         for mut cluster in group_into_clusters(peers, &membership) {
-            // A target may depend on another cluster, which must not be restored.
-            let is_selected = cluster.members.keys().any(|addr| options.selects(addr));
-            if let Some(restore) = options.restore.as_ref().filter(|_| is_selected) {
-                cluster.condition = ClusterCondition::Restoring(restore.clone());
-                // The restored cluster must not list a member that the plan skips.
-                let skipped =
-                    cluster.members.iter_mut().filter(|(addr, _)| !targeting.covers(addr));
-                skipped.for_each(|(_, member)| member.probe = None);
+            if cluster.members.keys().any(|addr| options.is_in_restore(addr)) {
+                cluster.condition = ClusterCondition::Restoring;
             }
-            if is_selected {
-                cluster.rejoin = rejoining(&cluster, options, &membership);
-                cluster.is_in_restore = options.is_restore();
-            }
-            cluster
-                .rejoin
-                .extend(cluster.members.keys().filter_map(|addr| returning.get(addr).cloned()));
             let cluster = Arc::new(cluster);
             all.extend(cluster.members.keys().map(|addr| (addr.clone(), cluster.clone())));
         }
@@ -82,13 +61,9 @@ pub(super) fn observed_clusters(
     all
 }
 
-/// Returns the names of new members whose hosts still hold a member of the pre-restore cluster.
+/// Returns the new members whose hosts still hold a member of the pre-restore cluster.
 /// Skips hosts that run a member of the restored cluster or of an unrelated working cluster.
-fn returning(
-    observed: &Observed,
-    state: &State,
-    registry: &Registry,
-) -> BTreeMap<InstanceAddr, Text> {
+fn returning(observed: &Observed, state: &State, registry: &Registry) -> BTreeSet<InstanceAddr> {
     let all = || observed.members.iter().flatten();
     let identity = |addr, member| MemberIdentity::of(member, registry.membership(addr)?);
     let known: Vec<MemberIdentity> =
@@ -99,32 +74,13 @@ fn returning(
             ProbeResult::Responding(view) => {
                 let entries: Vec<ListEntry<'_>> = view.members.iter().map(Into::into).collect();
                 let is_related = known.iter().any(|own| own.is_in(&view.cluster_id, &entries));
-                view.cluster_id != record.service && (view.leader.is_none() || is_related)
+                view.cluster_id != record.cluster_id && (view.leader.is_none() || is_related)
             }
             other => matches!(other, ProbeResult::Down | ProbeResult::NoData),
         };
-        let key = registry.membership(addr)?.member_key(peer.desired.as_ref()?)?;
-        is_previous.then(|| (addr.clone(), key.name))
+        is_previous.then(|| addr.clone())
     });
     members.collect()
-}
-
-/// Returns the members that rejoin without their data. A renamed member appears under both names.
-fn rejoining(
-    cluster: &ObservedCluster,
-    options: &PlanOptions,
-    membership: &MembershipOf<'_>,
-) -> BTreeSet<Text> {
-    let names = |(addr, peer): (&InstanceAddr, &ObservedMember)| {
-        let objects = [&peer.stored, &peer.desired].into_iter().flatten();
-        let keys = objects.filter_map(|attrs| membership(addr)?.member_key(attrs));
-        keys.map(|key| key.name).collect::<Vec<Text>>()
-    };
-    let is_requested = |names: &Vec<Text>| {
-        let mut requested = options.rejoin.iter().flatten();
-        names.first().is_some_and(|own| requested.any(|name| name == own))
-    };
-    cluster.members.iter().map(names).filter(is_requested).flatten().collect()
 }
 
 impl Planner<'_> {
@@ -140,10 +96,10 @@ impl Planner<'_> {
             return Ok(None);
         };
         match cluster.condition {
-            ClusterCondition::Running(_) | ClusterCondition::Restoring(_) => {
-                Ok(Some(cluster.clone()))
-            }
-            ClusterCondition::NotBootstrapped | ClusterCondition::Bootstrapping(_) => Ok(None),
+            ClusterCondition::Running(_) => Ok(Some(cluster.clone())),
+            ClusterCondition::NotBootstrapped
+            | ClusterCondition::Bootstrapping(_)
+            | ClusterCondition::Restoring => Ok(None),
             _ => {
                 let membership = self.inputs.registry.membership(addr);
                 let advice = membership.and_then(|of| of.rejection_advice());
@@ -185,9 +141,7 @@ impl Planner<'_> {
         let Some(cluster) = self.clusters.get(addr) else { return false };
         let listed = cluster.members.get(addr).and_then(|member| member.listed.as_ref());
         match &cluster.condition {
-            ClusterCondition::Down(_)
-            | ClusterCondition::QueryFailed { .. }
-            | ClusterCondition::Restoring(_) => true,
+            ClusterCondition::Down(_) | ClusterCondition::QueryFailed { .. } => true,
             ClusterCondition::Running(_) => listed.is_some_and(|listed| !listed.healthy),
             _ => false,
         }
@@ -209,7 +163,7 @@ impl Planner<'_> {
         for (object, source) in self.plan.objects.iter().zip(&self.sources) {
             let addr = &object.addr;
             let is_affected = changes(object) || remarked.contains(addr);
-            if is_member(addr) && (is_affected || self.options.is_restore()) {
+            if is_member(addr) && is_affected {
                 touched.insert(addr.clone());
             } else if is_affected && waits_for_members(addr) {
                 let all = self.state.objects.keys().filter(|addr| is_member(addr));
@@ -260,11 +214,8 @@ impl Planner<'_> {
                 None => services.push((cluster.clone(), member_changes.collect())),
             }
         }
-        let is_restore = self.options.is_restore();
         let split = services.iter().filter_map(|(cluster, _)| match &cluster.condition {
-            ClusterCondition::SplitBrain(clusters) if !is_restore => {
-                Some(split_brain_error(clusters))
-            }
+            ClusterCondition::SplitBrain(clusters) => Some(split_brain_error(clusters)),
             _ => None,
         });
         self.plan.warnings.extend(split);
@@ -274,7 +225,7 @@ impl Planner<'_> {
             let Some(running) = cluster.running() else { continue };
             let is_restart =
                 |(_, change): &(_, MemberChange)| change.kind == MemberChangeKind::Restart;
-            if let Some(restore) = replaced_by(self.state, cluster).filter(|_| !is_restore) {
+            if let Some(restore) = replaced_by(self.state, &self.inputs.registry, cluster) {
                 if !member_changes.iter().all(is_restart) {
                     diagnostics.push(superseded_cluster_error(running));
                     continue;

@@ -86,9 +86,7 @@ impl Planner<'_> {
         turn: Option<&'r Turn>,
     ) -> DestroyRequest<'r> {
         let is_destroy = self.options.goal == Goal::Destroy;
-        // A restore disregards the previous cluster's data, so that cluster may appear to be new.
-        let is_bootstrapping =
-            self.clusters.get(addr).is_some_and(|c| c.is_new() && !c.is_in_restore);
+        let is_bootstrapping = self.clusters.get(addr).is_some_and(|cluster| cluster.is_new());
         let listed = leaves.and_then(|cluster| cluster.members.get(addr)?.listed.as_ref());
         DestroyRequest { prior, leaves, listed, turn, is_destroy, is_bootstrapping }
     }

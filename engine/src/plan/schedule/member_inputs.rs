@@ -31,7 +31,7 @@ impl Scheduler<'_> {
     pub(super) fn one_input_at_a_time(&mut self, state: &State) {
         let mut turns = self.turns();
         for cluster in &self.planning.clusters {
-            if cluster.is_new() || matches!(cluster.condition, ClusterCondition::Restoring(_)) {
+            if cluster.is_new() {
                 continue;
             }
             let members = self.in_rollout_order(cluster, state).into_iter();

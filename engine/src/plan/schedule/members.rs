@@ -43,23 +43,18 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Makes the members that join a new or restored cluster wait for the members that form it.
-    /// They join one at a time: the voters by name, and then a permanent learner.
+    /// Makes the permanent learner of a new cluster wait for the members that form it.
     pub(super) fn initial_members_first(&mut self) {
-        let is_join = |change: &&MemberChange| change.kind == MemberChangeKind::Join;
+        let is_join = |change: &MemberChange| change.kind == MemberChangeKind::Join;
         for cluster in self.planning.clusters.iter().filter(|cluster| cluster.running().is_none()) {
             let objects = self.planning.plan.objects.iter().zip(&self.objects);
             let members = objects
                 .filter(|(of, _)| of.change.after().is_some())
                 .filter(|(of, _)| cluster.members.contains_key(&of.addr));
-            let mut jobs = Vec::from_iter(members.map(|(of, job)| {
-                let join = of.change.member_changes().iter().find(is_join);
-                (join.map(|join| (join.is_learner, &join.member)), *job)
-            }));
-            jobs.sort_unstable();
-            for (at, (_, later)) in jobs.iter().enumerate().filter(|(_, (join, _))| join.is_some())
-            {
-                jobs[..at].iter().for_each(|(_, job)| self.graph.add_dependency(*later, *job));
+            let (joining, initial): (Vec<_>, Vec<_>) =
+                members.partition(|(of, _)| of.change.member_changes().iter().any(is_join));
+            for (_, later) in joining {
+                initial.iter().for_each(|(_, job)| self.graph.add_dependency(*later, **job));
             }
         }
     }

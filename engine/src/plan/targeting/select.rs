@@ -89,7 +89,12 @@ impl<'a> Selector<'a> {
             }
             declared.extend(hosts);
         }
-        for (addr, attrs) in &self.desired.objects {
+        // An object that lists members still has their hosts from the state.
+        let lists_members = |addr: &InstanceAddr| {
+            let resource = self.inputs.registry.find_resource(&addr.block.kind);
+            resource.is_some_and(|resource| resource.waits_for_members())
+        };
+        for (addr, attrs) in self.desired.objects.iter().filter(|(addr, _)| !lists_members(addr)) {
             let asks = self.inputs.registry.look(addr, attrs).into_iter();
             declared.extend(asks.map(|ask| ask.host));
         }
@@ -177,14 +182,18 @@ impl<'a> Selector<'a> {
     /// Returns the reason to skip an object because a dependency is skipped. An object can still be
     /// destroyed when its dependency is skipped.
     fn dependency_reason(&self, dep: NodeRef) -> Option<Reason> {
-        // The objects of a member do not depend on a block that has instances only for others.
+        let reason = self.needs(dep).into_iter().find_map(|on| self.skipped.get(&on));
+        reason.filter(|_| self.options.goal != Goal::Destroy).cloned()
+    }
+
+    /// Returns an object's dependencies. The objects of a member do not depend on a block that has
+    /// instances only for other members.
+    fn needs(&self, dep: NodeRef) -> Vec<NodeRef> {
         let addr = self.desired.places.get(&dep);
         let is_member = addr.is_some_and(|addr| self.members.contains(&(&addr.module, &addr.key)));
-        let needs = self.dependencies.of_object(dep).into_iter();
-        let mut needs =
-            needs.filter(|on| !is_member || !self.dependencies.is_for_siblings(dep, *on));
-        let reason = needs.find_map(|on| self.skipped.get(&on));
-        reason.filter(|_| self.options.goal != Goal::Destroy).cloned()
+        let mut needs = self.dependencies.of_object(dep);
+        needs.retain(|on| !is_member || !self.dependencies.is_for_siblings(dep, *on));
+        needs
     }
 
     fn own_reason(&mut self, addr: &InstanceAddr) -> Option<Reason> {
@@ -250,7 +259,7 @@ impl<'a> Selector<'a> {
         let mut within = HashSet::default();
         while let Some(dep) = queue.pop() {
             if within.insert(dep) {
-                queue.extend(self.dependencies.of_object(dep));
+                queue.extend(self.needs(dep));
                 if let NodeRef::Block(node, module) = dep {
                     queue.extend(self.instances(node, module));
                 }
@@ -282,14 +291,6 @@ impl<'a> Selector<'a> {
         self.scope.kept = sources.reach(stay.iter().cloned());
         if self.options.goal != Goal::Destroy {
             self.scope.kept.extend(users.reach(stay.iter().cloned()));
-        }
-        if self.options.is_restore() {
-            // No member of the old cluster may keep running alongside the restored one.
-            let registry = &self.inputs.registry;
-            let is_member = |kind: &str| {
-                registry.find_resource(kind).is_some_and(|kind| kind.membership().is_some())
-            };
-            self.scope.kept.retain(|(config, _)| !is_member(&config.block.kind));
         }
         self.scope.kept.extend(stay);
         let named = state.objects.keys().filter(|addr| matches_any(self.options.targets(), addr));

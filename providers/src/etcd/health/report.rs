@@ -111,7 +111,7 @@ fn superseded(
     hosts: &[MemberHost],
     restore: &RestoreRecord,
 ) -> Option<Finding> {
-    let id = cluster.id.as_deref().filter(|id| **id != *restore.service)?;
+    let id = cluster.id.as_deref().filter(|id| **id != *restore.cluster_id)?;
     let healthy = || cluster.members.iter().filter(|member| member.is_healthy);
     let serving = hosts.iter().filter(|host| healthy().any(|member| host.is_of(member)));
     let is_left_out = |of: &MemberHost| of.address.iter().any(|at| restore.excluded.contains(at));

@@ -5,7 +5,6 @@
 //! member cannot form a new cluster from an empty data directory. Under systemd, a drop-in also
 //! prevents the unit from starting when the member's data is missing.
 
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::quorum::{ObservedMember, ProbeResult};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
@@ -18,6 +17,7 @@ use crate::etcd::runner::{self, Runner, RunnerKind, StartupFile, bootstrap_guard
 use crate::etcd::spec::data_dir::Data;
 use crate::etcd::spec::flags::{ClusterState, EtcdMember};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
+use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::host::files;
 
@@ -155,13 +155,5 @@ pub(super) fn check_mounted(request: &PlanRequest<'_>, host: &Host) -> Result<()
     if moves {
         return Ok(());
     }
-    let detail = format!(
-        "The data of {name} belongs on the file system at {path}, which is not mounted on {host}. \
-         Nothing was changed."
-    );
-    let help = format!(
-        "Run `mount {path}` on {host}, and plan again. If the disk is permanently lost, mount a new \
-         one there, or remove the entry from /etc/fstab."
-    );
-    Err(Refusal::of("data_dir", Diagnostic::error("Data mount is missing", detail).help(help)))
+    Err(Refusal::of("data_dir", probe::missing_data_mount(&name, path, host)))
 }

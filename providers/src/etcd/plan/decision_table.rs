@@ -117,7 +117,7 @@ in_words! {
 in_words! {
     /// The action taken for the member.
     Case {
-        /// Restored from the snapshot, like all members. Its current data is set aside.
+        /// One member starts alone with the restored data. The others join in the next plan.
         Restore,
         /// Bootstraps the cluster with the other new members.
         Bootstrap,

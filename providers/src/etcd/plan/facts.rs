@@ -53,7 +53,7 @@ impl<'r> MemberPlan<'r> {
     pub(super) fn cluster(&self, listed: Option<&Member>) -> Cluster {
         let Some(service) = self.request.cluster else { return Cluster::NotQueried };
         match &service.condition {
-            ClusterCondition::Restoring(_) => Cluster::Restoring,
+            ClusterCondition::Restoring => Cluster::Restoring,
             ClusterCondition::NotBootstrapped => Cluster::NotBootstrapped,
             ClusterCondition::Bootstrapping(_) => Cluster::Bootstrapping,
             ClusterCondition::Down(_) if membership::never_had_quorum(service, self.runner) => {
@@ -107,7 +107,7 @@ impl<'r> MemberPlan<'r> {
         let has_run = known.is_voter || !known.client_url.is_empty();
         !known.healthy
             && match self.request.member.and_then(|own| own.probe.as_ref()) {
-                Some(ProbeResult::NoData) => has_run || self.joins_without_its_data(),
+                Some(ProbeResult::NoData) => has_run,
                 Some(ProbeResult::Down) => {
                     entries.any(|of| of.id == known.id && of.name.is_empty())
                         || self.replaces_recorded_member(known)

@@ -4,7 +4,7 @@
 //! etcd reads its certificates and keys at every TLS handshake, so a new pair takes effect at once.
 //! It is verified against the live cluster, and the previous pair stays on the host until then.
 
-use quorate_engine::quorum::{ClusterCondition, ObservedCluster, ObservedMember, ProbeResult};
+use quorate_engine::quorum::{ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{Planned, Rollback, Seen};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Step, UnitVerb, WantContent};
@@ -89,9 +89,7 @@ impl<'a> Reader<'a> {
     ) -> Planned {
         planned.steps.iter_mut().for_each(|step| self.keep_key_readable(seen, &mut step.op));
         let has = |test: &dyn Fn(&Op) -> bool| planned.steps.iter().any(|step| test(&step.op));
-        let is_replaced = matches!(cluster.condition, ClusterCondition::Restoring(_));
-        let probe =
-            self.member.probe.as_ref().filter(|_| !is_replaced && self.member.stored.is_some());
+        let probe = self.member.probe.as_ref().filter(|_| self.member.stored.is_some());
         let is_certificate =
             has(&|op| written(op).is_some_and(|of| self.is_certificate_or_key(of)));
         let is_serving = probe.is_some_and(ProbeResult::is_serving);

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::quorum::ObservedCluster;
 use quorate_engine::resource::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
@@ -79,13 +78,15 @@ pub(super) fn deferred_settings(
 }
 
 /// Rejects a joining member with `keep_existing_config`. Its user and packages would not be set up.
-pub(super) fn check_not_new(
-    request: &PlanRequest<'_>,
-    cluster: &ObservedCluster,
-) -> Result<(), Refusal> {
+pub(super) fn check_not_new(request: &PlanRequest<'_>) -> Result<(), Refusal> {
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let is_kept = KeepExistingConfig::of(request.proposed).keep_existing_config() == Some(true);
-    if !is_kept || cluster.replaces_data_of(&name) {
+    // A member that a restore has stopped and emptied is not new to its host.
+    let rejoins = request.member.is_some_and(|own| {
+        own.recorded.as_ref().is_some_and(|old| !files::is_moved(old, request.proposed))
+            && own.listed.as_ref().is_none_or(|listed| !listed.is_voter)
+    });
+    if !is_kept || rejoins {
         return Ok(());
     }
     let detail = format!(

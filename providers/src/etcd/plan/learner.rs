@@ -8,7 +8,6 @@ use quorate_engine::quorum::{Member, ObservedCluster, ObservedMember};
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
-use super::decision_table::Cluster;
 use super::membership::{self, FirstStart, desired_name};
 use super::{MemberPlan, Prior};
 use crate::attrs;
@@ -57,19 +56,16 @@ pub(super) fn beside<'m>(
 }
 
 impl MemberPlan<'_> {
-    /// Plans a member that joins once the others in its `--initial-cluster` have formed a cluster.
+    /// Plans a learner that joins once the initial members have formed a cluster.
     pub(super) fn join_new_cluster(&self) -> FirstStart {
         let (name, peer_url) = (self.member.name.clone(), self.member.peer_url());
         let urls = self.member.initial_cluster.iter().map(|peer| peer.url.clone());
         let others = urls.filter(|url| *url != peer_url).collect();
-        let add = Change::AddLearner { member: name.clone(), peer_url: peer_url.clone(), others };
+        let add = Change::AddLearner { member: name, peer_url, others };
         let mut start =
             FirstStart { state: ClusterState::Existing, ..membership::bootstrap(&self.member) };
         let reached = membership::peers(self.request).filter(|peer| peer.probe.is_some());
-        let is_earlier = |peer: &&ObservedMember| {
-            self.member.initial_cluster.iter().any(|of| Some(&*of.name) == desired_name(peer))
-        };
-        let voters = reached.filter(is_earlier).filter_map(|peer| peer.desired.as_ref());
+        let voters = reached.filter_map(|peer| peer.desired.as_ref());
         let voters: Vec<_> = voters.filter(|voter| !files::is_simulated(voter)).collect();
         let status = |voter: &&Value| {
             let (host, url) = (attrs::host(voter).ok()?, probe::client_url(voter)?);
@@ -78,14 +74,9 @@ impl MemberPlan<'_> {
         let first = self.request.cluster.zip(voters.first());
         if let Some(through) = first.and_then(|(all, of)| membership::endpoints_from(all, of)) {
             let urls = voters.iter().filter_map(|voter| probe::client_url(voter)).collect();
-            let (through, promote) =
-                (Endpoints { urls, ..through }, Change::Promote { member: name, peer_url });
-            start.after.extend((!self.member.is_learner).then(|| through.step(promote)));
+            let through = Endpoints { urls, ..through };
             let formed = wait::until_formed(self.host, voters.iter().filter_map(status).collect());
-            // No member becomes healthy while the alarms of a restored snapshot are active.
-            let is_restored = self.cluster(None) == Cluster::Restoring;
-            let disarm = is_restored.then(|| through.step(Change::DisarmInheritedAlarms));
-            start.before = [formed].into_iter().chain(disarm).chain([through.step(add)]).collect();
+            start.before = vec![formed, through.step(add)];
             start.moves = vec![membership::join_change(&self.member)];
         }
         start

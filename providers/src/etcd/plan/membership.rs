@@ -517,10 +517,7 @@ pub(crate) fn unknown_status(what: &str, service: &ObservedCluster) -> Refusal {
                 format!("{member} is running but did not return the member list: it {why}");
             (because, member_list_help(why).0)
         }
-        ClusterCondition::NotBootstrapped
-        | ClusterCondition::Bootstrapping(_)
-        | ClusterCondition::Running(_)
-        | ClusterCondition::Restoring(_) => (String::new(), ""),
+        _ => (String::new(), ""),
     };
     let detail = format!("{what}: {because}. Clients may be using the cluster.");
     let refused = Diagnostic::error("Cannot determine the cluster status", detail).help(help);
@@ -564,7 +561,7 @@ mod tests {
             let member = Member { is_responding: !is_one_down, ..Member::default() };
             let condition =
                 ClusterCondition::Running(Cluster { id: "c".into(), members: vec![member] });
-            cluster_version(&ObservedCluster { members, condition, ..ObservedCluster::default() })
+            cluster_version(&ObservedCluster { members, condition })
         };
         assert_eq!(version(&["3.7.4", "3.7.4"], false), Some((3, 7)));
         assert_eq!(version(&["3.7.4", "3.6.17"], false), Some((3, 6)));

@@ -15,10 +15,9 @@ mod keep_existing_config;
 mod learner;
 pub(super) mod membership;
 mod preflight;
-mod quota;
+pub(super) mod quota;
 mod restart;
 mod restore;
-pub(super) mod restored_data;
 mod rollback;
 pub(super) mod upgrade;
 
@@ -59,9 +58,7 @@ pub(super) fn plan(
     schema: &Schema,
     request: &PlanRequest<'_>,
 ) -> Result<Planned, Refusal> {
-    let name = Inputs::of(request.proposed).name().unwrap_or_default();
-    let gets_other_data = request.cluster.is_some_and(|service| service.replaces_data_of(&name));
-    if let Some(kept) = keep_existing::keep(request, &AS_CONFIGURED).filter(|_| !gets_other_data) {
+    if let Some(kept) = keep_existing::keep(request, &AS_CONFIGURED) {
         keep_existing_config::check_restartable(runner, request)?;
         let warnings = keep_existing_config::repair_warning(runner, request).into_iter();
         let warnings =
@@ -94,6 +91,7 @@ fn plan_known(
     let (member, inputs) = (runner.member(&wanted)?, Inputs::read(&wanted)?);
     let mut warnings = lint::warnings(&member::findings(&member, &inputs))?;
     let runs = request.prior.filter(|_| !request.cluster.is_some_and(ObservedCluster::is_new));
+    let runs = runs.or_else(|| restore::previous_member(request));
     let unit = runs.and_then(systemd::unit_of);
     warnings.extend(preflight::for_member(request.config, &member, unit).judge(runs)?);
     let parts = runner.startup_files(&wanted)?;
@@ -239,7 +237,7 @@ impl MemberPlan<'_> {
         let lost = stays.lost_data_warning(facts);
         let idle = stays.until_idle(prior, case)?;
         let mut planned = match case {
-            Case::Restore => self.restore(Some(prior)),
+            Case::Restore => self.restore(),
             Case::Bootstrap | Case::RefuseBootstrap | Case::StartAsListed | Case::Join => {
                 self.bootstrap_or_join(case, None)
             }
@@ -273,8 +271,10 @@ impl MemberPlan<'_> {
     /// Plans a new member.
     fn create(self) -> Result<Planned, Refusal> {
         match self.facts_of_new().case() {
-            Case::Restore => self.restore(None),
-            Case::Join if self.is_returning() => self.join_after_restore(),
+            Case::Restore => self.restore(),
+            Case::Join if self.request.member.is_some_and(|own| own.is_returning) => {
+                self.join_after_restore()
+            }
             case => {
                 let lost = self.listed_before();
                 self.bootstrap_or_join(case, lost)
@@ -289,7 +289,7 @@ impl MemberPlan<'_> {
             .then(|| data_dir::stale_data_warning(self.host, &self.member.data_dir));
         let mut first_start = match (case, self.request.cluster) {
             (Case::Join, Some(service)) => {
-                keep_existing_config::check_not_new(self.request, service)?;
+                keep_existing_config::check_not_new(self.request)?;
                 self.may_join()?;
                 let now = service.running();
                 let moves = now.map(|now| membership::join_changes(&self.member, now, lost));

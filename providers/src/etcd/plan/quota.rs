@@ -7,8 +7,9 @@ use quorate_engine::resource::Refusal;
 
 use super::{MemberPlan, Prior};
 use crate::etcd::api::alarm::DEFAULT_QUOTA;
+use crate::etcd::runner::Flags;
 
-const FLAG: &str = "quota-backend-bytes";
+pub(crate) const FLAG: &str = "quota-backend-bytes";
 
 /// Returns the quota in bytes. 0 selects the default, and a negative value disables the quota.
 fn parse(value: Option<&str>) -> u64 {
@@ -44,21 +45,21 @@ impl MemberPlan<'_> {
         );
         Err(Diagnostic::error("Database exceeds the space quota", detail).help(help).into())
     }
+}
 
-    /// Refuses to restore a snapshot of `size` bytes that exceeds the quota.
-    pub(super) fn check_snapshot_fits_quota(&self, size: u64) -> Result<(), Refusal> {
-        let (name, quota) = (&self.member.name, self.quota());
-        if size < quota {
-            return Ok(());
-        }
-        let detail = format!(
-            "The snapshot has {size} bytes, but the quota of {name} is {quota} bytes, so the \
-             restored cluster would reject all writes. Nothing was changed."
-        );
-        let help = format!(
-            "Raise `{FLAG}` in `extra_args`, and run the restore again. Afterward, `quorate \
-             defrag` frees the space of old revisions."
-        );
-        Err(Diagnostic::error("Snapshot exceeds the space quota", detail).help(help).into())
+/// Refuses to restore a snapshot of `size` bytes that exceeds the quota of a member.
+pub(crate) fn check_snapshot(name: &str, flags: &Flags, size: u64) -> Result<(), Diagnostic> {
+    let quota = parse(flags.get(FLAG).map(String::as_str));
+    if size < quota {
+        return Ok(());
     }
+    let detail = format!(
+        "The snapshot has {size} bytes, but the quota of {name} is {quota} bytes, so the restored \
+         cluster would reject all writes. No member was changed."
+    );
+    let help = format!(
+        "Raise `{FLAG}` in `extra_args`, and run the restore again. Afterward, `quorate defrag` \
+         frees the space of old revisions."
+    );
+    Err(Diagnostic::error("Snapshot exceeds the space quota", detail).help(help))
 }

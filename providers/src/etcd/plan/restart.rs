@@ -43,10 +43,6 @@ impl MemberPlan<'_> {
         }
         if !known.healthy {
             self.check_no_preparation_needed(prior)?;
-            // An interrupted restore may have given the member newer data than the state records.
-            if self.request.in_flight && service.is_in_restore {
-                self.may_join()?;
-            }
         }
         let planned = self.run(prior)?;
         let (old, process) = self.next_process(prior, &planned.after)?;
@@ -112,8 +108,7 @@ impl MemberPlan<'_> {
         let is_silent = matches!(probe, Some(ProbeResult::Down | ProbeResult::QueryFailed { .. }));
         let stops = match case {
             Case::ResumeJoin => !self.is_joining(prior),
-            Case::Rejoin => !self.joins_without_its_data(),
-            _ => matches!(case, Case::Restart | Case::StartAlone),
+            _ => matches!(case, Case::Rejoin | Case::Restart | Case::StartAlone),
         };
         (is_silent && stops).then(|| self.probe(None).map(Probe::until_idle)).transpose()
     }

@@ -37,8 +37,7 @@ impl MemberPlan<'_> {
     /// Sets aside data left by a previous member of the running cluster. Never moves any other
     /// data.
     pub(super) fn set_aside_stale_data(&self, case: Case) -> Result<Vec<Step>, Refusal> {
-        let found = self.request.found.filter(|_| !self.joins_without_its_data());
-        let Some(found) = found else { return Ok(Vec::new()) };
+        let Some(found) = self.request.found else { return Ok(Vec::new()) };
         let previous = match self.request.cluster {
             _ if Lifecycle::read(found)?.data != Some(Data::Present) => Vec::new(),
             // The owner of the data is unknown until the members have been queried.
@@ -52,12 +51,6 @@ impl MemberPlan<'_> {
         };
         let obstacle = self.runner.obstacle(found, self.host).filter(|_| !self.request.in_flight);
         obstacle.map_or(Ok(previous), Err)
-    }
-
-    /// Returns true if `quorate restore` makes the member rejoin the restored cluster.
-    pub(super) fn joins_without_its_data(&self) -> bool {
-        let name = &*self.member.name;
-        self.request.cluster.is_some_and(|service| service.rejoin.contains(name))
     }
 
     /// Sets aside any data in the new location of a relocated member. That location was not
@@ -76,15 +69,18 @@ impl MemberPlan<'_> {
                 || previous_dir.as_ref() != Some(&self.member.data_dir)
         };
         let previous = self.request.replaced.or(own.and_then(|peer| peer.stored.as_ref()));
-        let moves = previous.map_or_else(|| self.joins_without_its_data(), is_elsewhere);
+        if previous.is_some_and(is_elsewhere) { self.set_aside_mounted_data() } else { Vec::new() }
+    }
+
+    /// Waits for the member's file systems, and sets aside any data on them.
+    pub(super) fn set_aside_mounted_data(&self) -> Vec<Step> {
         let dirs = member::storage_dirs(self.wanted).into_iter();
         let mounted = dirs.map(|dir| wait::until_mounted(self.host, &dir));
-        let steps = mounted.chain(self.set_aside_data_dirs("existing data"));
-        if moves { steps.collect() } else { Vec::new() }
+        mounted.chain(self.set_aside_data_dirs("existing data")).collect()
     }
 
     /// Sets aside the contents of the member's data and WAL directories.
-    pub(super) fn set_aside_data_dirs(&self, what: &str) -> Vec<Step> {
+    fn set_aside_data_dirs(&self, what: &str) -> Vec<Step> {
         let mut flags = self.member.flags().into_iter();
         let log = flags.find(|flag| flag.name == "wal-dir").map(|flag| flag.value);
         data_dir::set_aside(self.host, &self.member.data_dir, log, what)

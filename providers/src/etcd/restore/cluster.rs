@@ -1,51 +1,84 @@
-//! Finds the cluster to restore in the state.
+//! Finds a cluster in the state, or for a restore without a state, in the configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::addr::InstanceAddr;
+use quorate_engine::addr::{InstanceAddr, Mode};
+use quorate_engine::apply::Run;
+use quorate_engine::config_graph::ConfigGraph;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::{Change, Plan, Target};
+use quorate_engine::evaluation::Inputs;
+use quorate_engine::observed::Observed;
+use quorate_engine::plan::{Target, configured_values};
 use quorate_engine::quorum::{
-    ListEntry, ObservedMember, Restore, RestoreRecord, group_into_clusters, match_members,
+    ListEntry, ObservedMember, RestoreRecord, group_into_clusters, match_members,
 };
+use quorate_engine::refactor::Prior;
 use quorate_engine::resource::Registry;
-use quorate_engine::state::State;
-use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Op, Step};
+use quorate_engine::state::{Entry, Record, State, Stored};
+use quorate_engine::value::Value;
+use quorate_engine::world::Host;
 
-use super::{KnownMember, ObservedCluster, cluster_id};
+use super::{KnownMember, ObservedCluster};
+use crate::attrs;
 use crate::etcd::api::{ListedMember, MemberList};
-use crate::etcd::plan::restored_data::gets_snapshot;
-use crate::etcd::topology::probe;
+use crate::etcd::resource::cluster as resource;
 
-/// A cluster in the state.
+type Members = BTreeMap<InstanceAddr, ObservedMember>;
+
+/// A cluster and its members.
+#[derive(Clone)]
 pub struct Cluster {
     /// The cluster's module, or the first resource block of its members.
     pub name: Target,
     /// The modules and resource blocks of all its members.
     pub targets: Vec<Target>,
-    /// The members in the state.
+    /// The members.
     pub members: Vec<KnownMember>,
+    /// False if the members are only in the configuration.
+    pub is_recorded: bool,
+    /// The hosts on which a restore looks for API servers.
+    pub(super) hosts: BTreeSet<Host>,
+    /// The address in the state of each object that the configuration has renamed.
+    pub(super) moved_from: BTreeMap<InstanceAddr, InstanceAddr>,
 }
 
 impl Cluster {
+    /// Returns the cluster to restore, under its name in the configuration. If the state has no
+    /// member that `targets` select, the configured members take their place.
+    ///
+    /// # Errors
+    /// Fails unless there is exactly one such cluster.
+    pub fn to_restore(
+        inputs: &Inputs,
+        config_graph: &ConfigGraph,
+        state: &State,
+        targets: &[Target],
+    ) -> Result<Cluster, Diagnostic> {
+        let mut configured = BTreeMap::from_iter(configured_values(inputs, config_graph));
+        configured.retain(|addr, _| addr.block.mode == Mode::Managed);
+        let registry = &inputs.registry;
+        let prior = Prior::with_renames(&inputs.config, state, &configured, registry);
+        let Prior { state, moved_from, .. } = prior.map_err(|error| *error)?;
+        let (mut members, mut hosts) =
+            (recorded(&state, registry), BTreeSet::from_iter(state.hosts(registry)));
+        let is_recorded = members.keys().any(|addr| is_selected(addr, targets));
+        if !is_recorded {
+            hosts.extend(configured.values().filter_map(|object| attrs::host(object).ok()));
+            configured.retain(|addr, _| registry.membership(addr).is_some());
+            let member = |object| ObservedMember { stored: Some(object), ..<_>::default() };
+            members = configured.into_iter().map(|(addr, object)| (addr, member(object))).collect();
+        }
+        Ok(Cluster {
+            is_recorded,
+            hosts,
+            moved_from,
+            ..select(&members, &state, registry, targets)?
+        })
+    }
+
     /// Returns true if an object is in one of the cluster's modules or resource blocks.
     pub fn contains(&self, addr: &InstanceAddr) -> bool {
         self.targets.iter().any(|target| target.contains(addr))
-    }
-
-    /// Returns the highest revision in the state: from the last health check or the last restore.
-    /// The revision of another cluster may count too, which is harmless.
-    pub(super) fn recorded_revision(&self, state: &State, registry: &Registry) -> u64 {
-        let clusters = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
-        let checked = clusters.filter_map(|(addr, stored)| {
-            match stored.value(addr, registry)?.attr("revision")?.bare() {
-                Value::Number(revision) => u64::try_from(revision.as_i64()?).ok(),
-                _ => None,
-            }
-        });
-        let restored = state.restores.get(&*self.name.to_string());
-        checked.chain(restored.map(|record| record.restore.revision)).max().unwrap_or_default()
     }
 
     /// Returns the listed members that are not in the state.
@@ -59,66 +92,75 @@ impl Cluster {
         list.members.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(entry, _)| entry)
     }
 
-    /// Returns the members of a plan, each with whether the plan sets its data aside.
-    pub(super) fn planned_members<'p>(
-        &self,
-        plan: &'p Plan,
-        registry: &Registry,
-    ) -> Vec<(&'p Value, bool)> {
-        let objects = plan.objects.iter().filter(|object| self.contains(&object.addr));
-        let members = objects.filter(|object| registry.membership(&object.addr).is_some());
-        let sets_aside = |step: &&Step| matches!(step.op, Op::SetAside { .. });
-        let member = |of: &'p Change| Some((of.after()?, of.steps().iter().any(sets_aside)));
-        members.filter_map(|object| member(&object.change)).collect()
+    /// Returns true if an `etcd_cluster` object describes this cluster.
+    pub fn is_described_by(&self, addr: &InstanceAddr, object: &Value) -> bool {
+        let is_own = |url: &String| self.members.iter().any(|own| own.client_url == *url);
+        &*addr.block.kind == "etcd_cluster"
+            && (self.contains(addr)
+                || resource::members(object).iter().any(|of| is_own(&of.client_url)))
     }
 
-    /// Returns the members that start with the snapshot. The others join them afterwards.
-    pub(super) fn initial_members<'p>(
-        &self,
-        plan: &'p Plan,
-        registry: &Registry,
-        restore: &Restore,
-    ) -> Vec<&'p Value> {
-        let members = self.planned_members(plan, registry).into_iter().map(|(member, _)| member);
-        members.filter(|member| gets_snapshot(member, restore)).collect()
+    /// Returns true if a restore was one of this cluster.
+    pub(super) fn is_of(&self, record: &RestoreRecord, registry: &Registry) -> bool {
+        self.members.iter().any(|member| {
+            member.identity.id.as_ref().is_some_and(|id| id.cluster_id == record.cluster_id)
+                || record.lists(&member.addr, &member.object, registry)
+        })
     }
 
-    /// Returns true if a plan continues the restored cluster `id`: a majority is already restored,
-    /// and all of it keeps its data. Otherwise, revisions that clients have seen could be reused.
-    pub(super) fn resumes(
-        &self,
-        id: &str,
-        restore: &Restore,
-        plan: &Plan,
-        registry: &Registry,
-    ) -> bool {
-        let members = self.initial_members(plan, registry, restore);
-        let steps = plan.objects.iter().flat_map(|object| object.change.steps());
-        let mut replaced = steps.filter(|step| matches!(step.op, Op::SetAside { .. }));
-        // A member that was restored alone may list others, which would lose their data here.
-        restore.source_host.is_none()
-            && *restored_id(&members, &restore.token) == *id
-            && restore.done.len() * 2 > members.len()
-            && !replaced.any(|step| step.host.iter().any(|on| restore.done.contains_key(&on.name)))
+    /// Returns the members whose hosts are unreachable.
+    pub(super) fn unreached(&self, found: &ObservedCluster) -> impl Iterator<Item = &KnownMember> {
+        self.members.iter().filter(|member| found.unreached.contains(&member.host))
     }
 
-    /// Returns the addresses of the hosts that this or an earlier restore leaves out.
-    pub(super) fn excluded(
+    /// Takes the members as a plan has read them: with their secrets, and with the current
+    /// connections to their machines. Returns true if a connection differs from the state's.
+    pub(super) fn refresh(&mut self, observed: &Observed) -> bool {
+        let mut has_moved = false;
+        for member in &mut self.members {
+            let read = observed.members.as_ref().and_then(|all| all.get(&member.addr));
+            let Some(now) = read.and_then(|of| known(&member.addr, of.recorded.as_ref(), of))
+            else {
+                continue;
+            };
+            has_moved |= now.host != member.host;
+            self.hosts.remove(&member.host);
+            self.hosts.insert(now.host.clone());
+            *member = now;
+        }
+        has_moved
+    }
+
+    /// Returns the journal entries that give the `etcd_cluster` objects the restored cluster's ID.
+    pub(super) fn record_identity(
         &self,
-        observed: &ObservedCluster,
-        previous: Option<&RestoreRecord>,
-    ) -> BTreeSet<Text> {
-        let members =
-            self.members.iter().filter(|member| observed.unreached.contains(&member.host));
-        let earlier = previous.into_iter().flat_map(|record| &record.excluded);
-        members.map(|member| &member.address).chain(earlier).cloned().collect()
+        state: &State,
+        run: &Run<'_>,
+        restore: &RestoreRecord,
+    ) -> Vec<Entry> {
+        let registry = &run.inputs.registry;
+        let entries = state.objects.iter().filter_map(|(addr, stored)| {
+            let object =
+                stored.value(addr, registry).filter(|of| self.is_described_by(addr, of))?;
+            resource::Cluster::of(&object).cluster_id().filter(|id| **id != *restore.cluster_id)?;
+            let id = resource::Cluster::cluster_id(restore.cluster_id.to_string());
+            let revision = resource::Cluster::revision(i64::try_from(restore.revision).ok());
+            let ty = registry.find_resource(&addr.block.kind)?.schema().ty();
+            let record = Record::new(&attrs::with(&object, [id, revision]), ty, &*run.env).ok()?;
+            let object = Box::new(Stored { record, ..stored.clone() });
+            Some(Entry::Became { addr: addr.clone(), object })
+        });
+        entries.collect()
     }
 }
 
-/// Computes the ID of the cluster that these members will bootstrap.
-pub(super) fn restored_id(members: &[&Value], token: &str) -> Text {
-    let keys: Vec<_> = members.iter().filter_map(|member| probe::member_key(member)).collect();
-    cluster_id(token, keys.iter().map(|key| &*key.peer_url))
+/// Returns the highest revision that a health check has recorded. That of another cluster may count
+/// too, which is harmless.
+pub(super) fn checked_revision(state: &State, registry: &Registry) -> u64 {
+    let clusters = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
+    let clusters = clusters.filter_map(|(addr, stored)| stored.value(addr, registry));
+    let highest = clusters.filter_map(|cluster| resource::Cluster::of(&cluster).revision()).max();
+    highest.and_then(|revision| revision.try_into().ok()).unwrap_or_default()
 }
 
 /// Returns the cluster that `targets` select, or the only one in the state.
@@ -126,30 +168,49 @@ pub(super) fn restored_id(members: &[&Value], token: &str) -> Text {
 /// # Errors
 /// Fails unless there is exactly one such cluster.
 pub fn find(state: &State, registry: &Registry, targets: &[Target]) -> Result<Cluster, Diagnostic> {
+    select(&recorded(state, registry), state, registry, targets)
+}
+
+fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
+    targets.is_empty() || targets.iter().any(|target| target.contains(addr))
+}
+
+fn recorded(state: &State, registry: &Registry) -> Members {
     let stored = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
     let members = stored.map(|(addr, stored)| {
         let (id, stored) = (stored.member.clone(), stored.value(addr, registry));
         (addr.clone(), ObservedMember { stored, id, ..ObservedMember::default() })
     });
-    let members: BTreeMap<_, _> = members.collect();
+    members.collect()
+}
+
+fn select(
+    members: &Members,
+    state: &State,
+    registry: &Registry,
+    targets: &[Target],
+) -> Result<Cluster, Diagnostic> {
+    // A restore onto other hosts leaves the previous members in the state until they are removed.
+    let restored = state.restores.values().flat_map(|record| record.members(state, registry));
+    let restored = BTreeSet::from_iter(restored);
     let mut clusters: BTreeMap<String, Candidate> = BTreeMap::new();
-    for group in group_into_clusters(&members, &|addr| registry.membership(addr)) {
+    for group in group_into_clusters(members, &|addr| registry.membership(addr)) {
         let others = || members.keys().filter(|of| !group.members.contains_key(of));
         let names: BTreeSet<String> =
             group.members.keys().map(|addr| name(addr, others())).collect();
         let cluster = clusters.entry(names.first().cloned().unwrap_or_default()).or_default();
         cluster.names.extend(names);
-        cluster.recorded += usize::from(group.members.values().any(|member| member.id.is_some()));
-        cluster.is_selected |= targets.is_empty()
-            || group.members.keys().any(|addr| targets.iter().any(|target| target.contains(addr)));
-        cluster.members.extend(group.members.values().filter_map(known));
+        cluster.recorded += usize::from(
+            group.members.iter().any(|(addr, of)| of.id.is_some() && !restored.contains(addr)),
+        );
+        cluster.is_selected |= group.members.keys().any(|addr| is_selected(addr, targets));
+        let members = group.members.iter();
+        cluster
+            .members
+            .extend(members.filter_map(|(addr, of)| known(addr, of.stored.as_ref(), of)));
     }
     clusters.retain(|_, cluster| cluster.is_selected);
-    // A restore onto other hosts leaves the previous members in the state until it has finished.
-    let is_shared = |(name, cluster): &(&String, &Candidate)| {
-        cluster.recorded > 1 && !state.restores.contains_key(&***name)
-    };
-    if let Some((name, _)) = clusters.iter().find(is_shared) {
+    if let Some((name, _)) = clusters.iter().find(|(_, cluster)| cluster.recorded > 1) {
         let detail = format!("{name} contains more than one cluster. Nothing was changed.");
         let help = "Move the members of each cluster to a resource block of their own.";
         return Err(Diagnostic::error("Multiple clusters", detail).help(help));
@@ -168,8 +229,12 @@ struct Candidate {
     is_selected: bool,
 }
 
-fn known(member: &ObservedMember) -> Option<KnownMember> {
-    let mut known = KnownMember::of(member.stored.as_ref()?)?;
+fn known(
+    addr: &InstanceAddr,
+    object: Option<&Value>,
+    member: &ObservedMember,
+) -> Option<KnownMember> {
+    let mut known = KnownMember::of(addr, object?)?;
     known.identity.id.clone_from(&member.id);
     Some(known)
 }
@@ -187,17 +252,25 @@ fn only_cluster(
                 name.parse().map_err(|_| Diagnostic::bug("Invalid address", name.clone()))
             };
             let targets = names.iter().map(parse).collect::<Result<_, _>>()?;
-            Ok(Cluster { name: parse(&name)?, targets, members })
+            let (hosts, moved_from) = Default::default();
+            Ok(Cluster {
+                name: parse(&name)?,
+                targets,
+                members,
+                is_recorded: true,
+                hosts,
+                moved_from,
+            })
         }
         (None, _) => {
             let selected = if targets.is_empty() { "" } else { " that -target selects" };
             let detail = format!("The state contains no etcd members{selected}.");
             let help =
-                "To create a cluster, or to restore onto new hosts, run \"quorate apply\" first.";
+                "Create a cluster with `quorate apply`, or rebuild one with `quorate restore`.";
             Err(Diagnostic::error("No cluster found", detail).help(help))
         }
         _ => {
-            let detail = format!("The state contains more than one cluster: {list}.");
+            let detail = format!("There is more than one cluster: {list}.");
             let help = "Select one with -target=NAME.";
             Err(Diagnostic::error("Multiple clusters", detail).help(help))
         }

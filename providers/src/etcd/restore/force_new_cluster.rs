@@ -8,17 +8,18 @@
 
 use std::time::Duration;
 
+use quorate_engine::apply::{Halt, Run, Stop};
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, WorldError};
 use tokio::time::Instant;
 
-use super::preparation::WAL_BYTES;
+use super::preflight::WAL_BYTES;
+use super::restored_data::restore_dir;
 use crate::attrs;
 use crate::etcd::api::{self, Call, Credentials, Denial};
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, systemd};
-use crate::etcd::spec::data_dir::RestorePaths;
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member;
 use crate::etcd::topology::probe;
@@ -41,9 +42,10 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The timeout for etcd to load its data.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const PASSWORD_HELP: &str = "Neither the member nor its data was changed. Roles cannot be granted \
-    without quorum, so set QUORATE_ETCD_USER and QUORATE_ETCD_PASSWORD to a user that has the role \
-    root, and run the command again.";
+const PASSWORD_HELP: &str = "Roles cannot be granted without quorum, so set QUORATE_ETCD_USER and \
+                             QUORATE_ETCD_PASSWORD to a user that has the role root.";
+const RENEW_HELP: &str = "If the certificates have expired, run `quorate apply -renew-only`, which \
+                          renews them even without quorum.";
 
 /// The cluster and revision that a survivor's data belongs to.
 #[derive(Clone, Debug)]
@@ -81,7 +83,8 @@ impl Survivor {
         let (host, name, data_dir) =
             (attrs::host(object)?, member::name(object)?, member::data_dir(object)?);
         let (credentials, by) = (probe::credentials(object), runner::of(object));
-        let (dir, binaries) = (RestorePaths::of(&data_dir).copy, by.binaries(object, &host)?);
+        let (dir, binaries) =
+            (format!("{}/copy", restore_dir(&data_dir)), by.binaries(object, &host)?);
         let member = format!("{dir}/member");
         let log = runner::wal_dir(by, object).filter(|log| !log.is_empty());
         let log = log.map(|log| [log, format!("{member}/wal")]);
@@ -170,12 +173,21 @@ impl Survivor {
     ///
     /// # Errors
     /// etcd exits, denies access or does not respond in time, or the host is unreachable.
-    pub async fn wait_for_status(&self, look: &dyn Look) -> Result<SurvivorStatus, WorldError> {
+    pub async fn wait_for_status(&self, run: &Run<'_>) -> Result<SurvivorStatus, Halt> {
+        let mut stop = run.stop.clone();
+        tokio::select! {
+            biased;
+            Ok(_) = stop.wait_for(|stop| *stop != Stop::Run) => Err(Halt::Interrupted),
+            status = self.poll(&*run.world) => status.map_err(Halt::World),
+        }
+    }
+
+    async fn poll(&self, look: &dyn Look) -> Result<SurvivorStatus, WorldError> {
         let asks = [Call::Status, Call::Permissions]
             .map(|call| self.credentials.ask(&self.host, call, &self.endpoint).query);
         let asks = [asks.to_vec(), vec![Query::Unit { name: UNIT.to_owned() }]].concat();
         let (mut why, end) = (String::new(), Instant::now() + START_TIMEOUT);
-        while Instant::now() < end {
+        while Instant::now() < end && !api::is_certificate_error(&why) {
             let replies = look.ask(&self.host, asks.clone()).await?;
             // systemd forgets a transient unit as soon as it has exited.
             if replies.last() == Some(&Reply::Absent) {
@@ -200,10 +212,10 @@ impl Survivor {
             "etcd was started on a copy of the data of {} on {}, but {why}.",
             self.name, self.host
         );
-        let help = format!(
-            "Check `journalctl --unit={UNIT}` on the host. Neither the member nor its data was \
-             changed."
-        );
+        let help = match api::is_certificate_error(&why) {
+            true => RENEW_HELP.to_owned(),
+            false => format!("Check `journalctl --unit={UNIT}` on the host."),
+        };
         Err(error::world("Cannot read the member's data", detail, &help))
     }
 

@@ -1,43 +1,54 @@
-//! What a restore needs from the machine that runs it: output, approval and local snapshot files.
+//! What a restore needs from the machine that runs it: plans, approval and snapshot files.
 
 use quorate_engine::apply::Halt;
-use quorate_engine::diag::{Diagnostic, Reported};
+use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::Plan;
+use quorate_engine::plan::{Plan, PlanOptions, Planning};
 use quorate_engine::quorum::RestoreRecord;
-use quorate_engine::state::LockedState;
-use quorate_engine::world::{Host, LocalFile};
+use quorate_engine::state::State;
+use quorate_engine::world::{Host, Step};
 
-use super::{KnownMember, ObservedCluster, Preparation, Survey};
+use super::{KnownMember, Survey};
 use crate::etcd::backup::snapshot_file::Snapshot;
-use crate::kubeadm::api_servers::ApiServer;
 
-/// The snapshot that the cluster is restored from.
-pub struct RestoreSource {
-    /// The file.
-    pub snapshot: Snapshot,
-    /// An unfinished restore of the same snapshot.
-    pub earlier: Option<RestoreRecord>,
-    /// True if the snapshot was recovered from a surviving member.
-    pub is_rescued: bool,
-    /// The host on which that recovery left a copy of the data.
-    pub(super) copy: Option<Host>,
+/// The cluster as it will be after a restore.
+pub struct Preview {
+    /// A plan of the whole cluster, in which every member is the restored one. It is never applied.
+    pub planning: Planning,
+    /// The configured members whose hosts are reachable.
+    pub members: Vec<KnownMember>,
+}
+
+impl Preview {
+    /// Returns the plan.
+    pub fn plan(&self) -> &Plan {
+        &self.planning.plan
+    }
+}
+
+/// Where the restored data comes from.
+#[derive(Clone, Copy)]
+pub enum Origin<'a> {
+    /// The snapshot given on the command line.
+    Snapshot(&'a Snapshot),
+    /// A copy of the database of the survivor with this name.
+    Survivor(&'a str, &'a Snapshot),
+    /// An interrupted restore, which has already built the data.
+    Interrupted(&'a RestoreRecord),
 }
 
 /// A change that awaits approval.
 #[expect(missing_docs, reason = "the types document the fields")]
 pub enum Proposal<'a> {
-    /// Replaces the data of all reachable members.
-    Replace {
-        source: &'a RestoreSource,
-        found: &'a Survey,
-        preparation: &'a Preparation,
-        plan: &'a Plan,
-    },
-    /// Finishes a restore. Members with another cluster's data rejoin without it.
-    Join { record: &'a RestoreRecord, found: &'a Survey, plan: &'a Plan },
+    /// Starts a temporary etcd on a copy of each survivor's data. `space` has the needed and the
+    /// free bytes of each host.
+    ReadSurvivors { survivors: &'a [&'a KnownMember], space: &'a [(Host, u64, u64)] },
+    /// Restores `member` with `steps`, and joins the other members to it.
+    Replace { origin: Origin<'a>, member: &'a KnownMember, steps: &'a [Step], preview: &'a Preview },
+    /// Joins the members of another cluster to the restored one, without their data.
+    Rejoin { record: &'a RestoreRecord, preview: &'a Preview },
     /// Keeps the cluster as it is, and starts the API servers that an earlier run stopped.
-    Abandon { stopped: &'a [ApiServer] },
+    Abandon,
 }
 
 /// The user interface of a restore. An error from any method ends the run.
@@ -47,39 +58,35 @@ pub trait Operator {
     /// The reason that a run stops early.
     type Error: From<Diagnostic> + From<Halt> + From<Reported>;
 
-    /// Fetches the etcd releases that a plan uploads, so that applying it needs no download.
-    fn fetch_releases(&self, plan: &Plan, observed: &Observed) -> Result<(), Diagnostic>;
+    /// Creates a plan exactly as `quorate apply` does.
+    async fn plan(
+        &mut self,
+        state: &State,
+        options: &PlanOptions,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<(Planning, Observed), Self::Error>;
 
-    /// Shows a proposal, and fails unless the user approves it.
-    fn approve(&mut self, proposal: &Proposal<'_>, state: &LockedState) -> Result<(), Self::Error>;
+    /// Shows a proposal, and fails unless the user approves it. Hosts may be changed afterward.
+    fn approve(
+        &mut self,
+        proposal: &Proposal<'_>,
+        found: &Survey,
+        state: &State,
+    ) -> Result<(), Self::Error>;
 
-    /// Announces that hosts may be changed from now on.
-    fn begin_changes(&mut self);
+    /// Announces that the restored cluster serves. What remains is an ordinary apply.
+    fn restored(&mut self, record: &RestoreRecord) -> Result<(), Self::Error>;
 
     /// Awaits `work`, which consists of `jobs` changes, and reports its progress.
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T;
 
-    /// Reads the snapshot of an interrupted restore, which is on a member's host or else local.
-    async fn reopen(
-        &mut self,
-        file: &LocalFile,
-        member: Option<&KnownMember>,
-        state: &LockedState,
-    ) -> Result<Snapshot, Self::Error>;
+    /// Describes a database that stays on its host. Returns `None` if it is unreadable.
+    async fn inspect(&mut self, host: &Host, path: &str) -> Option<Snapshot>;
 
-    /// Copies a snapshot from a host whose member cannot be restored in place.
+    /// Copies a snapshot from a host whose member is not the restored one.
     async fn download(&mut self, host: &Host, snapshot: &Snapshot)
     -> Result<Snapshot, Self::Error>;
 
     /// Saves a snapshot of a running member whose data is about to be set aside.
     async fn back_up(&mut self, member: &KnownMember) -> Result<(), Self::Error>;
-
-    /// Leaves a copy of the most recent surviving database on its host, without changing any
-    /// member. Survivors of an `unfinished` restore rule out those of other clusters.
-    async fn recover(
-        &mut self,
-        unfinished: Option<&RestoreRecord>,
-        members: &ObservedCluster,
-        state: &mut LockedState,
-    ) -> Result<Snapshot, Self::Error>;
 }

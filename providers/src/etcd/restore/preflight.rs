@@ -1,21 +1,35 @@
 //! The checks that a restore must pass before it stops a member or an API server.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use quorate_engine::diag::{Diagnostic, Severity};
+use quorate_engine::diag::{Diagnostic, NextStep, Severity};
 use quorate_engine::observe::join_all;
 use quorate_engine::plan::Plan;
-use quorate_engine::quorum::Restore;
-use quorate_engine::value::Value;
+use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
-use super::{Cluster, KnownMember, ObservedCluster};
+use super::{Cluster, KnownMember, ObservedCluster, ObservedMember, Request, Survey};
 use crate::etcd::api::{self, Call, is_certificate_error};
-use crate::etcd::plan::restored_data::STAGING_DIR;
+use crate::etcd::backup::snapshot_file::Snapshot;
+use crate::etcd::plan::{quota, upgrade};
+use crate::etcd::runner;
+use crate::etcd::topology::probe;
+use crate::host::files;
 
+/// The bytes that etcd needs for two WAL files.
+pub(super) const WAL_BYTES: u64 = 200_000_000;
 const ETCDUTL_HELP: &str = "Run the command again with -etcdutl=FILE, where FILE is the etcdutl of \
                             etcd 3.5.10 or later, built for the hosts. It is part of every etcd \
                             release archive.";
+
+/// Fails if a member is on a simulated host.
+pub(super) fn check_hosts_are_real(cluster: &Cluster) -> Result<(), Diagnostic> {
+    cluster.members.iter().find(|of| files::is_simulated(&of.object)).map_or(Ok(()), |member| {
+        let detail = format!("{} is on a simulated host, where etcd cannot run.", member.name);
+        Err(Diagnostic::error("No member can be restored", detail))
+    })
+}
 
 /// Fails if a member denies access to its status, because it would appear to be down.
 pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic> {
@@ -23,50 +37,115 @@ pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic>
     denial.map_or(Ok(()), |finding| Err(Diagnostic { severity: Severity::Error, ..finding }))
 }
 
+/// Fails if the command names a member that the cluster does not have, or calls a reachable host
+/// powered off.
+pub(super) fn check_names(
+    request: &Request,
+    cluster: &Cluster,
+    found: &ObservedCluster,
+    last: Option<&RestoreRecord>,
+) -> Result<(), Diagnostic> {
+    let mut reached = found.members.iter().map(|member| &member.known.name);
+    if let Some(name) = reached.find(|name| request.powered_off.contains(&***name)) {
+        let detail = format!("The host of {name} is reachable. Nothing was changed.");
+        let help = format!("Remove {name} from -powered-off, or power its host off.");
+        return Err(Diagnostic::error("Host is not powered off", detail).help(help));
+    }
+    let restored = last.and_then(|last| last.unfinished.as_ref()).map(|member| &member.name);
+    let known = cluster.members.iter().map(|member| &member.name).chain(restored);
+    let known = Vec::from_iter(known.map(ToString::to_string));
+    request.excluded_survivors.iter().find(|name| !known.contains(name)).map_or(Ok(()), |name| {
+        let detail = format!("{} has no member {name}. Nothing was changed.", cluster.name);
+        Err(Diagnostic::error("Unknown member", detail).maybe_help(did_you_mean(name, &known)))
+    })
+}
+
+/// Fails if a cluster that is not in the state may exist on the hosts.
+pub(super) fn check_hosts_are_empty(found: &ObservedCluster) -> Result<(), Diagnostic> {
+    let used = found.members.iter().find(|member| member.has_data || member.revision().is_some());
+    let Some(KnownMember { host, address, .. }) = used.map(|of| &of.known) else { return Ok(()) };
+    let detail = format!(
+        "{host} has etcd data or a running member, but the state has no cluster. That data may be \
+         newer than any snapshot. Nothing was changed."
+    );
+    let help = format!(
+        "Recover the state, or run `quorate adopt {address}` in an empty directory. To restore a \
+         snapshot without a state, use new or reinstalled hosts."
+    );
+    Err(Diagnostic::error("Existing etcd data is not in the state", detail).help(help))
+}
+
+/// Fails if a plan runs `kubeadm init`, whose new CA the restored data would not match.
+pub(super) fn check_no_kubernetes_ca(plan: &Plan) -> Result<(), Diagnostic> {
+    let mut inits = plan.objects.iter().filter(|of| &*of.addr.block.kind == "kubeadm_init");
+    let Some(init) = inits.find(|of| of.change.before().is_none()) else { return Ok(()) };
+    let detail = format!("{} would create a new Kubernetes CA. Nothing was changed.", init.addr);
+    let help = "Move the control plane out of the module that has the etcd members.";
+    Err(Diagnostic::error("A restore cannot create a control plane", detail).help(help))
+}
+
 /// Fails if the members that the restore leaves out could keep a quorum of their own. They are
-/// queried from the other hosts, because a member can be healthy while its host rejects SSH.
+/// queried from the other hosts, because a member can be healthy while its host rejects SSH. One
+/// that does not respond may run too, unless the operator says that it is powered off.
 pub(super) async fn check_no_split(
     look: &dyn Look,
     cluster: &Cluster,
-    observed: &ObservedCluster,
-    plan: Option<&Plan>,
+    found: &Survey,
+    new: Option<&KnownMember>,
+    request: &Request,
 ) -> Result<(), Diagnostic> {
-    let is_restored = |member: &&KnownMember| {
-        let objects = plan.iter().flat_map(|plan| &plan.objects);
-        let mut hosts = objects.flat_map(|object| object.change.steps()).map(|step| &step.host);
-        !observed.unreached.contains(&member.host)
-            && (plan.is_none()
-                || hosts
-                    .any(|host| host.as_ref().is_some_and(|host| host.name == member.host.name)))
-    };
-    let restored: Vec<&KnownMember> = cluster.members.iter().filter(is_restored).collect();
+    let observed = &found.members;
+    let from = Vec::from_iter(observed.members.iter().map(|member| &member.known).chain(new));
     let lists = observed.members.iter().filter_map(|member| member.list.as_ref());
-    let unmanaged = lists.flat_map(|list| cluster.unmanaged(list));
-    let unmanaged = unmanaged.filter_map(|listed| listed.client_urls.first());
-    let all = cluster.members.iter().map(|member| &member.client_url).chain(unmanaged);
-    let excluded: BTreeSet<&String> =
-        all.filter(|url| restored.iter().all(|member| member.client_url != **url)).collect();
-    let replies = join_all(excluded.iter().map(|url| query_excluded(look, &restored, url))).await;
-    let running: Vec<_> =
-        excluded.iter().zip(replies).filter_map(|(url, reply)| Some((url, reply?))).collect();
-    let lists = running.iter().filter_map(|(_, reply)| api::members(Some(reply)).ok());
-    let voters = lists.map(|list| list.members.iter().filter(|m| !m.is_learner).count());
-    // The restored cluster starts serving while a minority of its hosts may still run the old one.
-    let late = if running.is_empty() { 0 } else { restored.len().saturating_sub(1) / 2 };
-    if (running.len() + late) * 2
-        <= voters.filter(|count| *count > 0).min().unwrap_or(cluster.members.len())
-    {
+    let unmanaged = lists.clone().flat_map(|list| cluster.unmanaged(list));
+    let unmanaged = unmanaged.filter_map(|of| Some((&*of.name, of.client_urls.first()?)));
+    let unreached = cluster.unreached(observed).filter(|member| !member.is_learner);
+    let left_out =
+        BTreeMap::from_iter(unreached.map(|of| (&*of.name, &of.client_url)).chain(unmanaged));
+    let replies = join_all(left_out.values().map(|url| query_excluded(look, &from, url))).await;
+    let theirs = Vec::from_iter(replies.iter().filter_map(|of| api::members(of.as_ref()).ok()));
+    let sizes = lists.chain(&theirs).map(|of| of.members.iter().filter(|m| !m.is_learner).count());
+    let quorum =
+        sizes.filter(|size| *size > 0).fold(recorded_voters(cluster, found), usize::min) / 2 + 1;
+    let [running, silent] = [true, false].map(|runs| {
+        let all = left_out.keys().zip(&replies);
+        Vec::from_iter(all.filter(|(_, reply)| reply.is_some() == runs).map(|(name, _)| *name))
+    });
+    let unconfirmed = silent.iter().filter(|name| !request.powered_off.contains(**name)).count();
+    let (summary, names, condition, then) = if running.len() >= quorum {
+        ("Restore would cause a split brain", running, "are running", String::new())
+    } else if running.len() + unconfirmed >= quorum {
+        let flag = format!(" with -powered-off={}", silent.join(","));
+        ("Restore could cause a split brain", silent, "may still be running", flag)
+    } else {
         return Ok(());
-    }
-    let urls: Vec<&str> = running.iter().map(|(url, _)| url.as_str()).collect();
+    };
     let detail = format!(
-        "The members at {} are running, but the restore cannot reach their hosts. They could keep \
-         a quorum and accept writes beside the restored cluster. Nothing was changed.",
-        urls.join(", ")
+        "These members {condition}, but their hosts are unreachable: {}. They could keep a quorum \
+         and accept writes beside the restored cluster. No member was stopped.",
+        names.join(", ")
     );
-    let help = "Repair SSH access to these hosts and run the command again. If that is impossible \
-                and their data must be replaced, power them off first.";
-    Err(Diagnostic::external("Restore would cause a split brain", detail).help(help))
+    let help = format!(
+        "Repair SSH access to these hosts. If that is impossible, power them off, and run the \
+         command again{then}"
+    );
+    Err(Diagnostic::external(summary, detail).help(help))
+}
+
+/// Returns the number of voters that the unreachable members' cluster has according to the state.
+/// After a restore, that cluster may consist of only those that are known to have joined it.
+fn recorded_voters(cluster: &Cluster, found: &Survey) -> usize {
+    let is_restored = |member: &&KnownMember| {
+        found.last.as_ref().is_some_and(|last| {
+            member.identity.id.iter().any(|id| id.cluster_id == last.cluster_id)
+                || last.unfinished.iter().any(|first| first.peer_url == member.peer_url)
+        })
+    };
+    let voters = cluster.members.iter().filter(|member| !member.is_learner);
+    match cluster.unreached(&found.members).find(is_restored) {
+        Some(_) => voters.filter(is_restored).count(),
+        None => voters.count(),
+    }
 }
 
 /// Returns a reply that shows that a member runs at this URL, even if it rejects the query.
@@ -83,30 +162,97 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     running.max_by_key(|reply| api::members(Some(reply)).is_ok())
 }
 
-/// Fails unless there are initial `members`, and their tools can bump the revision.
-pub(super) fn check_tool_versions(
+/// Chooses the member to restore among the `planned` ones: the one that has the snapshot, or else
+/// the first whose host needs the fewest changes. `found` has the members in the state.
+pub(super) fn choose<'p>(
     cluster: &Cluster,
-    members: &[&Value],
-    restore: &Restore,
+    records: &[RestoreRecord],
+    (planned, found): (&'p ObservedCluster, &ObservedCluster),
+    snapshot: &Snapshot,
+) -> Result<(&'p KnownMember, &'p ObservedMember), Diagnostic> {
+    let can_start = |ObservedMember { known: new, has_data, .. }: &&ObservedMember| {
+        let is_own = cluster.members.iter().any(|old| old.address == new.address)
+            || records.iter().any(|record| record.peer_urls.contains(&new.peer_url));
+        // Moving a member removes its files from its previous host, where they may be in use.
+        let leaves_data = found.members.iter().any(|old| {
+            old.has_data && old.known.addr == new.addr && old.known.address != new.address
+        });
+        !new.is_learner && (is_own || !has_data) && !leaves_data
+    };
+    let rank = |ObservedMember { known: new, has_data, .. }: &&ObservedMember| {
+        let place = |of: &KnownMember| {
+            (of.addr.clone(), of.peer_url.clone(), of.data_dir.clone(), of.owner())
+        };
+        let has_snapshot = snapshot.host.iter().any(|host| host.connection == new.host.connection);
+        (!has_snapshot, cluster.members.iter().all(|old| place(old) != place(new)), !has_data)
+    };
+    let chosen = planned.members.iter().filter(can_start).min_by_key(rank);
+    chosen.map(|member| (&member.known, member)).ok_or_else(|| {
+        let detail = "Every voting member is on a host that is unreachable or has \
+                      unknown etcd data, or moves away from a host that still has its data. No \
+                      member was changed.";
+        let help = "Bring a host back online, or add a member with a new name on an empty host.";
+        Diagnostic::external("No member can be restored", detail)
+            .help(help)
+            .next(NextStep::AddMember)
+    })
+}
+
+/// Fails unless the `restored` member can build its data from a snapshot, and all `planned` members
+/// can hold that data.
+pub(super) fn check_snapshot(
+    restored: &KnownMember,
+    snapshot: &Snapshot,
+    planned: &ObservedCluster,
+    has_etcdutl: bool,
 ) -> Result<(), Diagnostic> {
-    if members.is_empty() {
-        return Err(no_member_restorable());
+    check_version(restored, snapshot)?;
+    if let Some(old) = restored.release.filter(|of| !has_etcdutl && !super::can_bump_revision(*of))
+    {
+        let detail = format!(
+            "{} runs etcd {old}, whose tools cannot bump the revision. The restored cluster would \
+             reuse revisions, and watchers would miss writes. No member was changed.",
+            restored.name
+        );
+        return Err(Diagnostic::error("Cannot bump the revision", detail).help(ETCDUTL_HELP));
     }
-    for KnownMember { name, release, .. } in members.iter().filter_map(|of| KnownMember::of(of)) {
-        // The version of a package is unknown until it is installed.
-        let release = release.or_else(|| cluster.members.iter().find_map(|known| known.release));
-        if let Some(old) =
-            release.filter(|r| restore.program.is_none() && !super::can_bump_revision(*r))
-        {
-            let detail = format!(
-                "{name} runs etcd {old}, whose tools cannot bump the revision. The restored \
-                 cluster would reuse revisions, and watchers would miss writes. Nothing was \
-                 changed."
-            );
-            return Err(Diagnostic::error("Cannot bump the revision", detail).help(ETCDUTL_HELP));
+    let (size, mut space) = (snapshot.size, Vec::new());
+    for member @ ObservedMember { known: KnownMember { name, host, object, .. }, .. } in
+        &planned.members
+    {
+        if let Some(path) = &member.unmounted {
+            return Err(probe::missing_data_mount(name, path, host));
         }
+        quota::check_snapshot(name, &runner::flags_of(object), size)?;
+        let is_staged =
+            *name == restored.name && (snapshot.host.is_none() || snapshot.has_checksum);
+        let staged = if is_staged { size } else { 0 };
+        let needs =
+            [(member.free_for_data, size + staged + WAL_BYTES), (member.free_for_staging, staged)];
+        space.extend(
+            needs.iter().filter_map(|(free, needed)| Some((host.clone(), *needed, (*free)?))),
+        );
     }
-    Ok(())
+    check_disk_space(&space)
+}
+
+/// Fails unless a member has the minor version that wrote the snapshot, or the next one, as after
+/// an upgrade. A snapshot does not record its patch release.
+fn check_version(member: &KnownMember, snapshot: &Snapshot) -> Result<(), Diagnostic> {
+    let written = snapshot.version.as_deref().and_then(upgrade::minor_of);
+    let Some((release, (major, minor))) = member.release.zip(written) else { return Ok(()) };
+    if release.major == major && (minor..=minor.saturating_add(1)).contains(&release.minor) {
+        return Ok(());
+    }
+    let minor = format!("{major}.{minor}");
+    let detail = format!(
+        "The snapshot is from etcd {minor}, but the members would run etcd {release}. etcd reads \
+         only the data of its own and the previous minor version. No member was changed."
+    );
+    let help =
+        format!("Configure a release of etcd {minor} for the restore, and change it afterward.");
+    let error = Diagnostic::error("Snapshot is from another etcd version", detail).help(help);
+    Err(error.next(NextStep::KeepVersion { minor }))
 }
 
 /// Explains a failure in the first phase, which `is_tool` if the test of the restore tool failed.
@@ -120,42 +266,13 @@ pub(super) fn not_prepared(error: WorldError, is_tool: bool) -> WorldError {
     WorldError { summary, detail, help: Some(help.join("\n")), ..error }
 }
 
-/// Returns the warning about the files of a restore that ended in its first phase.
-pub(super) fn files_kept(uploads: &[Host], has_data: bool) -> Diagnostic {
-    let hosts = Vec::from_iter(uploads.iter().map(Host::to_string)).join(", ");
-    let uploads = format!(
-        " Finished uploads stay in {STAGING_DIR} on {hosts}, so that the next run skips them."
-    );
-    let data = " `quorate-restore` in each data directory may hold a copy of the snapshot.";
-    let detail = format!(
-        "The restore ended before it stopped a member or an API server.{}{}",
-        if hosts.is_empty() { "" } else { &uploads },
-        if has_data { data } else { "" }
-    );
-    let help = "If you do not run the command again, delete these files to free their disk space.";
-    Diagnostic::warning("Temporary restore files kept", detail).help(help)
-}
-
-/// Returns the warning for a host whose temporary files could not be removed.
-pub(super) fn left_behind(error: &WorldError) -> Diagnostic {
-    let help = "The files are harmless. Do not repeat a completed restore to remove them.";
-    Diagnostic::warning("Temporary restore files not removed", error.detail.clone()).help(help)
-}
-
-/// Returns the error for a restore in which no member can receive the snapshot.
-fn no_member_restorable() -> Diagnostic {
-    let detail = "Every member depends on an unreachable host, so none can receive the snapshot. \
-                  Nothing was changed.";
-    let help = "Bring these hosts back online or remove their members from the configuration, then \
-                run the command again.";
-    Diagnostic::external("No member can be restored", detail).help(help)
-}
-
 /// Returns the error for a restore without a snapshot if the cluster has quorum or is split.
 pub(super) fn recovery_refused(before: &ObservedCluster) -> Diagnostic {
     if before.is_split() {
-        let each =
-            before.members.iter().map(|member| format!("{}: {}", member.name, member.status()));
+        let each = before
+            .members
+            .iter()
+            .map(|member| format!("{}: {}", member.known.name, member.status()));
         let detail = format!(
             "The members form two separate clusters, and the state does not record which to \
              keep:\n{}",
@@ -172,10 +289,7 @@ pub(super) fn recovery_refused(before: &ObservedCluster) -> Diagnostic {
 }
 
 /// Fails if a host lacks free disk space. Each entry is `(host, needed bytes, free bytes)`.
-///
-/// # Errors
-/// Returns an error that lists the hosts.
-pub fn check_disk_space(space: &[(Host, u64, u64)]) -> Result<(), Diagnostic> {
+pub(super) fn check_disk_space(space: &[(Host, u64, u64)]) -> Result<(), Diagnostic> {
     let small: Vec<String> = (space.iter())
         .filter(|(_, needed, free)| free < needed)
         .map(|(host, needed, free)| {

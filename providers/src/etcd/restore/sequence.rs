@@ -1,36 +1,51 @@
-//! The sequence of `quorate restore`: probe, plan, approve, prepare the hosts, revalidate, and
-//! switch to the restored data. An interrupted switch resumes from the record in the state.
+//! The sequence of `quorate restore`. One member is restored, and the others join it:
+//!
+//! 1. Preview the whole cluster, choose the data and the member, and ask for approval.
+//! 2. Install that member's files and build its data, while the cluster still serves.
+//! 3. Switch to that member ([`super::switch`]). An interrupted switch resumes from its record.
+//! 4. Make an ordinary plan, and apply it.
 
 use std::collections::BTreeSet;
 
-use quorate_engine::apply::{Halt, HostSteps, Outcome, Revalidated, Run, Stop, revalidate};
-use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
-use quorate_engine::observe::ObserveContext;
-use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Extent, PlanOptions, Planning, Schedule, schedule};
-use quorate_engine::prepare::prepare;
-use quorate_engine::quorum::{Restore, RestoreRecord};
-use quorate_engine::state::{Entry, LockedState, rfc3339};
-use quorate_engine::value::Text;
-use quorate_engine::world::{Host, LocalFile, Step, WorldError};
+use quorate_engine::apply::{Halt, Outcome, Run, Stop};
+use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
+use quorate_engine::plan::{PlannedObject, Target};
+use quorate_engine::quorum::{RestoreRecord, RestoredMember};
+use quorate_engine::state::{LockedState, rfc3339};
+use quorate_engine::world::{Host, LocalFile, Step};
 
-use super::cluster::{self, Cluster};
-use super::operator::{Operator, Proposal, RestoreSource};
-use super::{ObservedCluster, Preparation, RestoreAction, Survivor, observe_members, preflight};
+use super::operator::{Operator, Origin, Preview, Proposal};
+use super::restored_data::{Build, RestoredData};
+use super::{Cluster, KnownMember, ObservedCluster, cluster_id, observe_members};
+use super::{preflight, settings};
 use crate::etcd::backup::snapshot_file::Snapshot;
-use crate::etcd::wait;
 use crate::kubeadm::api_servers::{self, ApiServer};
 
-/// The name under which the journal records steps that are not part of the plan.
-pub const OPERATION: &str = "restore";
+/// The amount added to the highest known revision, to cover writes that clients saw but no
+/// reachable member reports. See `op-guide/recovery` in the etcd docs.
+const REVISION_MARGIN: u64 = 1_000_000_000;
 
-/// The status of the members and API servers, and the action that follows from it.
+/// The status of the members and API servers.
 pub struct Survey {
     /// The members.
     pub members: ObservedCluster,
     /// The API servers that use the members.
     pub api_servers: Vec<ApiServer>,
-    action: RestoreAction,
+    /// The cluster's last restore.
+    pub last: Option<RestoreRecord>,
+}
+
+/// What the operator asked for.
+#[derive(Clone, Default)]
+pub struct Request {
+    /// The snapshot. Without one, the cluster's condition decides what happens.
+    pub snapshot: Option<Snapshot>,
+    /// The `etcdutl` binary to upload.
+    pub etcdutl: Option<LocalFile>,
+    /// The members whose unreachable hosts the operator has powered off, by name.
+    pub powered_off: BTreeSet<String>,
+    /// The members whose data must not be recovered, by name.
+    pub excluded_survivors: BTreeSet<String>,
 }
 
 /// One run of `quorate restore`.
@@ -40,11 +55,9 @@ pub struct Restoring<'a, O> {
     /// The locked state.
     pub state: &'a mut LockedState,
     /// The cluster to restore.
-    pub cluster: &'a Cluster,
-    /// The snapshot given on the command line.
-    pub snapshot: Option<Snapshot>,
-    /// The `etcdutl` binary to upload to the hosts.
-    pub etcdutl: Option<LocalFile>,
+    pub cluster: Cluster,
+    /// The arguments of the command.
+    pub request: Request,
     /// The user interface.
     pub operator: O,
     /// Collects warnings and errors.
@@ -53,375 +66,321 @@ pub struct Restoring<'a, O> {
     pub stopped: Vec<ApiServer>,
 }
 
-type Prepared = ((Planning, Schedule), Observed);
-
 impl<O: Operator> Restoring<'_, O> {
-    /// Starts, resumes or abandons a restore. Returns the outcome of the plan, if one was applied.
+    /// Starts, resumes or abandons a restore. Returns the outcome of the apply that joins the other
+    /// members, or `None` if the restore was abandoned.
     ///
     /// # Errors
-    /// Fails if the restore is unsafe or not approved, or if a step outside the plan fails.
+    /// Fails if the restore is unsafe or not approved, or if a step before that apply fails.
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
+        preflight::check_hosts_are_real(&self.cluster)?;
         let found = self.survey().await;
+        self.stopped = found.api_servers.iter().filter(|of| of.is_stopped).cloned().collect();
+        let last = found.last.clone();
         preflight::check_access(&found.members)?;
-        self.stopped = found.api_servers.iter().filter(|s| s.is_stopped).cloned().collect();
-        let outcome = match (found.action, self.recorded().cloned()) {
-            (RestoreAction::Join, Some(record)) => self.join(&found, record).await?,
-            (RestoreAction::Nothing, _) if self.stopped.is_empty() => {
-                return Err(preflight::recovery_refused(&found.members).into());
+        preflight::check_names(&self.request, &self.cluster, &found.members, last.as_ref())?;
+        if !self.cluster.is_recorded && last.is_none() {
+            preflight::check_hosts_are_empty(&found.members)?;
+        }
+        let serving = found.members.serving();
+        let restored = match (self.request.snapshot.clone(), last) {
+            (Some(snapshot), _) => {
+                let (preview, found) = self.preview(found).await?;
+                self.replace(None, snapshot, &preview, &found).await?
             }
-            (RestoreAction::Nothing | RestoreAction::Abandon, _) => {
-                return self.abandon(&found).await.map(|()| None);
+            (None, Some(last)) if last.unfinished.is_some() => {
+                let Some(restored) = self.resume(last, found).await? else { return Ok(None) };
+                restored
             }
-            (_, last) => self.replace(&found, last.as_ref()).await?,
+            (None, Some(last))
+                if serving.contains(&last.cluster_id) && found.members.is_split() =>
+            {
+                self.rejoin(last, found).await?
+            }
+            (None, _) if serving.is_empty() => {
+                let (preview, found) = self.preview(found).await?;
+                self.recover(&preview, &found).await?
+            }
+            (None, _) if !self.stopped.is_empty() => {
+                return self.abandon(None, &found).await.map(|()| None);
+            }
+            (None, _) => return Err(preflight::recovery_refused(&found.members).into()),
         };
-        Ok(Some(outcome))
+        self.operator.restored(&restored)?;
+        self.join().await.map(Some)
     }
 
     async fn survey(&self) -> Survey {
         let (look, members, state) = (&*self.run.world, &self.cluster.members, self.state.state());
-        let used: Vec<(Host, String)> =
-            members.iter().map(|m| (m.host.clone(), m.client_url.clone())).collect();
-        let all = Vec::from_iter(BTreeSet::from_iter(state.hosts(&self.run.inputs.registry)));
+        let used = Vec::from_iter(members.iter().map(|m| (m.host.clone(), m.client_url.clone())));
+        let hosts = Vec::from_iter(self.cluster.hosts.iter().cloned());
         let (members, mut api_servers) =
-            tokio::join!(observe_members(look, members), api_servers::find(look, &all, &used));
-        let own = self.cluster.name.to_string();
-        if state.restores.iter().any(|(of, record)| **of != *own && !record.is_over) {
+            tokio::join!(observe_members(look, members), api_servers::find(look, &hosts, &used));
+        let own = self.records();
+        if state.restores.values().any(|of| of.unfinished.is_some() && !own.contains(of)) {
             // Other API servers may have been stopped for the restore of another cluster.
             api_servers.retain(|server| server.uses(&used));
         }
-        let sha256 = self.snapshot.as_ref().map(|snapshot| &*snapshot.sha256);
-        let action = RestoreAction::of(self.recorded(), sha256, &members);
-        Survey { members, api_servers, action }
+        Survey { members, api_servers, last: own.last().cloned() }
     }
 
-    /// Replaces the data of all reachable members.
-    async fn replace(
-        &mut self,
-        found: &Survey,
-        last: Option<&RestoreRecord>,
-    ) -> Result<Outcome, O::Error> {
-        preflight::check_no_split(&*self.run.world, self.cluster, &found.members, None).await?;
-        let mut source = self.source(found).await?;
-        let (plan, record) = match self.prepare_switch(&mut source, found, last).await {
-            Ok(prepared) => prepared,
-            Err(error) => return self.remove_copy(source.copy).await.and(Err(error)),
-        };
-        // This record keeps other plans from changing the members.
-        self.record(Some(record.clone()))?;
-        let stop = self.stop_other_members(plan.plan(), &record.restore);
-        self.switch(plan, (&found.api_servers, stop), &record).await
+    /// Plans the whole cluster, so that errors in the configuration are found before any change.
+    pub(super) async fn preview(&mut self, found: Survey) -> Result<(Preview, Survey), O::Error> {
+        let (planning, observed) = self.plan_restored(self.cluster.targets.clone()).await?;
+        let planned = planning.plan.objects.iter().filter(|of| self.is_member(of));
+        let members = planned.filter_map(|of| KnownMember::of(&of.addr, of.change.after()?));
+        let preview = Preview { members: members.collect(), planning };
+        preflight::check_no_kubernetes_ca(preview.plan())?;
+        // The plan recognizes machines that have new addresses.
+        let has_moved = self.cluster.refresh(&observed);
+        Ok((preview, if has_moved { self.survey().await } else { found }))
     }
 
-    /// Does everything that needs no downtime.
-    async fn prepare_switch(
+    fn is_member(&self, object: &PlannedObject) -> bool {
+        let membership = self.run.inputs.registry.membership(&object.addr);
+        membership.is_some() && self.cluster.contains(&object.addr)
+    }
+
+    /// Refuses pending changes. `version` is the etcd version that wrote the data, if it is known.
+    pub(super) fn check_settings(
         &mut self,
-        source: &mut RestoreSource,
+        preview: &Preview,
         found: &Survey,
-        last: Option<&RestoreRecord>,
-    ) -> Result<(Revalidated, RestoreRecord), O::Error> {
-        let (restore, prepared, mut preparation) = self.plan_restore(source, found).await?;
-        let (plan, registry) = (&prepared.0.0.plan, &self.run.inputs.registry);
-        let members = self.cluster.initial_members(plan, registry, &restore);
-        preflight::check_tool_versions(self.cluster, &members, &restore)?;
-        preflight::check_disk_space(&preparation.space)?;
-        let record = RestoreRecord {
-            service: cluster::restored_id(&members, &restore.token),
-            restore,
-            since: rfc3339(self.run.inputs.now),
-            is_over: false,
-            has_served: source.earlier.as_ref().is_some_and(|earlier| earlier.has_served),
-            follows_unfinished: last.is_some_and(|r| !r.is_over && found.members.has_begun(r)),
-            excluded: self.cluster.excluded(&found.members, last),
-            previous: last.and_then(RestoreRecord::last_finished).map(Box::new),
-        };
-        let proposal = Proposal::Replace { source, found, preparation: &preparation, plan };
-        self.operator.approve(&proposal, self.state)?;
-        self.operator.begin_changes();
-        let ready = async {
-            self.prepare_hosts(&mut preparation).await?;
-            // The transfer can take hours, so the plan is checked afterwards.
-            let (plan, now) = self.revalidate(prepared, found).await?;
-            let look = &*self.run.world;
-            preflight::check_no_split(look, self.cluster, &now, Some(plan.plan())).await?;
-            let is_running = *self.run.stop.borrow() == Stop::Run;
-            if is_running { Ok(plan) } else { Err(O::Error::from(Halt::Interrupted)) }
-        };
-        match ready.await {
-            Ok(plan) => Ok((plan, record)),
-            Err(error) => self.discard(preparation).await.and(Err(error)),
+        version: Option<&str>,
+    ) -> Result<(), O::Error> {
+        let (inputs, state) = (self.run.inputs, self.state.state());
+        let pki = settings::Pki::of(inputs, state, !found.members.serving().is_empty());
+        let errors = settings::pending(inputs, &pki, &self.cluster, &preview.members, version);
+        errors.into_iter().for_each(|error| self.diagnostics.push(error));
+        Ok(self.diagnostics.reported()?)
+    }
+
+    /// Restores a snapshot, or the copy of the database of a `survivor`.
+    pub(super) async fn replace(
+        &mut self,
+        survivor: Option<&str>,
+        mut snapshot: Snapshot,
+        preview: &Preview,
+        found: &Survey,
+    ) -> Result<RestoreRecord, O::Error> {
+        self.check_settings(preview, found, snapshot.version.as_deref())?;
+        self.check_no_split(found, None).await?;
+        let hosts = observe_members(&*self.run.world, &preview.members).await;
+        let records = self.records();
+        let (member, host) =
+            preflight::choose(&self.cluster, &records, (&hosts, &found.members), &snapshot)?;
+        let is_elsewhere =
+            |on: &Host| on.connection != member.host.connection || host.has_foreign_restore_dir;
+        if let Some(from) = snapshot.host.clone().filter(is_elsewhere) {
+            snapshot = self.operator.download(&from, &snapshot).await?;
         }
-    }
-
-    /// Plans both phases. The plan is repeated if it shows that a host cannot build its data in
-    /// advance, or that an interrupted restore cannot resume. All members then get a new token and
-    /// a higher revision.
-    async fn plan_restore(
-        &mut self,
-        source: &mut RestoreSource,
-        found: &Survey,
-    ) -> Result<(Restore, Prepared, Preparation), O::Error> {
-        let mut ready =
-            BTreeSet::from_iter(found.members.members.iter().map(|m| m.host.name.clone()));
-        loop {
-            let restore = self.parameters(source, &found.members, ready.clone());
-            let options = PlanOptions { restore: Some(restore.clone().into()), ..<_>::default() };
-            let prepared = self.plan(options, &found.api_servers).await?;
-            let (plan, registry) = (&prepared.0.0.plan, &self.run.inputs.registry);
-            let members = self.cluster.planned_members(plan, registry).into_iter();
-            let members = Vec::from_iter(members.filter(|of| of.1).map(|(member, _)| member));
-            let preparation = Preparation::of(&*self.run.world, plan, &members, &restore).await?;
-            ready.retain(|host| !preparation.unready.contains(host));
-            let resumes = |id: &str| self.cluster.resumes(id, &restore, plan, registry);
-            if let Some(earlier) = source.earlier.take_if(|earlier| !resumes(&earlier.service)) {
-                if earlier.has_served && self.snapshot.is_none() && !restore.done.is_empty() {
-                    *source = self.recover(Some(&earlier), found).await?;
-                }
-                continue;
-            }
-            let has_voter = !self.cluster.initial_members(plan, registry, &restore).is_empty();
-            let host = source.snapshot.host.as_ref();
-            if let Some(host) = host.filter(|host| !has_voter || !ready.contains(&host.name)) {
-                source.snapshot = self.operator.download(host, &source.snapshot).await?;
-            } else if ready == restore.prepared {
-                return Ok((restore, prepared, preparation));
-            }
-        }
-    }
-
-    /// Picks the data to restore: the given snapshot, an interrupted restore's, or a survivor's.
-    async fn source(&mut self, found: &Survey) -> Result<RestoreSource, O::Error> {
-        let unfinished = self.recorded().filter(|record| !record.is_over).cloned();
-        let earlier = unfinished.clone().filter(|_| found.action == RestoreAction::Resume);
-        let known = match (self.snapshot.clone(), &earlier) {
-            (None, Some(RestoreRecord { restore, .. })) => {
-                let mut members = self.cluster.members.iter();
-                let on = members.find(|of| restore.source_host.as_ref() == Some(&of.host.name));
-                match self.operator.reopen(&restore.snapshot, on, self.state).await {
-                    // The survivor's data can be copied again.
-                    Err(_) if restore.is_from_survivor() => None,
-                    reopened => Some(reopened?),
-                }
-            }
-            (given, _) => given,
+        let etcdutl = self.request.etcdutl.clone();
+        preflight::check_snapshot(member, &snapshot, &hosts, etcdutl.is_some())?;
+        let (record, token) =
+            self.new_record(member, &snapshot, preview, found, survivor.is_some());
+        let data = RestoredData::of(member, record.revision);
+        let build = data.build(&snapshot, &token, etcdutl, host)?;
+        let inputs = self.inputs_of(member, preview);
+        let install = inputs.iter().flat_map(|object| object.change.steps()).cloned();
+        let switch = self.switch_steps(member, &data.swap(), preview, found);
+        let steps = Vec::from_iter(install.chain(build.steps()).chain(switch));
+        let origin =
+            survivor.map_or(Origin::Snapshot(&snapshot), |name| Origin::Survivor(name, &snapshot));
+        self.approve(&Proposal::Replace { origin, member, steps: &steps, preview }, found).await?;
+        let result = async {
+            self.install(inputs.iter().map(|of| of.addr.clone().into()).collect()).await?;
+            self.build(member, build).await?;
+            self.switch(member, data.swap(), record.clone(), found).await
         };
-        match known {
-            Some(snapshot) => {
-                Ok(RestoreSource { snapshot, earlier, is_rescued: false, copy: None })
-            }
-            None => self.recover(unfinished.as_ref(), found).await,
+        let result = result.await;
+        if !self.state.state().restores.contains_key(&record.cluster_id) {
+            self.clean_up(data.discard()).await?;
         }
+        result
     }
 
-    async fn recover(
-        &mut self,
-        unfinished: Option<&RestoreRecord>,
-        found: &Survey,
-    ) -> Result<RestoreSource, O::Error> {
-        let snapshot = self.operator.recover(unfinished, &found.members, self.state).await?;
-        Ok(RestoreSource { copy: snapshot.host.clone(), snapshot, earlier: None, is_rescued: true })
-    }
-
-    /// Removes the copy of a survivor's data that the restore did not use.
-    async fn remove_copy(&mut self, host: Option<Host>) -> Result<(), O::Error> {
-        let mut members = self.cluster.members.iter();
-        let Some(member) = members.find(|of| Some(&of.host) == host.as_ref()) else {
-            return Ok(());
-        };
-        self.clean_up(member.survivor.iter().flat_map(Survivor::remove).collect()).await
-    }
-
-    /// Returns the restore parameters. A resumed restore keeps its token and its revision, and
-    /// skips the members that are already restored.
-    fn parameters(
+    /// Returns the record of a new restore, and its cluster token.
+    fn new_record(
         &self,
-        source: &RestoreSource,
-        before: &ObservedCluster,
-        prepared: BTreeSet<Text>,
-    ) -> Restore {
-        let Snapshot { path, host, size, sha256, version, has_checksum, revision, .. } =
-            source.snapshot.clone();
-        let known = self.cluster.recorded_revision(self.state.state(), &self.run.inputs.registry);
-        let highest = revision.max(known).max(before.revision().unwrap_or_default());
-        let earlier = source.earlier.as_ref().map(|record| &record.restore);
-        let mark = sha256.get(..16).unwrap_or_default();
-        let token = || format!("{mark}-{}", self.run.inputs.now).into();
-        let revision_bump = earlier.map_or_else(
-            || (highest - revision).saturating_add(Restore::REVISION_MARGIN),
-            |earlier| earlier.revision_bump,
-        );
-        Restore {
-            version: version.as_deref().map(Text::from),
-            token: earlier.map_or_else(token, |earlier| earlier.token.clone()),
-            revision_bump,
-            revision: revision.saturating_add(revision_bump),
-            lacks_checksum: !has_checksum,
-            done: source.earlier.as_ref().map(|record| before.done(record)).unwrap_or_default(),
-            snapshot: LocalFile { path, size, sha256 },
-            source_host: host.map(|host| host.name),
-            prepared,
-            // The program runs as root, so it never comes from the state.
-            program: self.etcdutl.clone(),
-        }
-    }
-
-    /// Rejoins members that have another cluster's data to the restored cluster.
-    async fn join(&mut self, found: &Survey, record: RestoreRecord) -> Result<Outcome, O::Error> {
-        let foreign = || found.members.foreign(&record);
-        // Stop only the API servers on the hosts of rejoining members.
-        let mut servers = found.api_servers.clone();
-        servers.retain(|server| server.is_stopped || foreign().any(|m| m.host == server.host));
-        let rejoin = Some(foreign().map(|member| member.name.clone()).collect());
-        let prepared = self.plan(PlanOptions { rejoin, ..<_>::default() }, &servers).await?;
-        let proposal = Proposal::Join { record: &record, found, plan: &prepared.0.0.plan };
-        self.operator.approve(&proposal, self.state)?;
-        let (plan, now) = self.revalidate(prepared, found).await?;
-        self.operator.begin_changes();
-        // Back up the other cluster first, because clients may have written to it.
-        let revisions = now.foreign(&record).filter_map(|member| {
-            let known = self.cluster.members.iter().find(|known| known.name == member.name)?;
-            Some((member.endpoint_status.as_ref()?.revision, known))
-        });
-        if let Some((_, member)) = revisions.max_by_key(|(revision, _)| *revision) {
-            self.operator.back_up(member).await?;
-        }
-        self.switch(plan, (&servers, Vec::new()), &record).await
-    }
-
-    /// Abandons a restore that changed no member, and starts the API servers that it stopped.
-    async fn abandon(&mut self, found: &Survey) -> Result<(), O::Error> {
-        self.operator.approve(&Proposal::Abandon { stopped: &self.stopped }, self.state)?;
-        self.probe_again(found).await?;
-        self.operator.begin_changes();
-        self.end(self.recorded().and_then(RestoreRecord::last_finished)).await
-    }
-
-    /// Creates a plan that is applied while these API servers are stopped.
-    async fn plan(
-        &mut self,
-        options: PlanOptions,
-        stopped: &[ApiServer],
-    ) -> Result<Prepared, O::Error> {
-        let moved_away = stopped.iter().map(ApiServer::manifest_location).collect();
-        let extent = Extent::Only(self.cluster.targets.clone());
-        let options = PlanOptions { extent, moved_away, ..options };
-        let Run { inputs, config_graph, world, env, events, .. } = &self.run;
-        let context = ObserveContext { look: &**world, env: &**env, events: &**events };
-        let state = self.state.state();
-        let work = prepare(inputs, config_graph, state, &options, context, &mut self.diagnostics);
-        let prepared = self.operator.during(0, work).await;
-        // Advice to run this command would hide the warning that says how to unblock it.
-        let is_circular = |found: &Diagnostic| {
-            found.severity == Severity::Warning && found.next_step() == Some(&NextStep::Restore)
-        };
-        self.diagnostics.retain(|found| prepared.is_ok() || !is_circular(found));
-        let (mut planning, observed) = prepared?;
-        self.operator.fetch_releases(&planning.plan, &observed)?;
-        // The restore resolves the members' existing problems, so drop those warnings.
-        self.diagnostics.retain(|found| observed.remarks.iter().all(|(_, remark)| remark != found));
-        // The operator must see the other warnings before the approval, and only gets the plan.
-        planning.plan.warnings.extend(std::mem::take(&mut self.diagnostics).iter().cloned());
-        // Order the steps now, so that scheduling cannot fail after the API servers are stopped.
-        let schedule = schedule(&planning, config_graph, &inputs.config, state)?;
-        Ok(((planning, schedule), observed))
-    }
-
-    /// Checks under the host locks that the plan and the action are still safe.
-    async fn revalidate(
-        &mut self,
-        (plan, observed): Prepared,
+        member: &KnownMember,
+        snapshot: &Snapshot,
+        preview: &Preview,
         found: &Survey,
-    ) -> Result<(Revalidated, ObservedCluster), O::Error> {
-        let plan = revalidate(&self.run, plan, &observed, self.state).await;
-        let plan = plan.map_err(|rejection| rejection.report(&mut self.diagnostics))?;
-        Ok((plan, self.probe_again(found).await?))
+        is_from_survivor: bool,
+    ) -> (RestoreRecord, String) {
+        let (inputs, earlier) = (self.run.inputs, self.records());
+        let known = earlier.iter().map(|record| record.revision).chain(found.members.revision());
+        let checked = super::cluster::checked_revision(self.state.state(), &inputs.registry);
+        let highest = known.fold(snapshot.revision.max(checked), u64::max);
+        let revision = highest.saturating_add(REVISION_MARGIN);
+        // A new token keeps the previous members from communicating with the restored ones.
+        let token = format!("restore-{revision}-{}", inputs.now);
+        let all = self.cluster.members.iter().chain(&preview.members);
+        let record = RestoreRecord {
+            cluster_id: cluster_id(&token, [&*member.peer_url]),
+            since: rfc3339(inputs.now),
+            revision,
+            peer_urls: all.map(|member| member.peer_url.clone()).collect(),
+            excluded: earlier.into_iter().flat_map(|record| record.excluded).collect(),
+            unfinished: Some(RestoredMember {
+                name: member.name.clone(),
+                peer_url: member.peer_url.clone(),
+                data_dir: member.data_dir.clone(),
+                version: member.release.map(|release| release.to_string()),
+                is_from_survivor,
+            }),
+        };
+        (record, token)
     }
 
-    /// Locks the members' hosts, and fails if the approved action no longer fits the cluster.
-    async fn probe_again(&self, found: &Survey) -> Result<ObservedCluster, Diagnostic> {
-        let hosts: Vec<Host> = self.cluster.members.iter().map(|m| m.host.clone()).collect();
-        self.run.world.lock(&hosts, self.state.holder()).await.map_err(|e| e.diagnostic())?;
-        let now = self.survey().await;
-        let restored = |survey: &Survey| {
-            let record = self.recorded().filter(|_| found.action != RestoreAction::FromSnapshot)?;
-            let foreign = survey.members.foreign(record).map(|member| member.name.clone());
-            Some((foreign.collect::<Vec<_>>(), survey.members.done(record)))
+    /// Returns the changes on a member's host that need no running member, such as those of its
+    /// binaries, certificates and firewall rules.
+    fn inputs_of<'p>(&self, member: &KnownMember, preview: &'p Preview) -> Vec<&'p PlannedObject> {
+        let (mut later, mut inputs) = (BTreeSet::new(), Vec::new());
+        // The plan lists each object after its dependencies.
+        for (object, source) in preview.plan().objects.iter().zip(&preview.planning.sources) {
+            let is_there = object.host().and_then(Host::from_value).as_ref() == Some(&member.host);
+            if self.is_member(object) || !source.depends_on.is_disjoint(&later) {
+                later.insert(object.addr.config());
+            } else if is_there && object.change.planned().is_some_and(|of| !of.steps.is_empty()) {
+                inputs.push(object);
+            }
+        }
+        inputs
+    }
+
+    async fn install(&mut self, inputs: Vec<Target>) -> Result<(), O::Error> {
+        if inputs.is_empty() {
+            return Ok(());
+        }
+        let planned = self.plan_restored(inputs).await?;
+        let plan = self.revalidate(planned).await?;
+        self.apply_completely(plan).await
+    }
+
+    /// Builds a member's new data beside its current data. An interrupt cancels this at once.
+    async fn build(&mut self, member: &KnownMember, build: Build) -> Result<(), O::Error> {
+        let host = std::slice::from_ref(&member.host);
+        self.run.world.lock(host, self.state.holder()).await.map_err(Halt::World)?;
+        let mut failed = self.on_hosts(build.check_tool, Stop::Finish).await?;
+        let is_tool = !failed.is_empty();
+        if !is_tool {
+            failed = self.on_hosts(build.work, Stop::Finish).await?;
+        }
+        failed.extend(self.on_hosts(build.release_tool, Stop::Finish).await?);
+        self.report(failed, |error| preflight::not_prepared(error, is_tool))
+    }
+
+    /// Continues an interrupted switch with the data that it has built, so it needs no snapshot.
+    /// Returns `None` if it abandons the restore instead, because the previous cluster serves.
+    async fn resume(
+        &mut self,
+        record: RestoreRecord,
+        found: Survey,
+    ) -> Result<Option<RestoreRecord>, O::Error> {
+        let Some(own) = record.unfinished.clone() else { return Ok(Some(record)) };
+        let (preview, found) = self.preview(found).await?;
+        let mut resumable = None;
+        if !self.request.excluded_survivors.contains(&*own.name) {
+            let is_own = |of: &&KnownMember| of.peer_url == own.peer_url && !of.is_learner;
+            let member = preview.members.iter().find(is_own).ok_or_else(|| unavailable(&own))?;
+            self.check_settings(&preview, &found, own.version.as_deref())?;
+            let data = RestoredData::of(member, record.revision);
+            let progress = data.progress(&*self.run.world).await.map_err(Halt::World)?;
+            resumable = Some((member, data, progress.ok_or_else(|| unavailable(&own))?));
+        }
+        let is_replaced = found.members.serving().iter().all(|id| **id == record.cluster_id);
+        let (member, swap): (_, Vec<Step>) = match resumable {
+            // The member may have accepted writes.
+            Some((member, _, progress)) if progress.is_swapped => (member, Vec::new()),
+            _ if !is_replaced && found.members.is_split() => {
+                return Err(preflight::recovery_refused(&found.members).into());
+            }
+            _ if !is_replaced => return self.abandon(Some(&record), &found).await.map(|()| None),
+            // Until it is set aside, a survivor's data may become newer than its copy.
+            Some((member, data, progress)) if !(own.is_from_survivor && progress.has_data) => {
+                (member, data.swap())
+            }
+            _ => return self.recover(&preview, &found).await.map(Some),
         };
-        let has_written = now.members.has_written_since(&found.members);
-        let change = if now.action != found.action {
+        self.check_no_split(&found, None).await?;
+        let steps = &self.switch_steps(member, &swap, &preview, &found);
+        let origin = Origin::Interrupted(&record);
+        self.approve(&Proposal::Replace { origin, member, steps, preview: &preview }, &found)
+            .await?;
+        self.switch(member, swap, record, &found).await.map(Some)
+    }
+
+    /// Abandons a restore that replaced no data, and starts the API servers that it stopped.
+    async fn abandon(
+        &mut self,
+        record: Option<&RestoreRecord>,
+        found: &Survey,
+    ) -> Result<(), O::Error> {
+        self.approve(&Proposal::Abandon, found).await?;
+        self.survey_again(found).await?;
+        self.start_servers().await?;
+        self.save(record.map(super::steps::forget).into_iter().collect())?;
+        let is_needed = self.records().iter().any(|earlier| earlier.unfinished.is_some());
+        let members = found.members.members.iter().filter(|_| !is_needed);
+        self.clean_up(members.flat_map(|of| of.known.remove_restore_files()).collect()).await
+    }
+
+    /// `new` is a member that is not in the state yet, but already has its certificates.
+    pub(super) async fn check_no_split(
+        &self,
+        found: &Survey,
+        new: Option<&KnownMember>,
+    ) -> Result<(), Diagnostic> {
+        preflight::check_no_split(&*self.run.world, &self.cluster, found, new, &self.request).await
+    }
+
+    /// Surveys the cluster under the host locks. Without a snapshot, the first survey decided what
+    /// to do, so this fails if the cluster has changed since.
+    pub(super) async fn survey_again(&self, found: &Survey) -> Result<Survey, Diagnostic> {
+        let survey = self.survey().await;
+        let (now, before) = (&survey.members, &found.members);
+        // The member of an interrupted restore may finish starting at any time.
+        let starting = self.records().pop().filter(|last| last.unfinished.is_some());
+        let is_expected = |id| starting.as_ref().is_some_and(|last| last.cluster_id == id);
+        let change = if now.unreached != before.unreached {
+            "Hosts became reachable or unreachable"
+        } else if self.request.snapshot.is_some() {
+            return Ok(survey);
+        } else if !(&now.serving() ^ &before.serving()).into_iter().cloned().all(is_expected) {
             "The cluster gained or lost quorum"
-        } else if now.action == RestoreAction::FromSurvivors && has_written {
+        } else if starting.is_none() && now.serving().is_empty() && now.has_written_since(before) {
             "The surviving members may have accepted writes"
-        } else if restored(&now) != restored(found) {
-            "Members of the restored or the previous cluster started or stopped"
-        } else if now.api_servers != found.api_servers {
-            "The API servers changed"
         } else {
-            return Ok(now.members);
+            return Ok(survey);
         };
-        let detail = format!("{change} since the restore was planned. Nothing was changed.");
+        let detail = format!("{change} since the restore was planned. No member was stopped.");
         let help = "Check `quorate status` before you run the command again.";
         Err(Diagnostic::external("Plan is stale", detail).help(help))
     }
 
-    /// Journals steps that are not part of the plan. They are canceled from the stop level given.
-    pub(super) fn journal(&mut self, steps: Vec<Step>, cancel_at: Stop) -> Result<HostSteps, Halt> {
-        let operation = (OPERATION, self.run.inputs.now);
-        Ok(HostSteps::journal(self.state, operation, steps, wait::CONDITIONS, cancel_at)?)
+    /// Returns the state's records of this cluster's restores, oldest first.
+    pub fn records(&self) -> Vec<RestoreRecord> {
+        let all = self.state.state().restores.values();
+        let own = all.filter(|record| self.cluster.is_of(record, &self.run.inputs.registry));
+        let mut own = Vec::from_iter(own.cloned());
+        own.sort_by_key(|record| record.revision);
+        own
     }
+}
 
-    /// Runs steps on all their hosts at once, and returns the hosts that did not finish.
-    pub(super) async fn on_hosts(
-        &mut self,
-        steps: Vec<Step>,
-        cancel_at: Stop,
-    ) -> Result<Vec<(Host, Halt)>, Halt> {
-        let steps = self.journal(steps, cancel_at)?;
-        Ok(self.operator.during(0, steps.run(&self.run)).await)
-    }
-
-    /// Reports each failure as `explain` words it, and fails if there is any.
-    pub(super) fn report(
-        &mut self,
-        failed: Vec<(Host, Halt)>,
-        explain: impl Fn(WorldError) -> WorldError,
-    ) -> Result<(), O::Error> {
-        let errors = failed.into_iter().map(|(_, halt)| match halt {
-            Halt::World(error) => self.diagnostics.error(explain(error).diagnostic()).into(),
-            other => other.into(),
-        });
-        errors.collect::<Vec<O::Error>>().pop().map_or(Ok(()), Err)
-    }
-
-    /// Removes temporary files, and ends the operation. A failed removal is only a warning.
-    pub(super) async fn clean_up(&mut self, steps: Vec<Step>) -> Result<(), O::Error> {
-        for (_, halt) in self.on_hosts(steps, Stop::Abort).await? {
-            if let Halt::World(error) = halt {
-                self.diagnostics.push(preflight::left_behind(&error));
-            }
-        }
-        Ok(self.clear_journal()?)
-    }
-
-    pub(super) fn clear_journal(&mut self) -> Result<(), Halt> {
-        self.save(Entry::Maintenance { operation: OPERATION.into(), work: None })
-    }
-
-    pub(super) fn cluster_now(&self) -> Result<Cluster, Diagnostic> {
-        cluster::find(self.state.state(), &self.run.inputs.registry, &self.cluster.targets)
-    }
-
-    /// Returns the state's record of this cluster's last restore.
-    pub fn recorded(&self) -> Option<&RestoreRecord> {
-        self.state.state().restores.get(&*self.cluster.name.to_string())
-    }
-
-    pub(super) fn record(&mut self, record: Option<RestoreRecord>) -> Result<(), Halt> {
-        let of = self.cluster.name.to_string().into();
-        self.save(Entry::Restore { of, record: record.map(Box::new) })
-    }
-
-    fn save(&mut self, entry: Entry) -> Result<(), Halt> {
-        self.state.record(&[entry])?;
-        Ok(self.state.fold()?)
-    }
+/// Returns the error for an interrupted restore whose data cannot be found.
+fn unavailable(RestoredMember { name, peer_url, data_dir, .. }: &RestoredMember) -> Diagnostic {
+    let detail = format!(
+        "The interrupted restore built its data for {name} at {peer_url}, in {data_dir}. That \
+         member is unreachable, is configured differently now, or has lost that data. Nothing was \
+         changed."
+    );
+    let help = format!(
+        "Bring {name} back as it was, and run the command again. Otherwise, power it off and \
+         start over with `quorate restore SNAPSHOT`, or return to the data of the other members \
+         with `quorate restore -exclude-survivor={name}`."
+    );
+    let error = Diagnostic::external("Cannot resume the restore", detail).help(help);
+    error.next(NextStep::RestoreSnapshot)
 }

@@ -1,196 +1,157 @@
-//! The second phase of a restore: stops the API servers, applies the plan, which swaps the data
-//! directories, and starts each API server as soon as the restored cluster can serve it.
+//! The only part of a restore with downtime: stops the API servers and all members, starts the
+//! restored member, and starts the API servers again. Every step can be repeated.
 
-use std::time::Duration;
-
-use quorate_engine::apply::{Halt, HostSteps, Outcome, Revalidated, Run, Stop, apply};
+use quorate_engine::apply::{Halt, Stop};
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
-use quorate_engine::plan::{Plan, PlannedObject};
-use quorate_engine::quorum::{Restore, RestoreRecord};
-use quorate_engine::world::{Host, Op, Step};
-use tokio::sync::watch;
+use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::world::Step;
 
-use super::{KnownMember, Operator, Restoring, observe_members, wait_until_serving};
-use crate::attrs;
-use crate::etcd::api::Endpoints;
-use crate::etcd::api::membership::Change;
-use crate::etcd::runner;
+use super::steps::{forget, remember};
+use super::{KnownMember, Operator, Preview, Proposal, Restoring, Survey};
 use crate::kubeadm::api_servers::ApiServer;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the remaining members get to elect a leader after another one has failed.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
-
 impl<O: Operator> Restoring<'_, O> {
-    /// Stops the API servers, runs the steps that `stop` members, and applies the plan.
+    /// Returns the steps of [`Self::switch`], for the operator to review.
+    pub(super) fn switch_steps(
+        &self,
+        member: &KnownMember,
+        swap: &[Step],
+        preview: &Preview,
+        found: &Survey,
+    ) -> Vec<Step> {
+        let own = preview.plan().objects.iter().filter(|object| object.addr == member.addr);
+        let servers = found.api_servers.iter();
+        (servers.clone().flat_map(ApiServer::stop))
+            .chain(stop_members(member, found))
+            .chain(swap.iter().chain(own.flat_map(|object| object.change.steps())).cloned())
+            .chain(servers.flat_map(ApiServer::start))
+            .chain(others(member, found).flat_map(KnownMember::set_aside))
+            .collect()
+    }
+
+    /// Makes `member` the cluster, with the data that `swap` moves into place. Returns the record
+    /// of the finished restore.
     pub(super) async fn switch(
         &mut self,
-        plan: Revalidated,
-        (servers, stop): (&[ApiServer], Vec<Step>),
-        record: &RestoreRecord,
-    ) -> Result<Outcome, O::Error> {
-        self.stopped = servers.to_vec();
-        if let Err(error) = self.stop_servers().await {
-            self.try_abandon(record).await?;
-            return Err(error);
-        }
-        // A member that still serves may be about to exit, so a failure here abandons nothing.
-        let failed = self.on_hosts(stop, Stop::Finish).await?;
-        self.report(failed, |error| error)?;
-        let changed: Vec<Host> = plan.plan().changed_hosts().into_iter().cloned().collect();
-        let outcome = self.apply_and_start_servers(plan, &record.service).await?;
-        if !outcome.is_complete() || outcome.interrupted {
-            if let Err(error) = self.try_abandon(record).await {
-                outcome.failed.into_iter().for_each(|(_, why)| self.diagnostics.push(why));
-                return Err(error);
+        member: &KnownMember,
+        swap: Vec<Step>,
+        mut record: RestoreRecord,
+        found: &Survey,
+    ) -> Result<RestoreRecord, O::Error> {
+        let planned = self.plan_restored(vec![member.addr.clone().into()]).await?;
+        let unreached =
+            planned.0.plan.unreached.iter().find(|of| of.objects.contains(&member.addr));
+        unreached.map_or(Ok(()), |host| Err(host.error.diagnostic()))?;
+        let start = self.revalidate(planned).await?;
+        // Building the data can take hours, so the cluster is checked afterward.
+        let now = self.survey_again(found).await?;
+        self.check_no_split(&now, Some(member)).await?;
+        record.excluded.extend(self.cluster.unreached(&now.members).map(|of| of.address.clone()));
+        // This record keeps other plans from starting the previous members.
+        self.save(vec![remember(&record)])?;
+        if let Err(error) = self.stop_servers(now.api_servers.clone()).await {
+            // Unless an earlier run has stopped members, the cluster is intact.
+            if now.last.iter().all(|last| last.unfinished.is_none()) {
+                self.start_servers().await?;
+                self.save(vec![forget(&record)])?;
             }
-            return Ok(outcome);
-        }
-        let (look, mut members) = (&*self.run.world, self.cluster_now()?.members);
-        let unreached = observe_members(look, &members).await.unreached;
-        // A host that the plan left out still has the previous cluster, even if it is back now.
-        members.retain(|member| {
-            !unreached.contains(&member.host)
-                && !member.is_learner
-                && (changed.contains(&member.host) || !member.is_excluded_by(record))
-        });
-        let wait = wait_until_serving(look, &members, &record.service);
-        self.operator.during(0, wait).await.map_err(Halt::World)?;
-        if let Err(error) = self.disarm_inherited_alarms(members.first()).await {
-            self.try_abandon(record).await?;
             return Err(error);
         }
-        let finished = |record| RestoreRecord { is_over: true, previous: None, ..record };
-        self.end(self.recorded().cloned().map(finished)).await?;
-        Ok(outcome)
+        self.on_all_hosts(stop_members(member, &now)).await?;
+        self.on_all_hosts(swap).await?;
+        self.apply_completely(start).await?;
+        self.check_restored(member, &record)?;
+        self.start_servers().await?;
+        record.excluded.remove(&member.address);
+        let record = self.finish(record, others(member, &now).collect()).await?;
+        let members = others(member, &now).chain([member]);
+        self.clean_up(members.flat_map(KnownMember::remove_restore_files).collect()).await?;
+        Ok(record)
     }
 
-    /// Returns the steps that stop the members that the plan removes or joins later. They must not
-    /// keep the previous cluster's quorum while the restored one starts.
-    pub(super) fn stop_other_members(&self, plan: &Plan, restore: &Restore) -> Vec<Step> {
-        let initial = self.cluster.initial_members(plan, &self.run.inputs.registry, restore);
-        let initial = Vec::from_iter(initial.iter().filter_map(|of| attrs::host(of).ok()));
-        let changed = plan.changed_hosts();
-        let is_other = |KnownMember { host, .. }: &&KnownMember| {
-            changed.iter().any(|on| on.name == host.name)
-                && initial.iter().all(|on| on.name != host.name)
-        };
-        let stop = |of: &KnownMember| runner::of(&of.object).stop(&of.object, &of.host);
-        self.cluster.members.iter().filter(is_other).flat_map(stop).flatten().collect()
+    /// Fails unless the health check has seen the member serve the restored cluster.
+    fn check_restored(&self, member: &KnownMember, record: &RestoreRecord) -> Result<(), O::Error> {
+        let seen = self.state.state().objects.get(&member.addr).and_then(|of| of.member.as_ref());
+        let id = &seen.ok_or(Halt::Interrupted)?.cluster_id;
+        let detail =
+            format!("{} serves cluster {id} instead of {}.", member.name, record.cluster_id);
+        let help = "Its data was replaced during the restore. Start over: quorate restore SNAPSHOT";
+        let error = Diagnostic::external("Member does not have the restored data", detail);
+        if *id == record.cluster_id { Ok(()) } else { Err(error.help(help).into()) }
     }
 
-    /// Lets the restored cluster accept writes if its snapshot was saved during an alarm.
-    async fn disarm_inherited_alarms(&mut self, via: Option<&KnownMember>) -> Result<(), O::Error> {
-        let Some(member) = via else { return Ok(()) };
-        if member.status(&*self.run.world).await.is_some_and(|status| !status.has_alarm) {
-            return Ok(());
+    /// Stops the members that returned with the data of another cluster, and sets that data aside.
+    pub(super) async fn rejoin(
+        &mut self,
+        record: RestoreRecord,
+        found: Survey,
+    ) -> Result<RestoreRecord, O::Error> {
+        let (preview, found) = self.preview(found).await?;
+        self.check_settings(&preview, &found, None)?;
+        self.approve(&Proposal::Rejoin { record: &record, preview: &preview }, &found).await?;
+        let now = self.survey_again(&found).await?;
+        let foreign = now.members.members.iter().filter(|member| member.is_foreign(&record));
+        // Back up the other cluster first, because clients may have written to it.
+        if let Some(newest) = foreign.clone().max_by_key(|member| member.revision()) {
+            self.operator.back_up(&newest.known).await?;
         }
-        let (host, credentials) = (member.host.clone(), member.credentials.clone());
-        let endpoints = Endpoints { host, urls: [member.client_url.clone()].into(), credentials };
-        let disarm = endpoints.step(Change::DisarmInheritedAlarms);
-        let failed = self.on_hosts(vec![disarm], Stop::Finish).await?;
-        self.report(failed, |error| error)
+        let foreign = Vec::from_iter(foreign.map(|member| &member.known));
+        let mut servers = now.api_servers.clone();
+        servers.retain(|of| of.is_stopped || foreign.iter().any(|member| member.host == of.host));
+        self.stop_servers(servers).await?;
+        self.on_all_hosts(foreign.iter().flat_map(|member| member.stop()).collect()).await?;
+        self.start_servers().await?;
+        let record = self.finish(record, foreign).await?;
+        self.clean_up(Vec::new()).await.map(|()| record)
     }
 
-    async fn stop_servers(&mut self) -> Result<(), O::Error> {
-        let servers = self.stopped.iter().flat_map(ApiServer::stop).collect();
-        let failed = self.on_hosts(servers, Stop::Finish).await?;
-        self.report(failed, |error| error)?;
+    /// Sets aside the data of the `stopped` members, and records the restored cluster. A host that
+    /// fails here counts as left out: the plan that joins its member sets its data aside.
+    async fn finish(
+        &mut self,
+        mut record: RestoreRecord,
+        stopped: Vec<&KnownMember>,
+    ) -> Result<RestoreRecord, O::Error> {
+        let steps = stopped.iter().flat_map(|member| member.set_aside()).collect();
+        let failed = self.on_hosts(steps, Stop::Abort).await?;
+        let left = stopped.iter().filter(|of| failed.iter().any(|(host, _)| *host == of.host));
+        record.excluded.extend(left.map(|member| member.address.clone()));
+        record.unfinished = None;
+        let mut entries = self.cluster.record_identity(self.state.state(), &self.run, &record);
+        entries.push(remember(&record));
+        let earlier = self.records().into_iter().filter(|of| of.cluster_id != record.cluster_id);
+        entries.extend(earlier.map(|earlier| forget(&earlier)));
+        self.save(entries)?;
+        Ok(record)
+    }
+
+    async fn stop_servers(&mut self, servers: Vec<ApiServer>) -> Result<(), O::Error> {
+        if *self.run.stop.borrow() != Stop::Run {
+            return Err(Halt::Interrupted.into());
+        }
+        self.stopped = servers;
+        self.on_all_hosts(self.stopped.iter().flat_map(ApiServer::stop).collect()).await?;
         let exits = self.stopped.iter().map(|server| server.wait_for_exit(&*self.run.world));
         Ok(join_all(exits).await.into_iter().try_for_each(|exit| exit.map_err(Halt::World))?)
     }
 
-    /// Applies the plan. An API server whose files the plan may change is left to [`Self::end`].
-    async fn apply_and_start_servers(
-        &mut self,
-        plan: Revalidated,
-        cluster_id: &str,
-    ) -> Result<Outcome, Halt> {
-        let (registry, jobs) = (&self.run.inputs.registry, plan.plan().job_count());
-        let (members, others): (Vec<&PlannedObject>, Vec<_>) =
-            plan.plan().objects.iter().partition(|of| registry.membership(&of.addr).is_some());
-        let members = members.iter().filter(|member| self.cluster.contains(&member.addr));
-        let members = Vec::from_iter(members.filter_map(|of| KnownMember::of(of.change.after()?)));
-        let steps = others.iter().flat_map(|object| object.change.steps());
-        let changes = steps.filter(|step| !matches!(step.op, Op::Await { .. }));
-        let changed = Vec::from_iter(changes.filter_map(|step| Some(&step.host.as_ref()?.name)));
-        let mut servers = self.stopped.clone();
-        servers.retain(|server| !changed.contains(&&server.host.name));
-        let start =
-            self.journal(servers.iter().flat_map(ApiServer::start).collect(), Stop::Abort)?;
-        let (run, (grace, ended)) = (&self.run, watch::channel(None));
-        let applying = async {
-            let outcome = apply(run.clone(), plan, self.state).await;
-            let has_failed = !outcome.is_complete() && !outcome.interrupted;
-            grace.send_replace(Some(if has_failed { ELECTION_TIMEOUT } else { Duration::ZERO }));
-            outcome
-        };
-        let starting = servers.iter().map(|server| {
-            start_when_served(run, server, &start, (&members, cluster_id), ended.clone())
-        });
-        let work = async { tokio::join!(applying, join_all(starting)) };
-        let (outcome, started) = self.operator.during(jobs, work).await;
-        self.stopped.retain(|server| !started.contains(&Some(&server.host)));
-        Ok(outcome)
-    }
-
-    /// After a failure, abandons the restore if the original cluster is intact and serving. If the
-    /// restored one serves, records that its data is newer than the snapshot.
-    async fn try_abandon(&mut self, record: &RestoreRecord) -> Result<(), O::Error> {
-        // The members that this run added may have been restored too.
-        let now = observe_members(&*self.run.world, &self.cluster_now()?.members).await;
-        if !record.is_over && now.serving().contains(&record.service) {
-            let served = |record| RestoreRecord { has_served: true, ..record };
-            return Ok(self.record(self.recorded().cloned().map(served))?);
-        }
-        if record.is_over || now.has_begun(record) || now.serving().is_empty() {
-            return Ok(());
-        }
-        self.end(record.last_finished()).await
-    }
-
-    /// Starts the remaining API servers, records the result, and removes the temporary files from
-    /// the hosts. A failed removal is only a warning.
-    pub(super) async fn end(&mut self, record: Option<RestoreRecord>) -> Result<(), O::Error> {
+    pub(super) async fn start_servers(&mut self) -> Result<(), O::Error> {
         let start = self.stopped.iter().flat_map(ApiServer::start).collect();
         let failed = self.on_hosts(start, Stop::Abort).await?;
         self.stopped.retain(|server| failed.iter().any(|(host, _)| *host == server.host));
-        self.report(failed, |error| error)?;
-        self.record(record)?;
-        let steps = self.cluster_now()?.members.iter().flat_map(KnownMember::clean_up).collect();
-        self.clean_up(steps).await
+        self.report(failed, |error| error)
     }
 }
 
-/// Starts an API server once one of its members serves the restored cluster, and none serves
-/// another. Gives up when the time that `ended` announces has passed. Returns the host on success.
-async fn start_when_served<'s>(
-    run: &Run<'_>,
-    server: &'s ApiServer,
-    start: &HostSteps,
-    (members, cluster_id): (&[KnownMember], &str),
-    mut ended: watch::Receiver<Option<Duration>>,
-) -> Option<&'s Host> {
-    let is_used = |of: &&KnownMember| server.uses(&[(of.host.clone(), of.client_url.clone())]);
-    let served = async {
-        loop {
-            let asks = members.iter().filter(is_used).map(|member| member.status(&*run.world));
-            let statuses = Vec::from_iter(join_all(asks).await.into_iter().flatten());
-            if statuses.iter().all(|status| *status.cluster == *cluster_id)
-                && statuses.iter().any(|status| status.has_quorum)
-            {
-                break;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    let given_up = async {
-        let grace = ended.wait_for(Option::is_some).await.ok().and_then(|grace| *grace);
-        tokio::time::sleep(grace.unwrap_or_default()).await;
-    };
-    tokio::select! {
-        biased;
-        () = served => start.run_on(run, &server.host).await.ok().map(|()| &server.host),
-        () = given_up => None,
-    }
+/// Returns the reachable members that are not on the restored member's host.
+fn others<'s>(own: &'s KnownMember, found: &'s Survey) -> impl Iterator<Item = &'s KnownMember> {
+    found.members.members.iter().map(|of| &of.known).filter(|of| of.address != own.address)
+}
+
+/// Returns the steps that stop every reachable member, and any on the restored member's host.
+fn stop_members(own: &KnownMember, found: &Survey) -> Vec<Step> {
+    let known = found.members.members.iter().map(|of| &of.known);
+    let new = known.clone().all(|of| of.address != own.address).then_some(own);
+    known.chain(new).flat_map(KnownMember::stop).collect()
 }

@@ -139,7 +139,7 @@ async fn candidates<'a>(
 ) -> Vec<Candidate<'a>> {
     let members = clusters.iter().flat_map(|of| of.members.iter().map(move |member| (of, member)));
     let candidates = members.map(async |(cluster, (addr, observed))| {
-        let known = KnownMember::of(observed.stored.as_ref()?)?;
+        let known = KnownMember::of(addr, observed.stored.as_ref()?)?;
         let method = Method::of(&known.object, request.reboot.as_ref()).ok()?;
         let incarnation = match observed.probe {
             Some(_) => method.incarnation(look, &known.host).await.ok().flatten(),

@@ -1,7 +1,7 @@
 //! The last copy of the data stays: whenever a member drops its data, another member has a copy.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::quorum::{ClusterCondition, ProbeResult};
+use quorate_engine::quorum::ProbeResult;
 
 use super::effect::Effect;
 use super::model::{Affected, Model};
@@ -10,8 +10,7 @@ use super::refusals;
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     let cluster = &model.observed;
     let has_served = cluster.running().is_some() || model.recorded_id().is_some();
-    let is_replaced = matches!(cluster.condition, ClusterCondition::Restoring(_));
-    if !has_served || is_replaced || !model.remains() {
+    if !has_served || !model.remains() {
         return None;
     }
     // A member on an unreachable host is not known to have a copy.

@@ -9,16 +9,13 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Job, ScheduledObject};
-use quorate_engine::quorum::ClusterCondition;
 use quorate_engine::value::Value;
 
 use super::effect::Effect;
 use super::model::{Affected, Model};
 use super::process::Setup;
 use super::refusals::{self, rotation};
-use crate::attrs::typed::Names;
-use crate::etcd::runner::{self, systemd};
-use crate::etcd::spec::member::LoadedPeerCas;
+use crate::etcd::runner;
 use crate::tls::bundle;
 use crate::{attrs, pki};
 
@@ -64,8 +61,7 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
 
 fn check_certificates(model: &Model<'_>) -> Option<Diagnostic> {
     let all = Certificates::of(model);
-    (all.restored_with_other_cas())
-        .or_else(|| all.expired_certificate())
+    (all.expired_certificate())
         .or_else(|| all.untrusted_issuer())
         .or_else(|| all.lost_authority())
         .or_else(|| all.unloadable_authority())
@@ -213,8 +209,7 @@ impl<'m, 'p> Certificates<'m, 'p> {
     /// Rejects a member change beside the renewal of an expired certificate, and the restart of its
     /// holder. Such a certificate keeps its connections, but cannot open new ones.
     fn expired_certificate(&self) -> Option<Diagnostic> {
-        let is_restored = matches!(self.model.observed.condition, ClusterCondition::Restoring(_));
-        self.model.members().find(|of| !is_restored && of.object.steps().next().is_some())?;
+        self.model.members().find(|of| of.object.steps().next().is_some())?;
         let changed =
             self.in_use.iter().copied().filter(|of| of.apply.is_some() || of.after.is_none());
         let stopped = self.model.members().filter(|of| of.job(Effect::Stop).is_some());
@@ -229,39 +224,6 @@ impl<'m, 'p> Certificates<'m, 'p> {
                 && !(of.is_imported && of.apply.is_some())
         })?;
         Some(rotation::renewal_required(expired.addr))
-    }
-
-    /// Rejects other CAs for restored members, because a member that misses the restore could not
-    /// connect to them. A new CA is the only option if the current one cannot issue certificates.
-    fn restored_with_other_cas(&self) -> Option<Diagnostic> {
-        let ClusterCondition::Restoring(_) = self.model.observed.condition else { return None };
-        let members =
-            self.model.members().filter(|of| of.object.before.and(of.object.after).is_some());
-        let restored = members.clone().find(|of| of.now.is_none())?;
-        let before = members.clone().filter_map(|of| of.object.before);
-        let own = before.clone().map(systemd::Certificates::of);
-        let with_peer_ca = own.filter(|own| own.peer_ca_file().is_some());
-        let paths = BTreeSet::from_iter(with_peer_ca.filter_map(|own| own.peer_cert_file()));
-        let hosts = members.clone().filter_map(|of| of.next.as_ref()).map(|of| &of.host);
-        let (peer, client): (Vec<Object<'_>>, Vec<_>) =
-            hosts.flat_map(|host| self.model.on(host)).partition(|of| {
-                let path = of.before.and_then(|before| attrs::text(before, "cert_path"));
-                path.is_some_and(|path| paths.contains(path))
-            });
-        let can_issue = |all: &[Object<'_>]| {
-            all.iter().any(|of| issuer(of.before).is_some() && self.can_renew(of))
-        };
-        // If the members trust different CAs, the longest list covers all certificates.
-        let known = members.map(|of| of.ca_names()[0].clone()).max_by_key(Vec::len)?;
-        let [_, next] = restored.ca_names();
-        if BTreeSet::from_iter(&known) != BTreeSet::from_iter(&next) && can_issue(&client) {
-            return Some(rotation::restored_with_other_cas(known));
-        }
-        let (after, cas) =
-            (restored.object.after?, Names::<LoadedPeerCas>::peer_ca_certificate_pem);
-        let is_known = before.into_iter().any(|before| attrs::same(before, after, &[cas]));
-        (!is_known && can_issue(if peer.is_empty() { &client } else { &peer }))
-            .then(rotation::restored_with_other_peer_cas)
     }
 }
 

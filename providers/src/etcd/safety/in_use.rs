@@ -131,14 +131,21 @@ pub(super) fn known_endpoints(model: &Model<'_>) -> Vec<Vec<String>> {
     clusters.filter_map(|cluster| Cluster::of(cluster.before?).endpoints()).collect()
 }
 
-/// Clients never discover new endpoints. A restore is exempt, because all hosts may be lost.
+/// Clients never discover new endpoints.
 pub(super) fn check_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
     let up: BTreeSet<String> = model.members().filter(is_up_after).flat_map(next_urls).collect();
-    let known = known_endpoints(model).into_iter().filter(|_| !model.observed.is_in_restore);
+    let known = known_endpoints(model).into_iter();
     let lost = known.filter(|known| !known.iter().any(|url| up.contains(url)));
     let mut removed = lost.map(|known| removed_endpoints(model, &known));
-    // An endpoint that an earlier run removed is not this plan's loss.
-    let current = model.members().filter_map(|member| probe::client_url(member.object.before?));
+    // An endpoint that an earlier run or a restore removed is not this plan's loss.
+    let is_listed = |of: &&Affected<'_>| {
+        let own = model.observed.running().and(model.observed.members.get(of.object.addr));
+        own.is_none_or(|own| own.listed.is_some())
+    };
+    let current = model
+        .members()
+        .filter(is_listed)
+        .filter_map(|member| probe::client_url(member.object.before?));
     let current: BTreeSet<String> = current.collect();
     if let Some(removed) = removed.find(|removed| removed.iter().any(|url| current.contains(url))) {
         let left = model.members().filter(|member| member.object.after.is_some()).count();
@@ -186,7 +193,7 @@ fn disconnected_api_server(model: &Model<'_>, server: &Affected<'_>) -> Option<D
     });
     let mut remaining = model.members().filter(is_up_after);
     let has_member = remaining.any(|of| reaches(next, of.object.after, &next_urls(of)));
-    (had_member && !has_member && !model.observed.is_in_restore)
+    (had_member && !has_member)
         .then(|| refusals::disconnected_api_server(&server.name, model.remains()))
 }
 

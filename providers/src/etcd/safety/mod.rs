@@ -14,13 +14,13 @@ mod one_cluster;
 mod process;
 mod quorum;
 mod refusals;
-mod restored_versions;
 #[cfg(test)]
 mod tests;
 mod warnings;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::ScheduledPlan;
+use quorate_engine::quorum::ClusterCondition;
 
 pub(crate) use self::handshakes::PEER_NAME;
 use self::model::Model;
@@ -29,9 +29,8 @@ use self::model::Model;
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
 
 /// The invariants. The first violation is reported, because it often causes the later ones.
-const INVARIANTS: [Invariant; 7] = [
+const INVARIANTS: [Invariant; 6] = [
     one_cluster::check,
-    restored_versions::check,
     in_use::check_files,
     handshakes::check,
     in_use::check_endpoints,
@@ -45,5 +44,7 @@ pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
         Some(violation) => vec![violation],
         None => warnings::all(model),
     };
-    Model::of(plan, &model::Index::of(plan)).iter().flat_map(check).collect()
+    // A restore stops every process, and changes no setting (`restore/settings.rs`).
+    let is_kept = |model: &&Model<'_>| model.observed.condition != ClusterCondition::Restoring;
+    Model::of(plan, &model::Index::of(plan)).iter().filter(is_kept).flat_map(check).collect()
 }

@@ -109,7 +109,7 @@ impl<'p> Model<'p> {
             let members = members.filter_map(|object| Process::member(object, &observed));
             let (stay, leave): (Vec<_>, Vec<_>) = members.partition(|of| of.object.after.is_some());
             let servers = clients.iter().filter(|client| client.kind() == EXTERNAL_ETCD);
-            let servers = servers.flat_map(|of| Process::api_servers(of, &observed, is_gone));
+            let servers = servers.flat_map(|of| Process::api_servers(of, is_gone));
             let processes = stay.into_iter().chain(leave).chain(servers);
             let processes = processes.map(|process| Affected::of(process, index)).collect();
             Model { plan, observed, processes, clients, index }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::plan::ScheduledObject;
-use quorate_engine::quorum::{ClusterCondition, ObservedCluster, ProbeResult};
+use quorate_engine::quorum::{ObservedCluster, ProbeResult};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
@@ -24,7 +24,7 @@ pub(super) struct Process<'p> {
     /// The member's object, or the `kubeadm_external_etcd` that lists the API server.
     pub object: &'p ScheduledObject<'p>,
     /// How the process runs until the plan stops it. `None` if the process is new, has lost its
-    /// data, is down and will not start again, or takes part in a restore.
+    /// data, or is down and will not start again.
     pub now: Option<Setup<'p>>,
     /// How the process runs after the plan. `None` if it is removed.
     pub next: Option<Setup<'p>>,
@@ -130,8 +130,7 @@ impl<'p> Process<'p> {
                 && !is_simulated(before)
                 && probe.is_none_or(|probe| *probe == ProbeResult::NoData)
         };
-        let is_restored = matches!(cluster.condition, ClusterCondition::Restoring(_));
-        let is_rebuilt = is_restored || object.before.filter(lacks_data).is_some();
+        let is_rebuilt = object.before.filter(lacks_data).is_some();
         let is_gone = is_rebuilt && object.steps().next().is_some()
             || is_running == Some(false) && object.destroy.is_some();
         let now = object.before.filter(|_| !is_gone).and_then(Setup::of_member);
@@ -149,7 +148,6 @@ impl<'p> Process<'p> {
     /// keeps running as it is, unless its node `is_gone`.
     pub fn api_servers(
         object: &'p ScheduledObject<'p>,
-        cluster: &ObservedCluster,
         is_gone: impl Fn(&Host) -> bool,
     ) -> Vec<Self> {
         let nodes = [object.before, object.after].into_iter().flatten();
@@ -166,9 +164,7 @@ impl<'p> Process<'p> {
                 }
                 (next, now) => next.or(now.filter(|now| !is_gone(&now.host))),
             };
-            // A restore stops the API servers first.
-            let is_stopped = matches!(cluster.condition, ClusterCondition::Restoring(_));
-            let now = now.filter(|_| !is_stopped && next.is_some());
+            let now = now.filter(|_| next.is_some());
             Process { name: name.to_owned(), object, now, next, is_running: Some(is_running) }
         };
         BTreeSet::from_iter(nodes.map(|(name, _)| &**name)).into_iter().map(server).collect()

@@ -12,7 +12,6 @@ use super::PEER_NAME;
 use super::process::Process;
 use crate::etcd::resource::cluster::Member;
 use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY};
-use crate::etcd::spec::version::EtcdRelease;
 
 const IN_USE: &str = "Cannot remove what a running member depends on";
 
@@ -33,19 +32,6 @@ pub(super) fn second_bootstrap(id: &str) -> Diagnostic {
                 mounted. If the data is lost, run `quorate restore FILE` with a snapshot. To start \
                 with an empty cluster, run `quorate destroy` first.";
     refusal("The data of all members is missing", detail, help).next(NextStep::RestoreSnapshot)
-}
-
-pub(super) fn restored_with_older_version(
-    member: &str,
-    own: EtcdRelease,
-    newest: EtcdRelease,
-) -> Diagnostic {
-    let detail = format!(
-        "{member} would be restored with etcd {own}, and other members with {newest}. It \
-         could not start in the restored cluster."
-    );
-    let help = format!("Remove {member} from keep_existing_config, and run the restore again.");
-    refusal("Version skew with a member in keep_existing_config", detail, help).next(manage(member))
 }
 
 pub(super) fn last_copy(member: &str) -> Diagnostic {

@@ -131,33 +131,3 @@ pub(crate) fn in_use(host: &Host, data_dir: &str) -> Refusal {
     let obstacle = Obstacle { host, path, in_use: Some(summary), removed_by: None };
     Refusal::of("data_dir", Diagnostic::error(summary, detail).because_of(obstacle))
 }
-
-/// The paths that a restore uses inside the data directory, so that data can be renamed instead of
-/// copied. The etcd user controls them, so root must not write there.
-pub(crate) struct RestorePaths {
-    /// The parent of the other paths. It is kept until the whole cluster is restored.
-    pub directory: String,
-    /// The new data directory while the member may still keep its current data.
-    pub prepared: String,
-    /// The new data directory once the switch has begun. The host then counts as having data.
-    pub data: String,
-    /// The data directory of the temporary etcd that recovers a surviving member's data.
-    pub copy: String,
-    /// The marker file written once the member has its new data. Its first line is the restore
-    /// token.
-    pub token: String,
-}
-
-impl RestorePaths {
-    pub fn of(data_dir: &str) -> RestorePaths {
-        let dir = format!("{data_dir}/quorate-restore");
-        let within = |name: &str| format!("{dir}/{name}");
-        RestorePaths {
-            prepared: within("prepared"),
-            data: within("data"),
-            copy: within("copy"),
-            token: within("token"),
-            directory: dir,
-        }
-    }
-}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberIdentity, MemberKey, MemberView, ProbeResult};
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Ask, Query, Reply, WantContent};
+use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
 
 use crate::advice::Advice;
 use crate::attrs;
@@ -14,7 +14,7 @@ use crate::etcd::api::view::{cluster_version, metric, view};
 use crate::etcd::api::{Call, Credentials, is_certificate_error};
 use crate::etcd::runner;
 use crate::etcd::runner::systemd::Certificates;
-use crate::etcd::spec::data_dir::{self, RestorePaths, is_empty};
+use crate::etcd::spec::data_dir::{self, is_empty};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::spec::network::url;
 use crate::host::files;
@@ -48,8 +48,7 @@ pub(crate) fn look(object: &Value) -> Vec<Ask> {
     };
     let dir = |path: String| Ask { host: host.clone(), query: Query::Directory { path } };
     let storage = ask_for_storage(object, &data_dir).map(|query| Ask { host: host.clone(), query });
-    let data = [dir(RestorePaths::of(&data_dir).data), dir(format!("{data_dir}/member"))];
-    let data = storage.into_iter().chain(data);
+    let data = storage.into_iter().chain([dir(format!("{data_dir}/member"))]);
     let Some(url) = client_url(object).filter(|_| !files::is_simulated(object)) else {
         return data.collect();
     };
@@ -75,7 +74,7 @@ pub(crate) fn probe_result(
     initial_size: Option<usize>,
     replies: &[Reply],
 ) -> ProbeResult {
-    let [data_mount, wal_mount, log, snap, restored, replies @ ..] = replies else {
+    let [data_mount, wal_mount, log, snap, replies @ ..] = replies else {
         return ProbeResult::NoData;
     };
     let has_data = matches!(replies.first(), Some(Reply::Directory { .. }));
@@ -92,9 +91,6 @@ pub(crate) fn probe_result(
     };
     if let (Reply::Value(path), _) | (_, Reply::Value(path)) = (data_mount, wal_mount) {
         ProbeResult::Unmounted(path.as_str().unwrap_or_default().into())
-    } else if !has_data && *restored != Reply::Absent {
-        // A restore was interrupted just before it moved the new data into place.
-        ProbeResult::Down
     } else if !has_data {
         ProbeResult::NoData
     } else if files::is_simulated(object) {
@@ -221,6 +217,19 @@ pub(crate) fn on_bare_mount_point(name: &str, path: &str) -> Diagnostic {
     Diagnostic::finding("Data mount is missing", detail).help(help)
 }
 
+/// Returns the error for a change of a member whose file system is not mounted at `path`.
+pub(crate) fn missing_data_mount(name: &str, path: &str, host: &Host) -> Diagnostic {
+    let detail = format!(
+        "The data of {name} belongs on the file system at {path}, which is not mounted on {host}. \
+         Nothing was changed."
+    );
+    let help = format!(
+        "Run `mount {path}` on {host}, and plan again. If the disk is permanently lost, mount a new \
+         one there, or remove the entry from /etc/fstab."
+    );
+    Diagnostic::error("Data mount is missing", detail).help(help)
+}
+
 /// Queries whether the file systems of a member's data and WAL directories are mounted.
 pub(crate) fn ask_for_mounts(object: &Value, data_dir: &str) -> [Query; 2] {
     let wal = runner::wal_path(object).unwrap_or_default();
@@ -253,16 +262,16 @@ mod tests {
                 "etcd_server_has_leader {has_leader}\netcd_server_leader_changes_seen_total 0\n\
                  etcd_server_proposals_applied_total 3\netcd_debugging_mvcc_keys_total 0\n"
             );
-            let mut replies = vec![Reply::Absent; 11];
+            let mut replies = vec![Reply::Absent; 10];
             replies[2] = Reply::Done;
-            replies[5] = Reply::Directory {
+            replies[4] = Reply::Directory {
                 mode: 0o700,
                 owner: "etcd".into(),
                 group: "etcd".into(),
                 entries: 2,
             };
-            replies[9] = Reply::Http { status: 200, body: text.into_bytes().into() };
-            replies[10] = Reply::Processes(holders.to_vec());
+            replies[8] = Reply::Http { status: 200, body: text.into_bytes().into() };
+            replies[9] = Reply::Processes(holders.to_vec());
             probe_result(&Value::NULL, Some(3), &replies)
         };
         assert_eq!(probe(&[7], 0), ProbeResult::WaitingForPeers);

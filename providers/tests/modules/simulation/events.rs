@@ -320,7 +320,8 @@ impl Run {
         self.log(format!("the hosts {majority:?} die, and are back after a restore"));
         majority.iter().for_each(|host| self.kill_host(*host));
         self.snapshots += 1;
-        self.restore_from(Some(self.snapshot()), FOREVER).await?;
+        let snapshot = self.steps().is_multiple_of(2).then(|| self.snapshot());
+        self.restore_from(snapshot, FOREVER).await?;
         majority.iter().for_each(|host| self.recover_host(*host));
         Ok(())
     }

@@ -107,10 +107,11 @@ impl Run {
     pub fn check_no_data_deleted(&self, before: &Before) -> Result<(), String> {
         for (number, (host, (_, deleted))) in self.hosts.iter().zip(&before.counts).enumerate() {
             let world = host.world();
-            // A restored copy holds nothing but the snapshot until a member has started from it.
+            // A restored copy holds nothing but the snapshot until a member has started from it,
+            // and the copy of a survivor's data nothing that its member lacks.
             let used = world.deleted[*deleted..].iter();
             let used = used.filter(|(_, file)| !file.content.starts_with(b"restored "));
-            let mut paths = used.map(|(path, _)| path);
+            let mut paths = used.map(|(path, _)| path).filter(|path| !path.contains("/copy/"));
             if let Some(path) = paths.find(|path| path.ends_with("/member/id")) {
                 return Err(format!("a step deleted data | h{number}:{path}"));
             }

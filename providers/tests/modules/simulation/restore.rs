@@ -1,139 +1,27 @@
-//! The operator who runs `quorate restore`. The sequence itself is the command's own.
+//! Restores in a simulation run, and their invariants.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::apply::{self, Halt, Stop};
-use quorate_engine::config_graph::build;
-use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
-use quorate_engine::event::IgnoreEvents;
-use quorate_engine::observed::Observed;
-use quorate_engine::plan::Plan;
-use quorate_engine::quorum::RestoreRecord;
-use quorate_engine::state::LockedState;
-use quorate_engine::world::{Host, LocalFile};
+use quorate_engine::diag::{Diagnostics, NextStep};
+use quorate_engine::value::Value;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
-use quorate_providers::etcd::restore::{
-    KnownMember, ObservedCluster, Operator, Proposal, Restoring, find_cluster,
-};
-use quorate_providers::transport::fake::HostFault;
-use tokio::sync::{Notify, watch};
+use quorate_providers::etcd::restore::{Cluster, KnownMember, Request};
+use quorate_providers::etcd::simulation::revision;
+use quorate_providers::registry::registry;
 
+use super::desired::{AUTHORITIES, DATA_DIRS, RELEASES};
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
 use super::script::Act;
-use crate::latency::Slow;
+use crate::restore_command::Session;
 use crate::text;
 
-/// What the operator saw during one run.
-#[derive(Default)]
-struct Session {
-    diagnostics: Diagnostics,
-    is_approved: bool,
-    replaces_data: bool,
-    is_resumed: bool,
-    is_abandoned: bool,
-    /// Faults that are armed when the plan starts, by host number.
-    faults: Vec<(usize, (usize, HostFault))>,
-}
-
-/// Approves everything. Snapshots have no content, so none is read or saved.
-struct Scripted<'a> {
-    run: &'a Run,
-    session: &'a mut Session,
-    approved: &'a Notify,
-}
-
-/// The errors of a run, unless they are already among its diagnostics.
-pub(super) struct Failure(pub Option<Diagnostic>);
-
-impl From<Diagnostic> for Failure {
-    fn from(error: Diagnostic) -> Failure {
-        Failure(Some(error))
-    }
-}
-
-impl From<Reported> for Failure {
-    fn from(_: Reported) -> Failure {
-        Failure(None)
-    }
-}
-
-impl From<Halt> for Failure {
-    fn from(halt: Halt) -> Failure {
-        let Halt::World(error) = halt else { panic!("{halt:?}") };
-        error.diagnostic().into()
-    }
-}
-
-fn snapshot(sha256: String, host: Option<Host>) -> Snapshot {
-    let (path, saved, version) = ("snapshot.db".into(), None, None);
-    Snapshot { path, host, size: 1, sha256, revision: 0, saved, has_checksum: true, version }
-}
-
-impl Operator for Scripted<'_> {
-    type Error = Failure;
-
-    fn fetch_releases(&self, _: &Plan, _: &Observed) -> Result<(), Diagnostic> {
-        Ok(())
-    }
-
-    fn approve(&mut self, proposal: &Proposal<'_>, _: &LockedState) -> Result<(), Failure> {
-        if let Proposal::Replace { plan, .. } | Proposal::Join { plan, .. } = proposal {
-            plan.warnings.iter().for_each(|warning| self.session.diagnostics.push(warning.clone()));
-        }
-        self.session.replaces_data = matches!(proposal, Proposal::Replace { .. });
-        self.session.is_abandoned = matches!(proposal, Proposal::Abandon { .. });
-        self.session.is_resumed =
-            matches!(proposal, Proposal::Replace { source, .. } if source.earlier.is_some());
-        if let Some(event) = self.run.bench.before_apply.lock().unwrap().take() {
-            event();
-        }
-        self.session.is_approved = true;
-        self.approved.notify_one();
-        Ok(())
-    }
-
-    fn begin_changes(&mut self) {}
-
-    async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T {
-        for (host, fault) in self.session.faults.extract_if(.., |_| jobs > 0) {
-            self.run.hosts[host].world().fault = Some(fault);
-        }
-        work.await
-    }
-
-    async fn reopen(
-        &mut self,
-        file: &LocalFile,
-        member: Option<&KnownMember>,
-        _: &LockedState,
-    ) -> Result<Snapshot, Failure> {
-        Ok(snapshot(file.sha256.clone(), member.map(|member| member.host.clone())))
-    }
-
-    async fn download(&mut self, _: &Host, from: &Snapshot) -> Result<Snapshot, Failure> {
-        Ok(Snapshot { host: None, ..from.clone() })
-    }
-
-    async fn back_up(&mut self, _: &KnownMember) -> Result<(), Failure> {
-        Ok(())
-    }
-
-    async fn recover(
-        &mut self,
-        _: Option<&RestoreRecord>,
-        observed: &ObservedCluster,
-        _: &mut LockedState,
-    ) -> Result<Snapshot, Failure> {
-        // Without a survivor, the operator falls back on a local snapshot.
-        let host = observed.members.iter().find(|of| of.has_data).map(|of| of.host.clone());
-        Ok(Snapshot { has_checksum: host.is_none(), ..snapshot(self.run.snapshot(), host) })
-    }
+fn host_of(member: &KnownMember) -> usize {
+    member.host.name[1..].parse().unwrap()
 }
 
 impl Run {
     /// Restores the latest snapshot without the unreachable hosts. Scheduled faults count only the
-    /// steps of the plan.
+    /// steps after the restored member serves.
     pub async fn restore(&mut self) -> Result<ApplyResult, String> {
         self.abandon_unreachable_hosts();
         let reachable = (0..self.hosts.len()).filter(|host| !self.is_unreachable(*host));
@@ -155,15 +43,79 @@ impl Run {
         }
     }
 
-    /// Returns the SHA-256 of the latest snapshot.
-    pub fn snapshot(&self) -> String {
-        format!("{:016}", self.snapshots)
+    /// Returns the revision of the latest snapshot.
+    pub fn snapshot(&self) -> u64 {
+        self.snapshots.into()
+    }
+
+    /// Returns the arguments of an operator who knows which hosts are powered off.
+    fn request(&self, cluster: &Cluster, given: Option<u64>) -> Request {
+        let mut snapshot = given.map(|revision| self.bench.snapshot(revision));
+        let holder = cluster.members.iter().find(|of| Some(host_of(of)) == self.snapshot_host);
+        if let Some((local, holder)) = snapshot.clone().zip(holder) {
+            let (host, path) = (Some(holder.host.clone()), "/root/etcd.db");
+            self.hosts[host_of(holder)].put(path, 0o600, local.revision.to_string().as_bytes());
+            snapshot = Some(Snapshot { host, path: path.into(), ..local });
+        }
+        let running = self.simulation.running();
+        let is_off = |of: &&KnownMember| {
+            self.is_unreachable(host_of(of)) && !running.contains_key(&*of.host.name)
+        };
+        let powered_off = cluster.members.iter().filter(is_off).map(|of| of.name.to_string());
+        let excluded_survivors = self.excluded_survivors.take().into_iter().collect();
+        Request { snapshot, etcdutl: None, powered_off: powered_off.collect(), excluded_survivors }
+    }
+
+    /// Returns the highest revision on the disks of the members that a request does not rule out.
+    fn newest_surviving(&self, cluster: &Cluster, request: &Request) -> Option<u64> {
+        let ruled_out = &request.powered_off | &request.excluded_survivors;
+        let members = cluster.members.iter().filter(|of| !ruled_out.contains(&*of.name));
+        let on_disk = |of: &KnownMember| {
+            Some(revision(&self.hosts[host_of(of)].world(), of.object.attr("data_dir")?.as_str()?))
+        };
+        members.filter_map(on_disk).max()
+    }
+
+    /// Reverts the settings that a restore has refused to change.
+    pub fn revert(&mut self, diagnostics: &Diagnostics) {
+        let (state, registry) = (self.bench.lock().state().clone(), registry());
+        let members = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
+        let members = Vec::from_iter(members.filter_map(|(addr, of)| of.value(addr, &registry)));
+        let desired = &mut self.desired;
+        for step in diagnostics.iter().filter_map(|error| error.next_step()) {
+            let NextStep::Revert { attribute, member } = step else { continue };
+            let is_named = |of: &&Value| of.attr("name").and_then(Value::as_str) == Some(member);
+            let own = members.iter().find(is_named).unwrap();
+            let value = own.attr(attribute).unwrap();
+            let text = value.as_str().unwrap_or_default();
+            match *attribute {
+                "version" | "image" => {
+                    desired.release = RELEASES.iter().position(|of| text.contains(of)).unwrap();
+                }
+                "data_dir" => {
+                    desired.data_dir = DATA_DIRS.iter().position(|of| *of == text).unwrap()
+                }
+                "user" => desired.user = ["root", "etcd", "kv"].into_iter().find(|of| *of == text),
+                "extra_args" => {
+                    let count = value.attr("snapshot-count").and_then(Value::as_str).unwrap();
+                    desired.flag = count[4..].parse().unwrap();
+                    let name = desired.members.keys().find(|name| name.starts_with(member));
+                    desired.flag_of = value.attr("log-level").and(name.cloned());
+                }
+                _ => {
+                    let known =
+                        |of: &Value| AUTHORITIES.into_iter().find(|ca| of.as_str() == Some(ca));
+                    desired.authorities =
+                        own.attr("trusted_cas").unwrap().parts().filter_map(known).collect();
+                }
+            }
+        }
     }
 
     /// Runs the command with or without a snapshot, and kills it `time_limit` after approval.
     pub async fn restore_from(
         &mut self,
-        given: Option<String>,
+        given: Option<u64>,
         time_limit: Duration,
     ) -> Result<ApplyResult, String> {
         let result = self.checked_restore(given, time_limit, Session::default()).await?;
@@ -178,7 +130,7 @@ impl Run {
     /// Runs the command, then checks the invariants.
     async fn checked_restore(
         &mut self,
-        given: Option<String>,
+        given: Option<u64>,
         time_limit: Duration,
         mut session: Session,
     ) -> Result<ApplyResult, String> {
@@ -188,20 +140,33 @@ impl Run {
         let (before, served) = (self.before(), self.simulation.served_revision());
         let clusters = self.simulation.clusters();
         self.act(Act::Restore { hcl: self.hcl(), has_snapshot: given.is_some() });
-        let (approved, formed) = (Notify::new(), self.simulation.clusters_formed());
-        let operator = Scripted { run: self, session: &mut session, approved: &approved };
-        let status = tokio::select! {
+        let (approved, formed) = (session.approved.clone(), self.simulation.clusters_formed());
+        session.hosts.clone_from(&self.hosts);
+        let (hcl, mut newest) = (self.hcl(), None);
+        let request = |cluster: &Cluster| {
+            let request = self.request(cluster, given);
+            newest = self.newest_surviving(cluster, &request);
+            request
+        };
+        let is_complete = tokio::select! {
             biased;
-            status = run_command(operator, given) => status,
-            () = async { approved.notified().await; tokio::time::sleep(time_limit).await } => ApplyStatus::Partial,
+            is_complete = self.bench.run_restore(&hcl, request, &mut session) => is_complete,
+            () = async { approved.notified().await; tokio::time::sleep(time_limit).await } => false,
         };
         self.finish_sent_steps().await;
-        // Before the approval, the only steps remove the copy of a survivor's data.
+        // Before the approval, steps change only the copies of the survivors' data.
         let has_changed = session.is_approved && self.steps() != before.steps;
-        let status = match status {
-            ApplyStatus::Refused if has_changed => ApplyStatus::Partial,
-            status => status,
+        let status = match (is_complete, has_changed) {
+            (true, _) => ApplyStatus::Complete,
+            (false, true) => ApplyStatus::Partial,
+            (false, false) => ApplyStatus::Refused,
         };
+        if session.recovered.is_some() && session.recovered != newest {
+            return Err(format!(
+                "a restore chose older data | {:?} of {newest:?}",
+                session.recovered
+            ));
+        }
         let result = ApplyResult { status, diagnostics: session.diagnostics };
         self.log_steps(&before);
         self.log_result(&result);
@@ -213,7 +178,7 @@ impl Run {
         } else if has_changed {
             self.clusters = self.clusters.max(formed + 1);
         }
-        let is_applied = status == ApplyStatus::Complete && !session.is_abandoned;
+        let is_applied = status == ApplyStatus::Complete && session.is_restored;
         if is_applied || self.simulation.clusters() != clusters {
             self.applied = Some(self.desired.clone());
         }
@@ -227,67 +192,12 @@ impl Run {
         let served = served.map(|revision| revision.saturating_sub(u64::from(session.is_resumed)));
         if !session.replaces_data {
             self.check_no_data_loss(&before)?;
-        } else if status == ApplyStatus::Complete && self.simulation.served_revision() <= served {
+        } else if is_complete && self.simulation.served_revision() <= served {
             return Err(format!(
                 "a restore did not raise the revision | {served:?} to {:?}",
                 self.simulation.served_revision()
             ));
         }
-        match text(&result.diagnostics).contains("Restored cluster is not serving yet") {
-            true if self.simulation.clusters().len() > 1 => Err(format!(
-                "a restore left a member of the old cluster | {}",
-                self.simulation.describe()
-            )),
-            _ => Ok(result),
-        }
-    }
-}
-
-async fn run_command(operator: Scripted<'_>, given: Option<String>) -> ApplyStatus {
-    let bench = &operator.run.bench;
-    let (inputs, mut state) = (bench.inputs(&operator.run.hcl()), bench.lock());
-    let config_graph = build(&inputs.config, &mut Diagnostics::default()).unwrap();
-    let cluster = match find_cluster(state.state(), &inputs.registry, &[]) {
-        Ok(cluster) => cluster,
-        Err(error) => {
-            operator.session.diagnostics.push(error);
-            return ApplyStatus::Refused;
-        }
-    };
-    let name = operator.run.snapshot_host.map(|host| format!("h{host}"));
-    let mut hosts = cluster.members.iter().map(|member| member.host.clone());
-    let host = hosts.find(|host| Some(&*host.name) == name.as_deref());
-    let mut restoring = Restoring {
-        run: apply::Run {
-            inputs: &inputs,
-            config_graph: &config_graph,
-            world: Arc::new(Slow(bench.hosts.clone(), bench.latency)),
-            env: bench.env.clone(),
-            events: Arc::new(IgnoreEvents),
-            parallelism: 10,
-            stop: watch::channel(Stop::Run).1,
-        },
-        state: &mut state,
-        cluster: &cluster,
-        snapshot: given.map(|sha256| snapshot(sha256, host)),
-        etcdutl: None,
-        operator,
-        diagnostics: Diagnostics::default(),
-        stopped: Vec::new(),
-    };
-    let result = Box::pin(restoring.run()).await;
-    let diagnostics = &mut restoring.operator.session.diagnostics;
-    diagnostics.extend(restoring.diagnostics);
-    match result {
-        Ok(Some(outcome)) if !outcome.is_complete() => {
-            let failed = outcome.failed.into_iter().map(|(_, why)| why);
-            failed.chain(outcome.unhealthy).for_each(|why| diagnostics.push(why));
-            ApplyStatus::Partial
-        }
-        Ok(_) => ApplyStatus::Complete,
-        Err(Failure(error)) => {
-            diagnostics.extend_with(error);
-            ApplyStatus::Refused
-        }
+        Ok(result)
     }
 }

@@ -11,11 +11,11 @@ use tokio::time::timeout;
 
 use super::Rng;
 use super::events::time_limit;
-use super::restore::Failure;
 use super::run::{ApplyResult, ApplyStatus, FOREVER, HOSTS, Run};
 use super::script::Act;
 use crate::latency::Slow;
 use crate::registry_with_builtins;
+use crate::restore_command::Failure;
 
 /// Returns the request of `quorate reboot`.
 pub(super) fn reboot(before: Option<&str>) -> Request {

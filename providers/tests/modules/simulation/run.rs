@@ -82,6 +82,8 @@ pub(super) struct Run {
     pub snapshots: u32,
     /// The host that has the snapshot, or `None` for a local file.
     pub snapshot_host: Option<usize>,
+    /// The survivors that the next restore excludes.
+    pub excluded_survivors: Cell<Vec<String>>,
     /// A stale copy of the state, as another operator might have.
     pub old_state: Option<StateFiles>,
     /// The state after the last apply with that copy, which alone records what that apply did.
@@ -124,6 +126,7 @@ impl Run {
             unmounted: BTreeMap::new(),
             snapshots,
             snapshot_host: None,
+            excluded_survivors: Cell::default(),
             old_state: None,
             other_state: None,
             has_diverged_states: false,
@@ -268,5 +271,14 @@ impl Run {
             tokio::task::yield_now().await;
         }
         self.bench.advance_clock(seconds);
+    }
+}
+
+impl Drop for Run {
+    /// Prints the trace after a failed assertion, which would otherwise lack the diagnostics.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("{}", self.trace.lock().unwrap_or_else(PoisonError::into_inner).text);
+        }
     }
 }

@@ -12,6 +12,7 @@ mod missing_data;
 mod outdated_state;
 mod restore_phases;
 mod restore_safety;
+mod restore_settings;
 mod restores;
 mod rolling;
 mod stale_plans;

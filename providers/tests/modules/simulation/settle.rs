@@ -168,6 +168,29 @@ impl Run {
         ))
     }
 
+    /// Runs `quorate restore` until it asks for no more settings to revert or survivors to exclude.
+    async fn restore_as_advised(
+        &mut self,
+        snapshot: Option<u64>,
+        remediation: &mut Remediation,
+    ) -> Result<ApplyResult, String> {
+        let (mut result, mut excluded) = (self.restore_from(snapshot, FOREVER).await?, Vec::new());
+        for _ in 0..MAX_ADVISED_STEPS {
+            match result.next() {
+                Some(NextStep::Revert { .. }) => {
+                    self.revert(&result.diagnostics);
+                    remediation.first.push((self.desired.clone(), PlanOptions::default()));
+                }
+                Some(NextStep::ExcludeSurvivors { names }) => excluded.extend(names.clone()),
+                _ => break,
+            }
+            self.log(format!("  as advised: {:?}", result.next()));
+            self.excluded_survivors.set(excluded.clone());
+            result = self.restore_from(snapshot, FOREVER).await?;
+        }
+        Ok(result)
+    }
+
     /// Follows an advised step. Returns false if that is not possible.
     async fn follow(
         &mut self,
@@ -268,7 +291,7 @@ impl Run {
                 let needs_snapshot = *step == NextStep::RestoreSnapshot;
                 self.snapshots += u32::from(needs_snapshot);
                 let snapshot = needs_snapshot.then(|| self.snapshot());
-                let result = self.restore_from(snapshot, FOREVER).await?;
+                let result = self.restore_as_advised(snapshot, remediation).await?;
                 let is_needed = |step: &&NextStep| {
                     result.status == ApplyStatus::Refused
                         || matches!(step, NextStep::RemoveValue { .. })
@@ -306,7 +329,10 @@ impl Run {
                 let other = self.other_state.take();
                 return Ok(other.inspect(|files| self.put_state_files(files)).is_some());
             }
-            NextStep::Wipe { .. } | NextStep::ApplyObject => return Ok(false),
+            NextStep::Wipe { .. }
+            | NextStep::ApplyObject
+            | NextStep::Revert { .. }
+            | NextStep::ExcludeSurvivors { .. } => return Ok(false),
         };
         remediation.first.push((first, PlanOptions::default()));
         Ok(true)

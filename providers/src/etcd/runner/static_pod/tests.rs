@@ -79,6 +79,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
             addr,
             Known {
                 recorded: None,
+                is_returning: false,
                 id: None,
                 listed: Some(member((index, up[index]))),
                 stored: Some(attrs.clone()),

@@ -20,9 +20,6 @@ const ROTATION_HELP: &str = "If the state or its CA was lost, set certificate_pe
     it. To rotate the CA, change certificate_authorities in three steps and apply each: append the \
     new name, move it to the front, then remove the old name.";
 
-const OTHER_CAS: &str = "The restored members would trust different CAs than they do now, so a \
-    member that misses the restore could not connect to them.";
-
 fn unsafe_rotation(detail: String) -> Diagnostic {
     refusal("Cannot rotate the CA in one step", detail, ROTATION_HELP)
 }
@@ -205,19 +202,6 @@ pub(in crate::etcd::safety) fn cannot_load_new_ca(member: &str) -> Diagnostic {
          reachable."
     );
     unsafe_rotation(detail).next(manage(member))
-}
-
-pub(in crate::etcd::safety) fn restored_with_other_cas(value: Vec<String>) -> Diagnostic {
-    let help =
-        format!("Set certificate_authorities = {value:?}, run the restore, then change the CAs.");
-    refusal("Cannot change CAs during a restore", OTHER_CAS.to_owned(), help)
-        .next(NextStep::ApplyFirst { argument: "certificate_authorities", value })
-}
-
-pub(in crate::etcd::safety) fn restored_with_other_peer_cas() -> Diagnostic {
-    let help = "Revert peer_ca_file and peer_certificate_authorities, run the restore, then change \
-                them.";
-    refusal("Cannot change the peer CAs during a restore", OTHER_CAS.to_owned(), help)
 }
 
 pub(in crate::etcd::safety) fn renewal_required(expired: &InstanceAddr) -> Diagnostic {

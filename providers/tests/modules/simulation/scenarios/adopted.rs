@@ -258,24 +258,8 @@ async fn restore_does_not_change_the_cas_of_a_kept_member() {
             run.desired.keep_existing_config.insert("m0".to_owned());
             run.desired.authorities.remove(0);
             let result = run.restore().await?;
-            assert!(text(&result.diagnostics).contains("Cannot change CAs during a restore"));
+            assert!(text(&result.diagnostics).contains("A restore cannot change settings"));
             Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn kept_member_that_is_too_old_to_rejoin_is_named() {
-    scenario_from(3, from_a_package, |run| {
-        Box::pin(async move {
-            run.desired.keep_existing_config.insert("m1".to_owned());
-            run.desired.release = 1;
-            run.restore_minority().await?;
-            let result = run.restore_from(None, FOREVER).await?;
-            let shown = text(&result.diagnostics);
-            assert!(shown.contains("so that it gets the configured version"), "{shown}");
-            run.converge().await
         })
     })
     .await;
@@ -307,23 +291,6 @@ async fn adopted_member_on_a_lost_host_leaves_the_cluster() {
             run.desired.members.remove("m2");
             run.apply(target("module.etcd.etcd_static_pod.member[\"m2\"]"), FOREVER).await?;
             assert_eq!(run.simulation.voters(), ["m0", "m1"]);
-            Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn restore_refuses_a_member_that_keeps_an_older_version() {
-    scenario_from(3, from_a_package, |run| {
-        Box::pin(async move {
-            run.adopt_with_ca_key().await?;
-            run.desired.keep_existing_config = ["m1".to_owned()].into();
-            run.desired.release = 2;
-            let result = run.restore().await?;
-            assert!(text(&result.diagnostics).contains("m1 would be restored with etcd 3.5"));
-            run.desired.keep_existing_config.clear();
-            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
             Ok(())
         })
     })

@@ -52,10 +52,7 @@ async fn restore_onto_different_members_completes() {
             run.desired.members = [("m1".to_owned(), placement(1))].into();
             let result = run.restore().await?;
             assert_eq!(result.status, ApplyStatus::Complete);
-            assert!(
-                text(&result.diagnostics)
-                    .contains("API servers keep their previous etcd endpoints")
-            );
+            run.check_api_servers_reach_etcd()?;
             run.converge().await
         })
     })
@@ -181,22 +178,6 @@ async fn cluster_is_not_destroyed_under_running_api_servers() {
             let destroyed = run.bench.attempt(&run.hcl(), Goal::Destroy.into(), true).await?;
             assert!(destroyed.1.unwrap().is_complete());
             Ok(())
-        })
-    })
-    .await;
-}
-
-/// The state last saw the API servers stopped, and `-target` does not refresh them.
-#[tokio::test(start_paused = true)]
-async fn targeted_move_after_a_restore_does_not_disconnect_api_servers() {
-    scenario(1, |run| {
-        Box::pin(async move {
-            run.add_control_planes(7..9).await?;
-            run.desired.members.insert("m5".to_owned(), placement(5));
-            run.restore().await?;
-            run.desired.members.get_mut("m0").unwrap().1 = "10.1.0.10".to_owned();
-            let moved = target(&run.desired.addr_of("m0"));
-            assert_refused(run, moved, "API server would lose access to etcd").await
         })
     })
     .await;

@@ -101,3 +101,20 @@ async fn learner_that_was_added_over_a_removed_member_rejoins() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn member_moves_from_a_lost_host_under_its_name() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.kill_host(2);
+            run.desired.members.insert("m2".to_owned(), placement(4));
+            assert_eq!(
+                run.apply(PlanOptions::default(), FOREVER).await?.status,
+                ApplyStatus::Complete
+            );
+            assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h0", "h1", "h4"]);
+            Ok(())
+        })
+    })
+    .await;
+}

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use quorate_engine::plan::PlanOptions;
 use quorate_engine::world::Op;
-use quorate_providers::transport::fake::HostFault;
 
 use super::super::desired::{BadBinary, Desired, Layout, RELEASES, placement};
 use super::super::invariants::binary_of;
@@ -90,22 +89,6 @@ async fn partially_created_member_keeps_access_to_its_key() {
             run.recover_all();
             run.desired.user = Some("kv");
             assert_applies_in_one_run(run).await
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn members_keep_access_to_their_keys_until_a_restore_stops_them() {
-    scenario_from(3, with_release, |run| {
-        Box::pin(async move {
-            run.desired.user = Some("kv");
-            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
-            run.desired.user = None;
-            (0..3).for_each(|host| run.hosts[host].fault(6, HostFault::DiskFull));
-            assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
-            assert_eq!(run.simulation.healthy().len(), 3);
-            run.converge().await
         })
     })
     .await;

@@ -103,8 +103,6 @@ async fn snapshot_is_restored_into_a_new_cluster_of_the_other_type() {
             run.desired.is_systemd = !run.desired.is_systemd;
             run.desired.members =
                 (3..6).map(|host| (format!("m{host}"), placement(host))).collect();
-            run.bench.apply(&run.hcl()).await;
-            run.clusters += 1;
             let result = run.restore_from(Some(snapshot), FOREVER).await?;
             assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
             let running = run.simulation.running();

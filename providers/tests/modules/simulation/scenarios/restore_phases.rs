@@ -3,6 +3,7 @@
 use quorate_engine::world::{Content, Op};
 use quorate_providers::etcd::simulation::API_SERVER;
 
+use super::super::outages::Outage;
 use super::*;
 
 fn uploads(run: &Run, host: usize) -> usize {
@@ -15,9 +16,10 @@ fn api_server_was_stopped(run: &Run, host: usize) -> bool {
     run.hosts[host].world().done.iter().any(is_stop)
 }
 
-/// Each step of one host fails in turn, until the failure reaches the second phase.
+/// Each step of the restored member's host fails in turn, until the failure reaches the second
+/// phase.
 #[tokio::test(start_paused = true)]
-async fn failure_while_preparing_stops_nothing_and_repeats_no_finished_upload() {
+async fn failure_while_preparing_stops_nothing() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
             if !run.desired.is_systemd {
@@ -25,7 +27,7 @@ async fn failure_while_preparing_stops_nothing_and_repeats_no_finished_upload() 
             }
             let (running, mut failures) = (run.simulation.running(), 0);
             loop {
-                run.hosts[1].fault(failures, HostFault::Fail);
+                run.hosts[0].fault(failures, HostFault::Fail);
                 let result = run.restore_from(Some(run.snapshot()), FOREVER).await?;
                 if !text(&result.diagnostics).contains("No member or API server was stopped") {
                     break;
@@ -39,7 +41,7 @@ async fn failure_while_preparing_stops_nothing_and_repeats_no_finished_upload() 
                 failures += 1;
             }
             assert!(failures >= 8, "{failures}");
-            assert_eq!([0, 2].map(|host| uploads(run, host)), [1, 1]);
+            assert_eq!([1, 2].map(|host| uploads(run, host)), [0, 0]);
             run.converge().await
         })
     })
@@ -47,12 +49,11 @@ async fn failure_while_preparing_stops_nothing_and_repeats_no_finished_upload() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn api_servers_start_at_quorum_although_a_member_fails() {
+async fn api_servers_start_although_a_member_cannot_join() {
     scenario(3, |run| {
         Box::pin(async move {
             run.add_control_planes(7..8).await?;
-            // The member has stopped by then.
-            run.hosts[2].fault(5, HostFault::Fail);
+            run.hosts[2].fault(0, HostFault::Fail);
             assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
             assert!(api_server_was_stopped(run, 7));
             assert_eq!(run.simulation.api_servers().get("h7"), Some(&true));
@@ -87,37 +88,11 @@ async fn snapshot_on_a_host_that_loses_its_member_is_uploaded() {
             run.desired.members.remove("m3");
             run.snapshot_host = Some(3);
             assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
-            assert_eq!([0, 1, 2, 3].map(|host| uploads(run, host)), [1, 1, 1, 0]);
+            assert_eq!([0, 1, 2, 3].map(|host| uploads(run, host)), [1, 0, 0, 0]);
             Ok(())
         })
     })
     .await;
-}
-
-/// The first restored member accepts writes while the others are still joining.
-#[tokio::test(start_paused = true)]
-async fn interrupted_restore_in_place_keeps_later_writes() {
-    let mut resumed_while_serving = 0;
-    for (index, seconds) in (30..190).step_by(13).enumerate() {
-        let trace = SharedTrace::default();
-        let mut run = Run::new(3, index % 2 == 0, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-        let previous = run.simulation.clusters();
-        run.snapshot_host = Some(1);
-        run.restore_from(Some(run.snapshot()), Duration::from_secs(seconds)).await.unwrap();
-        run.simulation.write();
-        let served = run.simulation.served_revision();
-        let is_unfinished = run.bench.lock().state().restores.values().any(|of| !of.is_over);
-        let is_serving = served.is_some() && run.simulation.clusters() != previous;
-        let restored = run.simulation.clusters();
-        assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
-        assert_eq!(run.simulation.voters(), ["m0", "m1", "m2"]);
-        if is_serving && is_unfinished {
-            assert_eq!(run.simulation.clusters(), restored, "{}", trace.lock().unwrap().text);
-            resumed_while_serving += 1;
-        }
-    }
-    assert!(resumed_while_serving > 0);
 }
 
 /// The two removed members have the previous cluster's quorum.
@@ -126,9 +101,9 @@ async fn removed_members_stop_before_the_restored_cluster_starts() {
     scenario(3, |run| {
         Box::pin(async move {
             run.desired.members.retain(|name, _| name == "m0");
-            run.hosts[0].fault(0, HostFault::Fail);
+            run.begin_outage(0, Outage::Crashing);
             assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
-            assert_eq!(Vec::from_iter(run.simulation.running().keys()), ["h0"]);
+            assert_eq!(run.simulation.running(), [].into());
             run.converge().await
         })
     })

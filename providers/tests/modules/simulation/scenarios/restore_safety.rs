@@ -3,7 +3,7 @@
 use quorate_engine::state::Entry;
 use quorate_engine::world::Op;
 use quorate_providers::etcd::health::report::{Request, report};
-use quorate_providers::etcd::simulation::API_SERVER;
+use quorate_providers::etcd::simulation::{API_SERVER, revision};
 use quorate_providers::transport::fake::ServiceSimulator as _;
 
 use super::super::outages::Outage;
@@ -11,7 +11,7 @@ use super::*;
 use crate::hosts::member_hosts;
 
 /// Restores, and asserts that the restore is refused with this message and stops nothing.
-async fn assert_restore_stops_nothing(run: &mut Run, given: Option<String>, message: &str) {
+pub(super) async fn assert_restore_stops_nothing(run: &mut Run, given: Option<u64>, message: &str) {
     let record = |run: &Run| run.bench.lock().state().restores.clone();
     let (running, recorded) = (run.simulation.running(), record(run));
     let result = run.restore_from(given, FOREVER).await.unwrap();
@@ -54,7 +54,8 @@ async fn restore_exceeds_the_revision_of_the_last_health_check() {
         Box::pin(async move {
             run.restore().await?;
             let mut state = run.bench.lock();
-            state.record(&[Entry::Restore { of: "module.etcd".into(), record: None }]).unwrap();
+            let of = state.state().restores.keys().next().unwrap().clone();
+            state.record(&[Entry::Restore { of, record: None }]).unwrap();
             state.fold().unwrap();
             drop(state);
             let seen = run.simulation.served_revision();
@@ -75,7 +76,10 @@ async fn finished_restore_leaves_nothing_to_resume_although_a_host_is_off() {
             assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
             let locked = run.bench.lock();
             assert!(locked.state().maintenance.is_empty());
-            assert!(locked.state().restores["module.etcd"].is_over);
+            assert_eq!(
+                Vec::from_iter(locked.state().restores.values().map(|of| &of.unfinished)),
+                [&None]
+            );
             Ok(())
         })
     })
@@ -185,7 +189,7 @@ async fn host_that_a_restore_left_out_joins_with_its_data_set_aside() {
         assert_eq!(status, Ok(ApplyStatus::Complete), "{}", trace.lock().unwrap().text);
         assert_eq!(run.simulation.voters(), ["m0", "m1", name]);
         assert!(run.hosts[2].world().files.contains_key("/var/lib/etcd/member-TIME/id"));
-        assert!(run.bench.lock().state().restores["module.etcd"].excluded.is_empty());
+        assert!(run.bench.lock().state().restores.values().all(|of| of.excluded.is_empty()));
     }
 }
 
@@ -215,34 +219,11 @@ async fn root_never_writes_below_the_data_directory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn resumed_restore_uploads_no_program_that_only_the_state_names() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.hosts[1].fault(0, HostFault::DiskFull);
-            assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
-            let mut state = run.bench.lock();
-            let mut record = state.state().restores["module.etcd"].clone();
-            assert!(!record.is_over);
-            record.restore.program = Some(record.restore.snapshot.clone());
-            let record = Some(Box::new(record));
-            state.record(&[Entry::Restore { of: "module.etcd".into(), record }]).unwrap();
-            state.fold().unwrap();
-            drop(state);
-            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
-            let uses_program = |op: &Op| op.to_string().contains("quorate-restore/etcdutl");
-            assert!(!run.hosts.iter().any(|host| host.world().done.iter().any(uses_program)));
-            Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn missing_restore_tool_is_found_before_anything_stops() {
     scenario(3, |run| {
         Box::pin(async move {
             run.add_control_planes(7..8).await?;
-            run.hosts[2].world().missing_executables.insert("etcdctl".to_owned());
+            run.hosts[0].world().missing_executables.insert("etcdctl".to_owned());
             assert_restore_stops_nothing(run, Some(run.snapshot()), "-etcdutl=FILE").await;
             assert!(run.hosts[7].world().files.contains_key(API_SERVER));
             Ok(())
@@ -272,6 +253,112 @@ async fn restore_needs_a_configured_member_on_a_reachable_host() {
             run.kill_host(0);
             assert_restore_stops_nothing(run, Some(run.snapshot()), "No member can be restored")
                 .await;
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// The only reachable host has no certificate with which to query the other members.
+#[tokio::test(start_paused = true)]
+async fn operator_must_confirm_that_an_unknown_majority_is_powered_off() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            reinstall(run, 0);
+            (1..3).for_each(|host| stop_sshd(run, host));
+            let advice = "power them off, and run the command again with -powered-off=m1,m2";
+            assert_restore_stops_nothing(run, Some(1), advice).await;
+            run.desired.members.retain(|name, _| name == "m0");
+            assert_restore_stops_nothing(run, Some(1), advice).await;
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// Two of five members survive, and m1 has 15 writes that m0 lacks. Returns their revisions.
+fn lose_three_of_five(run: &mut Run) -> [u64; 2] {
+    run.begin_outage(0, Outage::Stopped);
+    (0..15).for_each(|_| run.simulation.write());
+    run.wait();
+    (2..5).for_each(|host| run.kill_host(host));
+    [0, 1].map(|host| revision(&run.hosts[host].world(), "/var/lib/etcd"))
+}
+
+/// Returns the hosts that have built restored data.
+fn restored_on(run: &Run) -> Vec<usize> {
+    let builds = |op: &Op| op.to_string().contains("--mark-compacted");
+    (0..5).filter(|host| run.hosts[*host].world().done.iter().any(builds)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovery_waits_until_the_newest_survivor_can_be_read() {
+    on_both_runtimes(5, |run| {
+        Box::pin(async move {
+            let [older, newer] = lose_three_of_five(run);
+            assert!(older + 15 <= newer);
+            let message = "The revision of m1 is unknown";
+            for fault in [HostFault::Fail, HostFault::Drop] {
+                run.hosts[1].fault(4, fault);
+                assert_restore_stops_nothing(run, None, message).await;
+            }
+            stop_sshd(run, 1);
+            assert_restore_stops_nothing(run, None, message).await;
+            run.recover_host(1);
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!(restored_on(run), [1]);
+            assert_eq!(run.simulation.served_revision(), Some(newer + 1_000_000_000));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn operator_can_exclude_an_unreadable_survivor() {
+    scenario(5, |run| {
+        Box::pin(async move {
+            lose_three_of_five(run);
+            run.hosts[1].world().missing_executables.insert("systemd-run".to_owned());
+            assert_restore_stops_nothing(run, None, "-exclude-survivor=m1").await;
+            run.excluded_survivors.set(vec!["m11".to_owned()]);
+            assert_restore_stops_nothing(run, None, "has no member m11").await;
+            run.excluded_survivors.set(vec!["m1".to_owned()]);
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!(restored_on(run), [0]);
+            assert_eq!(run.simulation.voters(), ["m0", "m1"]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_without_a_state_needs_empty_hosts() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.put_state_files(&Vec::new());
+            (0..2).for_each(|host| reinstall(run, host));
+            assert_restore_stops_nothing(run, Some(1), "quorate adopt h2").await;
+            run.kill_host(2);
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            assert_eq!(run.simulation.voters(), ["m0", "m1"]);
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_is_restored_at_new_addresses() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            (0..3).for_each(|host| run.kill_host(host));
+            run.desired.members.values_mut().for_each(|place| *place = placement(place.0 + 3));
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h3", "h4", "h5"]);
+            assert_eq!(run.bench.plan(&run.hcl()).await.changes, [""; 0]);
             Ok(())
         })
     })

@@ -2,40 +2,6 @@
 
 use super::*;
 
-fn with_systemd(desired: &mut Desired) {
-    desired.is_systemd = true;
-}
-
-/// A restore was interrupted, and the operator runs `apply` instead of resuming it.
-#[tokio::test(start_paused = true)]
-async fn plan_detects_restore_with_one_of_two_members_done() {
-    scenario_from(3, with_systemd, |run| {
-        Box::pin(async move {
-            run.desired.members.remove("m1");
-            run.converge().await?;
-            run.snapshots = 1;
-            run.hosts[2].fault(2, HostFault::Drop);
-            run.restore().await?;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// The same with three members, two of which serve clients.
-#[tokio::test(start_paused = true)]
-async fn plan_detects_restore_with_two_of_three_members_done() {
-    scenario_from(3, with_systemd, |run| {
-        Box::pin(async move {
-            run.snapshots = 1;
-            run.hosts[1].fault(3, HostFault::Drop);
-            run.restore().await?;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// The host of a renamed member was down while the other members were restored.
 #[tokio::test(start_paused = true)]
 async fn a_renamed_member_comes_back_after_a_restore() {
@@ -104,39 +70,6 @@ async fn all_members_are_replaced_after_a_restore() {
     .await;
 }
 
-/// A restore moved the members to a new data directory. They move back to the first one, which
-/// still holds their data from before the restore.
-#[tokio::test(start_paused = true)]
-async fn members_never_start_with_leftover_data() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.data_dir = 1;
-            run.snapshots = 1;
-            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
-            run.desired.data_dir = 0;
-            run.converge().await?;
-            assert_eq!(run.simulation.fault_tolerance(), Some(1));
-            Ok(())
-        })
-    })
-    .await;
-}
-
-/// A restore was interrupted, and a member was removed manually before it resumed. The member that
-/// is not restored yet still has the original member list.
-#[tokio::test(start_paused = true)]
-async fn restore_resumes_with_fewer_members() {
-    let trace = SharedTrace::default();
-    let mut run = Run::new(5, true, 0, trace.clone());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-    run.snapshots = 1;
-    run.hosts[3].fault(6, HostFault::Fail);
-    run.restore().await.unwrap();
-    run.simulation.remove_by_hand("m0");
-    run.wait();
-    assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
-}
-
 /// A host is down, and the remaining members are restored without it. Covers both runtimes, each of
 /// which needs several files per member.
 #[tokio::test(start_paused = true)]
@@ -190,22 +123,6 @@ async fn restore_works_with_expired_certificates() {
     .await;
 }
 
-/// A different CA was configured after a restore was interrupted. The restore resumes with the CA
-/// that the members trust.
-#[tokio::test(start_paused = true)]
-async fn a_restore_keeps_the_cas() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.snapshots = 1;
-            run.hosts[2].fault(1, HostFault::Drop);
-            run.restore().await?;
-            run.desired.authorities = vec![AUTHORITIES[1]];
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// A restore removes one member while the host of another is down.
 #[tokio::test(start_paused = true)]
 async fn restore_leaves_no_member_of_old_cluster() {
@@ -223,56 +140,6 @@ async fn restore_leaves_no_member_of_old_cluster() {
     }
 }
 
-/// A restore was interrupted, and a partial apply excludes the member that it did not reach.
-#[tokio::test(start_paused = true)]
-async fn partial_plan_cannot_bypass_unfinished_restore() {
-    scenario_from(3, with_systemd, |run| {
-        Box::pin(async move {
-            run.snapshots = 1;
-            run.hosts[1].fault(4, HostFault::Fail);
-            run.restore().await?;
-            run.desired.authorities.push("ca-2027");
-            let result = run.apply(exclude(&run.desired.addr_of("m0")), FOREVER).await?;
-            assert_eq!(
-                (result.status, result.next()),
-                (ApplyStatus::Refused, Some(&NextStep::Restore))
-            );
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// A restore with a different etcd version fails on one host after its data is in place.
-#[tokio::test(start_paused = true)]
-async fn restore_resumes_with_different_version() {
-    scenario_from(3, with_systemd, |run| {
-        Box::pin(async move {
-            run.desired.release = 1;
-            run.snapshots = 1;
-            run.hosts[0].fault(15, HostFault::Drop);
-            run.restore().await?;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// The same, but the configured version changes only after the restore was interrupted.
-#[tokio::test(start_paused = true)]
-async fn restore_resumes_before_version_changes() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.snapshots = 1;
-            run.hosts[2].fault(8, HostFault::Drop);
-            run.restore().await?;
-            run.desired.release = 1;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
 /// The advised restore removes the last member that has data, and a different CA is configured by
 /// then.
 #[tokio::test(start_paused = true)]
@@ -284,59 +151,6 @@ async fn new_member_is_included_in_restore() {
             reinstall(run, 3);
             run.desired.authorities = vec!["ca-2028"];
             run.apply(exclude(&run.desired.addr_of("m3")), FOREVER).await?;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// A restore was interrupted, and a member's address changes before it resumes.
-#[tokio::test(start_paused = true)]
-async fn a_restored_member_moves_before_it_starts() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.snapshots = 1;
-            run.hosts[2].fault(8, HostFault::DiskFull);
-            run.restore().await?;
-            run.desired.members.get_mut("m2").unwrap().1 = "10.1.0.12".to_owned();
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// An interrupted restore resumes with an older etcd than some members have run since. Their
-/// certificates have expired, so no client is served.
-#[tokio::test(start_paused = true)]
-async fn restore_resumes_with_older_version() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.release = 1;
-            run.converge().await?;
-            run.snapshots = 1;
-            run.hosts[0].fault(0, HostFault::Fail);
-            run.restore().await?;
-            run.desired.release = 0;
-            run.advance_days(400).await;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-/// A host was down while the order of the trusted CAs changed.
-#[tokio::test(start_paused = true)]
-async fn restore_resumes_with_reordered_cas() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.authorities.push("ca-2028");
-            run.apply(PlanOptions::default(), FOREVER).await?;
-            run.kill_host(1);
-            run.desired.authorities.rotate_left(1);
-            run.restore().await?;
-            run.snapshots += 1;
-            run.hosts[2].fault(1, HostFault::Drop);
-            run.restore().await?;
             run.converge().await
         })
     })
@@ -371,45 +185,6 @@ async fn restored_cluster_loses_quorum_while_old_cluster_runs() {
             run.restore_minority().await?;
             run.lose_data(0);
             run.converge().await
-        })
-    })
-    .await;
-}
-
-/// The member that missed the restore joins without its data, so its old version is irrelevant.
-#[tokio::test(start_paused = true)]
-async fn a_member_joins_after_a_restore_that_skipped_a_minor() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.desired.release = 2;
-            run.snapshots = 1;
-            run.hosts[2].fault(1, HostFault::Drop);
-            run.restore().await?;
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_single_member_is_destroyed_during_a_restore() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.snapshots = 1;
-            run.hosts[2].fault(6, HostFault::Drop);
-            run.restore().await?;
-            let one = PlanOptions { goal: Goal::Destroy, ..target(&run.desired.addr_of("m2")) };
-            assert_refused(run, one, "Unfinished restore").await?;
-            run.kill_host(2);
-            let all = PlanOptions { goal: Goal::Destroy, ..target("module.etcd") };
-            let refused = run
-                .bench
-                .attempt_with_diagnostics(&run.hcl(), all, false)
-                .await
-                .err()
-                .unwrap_or_default();
-            assert!(!text(&refused).contains("Unfinished restore"), "{}", text(&refused));
-            Ok(())
         })
     })
     .await;

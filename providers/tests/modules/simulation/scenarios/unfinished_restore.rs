@@ -1,104 +1,160 @@
 //! Regression scenarios for what happens between an interrupted restore and its end.
 
 use quorate_engine::quorum::RestoreRecord;
-use quorate_engine::state::{Entry, Status, Stored};
+use quorate_providers::etcd::restore::Request;
 
 use super::super::outages::Outage;
+use super::restore_safety::assert_restore_stops_nothing;
 use super::*;
+use crate::restore_command::Session;
 
-fn record(run: &Run) -> RestoreRecord {
-    run.bench.lock().state().restores["module.etcd"].clone()
+fn records(run: &Run) -> Vec<RestoreRecord> {
+    run.bench.lock().state().restores.values().cloned().collect()
 }
 
-/// Restores all members, but leaves the restore unfinished because one of them does not start.
+fn is_unfinished(run: &Run) -> bool {
+    records(run).iter().any(|record| record.unfinished.is_some())
+}
+
+/// Leaves a restore unfinished, because the member on this host starts only afterward.
 async fn restore_without_finishing(run: &mut Run, host: usize) -> Result<(), String> {
     run.begin_outage(host, Outage::Crashing);
     assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
+    assert!(is_unfinished(run));
     run.recover_all();
+    run.wait();
     Ok(())
 }
 
-/// The restored cluster accepts writes, but appears to be down once its certificates expire.
+/// The connection to the restored member's host drops after each step in turn.
 #[tokio::test(start_paused = true)]
-async fn restore_resumes_only_if_a_majority_keeps_its_data() {
-    type Change = fn(&mut Run);
-    let changes: [(Change, bool); 5] = [
-        (|run| drop(run.desired.change_flag()), true),
-        (|run| drop(run.desired.members.insert("m3".to_owned(), placement(3))), false),
-        (|run| run.desired.data_dir = 1, false),
-        (|run| run.desired.user = Some("kv"), false),
-        (|run| (0..2).for_each(|host| run.lose_data(host)), false),
-    ];
-    for (change, resumes) in changes {
-        let mut run = Run::new(3, true, 0, SharedTrace::default());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-        restore_without_finishing(&mut run, 2).await.unwrap();
-        run.simulation.write();
-        let (first, seen) = (record(&run), run.simulation.served_revision());
-        run.advance_days(400).await;
-        change(&mut run);
-        // Only a copy of a survivor's data gets the new checksum.
-        run.snapshots += 1;
-        let result = run.restore_from(None, FOREVER).await.unwrap();
-        assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
-        assert_eq!(record(&run).restore.token == first.restore.token, resumes);
-        let is_recovered = record(&run).restore.snapshot.sha256 == run.snapshot();
-        assert_eq!(is_recovered, !resumes);
-        assert!(run.simulation.served_revision() >= seen, "{seen:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_member_is_added_during_a_restore() {
-    scenario(3, |run| {
+async fn restore_resumes_after_any_step_and_keeps_later_writes() {
+    on_both_runtimes(3, |run| {
         Box::pin(async move {
-            restore_without_finishing(run, 2).await?;
-            run.desired.members.insert("m3".to_owned(), placement(3));
-            assert_refused(run, target(&run.desired.addr_of("m3")), "Unfinished restore").await
-        })
-    })
-    .await;
-}
-
-/// The only old member keeps serving, while the two new members form the restored cluster.
-#[tokio::test(start_paused = true)]
-async fn restore_is_not_abandoned_once_new_members_have_their_data() {
-    scenario(1, |run| {
-        Box::pin(async move {
-            run.desired.members.extend([1, 2].map(|host| (format!("m{host}"), placement(host))));
-            run.hosts[0].fault(3, HostFault::Fail);
-            assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
-            assert_eq!(run.simulation.clusters().len(), 2);
-            assert!(!record(run).is_over);
-            run.converge().await
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn abandoned_restore_keeps_the_record_of_the_previous_one() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            run.kill_host(2);
-            run.restore().await?;
-            let finished = record(run);
-            // The restore cannot abandon itself, because no member responds when it fails.
-            let simulation = run.simulation.clone();
-            simulation.set_rejecting(true);
-            (0..2).for_each(|host| run.hosts[host].fault(0, HostFault::Fail));
-            run.restore().await?;
-            assert!(!record(run).is_over);
-            simulation.set_rejecting(false);
-            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
-            assert_eq!(record(run), finished);
+            let (mut resumed, mut with_writes) = (0, 0);
+            for steps in 0.. {
+                run.hosts[0].fault(steps, HostFault::Drop);
+                if run.restore_from(Some(1), FOREVER).await?.status == ApplyStatus::Complete {
+                    break;
+                }
+                let Some(record) = records(run).into_iter().find(|of| of.unfinished.is_some())
+                else {
+                    continue;
+                };
+                run.simulation.write();
+                let served = run.simulation.served_revision();
+                assert_refused(run, PlanOptions::default(), "Unfinished restore").await?;
+                assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+                assert_eq!(run.simulation.clusters(), [record.cluster_id.to_string()].into());
+                assert!(run.simulation.served_revision() >= served);
+                assert_eq!(run.simulation.voters(), ["m0", "m1", "m2"]);
+                resumed += 1;
+                with_writes += usize::from(served > Some(record.revision));
+            }
+            assert!(resumed >= 5 && with_writes > 0, "{resumed} {with_writes}");
             Ok(())
         })
     })
     .await;
 }
 
-/// The restored cluster has no member in common with the previous one, which is still serving.
+#[tokio::test(start_paused = true)]
+async fn failure_after_the_restored_member_serves_needs_only_apply() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            for (host, steps) in [(0, 0), (1, 0), (1, 2), (2, 2)] {
+                run.hosts[host].fault(steps, HostFault::Drop);
+                assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
+                assert!(!is_unfinished(run));
+                let result = run.apply(PlanOptions::default(), FOREVER).await?;
+                assert_eq!(result.status, ApplyStatus::Complete);
+                assert_eq!(run.simulation.voters(), ["m0", "m1", "m2"]);
+            }
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_partial_plan_bypasses_an_unfinished_restore() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            restore_without_finishing(run, 0).await?;
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            let [m0, m2, m3] = ["m0", "m2", "m3"].map(|name| run.desired.addr_of(name));
+            let destroy = |addr| PlanOptions { goal: Goal::Destroy, ..target(addr) };
+            for options in [target(&m3), exclude(&m0), destroy(&m2)] {
+                assert_refused(run, options, "Unfinished restore").await?;
+            }
+            run.bench.attempt(&run.hcl(), destroy("module.etcd"), true).await?;
+            assert_eq!(records(run), []);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unfinished_restore_follows_a_renamed_module() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            restore_without_finishing(run, 0).await?;
+            let restored = run.simulation.clusters();
+            let renamed = run.hcl().replace("module \"etcd\"", "module \"main\"");
+            let refused = run.bench.attempt(&renamed, PlanOptions::default(), false).await;
+            assert!(refused.err().unwrap().contains("Unfinished restore"));
+            let session = &mut Session::default();
+            let is_complete =
+                run.bench.run_restore(&renamed, |_| Request::default(), session).await;
+            assert!(is_complete && session.is_resumed, "{}", text(&session.diagnostics));
+            assert_eq!((run.simulation.clusters(), run.simulation.voters().len()), (restored, 3));
+            assert_eq!(run.bench.plan(&renamed).await.changes, [""; 0]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_operator_gives_up_the_restored_member() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            restore_without_finishing(run, 0).await?;
+            // The restored member has quorum alone.
+            run.hosts[0].fault(0, HostFault::Unreachable);
+            run.simulation.overload(["h0".to_owned()]);
+            assert_restore_stops_nothing(run, Some(1), "cause a split brain").await;
+            run.kill_host(0);
+            assert_restore_stops_nothing(run, None, "-exclude-survivor=m0").await;
+            run.excluded_survivors.set(vec!["m0".to_owned()]);
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!(run.simulation.voters(), ["m1", "m2"]);
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// Two members cannot be stopped, so the previous cluster keeps its quorum.
+#[tokio::test(start_paused = true)]
+async fn abandoned_restore_keeps_the_record_of_the_previous_one() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.restore().await?;
+            let (finished, cluster) = (records(run), run.simulation.clusters());
+            (1..3).for_each(|host| run.hosts[host].fault(0, HostFault::Fail));
+            run.restore_from(Some(1), FOREVER).await?;
+            assert!(is_unfinished(run));
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!((records(run), run.simulation.clusters()), (finished, cluster));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// The restored cluster has no member in common with the previous one.
 #[tokio::test(start_paused = true)]
 async fn finishing_a_restore_removes_the_previous_cluster() {
     scenario(1, |run| {
@@ -108,31 +164,6 @@ async fn finishing_a_restore_removes_the_previous_cluster() {
             run.converge().await?;
             assert_eq!(run.simulation.voters(), ["m4"]);
             Ok(())
-        })
-    })
-    .await;
-}
-
-/// The state has the previous address and data directory of most members.
-#[tokio::test(start_paused = true)]
-async fn members_that_a_restore_moved_keep_their_data() {
-    scenario(3, |run| {
-        Box::pin(async move {
-            let before = run.bench.lock().state().objects.clone();
-            run.desired.data_dir = 1;
-            for (host, address) in run.desired.members.values_mut().skip(1) {
-                *address = format!("10.1.0.1{host}");
-            }
-            restore_without_finishing(run, 0).await?;
-            let mut state = run.bench.lock();
-            for name in ["m1", "m2"] {
-                let addr = run.desired.addr_of(name).parse().unwrap();
-                let object = Stored { status: Status::Updating, ..before[&addr].clone() }.into();
-                state.record(&[Entry::Became { addr, object }]).unwrap();
-            }
-            state.fold().unwrap();
-            drop(state);
-            run.converge().await
         })
     })
     .await;

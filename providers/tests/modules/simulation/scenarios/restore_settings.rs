@@ -1,0 +1,69 @@
+//! A restore changes no setting, except that it can roll an upgrade back.
+
+use quorate_providers::etcd::backup::snapshot_file::Snapshot;
+
+use super::restore_safety::assert_restore_stops_nothing;
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn pending_change_is_refused_with_the_line_to_revert() {
+    scenario_from(
+        3,
+        |desired| desired.is_systemd = true,
+        |run| {
+            Box::pin(async move {
+                run.desired.authorities.push(AUTHORITIES[1]);
+                run.converge().await?;
+                type Edit = fn(&mut Desired);
+                let edits: [(Edit, &str); 7] = [
+                    (|desired| desired.release = 2, r#"etcd_version = "3.5.36""#),
+                    (|desired| desired.flag = 1, r#"snapshot-count = "10000""#),
+                    (|desired| desired.flag_of = Some("m2".to_owned()), "remove log-level"),
+                    (|desired| desired.user = Some("kv"), r#"user = "etcd""#),
+                    (|desired| desired.data_dir = 1, r#"data_dir = "/var/lib/etcd""#),
+                    (|desired| desired.authorities.truncate(1), r#"authorities = ["etcd-ca","#),
+                    (|desired| desired.authorities.reverse(), r#"authorities = ["etcd-ca","#),
+                ];
+                let (applied, steps) = (run.desired.clone(), run.steps());
+                for (edit, line) in edits {
+                    run.desired = applied.clone();
+                    edit(&mut run.desired);
+                    assert_restore_stops_nothing(run, Some(1), line).await;
+                }
+                assert_eq!(run.steps(), steps);
+                Ok(())
+            })
+        },
+    )
+    .await;
+}
+
+async fn restore_written_by(run: &Run, version: &str) -> Result<(), String> {
+    let snapshot = Snapshot { version: Some(version.to_owned()), ..run.bench.snapshot(1) };
+    run.bench.restore_snapshot(&run.hcl(), snapshot).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn version_returns_only_to_the_one_that_wrote_the_snapshot() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            let newer = restore_written_by(run, "3.6.0").await.unwrap_err();
+            assert!(newer.contains("The snapshot is from etcd 3.6"), "{newer}");
+            for release in [1, 2] {
+                run.desired.release = release;
+                run.converge().await?;
+            }
+            let skipped = restore_written_by(run, "3.5.0").await.unwrap_err();
+            assert!(skipped.contains("Configure a release of etcd 3.5"), "{skipped}");
+            run.desired.release = 1;
+            let other = restore_written_by(run, "3.5.0").await.unwrap_err();
+            assert!(other.contains("A restore cannot change settings"), "{other}");
+            run.desired.release = 0;
+            restore_written_by(run, "3.5.0").await?;
+            assert!(run.simulation.runs_only("3.5.36") && run.simulation.healthy().len() == 3);
+            assert_eq!(run.bench.plan(&run.hcl()).await.changes, [""; 0]);
+            Ok(())
+        })
+    })
+    .await;
+}
