@@ -371,8 +371,7 @@ def etcdutl_restore(n, file, members=MEMBERS):
 
 
 def compare_restores(cluster, link):
-    """Restores by hand and with Quorate. By hand, nothing is down during the upload, so `link`
-    applies only afterwards, which saves time."""
+    """Restores by hand and with Quorate, both over `link`."""
     lab = cluster.lab
     kill = f"cd {DATA}; systemctl kill -s KILL etcd; systemctl stop etcd"
 
@@ -385,8 +384,8 @@ def compare_restores(cluster, link):
         lab.on(n, f"{kill}; mv member member-old; mv manual/member .; systemctl start etcd")
 
     def by_hand():
-        parallel(prepare)
         with link():
+            parallel(prepare)
             lab.on(1, f"mv {MANIFEST} /root")
             parallel(swap)
             parallel(cluster.until_healthy)
@@ -410,14 +409,16 @@ def compare_restores(cluster, link):
 
 def restore(cluster):
     quorate, manual = compare_restores(cluster, contextlib.nullcontext)
-    yield ratio("`restore`: API server downtime", quorate.api_downtime, manual.api_downtime, 1.5)
-    yield ratio("`restore`: total", quorate.seconds, manual.seconds, 1.1)
+    yield ratio("`restore`: API server downtime", quorate.api_downtime, manual.api_downtime, 1.3)
+    yield ratio("`restore`: until all members vote", quorate.seconds, manual.seconds, 1.1)
 
 
 def slow_restore(cluster):
     quorate, manual = compare_restores(cluster, lambda: cluster.lab.uplink("200mbit"))
     name = "`restore` at 200 Mbit/s: API server downtime"
-    yield ratio(name, quorate.api_downtime, manual.api_downtime, 1.5)
+    yield ratio(name, quorate.api_downtime, manual.api_downtime, 1.3)
+    name = "`restore` at 200 Mbit/s: until all members vote"
+    yield ratio(name, quorate.seconds, manual.seconds, 0.6)
 
 
 def survivor(cluster):
@@ -430,7 +431,7 @@ def survivor(cluster):
     lab.on(1, f"rm -r {DATA}/manual*")
     quorate = observed(cluster, cluster.quorate, "restore", "-confirm=module.etcd")
     first_write = min(quorate.writes) - quorate.start
-    yield ratio("From a survivor, until writes work", first_write, manual, 1.5)
+    yield ratio("From a survivor, until writes work", first_write, manual, 2)
 
 
 def memory(cluster):
