@@ -183,13 +183,15 @@ fn check_disaster_recovery(old: &Workspace, server: &S3Server, newest: &str) {
     // The status is that of the warning that the new hosts have no snapshot timer.
     assert_prints(&workspace.run(&["snapshot", "list"]).expect_exit(3), newest);
 
-    // The download stays until the interrupted restore has finished.
-    let stopped = workspace.run_until(&RESTORE, Some("Creating..."), |pid| signal("-INT", pid));
+    let stopped = workspace.run_until(&RESTORE, Some("Creating..."), |pid| {
+        let [download] = &downloads(&workspace)[..] else { panic!("expected one download") };
+        workspace.shell(&format!("test $(stat -c %a {}) = 600", download.path().display()));
+        signal("-INT", pid);
+    });
     assert_prints(&stopped.expect_exit(4), &format!("Restore module.etcd from {PREFIX}{newest}"));
-    let [download] = &downloads(&workspace)[..] else { panic!("expected one download") };
-    workspace.shell(&format!("test $(stat -c %a {}) = 600", download.path().display()));
+    assert!(downloads(&workspace).is_empty());
     let before = server.names().len();
-    workspace.run(&RESTORE[..2]).expect_exit(0);
+    workspace.run(&RESTORE).expect_exit(0);
     assert!(downloads(&workspace).is_empty());
 
     let client = Client::new();
@@ -211,7 +213,7 @@ mod slow {
     #[ignore = "needs the lab"]
     fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
         lab::reset();
-        // With `etcd_version`, a restore still fails in a fresh clone.
+        // The documented procedure covers systemd.
         let (server, mut workspace) = (S3Server::start("backup", SECRET), Workspace::static_pods());
         check_first_apply(&mut workspace, &server);
         let newest = check_uploads(&server);

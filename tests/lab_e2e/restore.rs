@@ -6,10 +6,11 @@ use std::time::Instant;
 
 use crate::cluster::{self, Client};
 use crate::lab::{self, HOSTS};
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, signal};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
+const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const ADDRESSES: [&str; 3] = [HOSTS[0].2, HOSTS[1].2, HOSTS[2].2];
 
 fn put(client: &Client, key: &str) {
@@ -79,7 +80,6 @@ fn check_prompt(workspace: &Workspace, restore: &[&str]) {
     let expected = [
         "Restore module.etcd from",
         "All current data is replaced",
-        "Plan:",
         "Type `module.etcd` to confirm",
         "Restore cancelled",
     ];
@@ -152,13 +152,27 @@ fn check_snapshot_restore(workspace: Workspace, etcdutl: Option<&str>) {
         restore.push(flag);
     }
     // The next run resumes a killed restore.
-    let is_begun = || lab::succeeds_on("h1", "test -e /var/lib/etcd/quorate-restore/token");
-    assert!(workspace.kill_when(&restore, |_, _| is_begun()).killed);
+    workspace.run_until(&restore, Some("its previous data"), |pid| signal("-KILL", pid));
     let refused = workspace.run(&APPLY).expect_exit(3);
     assert!(refused.err.contains("Unfinished restore"), "{}", refused.err);
-    // The restored members may gain quorum while the command plans, which makes its plan stale.
-    let mut runs = std::iter::repeat_with(|| workspace.run(&restore)).take(3);
-    runs.find(|run| !run.err.contains("Plan is stale")).unwrap().expect_exit(0);
+    // An API server must not start while the alarms are active.
+    lab::on(
+        "h3",
+        &format!(
+            "mkdir -p $(dirname {MANIFEST}); echo '# {}' >{MANIFEST}",
+            cluster::url(ADDRESSES[0])
+        ),
+    );
+    let resumed = workspace.run(&["restore", "-confirm=module.etcd"]).expect_exit(0).out;
+    let order = [
+        "Resume the restore",
+        "disarm any alarms",
+        &format!("write {MANIFEST}"),
+        "Restore complete",
+    ];
+    let positions = order.map(|text| resumed.find(text));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{resumed}");
+    lab::on("h3", &format!("rm {MANIFEST}"));
     assert_cluster_has_keys(&workspace, &["key/before"]);
 
     check_second_restore(&workspace, &restore);
@@ -219,15 +233,29 @@ fn check_quorum_loss_recovery(workspace: Workspace, members: usize, left: usize)
     let refused = workspace.run(&APPLY);
     assert!(refused.err.contains("quorate restore"), "{}", refused.err);
     // Without confirmation, nothing is copied.
-    let asked = workspace.run(&["restore"]);
+    let restore = &["restore", "-powered-off=infra4"][..=away.len()];
+    let asked = workspace.run(restore);
     assert!(
         asked.out.contains("Inspect the data of the surviving members") && asked.code != Some(0)
     );
     lab::on("h1", TIDY);
-    let result = workspace.run(&["restore", "-confirm=module.etcd"]);
+    let mut restore = [restore, &["-confirm=module.etcd"]].concat();
+    if is_service {
+        // The temporary etcd runs no binary that only the state names.
+        workspace.shell(
+            r#"sed -i.good 's|"binary": *"[^"]*"|"binary": "/planted/etcd"|' quorate.state.json"#,
+        );
+        let refused = workspace.run(&restore).expect_exit(3).err;
+        assert!(refused.contains("binary=/planted/etcd"), "{refused}");
+        workspace.shell("mv quorate.state.json.good quorate.state.json");
+    }
+    let stopped = workspace.run(&restore).expect_exit(3).err;
+    let exclude = format!("-exclude-survivor=infra{left}");
+    assert!(stopped.contains("exited") && stopped.contains(&exclude), "{stopped}");
+    lab::on("h1", TIDY);
+    restore.push(&exclude);
+    let result = workspace.run(&restore);
     assert!(result.out.contains("only the lost members had"), "{}", result.out);
-    assert!(result.err.contains("but exited"), "{}", result.err);
-    assert!(result.out.contains("is restored in place"), "{}", result.out);
     result.expect_exit(if away.is_empty() { 0 } else { 3 });
     if let [host] = away {
         // Repeating the finished restore would lose the writes made since.
@@ -291,13 +319,12 @@ mod slow {
         let hosts = ["h1", "h2", "h3", "h4", "h5"];
         lab::lab(&["up", "5"]);
         lab::lab(&[&["reset"], &hosts[..]].concat());
-        // With `etcd_version`, a restore still fails while a host is off.
-        let workspace = Workspace::static_pods();
+        let workspace = Workspace::new();
         let more = ", infra3 = \"10.77.0.14\", infra4 = \"10.77.0.15\" }";
         workspace.edit("\"10.77.0.13\" }", &format!("\"10.77.0.13\"{more}"));
         workspace.run(&APPLY).expect_exit(0);
         put(&Client::new(), "key/before");
-        let restore = ["restore", "-confirm=module.etcd", &lab::etcdutl_flag()];
+        let restore = ["restore", "-confirm=module.etcd", "-powered-off=infra2,infra3,infra4"];
         check_healthy_majority_is_not_left_out(&workspace, &restore, &hosts[2..]);
         hosts[2..].iter().for_each(|host| drop(lab::lab(&["off", host])));
         workspace.run(&restore).expect_exit(3);
@@ -329,7 +356,6 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn restore_recovers_from_two_of_five_members() {
-        // With `etcd_version`, a restore still fails while a host is off.
         check_quorum_loss_recovery(Workspace::static_pods(), 5, 2);
     }
 }

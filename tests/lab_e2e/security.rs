@@ -92,7 +92,7 @@ fn temporary_etcd_has_no_unauthenticated_listener() {
 
 /// Replaces the restore directory with a link to /victim as soon as the file `$ARGV[0]` is in it.
 const SWAP: &str = "chdir q(/var/lib/etcd); $dir = q(quorate-restore); alarm 60; \
-                    select undef, undef, undef, 0.001 until -e qq($dir/$ARGV[0]); \
+                    select undef, undef, undef, 0.001 until grep -e, glob qq($dir/$ARGV[0]); \
                     rename $dir, qq(old$$); symlink q(/victim), $dir";
 
 #[test]
@@ -117,8 +117,8 @@ fn service_user_cannot_become_root() {
     let (snapshot, etcdutl) =
         (save_snapshot(&workspace), format!("-etcdutl={}/{VERSION}/etcdutl", lab::env("LAB_ETCD")));
     let restore = [&RESTORE[..], &[&snapshot, &etcdutl]].concat();
-    for file in [".", "prepared", "data"] {
-        let attacker = lab::begin("h1", &format!("{AS_ETCD} perl -e '{SWAP}' {file}"));
+    for file in [".", "partial", "[0-9]*"] {
+        let attacker = lab::begin("h1", &format!("{AS_ETCD} perl -e '{SWAP}' '{file}'"));
         workspace.run(&restore);
         assert!(attacker.wait_with_output().unwrap().status.success(), "{file} never appeared");
         assert_eq!(victim(), before, "restore, attacked at {file}");

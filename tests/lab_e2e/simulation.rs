@@ -134,7 +134,12 @@ impl Replay {
                 self.configure(hcl);
                 let words =
                     ["restore", "-confirm=module.etcd", &lab::etcdutl_flag(), &self.snapshot];
-                let run = self.workspace.run(&words[..3 + usize::from(*has_snapshot)]);
+                let words = &words[..3 + usize::from(*has_snapshot)];
+                let mut run = self.workspace.run(words);
+                let mut advice = run.err.split_whitespace().map(str::to_owned);
+                if let Some(flag) = advice.find(|word| word.starts_with("-powered-off=")) {
+                    run = self.workspace.run(&[words, &[&flag]].concat());
+                }
                 println!("   exit code {:?}\n{}", run.code, run.errors());
             }
             Act::Dies(number) => drop(lab::lab(&["off", &host(*number)])),

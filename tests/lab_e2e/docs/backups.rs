@@ -1,6 +1,6 @@
 //! Scheduled snapshots, backups in a bucket, and the restores from them.
 
-use super::everyday::THREE;
+use super::everyday::{THREE, assert_version};
 use super::reader::{Hosts, MEMBERS, Reader, assert_contains};
 use crate::lab;
 use crate::s3_server::S3Server;
@@ -22,6 +22,37 @@ fn snapshots_are_scheduled_verified_and_restored() {
     reader.follow("backup-and-restore.md#restore-a-snapshot");
     reader.assert_converged(&THREE);
     assert_eq!(reader.value("later"), "");
+
+    // A snapshot job that fails is an error of its own.
+    reader.configure("etcd", "snapshots = { copy = \"test -e /etc/target-is-up\" }");
+    let output = reader.run_expecting("quorate restore ~/etcd.db", 3);
+    assert_contains(&output, "The restore is complete");
+    ["h1", "h2", "h3"].into_iter().for_each(|host| drop(lab::on(host, "touch /etc/target-is-up")));
+    reader.run("quorate apply");
+
+    lab::lab(&["off", "h3"]);
+    reader.run("quorate etcdctl -member=infra0 del first");
+    reader.run_expecting("quorate restore ~/etcd.db", 3);
+    assert_contains(&reader.run("quorate etcdctl -member=infra1 get first"), "written");
+    lab::lab(&["boot", "h3"]);
+    lab::lab(&["ready", "h3"]);
+    reader.run("quorate apply");
+    reader.assert_converged(&THREE);
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn upgrade_is_rolled_back_with_a_snapshot() {
+    let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+    reader.follow("backup-and-restore.md#take-a-snapshot-now");
+    (0..2).for_each(|_| drop(reader.step("upgrade.md#upgrade-etcd")));
+    let refused = reader.run_expecting("quorate restore ~/etcd.db", 1);
+    assert_contains(&refused, "etcd_version = \"3.6.17\"");
+    reader.follow("upgrade.md#upgrade-etcd");
+    let output = reader.follow("upgrade.md#roll-back-an-upgrade-with-a-snapshot");
+    assert_contains(&output, "This rolls etcd back from 3.7.4 to 3.6.17.");
+    assert_version(&reader, "3.6.17");
+    reader.assert_converged(&THREE);
 }
 
 #[test]
@@ -49,5 +80,13 @@ fn cluster_is_rebuilt_from_a_bucket() {
     std::fs::write(reader.terminal.dir().join(name), object).unwrap();
     reader.run("quorate etcdctl del first");
     reader.follow(section);
+    reader.assert_converged(&THREE);
+
+    reader.run("rm *.db *.age; install -D -m 600 -t ~/.config/quorate ~/backup/identity.txt");
+    reader.reinstall(&["h1", "h2", "h3"]);
+    reader.move_to_new_machine();
+    reader.run("rm ~/backup/quorate.state.json; ! test -e quorate.state.json");
+    let output = reader.follow("disaster-recovery.md#rebuild-the-cluster-without-a-state");
+    assert_contains(&output, "The cluster gets a new CA");
     reader.assert_converged(&THREE);
 }

@@ -6,10 +6,20 @@ use crate::lab;
 
 #[test]
 #[ignore = "needs the lab"]
-fn quorum_is_recovered_on_new_machines() {
+fn quorum_is_recovered_and_new_machines_join() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
-    reader.reinstall(&["h2", "h3"]);
+    lab::lab(&["off", "h3"]);
+    // An unreachable host does not keep a stopped member from starting.
+    lab::on("h1", "systemctl stop etcd");
+    reader.run_expecting("quorate apply", 3);
+    reader.run("quorate etcdctl -member=infra0 put second written");
+
+    lab::lab(&["off", "h2"]);
     reader.follow("disaster-recovery.md#recover-from-quorum-loss");
+    reader.assert_converged(&["infra0"]);
+    assert_eq!(reader.value("second"), "written");
+    reader.reinstall(&["h2", "h3"]);
+    reader.run("git checkout -q main.hcl && quorate apply");
     reader.assert_converged(&THREE);
 }
 
@@ -20,8 +30,9 @@ fn split_brain_is_resolved() {
     for host in ["h2", "h3"] {
         lab::lab(&["off", host]);
     }
+    assert_contains(&reader.run_expecting("quorate restore", 3), "-powered-off=infra1,infra2");
     // The status is that of the hosts that were left out.
-    reader.run_expecting("quorate restore", 3);
+    reader.run_expecting("quorate restore -powered-off=infra1,infra2", 3);
     reader.run("quorate etcdctl -member=infra0 put restored written");
     for host in ["h2", "h3"] {
         lab::lab(&["boot", host]);
