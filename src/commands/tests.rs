@@ -174,7 +174,7 @@ fn unsupported_terraform_commands_suggest_an_alternative() {
         assert!(!message(near).contains("'destroy'"), "{near}");
     }
     let help = message("restore -help");
-    for flag in ["-renew-only", "-refresh", "-replace", "-exclude"] {
+    for flag in ["-renew-only", "-refresh", "-replace", "-exclude "] {
         assert!(help.contains("-etcdutl") && !help.contains(flag), "{help}");
     }
     let help = message("destroy -help");

@@ -159,10 +159,11 @@ fn root_trusts_no_binary_or_link_that_another_user_controls() {
     refused(&["snapshot", "verify", &snapshot]);
     workspace.run(&["etcdctl", "version"]).expect_exit(3);
     workspace.run(&["plan"]);
-    lab::on("h1", &format!("cd {RELEASE_DIR}; {link}; chmod g+w ."));
+    // A restore would repair the mode of the release directory, but not that of its parent.
+    lab::on("h1", &format!("cd {RELEASE_DIR}; {link}; chmod g+w /opt"));
     refused(&[&RESTORE[..], &[&snapshot]].concat());
     assert_eq!(victim(), before, "binaries");
-    lab::on("h1", &format!("chmod g-w {RELEASE_DIR}"));
+    lab::on("h1", "chmod g-w /opt");
 
     // A certificate and a binary may be links that only root controls.
     lab::on("h1", "cd /etc/etcd; mv ca.crt /srv; ln -s ../../srv/ca.crt; chown -h daemon ca.crt");

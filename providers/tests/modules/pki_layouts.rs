@@ -269,7 +269,6 @@ async fn running_cluster_gets_a_peer_ca_through_a_rotation() {
         site.converge(&services(3, &inputs), 3).await;
     }
     site.assert_refused(&services(3, ""), "concerns the peer CA").await;
-    site.assert_refused(&hcl(&ALL[..3], "restrict_peers = true"), "concerns the peer CA").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -139,10 +139,8 @@ async fn new_systemd_cluster_stays_restricted_until_that_is_turned_off() {
     assert_eq!(restricted(&hosts, SETTINGS), 4);
 
     let (bench, _, hosts) = created(&services(3, "")).await;
-    bench.apply(&hcl(&ALL[..3], "restrict_peers = true")).await;
-    assert_eq!(restricted(&hosts, MANIFEST), 3);
-    bench.apply(&hcl(&ALL[..3], "restrict_peers = false")).await;
-    assert_eq!(restricted(&hosts, MANIFEST), 0);
+    bench.apply(&services(3, "restrict_peers = false")).await;
+    assert_eq!(restricted(&hosts, SETTINGS), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -365,11 +365,11 @@ async fn member_keeps_id_when_name_and_address_change() {
     .await;
 }
 
-/// A restore was interrupted after stopping a member, which is then listed in
-/// `keep_existing_config`. The plan reports that it is not running.
+/// A member's join after a restore was interrupted, and the member is then listed in
+/// `keep_existing_config`.
 #[tokio::test(start_paused = true)]
 async fn stopped_member_cannot_keep_existing_config() {
-    for step in [2, 6, 8, 10, 12] {
+    for step in [0, 2, 4, 6] {
         let trace = SharedTrace::default();
         let mut run = Run::new(3, true, 0, trace.clone());
         run.apply(PlanOptions::default(), FOREVER).await.unwrap();

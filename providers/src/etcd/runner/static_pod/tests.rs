@@ -89,7 +89,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
         )
     });
     let condition = ClusterCondition::Running(Cluster { id: "c".into(), members });
-    ObservedCluster { members: peers.collect(), condition, ..ObservedCluster::default() }
+    ObservedCluster { members: peers.collect(), condition }
 }
 
 /// Plans a change to a member of the given cluster.

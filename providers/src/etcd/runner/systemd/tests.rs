@@ -196,7 +196,7 @@ fn running() -> ObservedCluster {
     let own = quorate_engine::quorum::ObservedMember { stored, listed, ..Default::default() };
     let members = [("etcd_service.m".parse().unwrap(), own)].into();
     let condition = ClusterCondition::Running(cluster);
-    ObservedCluster { members, condition, ..ObservedCluster::default() }
+    ObservedCluster { members, condition }
 }
 
 /// A packaged unit lives in another directory, and some hand-written units contain all flags.

@@ -372,7 +372,9 @@ async fn renewal_is_advised_although_the_first_member_times_out() {
 async fn ca_of_a_half_created_member_is_not_rotated_in_one_step() {
     scenario_on_empty_hosts(1, true, |run| {
         Box::pin(async move {
-            run.hosts[0].fault(17, HostFault::Drop);
+            let mut trial = Run::new(1, true, 0, SharedTrace::default());
+            trial.apply(PlanOptions::default(), FOREVER).await?;
+            run.hosts[0].fault(trial.steps() - 1, HostFault::Drop);
             let status = run.apply(PlanOptions::default(), FOREVER).await?.status;
             assert_eq!((status, run.simulation.fault_tolerance()), (ApplyStatus::Partial, Some(0)));
             run.desired.authorities = vec![AUTHORITIES[1]];
