@@ -115,23 +115,23 @@ fn check_host_replacement(workspace: &Workspace) {
     lab::lab(&["reset", "h3"]);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn ca_is_rotated_and_a_failed_host_is_replaced_without_losing_writes() {
-    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-    let workspace = Workspace::new();
-    let (apply, arguments) = secrets::watching_hosts(&secrets::SERVICE, || {
-        secrets::watching_arguments(|| workspace.run(&APPLY))
-    });
-    apply.expect_exit(0);
-    Client::new().assert_requires_client_certificate();
-    check_ca_rotation(&workspace);
-    secrets::assert_not_leaked(&secrets::SERVICE, &workspace, &arguments);
-    check_host_replacement(&workspace);
-}
-
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn ca_is_rotated_and_a_failed_host_is_replaced_without_losing_writes() {
+        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+        let workspace = Workspace::new();
+        let (apply, arguments) = secrets::watching_hosts(&secrets::SERVICE, || {
+            secrets::watching_arguments(|| workspace.run(&APPLY))
+        });
+        apply.expect_exit(0);
+        Client::new().assert_requires_client_certificate();
+        check_ca_rotation(&workspace);
+        secrets::assert_not_leaked(&secrets::SERVICE, &workspace, &arguments);
+        check_host_replacement(&workspace);
+    }
 
     /// With an expired CA no client can connect, so a one-step rotation disrupts nothing.
     #[test]

@@ -417,8 +417,12 @@ fn mistakes_with_services_are_reported() {
     check_faults(SERVICE_FAULTS, Workspace::new);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn mistakes_with_static_pods_are_reported() {
-    check_faults(STATIC_POD_FAULTS, Workspace::static_pods);
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn mistakes_with_static_pods_are_reported() {
+        check_faults(STATIC_POD_FAULTS, Workspace::static_pods);
+    }
 }

@@ -128,43 +128,50 @@ fn check_missing_image_stops_no_member(workspace: &Workspace, client: &Client) {
     workspace.run(&PLAN).expect_exit(0);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn static_pods_survive_failed_changes_and_do_not_bootstrap_when_empty() {
-    lab::reset();
-    let workspace = Workspace::static_pods();
-    workspace.edit("\"1.34.3\"\n", "\"1.34.3\"\n  sans = [\"peer.test\"]\n");
-    workspace.with_argument("peer-cert-allowed-hostname = \"peer.test\"");
-    check_interrupt_cancels_the_wait_for_kubelet(&workspace);
-    let client = Client::new();
-    check_missing_image_stops_no_member(&workspace, &client);
+mod slow {
+    use super::*;
 
-    // Peers reject a certificate without that name.
-    let peer_certificates =
-        || HOSTS.map(|(host, ..)| cluster::read(host, "/etc/kubernetes/pki/etcd/peer.crt"));
-    let before = peer_certificates();
-    workspace.edit("[\"peer.test\"]", "[\"other.test\"]");
-    assert_fails_harmlessly(&workspace, &client, "rolled back");
-    assert_eq!(peer_certificates(), before);
-    workspace.edit("[\"other.test\"]", "[\"peer.test\"]");
+    #[test]
+    #[ignore = "needs the lab"]
+    fn static_pods_survive_failed_changes_and_do_not_bootstrap_when_empty() {
+        lab::reset();
+        let workspace = Workspace::static_pods();
+        workspace.edit("\"1.34.3\"\n", "\"1.34.3\"\n  sans = [\"peer.test\"]\n");
+        workspace.with_argument("peer-cert-allowed-hostname = \"peer.test\"");
+        check_interrupt_cancels_the_wait_for_kubelet(&workspace);
+        let client = Client::new();
+        check_missing_image_stops_no_member(&workspace, &client);
 
-    // The kubelet does not start without the member's file system.
-    let broken = "/srv/none /var/lib/etcd none bind,nofail 0 0";
-    lab::on(
-        "h3",
-        &format!("touch /srv/none; echo {broken} >> /etc/fstab; systemctl daemon-reload"),
-    );
-    assert!(!lab::succeeds_on("h3", "systemctl stop kubelet; systemctl start kubelet"));
-    lab::on("h3", "sed -i /srv.none/d /etc/fstab; systemctl daemon-reload");
+        // Peers reject a certificate without that name.
+        let peer_certificates =
+            || HOSTS.map(|(host, ..)| cluster::read(host, "/etc/kubernetes/pki/etcd/peer.crt"));
+        let before = peer_certificates();
+        workspace.edit("[\"peer.test\"]", "[\"other.test\"]");
+        assert_fails_harmlessly(&workspace, &client, "rolled back");
+        assert_eq!(peer_certificates(), before);
+        workspace.edit("[\"other.test\"]", "[\"peer.test\"]");
 
-    for (host, ..) in HOSTS {
-        lab::on(host, "systemctl stop kubelet; kill -9 $(pidof etcd); rm -r /var/lib/etcd/member");
+        // The kubelet does not start without the member's file system.
+        let broken = "/srv/none /var/lib/etcd none bind,nofail 0 0";
+        lab::on(
+            "h3",
+            &format!("touch /srv/none; echo {broken} >> /etc/fstab; systemctl daemon-reload"),
+        );
+        assert!(!lab::succeeds_on("h3", "systemctl stop kubelet; systemctl start kubelet"));
+        lab::on("h3", "sed -i /srv.none/d /etc/fstab; systemctl daemon-reload");
+
+        for (host, ..) in HOSTS {
+            lab::on(
+                host,
+                "systemctl stop kubelet; kill -9 $(pidof etcd); rm -r /var/lib/etcd/member",
+            );
+        }
+        HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, "systemctl start kubelet")));
+        let has_tried =
+            "for _ in $(seq 60); do test -d /var/lib/etcd/member && exit; sleep 1; done; false";
+        HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, has_tried)));
+        let refused = workspace.run(&APPLY).expect_exit(1);
+        assert!(refused.err.contains("The data of all members is missing"), "{}", refused.err);
+        assert!(!client.run(HOSTS[0].2, &["--command-timeout=2s", "get", "key"]).status.success());
     }
-    HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, "systemctl start kubelet")));
-    let has_tried =
-        "for _ in $(seq 60); do test -d /var/lib/etcd/member && exit; sleep 1; done; false";
-    HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, has_tried)));
-    let refused = workspace.run(&APPLY).expect_exit(1);
-    assert!(refused.err.contains("The data of all members is missing"), "{}", refused.err);
-    assert!(!client.run(HOSTS[0].2, &["--command-timeout=2s", "get", "key"]).status.success());
 }

@@ -51,37 +51,37 @@ fn restart_and_reboot(workspace: &Workspace, client: &Client) {
     workspace.run(&PLAN).expect_exit(0);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn services_restart_and_reboot_without_losing_writes() {
-    lab::reset();
-    let workspace = Workspace::new();
-    let direct = fs::read_to_string(lab::env("LAB_SSH_CONFIG")).unwrap();
-    let ssh_config = workspace.work().join("ssh_config");
-    fs::write(&ssh_config, &direct).unwrap();
-    workspace.edit(&lab::env("LAB_SSH_CONFIG"), "ssh_config");
-    workspace.edit("var.user", "\"ops\"");
-    workspace.run(&APPLY).expect_exit(0);
-    restart_and_reboot(&workspace, &Client::new());
-
-    fs::write(&ssh_config, format!("Host 10.77.0.11\n  ProxyJump h2\n{direct}")).unwrap();
-    let refused = workspace.run(&["reboot", "-auto-approve"]).expect_exit(1);
-    assert!(refused.err.contains("infra1 is a bastion"), "{}", refused.err);
-    fs::write(&ssh_config, &direct).unwrap();
-
-    // needrestart evaluates the file as Perl, and matches each unit against the keys.
-    let restarts = format!(
-        r#"perl -e 'do "{NEEDRESTART}"; %all = %{{$nrconf{{override_rc}}}};
-           print map {{ $all{{$_}} }} grep {{ "etcd.service" =~ $_ }} keys %all'"#
-    );
-    assert_eq!(lab::on("h1", &restarts), "0");
-    workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
-    let leftovers = "find /etc/needrestart /opt/etcd* /usr/local/bin/etcd* 2>/dev/null; true";
-    assert_eq!(on_all(leftovers), [""; 3]);
-}
-
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn services_restart_and_reboot_without_losing_writes() {
+        lab::reset();
+        let workspace = Workspace::new();
+        let direct = fs::read_to_string(lab::env("LAB_SSH_CONFIG")).unwrap();
+        let ssh_config = workspace.work().join("ssh_config");
+        fs::write(&ssh_config, &direct).unwrap();
+        workspace.edit(&lab::env("LAB_SSH_CONFIG"), "ssh_config");
+        workspace.edit("var.user", "\"ops\"");
+        workspace.run(&APPLY).expect_exit(0);
+        restart_and_reboot(&workspace, &Client::new());
+
+        fs::write(&ssh_config, format!("Host 10.77.0.11\n  ProxyJump h2\n{direct}")).unwrap();
+        let refused = workspace.run(&["reboot", "-auto-approve"]).expect_exit(1);
+        assert!(refused.err.contains("infra1 is a bastion"), "{}", refused.err);
+        fs::write(&ssh_config, &direct).unwrap();
+
+        // needrestart evaluates the file as Perl, and matches each unit against the keys.
+        let restarts = format!(
+            r#"perl -e 'do "{NEEDRESTART}"; %all = %{{$nrconf{{override_rc}}}};
+           print map {{ $all{{$_}} }} grep {{ "etcd.service" =~ $_ }} keys %all'"#
+        );
+        assert_eq!(lab::on("h1", &restarts), "0");
+        workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
+        let leftovers = "find /etc/needrestart /opt/etcd* /usr/local/bin/etcd* 2>/dev/null; true";
+        assert_eq!(on_all(leftovers), [""; 3]);
+    }
 
     #[test]
     #[ignore = "needs the lab"]

@@ -193,61 +193,61 @@ fn snapshot_job_is_verified_by_apply_and_trusts_only_root() {
     assert_prints(&refused, "infra0 has 105 MB free in /var/lib, but needs 200 MB");
 }
 
-/// Writes fail while the database is full and succeed after `defrag`. `status` warns beforehand,
-/// and also reports high peer latency.
-#[test]
-#[ignore = "needs the lab"]
-fn defrag_recovers_a_full_database() {
-    lab::reset();
-    let workspace = Workspace::new();
-    workspace.with_argument("quota-backend-bytes = \"16777216\"");
-    workspace.run(&APPLY).expect_exit(0);
-    let client = Client::new();
-    let put =
-        |key: &str, value: &str| client.run(HOSTS[0].2, &["put", key, value]).status.success();
-    let large = "x".repeat(100_000);
-    // A busy machine can cause other findings.
-    let is_nearly_full = || workspace.run(&["status", "-json"]).out.contains("\"nearly_full\"");
-    assert!(!is_nearly_full());
-    (0..100).for_each(|_| assert!(put("large", &large)));
-    while !is_nearly_full() {
-        (0..3).for_each(|_| assert!(put("large", &large)));
-    }
-    while put("large", &large) {}
-    assert_prints(&workspace.run(&["status"]).expect_exit(3), "`quorate defrag`");
-    let done = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            let mut written = 0;
-            while written == 0 || !done.load(Ordering::Relaxed) {
-                written += usize::from(put("small", "yes"));
-            }
-            written
-        });
-        let run = workspace.run(&["defrag", "-auto-approve"]);
-        assert!(put("small", "again"), "{}", run.err);
-        done.store(true, Ordering::Relaxed);
-        assert_prints(&run.expect_exit(0), "3 of 3 voting members are healthy");
-        assert!(writer.join().unwrap() > 0);
-    });
-    client.wait_until_healthy();
-    workspace.run(&["status"]).expect_exit(0);
-    // Without an alarm, defrag does not compact.
-    let idle = workspace.run(&["defrag"]).expect_exit(0);
-    assert_prints(&idle, "nothing was defragmented");
-    let again = workspace.run(&["defrag", "-auto-approve", "-threshold=0"]).expect_exit(0);
-    assert_prints(&again, "defragment the database of");
-    assert!(!again.out.contains("compact the key history"), "{}", again.out);
-    if !lab::is_step_selected("high peer latency") {
-        return;
-    }
-    lab::lab(&["lat", "h3", "200"]);
-    assert_eq!(findings(&workspace, &["-for=50s"], 2), ["\"high_peer_latency\" \"infra2\""]);
-    lab::lab(&["lat", "h3", "0"]);
-}
-
 mod slow {
     use super::*;
+
+    /// Writes fail while the database is full and succeed after `defrag`. `status` warns
+    /// beforehand, and also reports high peer latency.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn defrag_recovers_a_full_database() {
+        lab::reset();
+        let workspace = Workspace::new();
+        workspace.with_argument("quota-backend-bytes = \"16777216\"");
+        workspace.run(&APPLY).expect_exit(0);
+        let client = Client::new();
+        let put =
+            |key: &str, value: &str| client.run(HOSTS[0].2, &["put", key, value]).status.success();
+        let large = "x".repeat(100_000);
+        // A busy machine can cause other findings.
+        let is_nearly_full = || workspace.run(&["status", "-json"]).out.contains("\"nearly_full\"");
+        assert!(!is_nearly_full());
+        (0..100).for_each(|_| assert!(put("large", &large)));
+        while !is_nearly_full() {
+            (0..3).for_each(|_| assert!(put("large", &large)));
+        }
+        while put("large", &large) {}
+        assert_prints(&workspace.run(&["status"]).expect_exit(3), "`quorate defrag`");
+        let done = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                let mut written = 0;
+                while written == 0 || !done.load(Ordering::Relaxed) {
+                    written += usize::from(put("small", "yes"));
+                }
+                written
+            });
+            let run = workspace.run(&["defrag", "-auto-approve"]);
+            assert!(put("small", "again"), "{}", run.err);
+            done.store(true, Ordering::Relaxed);
+            assert_prints(&run.expect_exit(0), "3 of 3 voting members are healthy");
+            assert!(writer.join().unwrap() > 0);
+        });
+        client.wait_until_healthy();
+        workspace.run(&["status"]).expect_exit(0);
+        // Without an alarm, defrag does not compact.
+        let idle = workspace.run(&["defrag"]).expect_exit(0);
+        assert_prints(&idle, "nothing was defragmented");
+        let again = workspace.run(&["defrag", "-auto-approve", "-threshold=0"]).expect_exit(0);
+        assert_prints(&again, "defragment the database of");
+        assert!(!again.out.contains("compact the key history"), "{}", again.out);
+        if !lab::is_step_selected("high peer latency") {
+            return;
+        }
+        lab::lab(&["lat", "h3", "200"]);
+        assert_eq!(findings(&workspace, &["-for=50s"], 2), ["\"high_peer_latency\" \"infra2\""]);
+        lab::lab(&["lat", "h3", "0"]);
+    }
 
     #[test]
     #[ignore = "needs the lab"]
