@@ -304,6 +304,8 @@ def plan(cluster):
     baseline.configure("\n  ".join(unmanaged))
     managed = "host_file.binary", "host_file.release", "host_directory.release"
     baseline.quorate("state", "rm", *(f"module.etcd.{block}" for block in managed))
+    # This only drops the digest of the binary from the state.
+    baseline.quorate("apply", "-auto-approve")
     both = cluster, baseline
     runs = [[timed(one.quorate, "plan", "-detailed-exitcode") for one in both] for _ in range(10)]
     yield ratio("No-change plan with `etcd_version`", *map(statistics.median, zip(*runs[1:])), 1.3)
