@@ -256,6 +256,7 @@ fn check_quorum_loss_recovery(workspace: Workspace, members: usize, left: usize)
     restore.push(&exclude);
     let result = workspace.run(&restore);
     assert!(result.out.contains("only the lost members had"), "{}", result.out);
+    assert!(result.out.contains("Restore complete"), "{}{}", result.out, result.err);
     result.expect_exit(if away.is_empty() { 0 } else { 3 });
     if let [host] = away {
         // Repeating the finished restore would lose the writes made since.
