@@ -19,7 +19,7 @@ use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::version::EtcdRelease;
 use crate::etcd::spec::{data_dir, member};
 use crate::etcd::topology::probe;
-use crate::host::{files, steps};
+use crate::host::steps;
 use crate::transport::path::parent;
 
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -115,7 +115,7 @@ impl KnownMember {
 
     /// Returns the user that owns the member's data.
     pub(super) fn owner(&self) -> String {
-        systemd::user_of(&self.object).unwrap_or(files::ROOT.to_owned())
+        systemd::user_of(&self.object).unwrap_or("root".to_owned())
     }
 
     fn query(&self, call: Call) -> Query {
