@@ -563,6 +563,9 @@ impl World {
                 ));
             }
             Op::PullImage { .. } => {}
+            Op::Chown { owner, .. } if owner.contains(':') => {
+                return Err(StepError::Failed(format!("chown: invalid group: '{owner}:{owner}'")));
+            }
             Op::Chown { paths, owner, .. } => paths.iter().for_each(|path| self.chown(owner, path)),
             Op::MeasureSyncs { records, .. } => {
                 return Ok(Reply::Synced { records: self.slow_disk.unwrap_or(*records) });
