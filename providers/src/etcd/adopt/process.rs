@@ -232,7 +232,7 @@ fn is_started_by_root(path: &str) -> bool {
     let mut names = path.split('/').skip(1);
     // With a `cgroupRoot`, the pods are below the kubelet's own cgroup.
     let first = names.find(|name| !["kubelet", "kubelet.slice"].contains(name));
-    path == "/system.slice/etcd.service"
+    ["/system.slice/etcd.service", "/etcd.slice/etcd.service"].contains(&path)
         || matches!(first, Some("kubepods" | "kubepods.slice" | "kubelet-kubepods.slice"))
 }
 
@@ -323,6 +323,7 @@ mod tests {
             assert!(is_withheld(path), "{path}");
         }
         assert!(!is_withheld("/system.slice/etcd.service"));
+        assert!(!is_withheld("/etcd.slice/etcd.service"), "the slice of Quorate's own unit");
     }
 
     #[test]
