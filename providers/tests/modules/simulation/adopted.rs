@@ -7,7 +7,7 @@ use quorate_engine::resource::Env as _;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::adopt::{Runner, RunningCluster, RunningMember, discover};
 
-use super::desired::{AUTHORITIES, DATA_DIRS, Desired, placement_of};
+use super::desired::{AUTHORITIES, DATA_DIRS, Desired, RELEASES, placement_of};
 use super::run::{ApplyStatus, FOREVER, Run};
 use super::script::Act;
 use crate::adopted::{fake_host, imports, input};
@@ -133,6 +133,8 @@ fn adopted_config(cluster: &RunningCluster, goal: &Desired) -> Desired {
     };
     let members: BTreeMap<_, _> = cluster.members.iter().filter_map(placement).collect();
     let data_dir = input(cluster, "data_dir");
+    let version = input(cluster, "binary_version");
+    let release = RELEASES.iter().position(|release| version.as_deref() == Some(release));
     // `adopt` discovers the members, but not their clients.
     let nodes = goal.control_planes.clone().map(|host| format!("m{host}"));
     let nodes: String =
@@ -142,6 +144,7 @@ fn adopted_config(cluster: &RunningCluster, goal: &Desired) -> Desired {
         members,
         is_systemd: cluster.runner == Runner::Systemd,
         data_dir: DATA_DIRS.iter().position(|dir| data_dir.as_deref() == Some(dir)).unwrap_or(0),
+        release: release.unwrap_or(goal.release),
         blocks: imports(cluster) + &nodes,
         ..goal.clone()
     }
