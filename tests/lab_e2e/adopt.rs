@@ -128,44 +128,6 @@ fn check_adoption(layout: &Layout) {
     workspace.run(&PLAN).expect_exit(0);
 }
 
-/// Popular guides restore a snapshot to a new directory and only repoint the volume. The old
-/// directory then looks like the member's data but lacks later writes.
-#[test]
-#[ignore = "needs the lab"]
-fn adopted_member_keeps_its_current_data_directory() {
-    lab::reset();
-    let maker = Workspace::static_pods().single_member();
-    maker.run(&APPLY).expect_exit(0);
-    check_static_pod_firewall(&maker);
-    lab::on(
-        "h1",
-        "rm /etc/kubernetes/kubeadmcfg.yaml
-         mv /etc/kubernetes/manifests/etcd.yaml /root
-         while grep -qsx etcd /proc/[0-9]*/comm; do sleep 0.2; done
-         cp -a /var/lib/etcd /var/lib/etcd-from-backup
-         sed -i 's,path: /var/lib/etcd$,path: /var/lib/etcd-from-backup,' /root/etcd.yaml
-         mv /root/etcd.yaml /etc/kubernetes/manifests",
-    );
-    let client = Client::new();
-    client.wait_until_healthy();
-    for key in 0..20 {
-        let put = client.run(ADDRESSES[0], &["put", &format!("later/{key}"), "yes"]);
-        assert!(put.status.success());
-    }
-    let refused = maker.run(&APPLY);
-    assert_ne!(refused.code, Some(0), "{}", refused.out);
-
-    let workspace = Workspace::empty();
-    workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
-    workspace.run(&APPLY).expect_exit(0);
-    std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
-    workspace.edit("    \"infra0\",\n", "");
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-    let later = client.keys("later/").into_iter().filter(|key| !key.is_empty());
-    assert_eq!(later.count(), 20);
-}
-
 /// Debian's package starts a member on installation, without TLS.
 #[test]
 #[ignore = "needs the lab"]
@@ -186,6 +148,44 @@ fn adopt_rejects_unsupported_clusters() {
 
 mod slow {
     use super::*;
+
+    /// Popular guides restore a snapshot to a new directory and only repoint the volume. The old
+    /// directory then looks like the member's data but lacks later writes.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn adopted_member_keeps_its_current_data_directory() {
+        lab::reset();
+        let maker = Workspace::static_pods().single_member();
+        maker.run(&APPLY).expect_exit(0);
+        check_static_pod_firewall(&maker);
+        lab::on(
+            "h1",
+            "rm /etc/kubernetes/kubeadmcfg.yaml
+         mv /etc/kubernetes/manifests/etcd.yaml /root
+         while grep -qsx etcd /proc/[0-9]*/comm; do sleep 0.2; done
+         cp -a /var/lib/etcd /var/lib/etcd-from-backup
+         sed -i 's,path: /var/lib/etcd$,path: /var/lib/etcd-from-backup,' /root/etcd.yaml
+         mv /root/etcd.yaml /etc/kubernetes/manifests",
+        );
+        let client = Client::new();
+        client.wait_until_healthy();
+        for key in 0..20 {
+            let put = client.run(ADDRESSES[0], &["put", &format!("later/{key}"), "yes"]);
+            assert!(put.status.success());
+        }
+        let refused = maker.run(&APPLY);
+        assert_ne!(refused.code, Some(0), "{}", refused.out);
+
+        let workspace = Workspace::empty();
+        workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+        workspace.run(&APPLY).expect_exit(0);
+        std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
+        workspace.edit("    \"infra0\",\n", "");
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
+        let later = client.keys("later/").into_iter().filter(|key| !key.is_empty());
+        assert_eq!(later.count(), 20);
+    }
 
     #[test]
     #[ignore = "needs the lab"]

@@ -18,41 +18,6 @@ pub fn findings(workspace: &Workspace, options: &[&str], code: i32) -> Vec<Strin
     all.map(|finding| format!("{} {}", finding["name"], finding["member"])).collect()
 }
 
-/// The first apply benchmarks the disk. Later, `status` uses the member's fsync metrics. The
-/// members are static pods, so that kubelet's log is among the possible causes.
-#[test]
-#[ignore = "needs the lab"]
-fn status_reports_slow_disk_clock_skew_and_corruption() {
-    lab::reset();
-    // With the systemd driver, the kubelet moves processes to cgroups that are not throttled.
-    lab::on(
-        "h2",
-        "sed -i /SystemdCgroup/d /etc/containerd/config.toml; systemctl restart containerd",
-    );
-    let slow_down = || lab::lab(&["slowdisk", "h2", "/var/lib/etcd", "20"]);
-    slow_down();
-    let workspace = Workspace::static_pods();
-    workspace.edit("\"1.34.3\"", "\"1.31\"");
-    let printed = workspace.run(&APPLY).expect_exit(0).err;
-    assert!(printed.contains("infra1: an fsync takes "), "{printed}");
-    assert_eq!(printed.matches(": an fsync takes ").count(), 1, "{printed}");
-    assert_eq!(lab::on("h2", "ls -A /var/lib/etcd"), "lost+found\nmember\n");
-
-    slow_down();
-    lab::lab(&["clock", "h3", "+900s"]);
-    let client = Client::new();
-    let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
-    let named = findings(&workspace, &["-for=15s"], 2);
-    assert_eq!(named, ["\"slow_disk\" \"infra1\"", "\"clock_skew\" \"infra2\""]);
-    traffic.end(&client).assert_no_disruption();
-
-    assert!(client.run(HOSTS[0].2, &["put", "key", "right-value"]).status.success());
-    corrupt_data(&workspace, "h1");
-    client.wait_until_healthy();
-    let named = findings(&workspace, &["-hashkv"], 3);
-    assert_eq!(named, ["\"inconsistent_data\" \"infra0\"", "\"clock_skew\" \"infra2\""]);
-}
-
 /// Runs the log query's script against a real journal.
 #[test]
 #[ignore = "needs the lab"]
@@ -100,6 +65,41 @@ fn corrupt_data(workspace: &Workspace, host: &str) {
 
 mod slow {
     use super::*;
+
+    /// The first apply benchmarks the disk. Later, `status` uses the member's fsync metrics. The
+    /// members are static pods, so that kubelet's log is among the possible causes.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn status_reports_slow_disk_clock_skew_and_corruption() {
+        lab::reset();
+        // With the systemd driver, the kubelet moves processes to cgroups that are not throttled.
+        lab::on(
+            "h2",
+            "sed -i /SystemdCgroup/d /etc/containerd/config.toml; systemctl restart containerd",
+        );
+        let slow_down = || lab::lab(&["slowdisk", "h2", "/var/lib/etcd", "20"]);
+        slow_down();
+        let workspace = Workspace::static_pods();
+        workspace.edit("\"1.34.3\"", "\"1.31\"");
+        let printed = workspace.run(&APPLY).expect_exit(0).err;
+        assert!(printed.contains("infra1: an fsync takes "), "{printed}");
+        assert_eq!(printed.matches(": an fsync takes ").count(), 1, "{printed}");
+        assert_eq!(lab::on("h2", "ls -A /var/lib/etcd"), "lost+found\nmember\n");
+
+        slow_down();
+        lab::lab(&["clock", "h3", "+900s"]);
+        let client = Client::new();
+        let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
+        let named = findings(&workspace, &["-for=15s"], 2);
+        assert_eq!(named, ["\"slow_disk\" \"infra1\"", "\"clock_skew\" \"infra2\""]);
+        traffic.end(&client).assert_no_disruption();
+
+        assert!(client.run(HOSTS[0].2, &["put", "key", "right-value"]).status.success());
+        corrupt_data(&workspace, "h1");
+        client.wait_until_healthy();
+        let named = findings(&workspace, &["-hashkv"], 3);
+        assert_eq!(named, ["\"inconsistent_data\" \"infra0\"", "\"clock_skew\" \"infra2\""]);
+    }
 
     /// Checks each etcd minor version, idle and under write load.
     #[test]

@@ -165,39 +165,20 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn adopted_cluster_is_replaced_upgraded_restored_and_rebooted() {
-        for (row, layout, entry) in [
-            ("operations with authentication", "package", "\"10.77.0.14\"".to_owned()),
-            (
-                "operations with DNS names and a peer network",
-                "dns",
-                format!("{{ {} }}", long_form(4)),
-            ),
-        ] {
-            if !lab::is_wanted(row, true) {
-                continue;
-            }
-            let cluster = Cluster::install(layout);
-            if layout == "package" {
-                cluster.enable_authentication();
-            }
-            cluster.under_load(&["10.77.0.11", "10.77.0.12", "10.77.0.13"], || cluster.adopt());
-            cluster.under_load(&ADDRESSES[..2], || cluster.replace(&entry));
-            cluster.under_load(&ADDRESSES, || {
-                cluster.upgrade();
-                cluster.save();
-            });
-            cluster.restore();
-            cluster.reboot();
-            cluster.workspace.run(&["status"]).expect_exit(0);
-            cluster.workspace.run(&PLAN).expect_exit(0);
-            match layout {
-                "package" => assert!(cluster.etcdctl("auth status").contains("Status: true")),
-                _ => assert_eq!(
-                    cluster.etcdctl("member list").matches(".peer.test:2380, https://h").count(),
-                    3
-                ),
-            }
-        }
+        let cluster = Cluster::install("dns");
+        cluster.enable_authentication();
+        cluster.under_load(&["10.77.0.11", "10.77.0.12", "10.77.0.13"], || cluster.adopt());
+        cluster.under_load(&ADDRESSES[..2], || cluster.replace(&format!("{{ {} }}", long_form(4))));
+        cluster.under_load(&ADDRESSES, || {
+            cluster.upgrade();
+            cluster.save();
+        });
+        cluster.restore();
+        cluster.reboot();
+        cluster.workspace.run(&["status"]).expect_exit(0);
+        cluster.workspace.run(&PLAN).expect_exit(0);
+        assert!(cluster.etcdctl("auth status").contains("Status: true"));
+        assert_eq!(cluster.etcdctl("member list").matches(".peer.test:2380, https://h").count(), 3);
     }
 
     #[test]

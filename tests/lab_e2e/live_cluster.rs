@@ -45,64 +45,6 @@ fn assert_fails_harmlessly(workspace: &Workspace, client: &Client, cause: &str) 
     client.assert_healthy();
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn stale_plan_and_missing_mount_do_not_replace_data() {
-    lab::reset();
-    let workspace = Workspace::new();
-    lab::on("h3", MOUNT);
-    partition("on");
-    let waits = Some("wait until all 3 members");
-    let is_applying = |pid| signal("-INT", pid);
-    workspace.run(&["plan", "-out=first"]).expect_exit(0);
-    assert_ne!(workspace.run_until(&["apply", "first"], waits, is_applying).code, Some(0));
-    workspace.with_argument("snapshot-count = \"5000\"");
-    let plan = workspace.run(&["plan", "-out=second"]).expect_exit(0);
-    assert!(plan.out.contains("never had quorum"), "{}", plan.out);
-
-    partition("off");
-    let client = Client::new();
-    client.wait_until_healthy();
-    put_keys(&client);
-    let refused = workspace.run(&["apply", "second"]).expect_exit(3);
-    assert!(refused.err.contains("The cluster has formed since"), "{}", refused.err);
-    workspace.run(&APPLY).expect_exit(0);
-    assert!(has_keys(&client));
-
-    // Text that a client gets into the log must not make a stopped member look empty.
-    inject_log_line("h2", HOSTS[1].2, "x C | has already been bootstrapped");
-    lab::on("h2", "systemctl stop etcd");
-    let plan = workspace.run(&["plan"]).expect_exit(0);
-    assert!(!plan.out.contains("remove infra1"), "{}", plan.out);
-    workspace.run(&APPLY).expect_exit(0);
-
-    // The disk fails to mount. Neither systemd nor Quorate starts the member without it.
-    lab::on("h3", "systemctl stop etcd && umount /var/lib/etcd && mv /srv/disk /srv/away");
-    lab::on("h3", "touch /srv/disk; systemctl start etcd; true");
-    assert!(!cluster::runs("h3"));
-    let refused = workspace.run(&APPLY).expect_exit(1);
-    assert!(refused.err.contains("Data mount is missing"), "{}", refused.err);
-    assert!(lab::succeeds_on("h3", "test ! -e /var/lib/etcd/member"));
-    lab::on("h3", "rm /srv/disk && mv /srv/away /srv/disk && mount /var/lib/etcd");
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-
-    for (host, ..) in HOSTS {
-        lab::on(
-            host,
-            "systemctl stop etcd; rm -r /var/lib/etcd/member; systemctl start etcd; true",
-        );
-        assert!(!cluster::runs(host));
-    }
-    let refused = workspace.run(&APPLY).expect_exit(1);
-    assert!(refused.err.contains("The data of all members is missing"), "{}", refused.err);
-
-    // A mount point cannot be removed, so it is emptied.
-    lab::on("h3", "mkdir /var/lib/etcd/member-old");
-    workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
-    assert_eq!(lab::on("h3", "ls -A /srv/disk"), "");
-}
-
 /// Interrupts the first apply, which starts no new change, and completes it.
 fn check_interrupt_cancels_the_wait_for_kubelet(workspace: &Workspace) {
     let kubelet = Some("  infra0: wait until kubelet is healthy");
@@ -130,6 +72,64 @@ fn check_missing_image_stops_no_member(workspace: &Workspace, client: &Client) {
 
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn stale_plan_and_missing_mount_do_not_replace_data() {
+        lab::reset();
+        let workspace = Workspace::new();
+        lab::on("h3", MOUNT);
+        partition("on");
+        let waits = Some("wait until all 3 members");
+        let is_applying = |pid| signal("-INT", pid);
+        workspace.run(&["plan", "-out=first"]).expect_exit(0);
+        assert_ne!(workspace.run_until(&["apply", "first"], waits, is_applying).code, Some(0));
+        workspace.with_argument("snapshot-count = \"5000\"");
+        let plan = workspace.run(&["plan", "-out=second"]).expect_exit(0);
+        assert!(plan.out.contains("never had quorum"), "{}", plan.out);
+
+        partition("off");
+        let client = Client::new();
+        client.wait_until_healthy();
+        put_keys(&client);
+        let refused = workspace.run(&["apply", "second"]).expect_exit(3);
+        assert!(refused.err.contains("The cluster has formed since"), "{}", refused.err);
+        workspace.run(&APPLY).expect_exit(0);
+        assert!(has_keys(&client));
+
+        // Text that a client gets into the log must not make a stopped member look empty.
+        inject_log_line("h2", HOSTS[1].2, "x C | has already been bootstrapped");
+        lab::on("h2", "systemctl stop etcd");
+        let plan = workspace.run(&["plan"]).expect_exit(0);
+        assert!(!plan.out.contains("remove infra1"), "{}", plan.out);
+        workspace.run(&APPLY).expect_exit(0);
+
+        // The disk fails to mount. Neither systemd nor Quorate starts the member without it.
+        lab::on("h3", "systemctl stop etcd && umount /var/lib/etcd && mv /srv/disk /srv/away");
+        lab::on("h3", "touch /srv/disk; systemctl start etcd; true");
+        assert!(!cluster::runs("h3"));
+        let refused = workspace.run(&APPLY).expect_exit(1);
+        assert!(refused.err.contains("Data mount is missing"), "{}", refused.err);
+        assert!(lab::succeeds_on("h3", "test ! -e /var/lib/etcd/member"));
+        lab::on("h3", "rm /srv/disk && mv /srv/away /srv/disk && mount /var/lib/etcd");
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
+
+        for (host, ..) in HOSTS {
+            lab::on(
+                host,
+                "systemctl stop etcd; rm -r /var/lib/etcd/member; systemctl start etcd; true",
+            );
+            assert!(!cluster::runs(host));
+        }
+        let refused = workspace.run(&APPLY).expect_exit(1);
+        assert!(refused.err.contains("The data of all members is missing"), "{}", refused.err);
+
+        // A mount point cannot be removed, so it is emptied.
+        lab::on("h3", "mkdir /var/lib/etcd/member-old");
+        workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
+        assert_eq!(lab::on("h3", "ls -A /srv/disk"), "");
+    }
 
     #[test]
     #[ignore = "needs the lab"]

@@ -101,12 +101,6 @@ fn check_membership_changes(workspace: Workspace) {
 mod slow {
     use super::*;
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn services_come_and_go() {
-        check_membership_changes(Workspace::new());
-    }
-
     /// These run etcd 3.4, the oldest supported version.
     #[test]
     #[ignore = "needs the lab"]

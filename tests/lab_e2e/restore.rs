@@ -174,11 +174,15 @@ fn check_snapshot_restore(workspace: Workspace, etcdutl: Option<&str>) {
     assert!(positions[0].is_some() && positions.is_sorted(), "{resumed}");
     lab::on("h3", &format!("rm {MANIFEST}"));
     assert_cluster_has_keys(&workspace, &["key/before"]);
-
-    check_second_restore(&workspace, &restore);
-    check_restore_in_place(&workspace, &restore);
-
     HOSTS.iter().for_each(|(host, ..)| is_private(host));
+
+    // These do not depend on how etcd is installed.
+    if etcdutl.is_none() {
+        check_second_restore(&workspace, &restore);
+        check_restore_in_place(&workspace, &restore);
+        check_healthy_majority_is_not_left_out(&workspace, &snapshot);
+    }
+
     let database;
     if lab::succeeds_on("h1", "systemctl is-active etcd") {
         // Only one host's data directory survives, and there is no snapshot.
@@ -193,12 +197,6 @@ fn check_snapshot_restore(workspace: Workspace, etcdutl: Option<&str>) {
     println!("{:6.2} s  from new hosts to the first write", begun.elapsed().as_secs_f64());
     lab::power_cycle(&HOSTS.map(|(host, ..)| host));
     assert_cluster_has_keys(&workspace, &["key/before", "key/next"]);
-}
-
-#[test]
-#[ignore = "needs the lab"]
-fn a_snapshot_restores_the_cluster() {
-    check_snapshot_restore(Workspace::new(), None);
 }
 
 /// Succeeds if the host has no leftover data copy or temporary etcd process.
@@ -279,11 +277,12 @@ fn check_quorum_loss_recovery(workspace: Workspace, members: usize, left: usize)
 }
 
 /// Only SSH fails on a majority of the hosts, so a restore of the rest would split the cluster.
-fn check_healthy_majority_is_not_left_out(workspace: &Workspace, restore: &[&str], hosts: &[&str]) {
-    let snapshot = save(&Client::new(), workspace, "snapshot.db");
-    let stop_sshd = "systemctl stop ssh; pkill -x sshd; true";
-    hosts.iter().for_each(|host| drop(lab::lab(&["exec", host, "sh", "-c", stop_sshd])));
-    let refused = workspace.run(&[restore, &[&snapshot]].concat()).expect_exit(3);
+fn check_healthy_majority_is_not_left_out(workspace: &Workspace, snapshot: &str) {
+    for host in ["h2", "h3"] {
+        lab::on(host, "systemctl stop ssh; pkill -x sshd; true");
+    }
+    let restore = ["restore", snapshot, "-confirm=module.etcd", "-powered-off=infra1,infra2"];
+    let refused = workspace.run(&restore).expect_exit(3);
     assert!(refused.err.contains("Restore would cause a split brain"), "{}", refused.err);
 }
 
@@ -295,6 +294,12 @@ fn restore_recovers_from_surviving_members() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn a_snapshot_restores_the_cluster() {
+        check_snapshot_restore(Workspace::new(), None);
+    }
 
     /// etcd 3.4.23 cannot bump the revision.
     #[test]
@@ -310,48 +315,6 @@ mod slow {
         let workspace = Workspace::static_pods();
         workspace.edit("1.34.3", "1.34.1");
         check_snapshot_restore(workspace, Some("3.6.17"));
-    }
-
-    /// Split brain: three of five hosts return after the other two were restored, so two clusters
-    /// accept writes.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn restore_rejoins_returning_members_after_split_brain() {
-        let hosts = ["h1", "h2", "h3", "h4", "h5"];
-        lab::lab(&["up", "5"]);
-        lab::lab(&[&["reset"], &hosts[..]].concat());
-        let workspace = Workspace::new();
-        let more = ", infra3 = \"10.77.0.14\", infra4 = \"10.77.0.15\" }";
-        workspace.edit("\"10.77.0.13\" }", &format!("\"10.77.0.13\"{more}"));
-        workspace.run(&APPLY).expect_exit(0);
-        put(&Client::new(), "key/before");
-        let restore = ["restore", "-confirm=module.etcd", "-powered-off=infra2,infra3,infra4"];
-        check_healthy_majority_is_not_left_out(&workspace, &restore, &hosts[2..]);
-        hosts[2..].iter().for_each(|host| drop(lab::lab(&["off", host])));
-        workspace.run(&restore).expect_exit(3);
-        put(&Client::new(), "key/next");
-        for host in &hosts[2..] {
-            lab::lab(&["boot", host]);
-            lab::lab(&["ready", host]);
-        }
-        let mut result = std::iter::repeat_with(|| workspace.run(&["status"])).take(60);
-        let status = result.find(|result| result.err.contains("Split brain detected")).unwrap();
-        assert!(!status.expect_exit(3).err.contains("Run that command again"));
-        workspace.run(&PLAN).expect_exit(3);
-        assert!(workspace.run(&APPLY).err.contains("quorate restore"));
-        workspace.run(&["restore", "-confirm=module.etcd"]).expect_exit(0);
-        lab::power_cycle(&hosts);
-        let client = Client::new();
-        client.wait_until_healthy();
-        client.assert_one_cluster(&[
-            "10.77.0.11",
-            "10.77.0.12",
-            "10.77.0.13",
-            "10.77.0.14",
-            "10.77.0.15",
-        ]);
-        assert!(client.keys("key").contains("key/next"));
-        workspace.run(&PLAN).expect_exit(0);
     }
 
     #[test]

@@ -35,28 +35,24 @@ enum Method {
     KilledRun,
 }
 
-/// The rows that CI runs. Most are refused, so that they share a cluster.
-const QUICK: [(Method, Change); 6] = [
-    (Method::Target, Change::SwapCa),
-    (Method::Replace, Change::SwapCa),
-    (Method::StateRm, Change::AddMember),
-    (Method::StateRm, Change::SwapCa),
-    (Method::StateMv, Change::RemoveMember),
-    (Method::Plain, Change::AddMember),
-];
-
-/// The other methods, each with at least one change.
-const SLOW: [(Method, Change); 10] = [
+/// Each method with at least one change. A row that changes no host passes its cluster on.
+const ROWS: [(Method, Change); 16] = [
     (Method::Plain, Change::SwapCa),
+    (Method::Target, Change::SwapCa),
     (Method::Exclude, Change::SwapCa),
+    (Method::Replace, Change::SwapCa),
+    (Method::StateRm, Change::SwapCa),
     (Method::Import, Change::SwapCa),
     (Method::Moved, Change::SwapCa),
+    (Method::StateRm, Change::AddMember),
     (Method::Moved, Change::AddMember),
     (Method::Removed, Change::AddMember),
+    (Method::Plain, Change::AddMember),
+    (Method::KilledRun, Change::AddMember),
+    (Method::StateMv, Change::RemoveMember),
     (Method::StateRm, Change::RemoveMember),
     (Method::Target, Change::RemoveMember),
     (Method::SavedPlan, Change::RemoveMember),
-    (Method::KilledRun, Change::AddMember),
 ];
 
 impl Change {
@@ -210,18 +206,12 @@ fn check_rows(rows: &[(Method, Change)]) {
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn no_command_bypasses_quorum_checks() {
-    check_rows(&QUICK);
-}
-
 mod slow {
     use super::*;
 
     #[test]
     #[ignore = "needs the lab"]
-    fn no_block_saved_plan_or_kill_bypasses_quorum_checks() {
-        check_rows(&SLOW);
+    fn no_command_bypasses_quorum_checks() {
+        check_rows(&ROWS);
     }
 }

@@ -73,23 +73,6 @@ fn assert_temporary_etcd_is_private(workspace: &Workspace, args: &[&str], unit: 
     }
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn temporary_etcd_has_no_unauthenticated_listener() {
-    let workspace = systemd_cluster(3, "");
-    workspace.run(&APPLY).expect_exit(0);
-    let snapshot = save_snapshot(&workspace);
-    let verify = ["snapshot", "verify", &snapshot];
-    assert_temporary_etcd_is_private(&workspace, &verify, "quorate-snapshot.service");
-    workspace.run(&verify).expect_exit(0);
-
-    for host in ["h2", "h3"] {
-        lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
-    }
-    assert_temporary_etcd_is_private(&workspace, &RESTORE, "quorate-etcd.service");
-    workspace.run(&RESTORE).expect_exit(0);
-}
-
 /// Replaces the restore directory with a link to /victim as soon as the file `$ARGV[0]` is in it.
 const SWAP: &str = "chdir q(/var/lib/etcd); $dir = q(quorate-restore); alarm 60; \
                     select undef, undef, undef, 0.001 until grep -e, glob qq($dir/$ARGV[0]); \
@@ -291,6 +274,23 @@ fn local_user_cannot_forge_the_log_of_a_stopped_member() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn temporary_etcd_has_no_unauthenticated_listener() {
+        let workspace = systemd_cluster(3, "");
+        workspace.run(&APPLY).expect_exit(0);
+        let snapshot = save_snapshot(&workspace);
+        let verify = ["snapshot", "verify", &snapshot];
+        assert_temporary_etcd_is_private(&workspace, &verify, "quorate-snapshot.service");
+        workspace.run(&verify).expect_exit(0);
+
+        for host in ["h2", "h3"] {
+            lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
+        }
+        assert_temporary_etcd_is_private(&workspace, &RESTORE, "quorate-etcd.service");
+        workspace.run(&RESTORE).expect_exit(0);
+    }
 
     #[test]
     #[ignore = "needs the lab"]

@@ -142,12 +142,6 @@ fn check_manual_snapshots(workspace: &Workspace) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn snapshots_of_services_are_saved_copied_and_checked() {
-    check_scheduled_snapshots(&Workspace::new());
-}
-
-#[test]
-#[ignore = "needs the lab"]
 fn snapshot_job_is_verified_by_apply_and_trusts_only_root() {
     let directory = "/var/it's $(touch marker)";
     let listing = "ls /var/it*/ | wc -l";
@@ -195,6 +189,12 @@ fn snapshot_job_is_verified_by_apply_and_trusts_only_root() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn snapshots_of_services_are_saved_copied_and_checked() {
+        check_scheduled_snapshots(&Workspace::new());
+    }
 
     /// Writes fail while the database is full and succeed after `defrag`. `status` warns
     /// beforehand, and also reports high peer latency.

@@ -10,41 +10,41 @@ use crate::workspace::Workspace;
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 
-#[test]
-#[ignore = "needs the lab"]
-fn apply_refuses_on_clock_skew_or_hung_members() {
-    lab::reset();
-    let workspace = Workspace::new();
-    workspace.run(&APPLY).expect_exit(0);
-
-    // A world-readable key makes the certificate due for renewal.
-    lab::on("h1", "chmod 0644 /etc/etcd/member.key");
-    workspace.run(&["plan", "-out=renewal"]).expect_exit(0);
-    lab::lab(&["clock", "h1", "-10800s"]);
-    for words in [&["-renew-only"][..], &["renewal"]] {
-        let printed = workspace.run(&[&APPLY, words].concat()).expect_exit(1).errors();
-        assert!(printed.contains("infra0: 3 hours behind"), "{words:?}: {printed}");
-    }
-
-    lab::on("h1", "chmod 0600 /etc/etcd/member.key");
-    workspace.with_argument("snapshot-count = \"20000\"");
-    HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, "pkill -STOP -x etcd")));
-    let printed = workspace.run(&APPLY).expect_exit(1).errors();
-    assert!(printed.contains("was not changed:"), "{printed}");
-
-    // Running members keep their files even if they are not in the state.
-    let members = ["module.etcd.etcd_service.member", "module.etcd.etcd_cluster.this"];
-    workspace.run(&[["state", "rm"], members].concat()).expect_exit(0);
-    let printed = workspace.run(&["destroy", "-auto-approve"]).expect_exit(1).errors();
-    assert!(
-        printed.contains("Cannot delete files that are in use")
-            && printed.contains("etcd/member.key"),
-        "{printed}"
-    );
-}
-
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn apply_refuses_on_clock_skew_or_hung_members() {
+        lab::reset();
+        let workspace = Workspace::new();
+        workspace.run(&APPLY).expect_exit(0);
+
+        // A world-readable key makes the certificate due for renewal.
+        lab::on("h1", "chmod 0644 /etc/etcd/member.key");
+        workspace.run(&["plan", "-out=renewal"]).expect_exit(0);
+        lab::lab(&["clock", "h1", "-10800s"]);
+        for words in [&["-renew-only"][..], &["renewal"]] {
+            let printed = workspace.run(&[&APPLY, words].concat()).expect_exit(1).errors();
+            assert!(printed.contains("infra0: 3 hours behind"), "{words:?}: {printed}");
+        }
+
+        lab::on("h1", "chmod 0600 /etc/etcd/member.key");
+        workspace.with_argument("snapshot-count = \"20000\"");
+        HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, "pkill -STOP -x etcd")));
+        let printed = workspace.run(&APPLY).expect_exit(1).errors();
+        assert!(printed.contains("was not changed:"), "{printed}");
+
+        // Running members keep their files even if they are not in the state.
+        let members = ["module.etcd.etcd_service.member", "module.etcd.etcd_cluster.this"];
+        workspace.run(&[["state", "rm"], members].concat()).expect_exit(0);
+        let printed = workspace.run(&["destroy", "-auto-approve"]).expect_exit(1).errors();
+        assert!(
+            printed.contains("Cannot delete files that are in use")
+                && printed.contains("etcd/member.key"),
+            "{printed}"
+        );
+    }
 
     /// The first member in the list is down when the leader restarts.
     #[test]
