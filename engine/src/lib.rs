@@ -25,6 +25,7 @@ pub mod diag;
 pub mod evaluation;
 pub mod event;
 mod files_in_use;
+mod holder;
 pub mod observe;
 pub mod observed;
 pub mod plan;
@@ -36,6 +37,7 @@ pub mod schema;
 mod sensitive;
 pub mod state;
 pub mod validate;
+mod verify;
 pub mod world;
 
 pub use quorate_language::{

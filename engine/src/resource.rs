@@ -19,10 +19,10 @@ use zeroize::Zeroizing;
 use crate::activity::Activity;
 use crate::addr::{BlockAddr, InstanceAddr, Mode};
 use crate::diag::Diagnostic;
-use crate::plan::Verifier;
 use crate::quorum::{Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn};
 use crate::schema::Schema;
 use crate::value::Value;
+use crate::verify::Verifier;
 use crate::world::{Ask, Reply, Step};
 
 /// A resource type's rejection of a configuration or change.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 
 use crate::diag::Diagnostic;
-use crate::state::Holder;
+use crate::holder::Holder;
 use crate::value::{Text, Value};
 
 pub use content::{Content, LocalFile};

@@ -11,7 +11,6 @@ mod planner;
 pub mod saved;
 mod schedule;
 mod targeting;
-mod verify;
 mod waves;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +18,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::verify::{ScheduledObject, ScheduledPlan, Verifier};
 pub use cause::{Cause, Causes};
 pub(crate) use desired::Desired;
 pub use desired::configured_values;
@@ -27,7 +27,6 @@ pub use options::{Extent, Goal, PlanOptions, Refresh, Target};
 pub use planner::{Planning, Reader, Request, Source, make};
 pub use schedule::{Job, Schedule, schedule};
 pub(crate) use targeting::Targeting;
-pub use verify::{ScheduledObject, ScheduledPlan, Verifier};
 pub use waves::Waves;
 
 use crate::addr::{InstanceAddr, Mode, shell_quoted};

@@ -18,20 +18,7 @@ use crate::graph::Graph;
 use crate::refactor::Prior;
 use crate::state::State;
 use crate::value::Text;
-
-/// A job of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Job {
-    /// Reevaluate a variable, local or output that was unknown, by node and module instance.
-    Value(usize, usize),
-    /// Apply the change of an object, by plan index. In a two-phase replacement, this job creates
-    /// the new object.
-    Object(usize),
-    /// Destroy the old object of a replacement, by plan index.
-    Remove(usize),
-    /// A no-op barrier that joins many jobs to many others with few edges.
-    Gate,
-}
+pub use crate::verify::Job;
 
 /// All jobs of a plan.
 #[derive(Debug)]

@@ -25,7 +25,6 @@ pub use observed_cluster::{
     ObservedCluster, ObservedMember, ProbeResult,
 };
 pub use restore::{RestoreRecord, RestoredMember, host_address};
-pub(crate) use restore::{excluded_by, replaced_by};
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
 pub(crate) use topology::block_of;
 pub use topology::{

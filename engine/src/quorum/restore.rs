@@ -4,11 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ObservedCluster, ProbeResult};
-use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, NextStep};
-use crate::resource::Registry;
-use crate::state::State;
 use crate::value::{Text, Value};
 
 /// A restore of a cluster. The record is written before the first member stops. It names no
@@ -53,64 +49,7 @@ pub fn host_address(attrs: &Value) -> Option<Text> {
     part("address").or_else(|| part("name")).map(Text::from)
 }
 
-/// Returns the restore that excluded a new object's host, provided that the state no longer has a
-/// member on that host. Files found there are then leftovers of the pre-restore cluster.
-pub(crate) fn excluded_by<'s>(
-    state: &'s State,
-    registry: &Registry,
-    addr: &InstanceAddr,
-    attrs: &Value,
-) -> Option<&'s RestoreRecord> {
-    let record = state.restores.values().find(|record| {
-        host_address(attrs).is_some_and(|address| record.excluded.contains(&address))
-            && record.members(state, registry).any(|of| addr.module.0.starts_with(&of.module.0))
-    })?;
-    let members = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-    let mut members = members.filter_map(|(addr, stored)| stored.value(addr, registry));
-    members.all(|member| host_address(&member) != host_address(attrs)).then_some(record)
-}
-
-/// Returns the restore that replaced a running cluster: the cluster has another ID, and all members
-/// that respond are on hosts that the restore left out.
-pub(crate) fn replaced_by<'s>(
-    state: &'s State,
-    registry: &Registry,
-    cluster: &ObservedCluster,
-) -> Option<&'s RestoreRecord> {
-    state.restores.values().find(|record| {
-        cluster.running().is_some_and(|running| running.id != record.cluster_id)
-            && record.members(state, registry).any(|addr| cluster.members.contains_key(addr))
-            && !record.excluded.is_empty()
-            && cluster.members.values().all(|member| {
-                let address = member.attrs().and_then(host_address);
-                !matches!(member.probe, Some(ProbeResult::Responding(_)))
-                    || address.is_some_and(|address| record.excluded.contains(&address))
-            })
-    })
-}
-
 impl RestoreRecord {
-    /// Returns the members in the state that belong to the record's cluster.
-    pub fn members<'s>(
-        &self,
-        state: &'s State,
-        registry: &Registry,
-    ) -> impl Iterator<Item = &'s InstanceAddr> {
-        let all = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-        let own = all.filter(|(addr, stored)| {
-            stored.member.as_ref().is_some_and(|id| id.cluster_id == self.cluster_id)
-                || stored.value(addr, registry).is_some_and(|of| self.lists(addr, &of, registry))
-        });
-        own.map(|(addr, _)| addr)
-    }
-
-    /// Returns true if an object is a member at one of the record's peer URLs, or has such a peer.
-    pub fn lists(&self, addr: &InstanceAddr, attrs: &Value, registry: &Registry) -> bool {
-        registry.membership(addr).and_then(|of| of.member_key(attrs)).is_some_and(|key| {
-            key.peers.values().chain([&key.peer_url]).any(|url| self.peer_urls.contains(url))
-        })
-    }
-
     /// Warns that a running cluster is the one that this restore replaced.
     pub fn superseded(&self, cluster_id: &str) -> Diagnostic {
         let detail = format!(

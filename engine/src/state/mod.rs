@@ -21,6 +21,7 @@ mod record;
 mod recovery;
 mod replay;
 mod reseal;
+mod restores;
 mod signing;
 mod store;
 
@@ -29,10 +30,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::holder::Holder;
 pub use atomic_file::Files;
 pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
-pub use error::{Backup, Holder, StoreError};
+pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
 pub use in_progress::{RestartRecord, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
@@ -42,6 +44,7 @@ pub(crate) use machines::reconnected;
 pub use machines::{Machine, known};
 pub use record::{Open, OpenError, Record, RecordError};
 pub use reseal::{Reseal, Resealed, reseal, sealed_texts};
+pub(crate) use restores::{excluded_by, replaced_by};
 pub use signing::Signing;
 pub use store::FileStore;
 

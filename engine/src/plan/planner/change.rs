@@ -11,10 +11,10 @@ use crate::diag::Diagnostic;
 use crate::evaluation::{Configured, InstanceAt};
 use crate::plan::import::ImportedObject;
 use crate::plan::{Change, Drift, ReplaceOrder, ReplaceReason};
-use crate::quorum::{ChangePhase, excluded_by};
+use crate::quorum::ChangePhase;
 use crate::resource::{Planned, Resource, Seen};
 use crate::schema::{Attr, Schema};
-use crate::state::Status;
+use crate::state::{Status, excluded_by};
 use crate::value::{Text, Value};
 
 impl Planner<'_> {

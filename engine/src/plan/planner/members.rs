@@ -14,10 +14,10 @@ use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 use crate::quorum::{
     ChangePhase, ChangeRef, Cluster, ClusterCondition, ListEntry, Member, MemberChange,
     MemberChangeKind, MemberIdentity, ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn,
-    UnsafeChange, excluded_by, group_into_clusters, replaced_by,
+    UnsafeChange, group_into_clusters,
 };
 use crate::resource::{Registry, Resource};
-use crate::state::State;
+use crate::state::{State, excluded_by, replaced_by};
 use crate::value::Text;
 
 /// The cluster of each probed member.

@@ -12,7 +12,9 @@ use crate::addr::InstanceAddr;
 use crate::config_graph::ConfigGraph;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
-use crate::plan::{Job, ScheduledObject, ScheduledPlan, Targeting, schedule};
+use crate::plan::{
+    Change, Job, PlannedObject, ScheduledObject, ScheduledPlan, Targeting, schedule,
+};
 use crate::quorum::{ObservedCluster, ObservedMember, ProbeResult, group_into_clusters};
 use crate::resource::Registry;
 use crate::state::State;
@@ -104,4 +106,32 @@ fn all_clusters(
     let probed: BTreeMap<_, _> =
         probed.values().map(|one| (one.members.keys().next(), one)).collect();
     probed.into_values().cloned().chain(unprobed.into_iter().map(Arc::new)).collect()
+}
+
+impl<'a> ScheduledObject<'a> {
+    fn planned(
+        index: usize,
+        PlannedObject { addr, change, importing, .. }: &'a PlannedObject,
+    ) -> Self {
+        let destroy = match change {
+            Change::Replace { destroy, .. } => Some((Job::Remove(index), &**destroy)),
+            Change::Delete { steps, .. } => Some((Job::Object(index), &**steps)),
+            _ => None,
+        };
+        let apply = change.planned().map(|planned| (Job::Object(index), &*planned.steps));
+        let [destroy, apply] = [destroy, apply].map(|job| job.filter(|job| !job.1.is_empty()));
+        let (before, after, depends_on) = (change.before(), change.after(), Vec::new());
+        let member_changes = change.member_changes();
+        ScheduledObject {
+            addr,
+            before,
+            after,
+            destroy,
+            apply,
+            member_changes,
+            depends_on,
+            is_planned: true,
+            is_imported: importing.is_some(),
+        }
+    }
 }

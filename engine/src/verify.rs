@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::{Change, Job, PlannedObject};
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::diag::Diagnostic;
 use crate::quorum::{MemberChange, ObservedCluster};
@@ -11,6 +10,20 @@ use crate::world::{Host, Step};
 
 /// Returns the errors and warnings about a plan as a whole.
 pub type Verifier = fn(&ScheduledPlan<'_>) -> Vec<Diagnostic>;
+
+/// A job of a schedule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Job {
+    /// Reevaluate a variable, local or output that was unknown, by node and module instance.
+    Value(usize, usize),
+    /// Apply the change of an object, by plan index. In a two-phase replacement, this job creates
+    /// the new object.
+    Object(usize),
+    /// Destroy the old object of a replacement, by plan index.
+    Remove(usize),
+    /// A no-op barrier that joins many jobs to many others with few edges.
+    Gate,
+}
 
 /// Everything that a verifier may know. It shows which clusters are being restored, but includes no
 /// command-line options, so that none of them can bypass an invariant.
@@ -65,32 +78,6 @@ impl<'a> ScheduledObject<'a> {
             depends_on,
             is_planned: false,
             is_imported: false,
-        }
-    }
-
-    pub(super) fn planned(
-        index: usize,
-        PlannedObject { addr, change, importing, .. }: &'a PlannedObject,
-    ) -> Self {
-        let destroy = match change {
-            Change::Replace { destroy, .. } => Some((Job::Remove(index), &**destroy)),
-            Change::Delete { steps, .. } => Some((Job::Object(index), &**steps)),
-            _ => None,
-        };
-        let apply = change.planned().map(|planned| (Job::Object(index), &*planned.steps));
-        let [destroy, apply] = [destroy, apply].map(|job| job.filter(|job| !job.1.is_empty()));
-        let (before, after, depends_on) = (change.before(), change.after(), Vec::new());
-        let member_changes = change.member_changes();
-        ScheduledObject {
-            addr,
-            before,
-            after,
-            destroy,
-            apply,
-            member_changes,
-            depends_on,
-            is_planned: true,
-            is_imported: importing.is_some(),
         }
     }
 
