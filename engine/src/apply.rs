@@ -11,12 +11,11 @@ mod consistency;
 mod finish_run;
 mod flush;
 mod health_check;
-mod host_steps;
-mod maintenance;
 mod prepare;
 mod record_result;
 mod replacement;
 mod revalidate;
+mod step_runner;
 mod stored;
 mod task;
 mod wait;
@@ -28,9 +27,8 @@ use std::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-pub use host_steps::HostSteps;
-pub use maintenance::{Conditions, Halt, Maintenance};
 pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
+pub use step_runner::{Conditions, Halt, StepRunner};
 pub use stored::import_entry;
 pub use wait::Progress;
 

@@ -1,7 +1,8 @@
 //! Maintenance steps are journaled and interrupted like the steps of a plan.
 
 use crate::bench::Bench;
-use quorate_engine::apply::{Halt, Maintenance, Stop};
+use quorate_engine::apply::{Conditions, Halt, StepRunner, Stop};
+use quorate_engine::resource::WaitStatus;
 use quorate_engine::world::{Expect, Host, Op, Step};
 use tokio::sync::watch;
 
@@ -17,16 +18,17 @@ async fn state_records_maintenance_progress() {
     let bench = Bench::new();
     let mut state = bench.lock().unwrap();
     let (stop, receiver) = watch::channel(Stop::Run);
-    let mut maintenance = Maintenance {
+    let mut maintenance = StepRunner {
         operation: "defrag".into(),
         world: &*bench.world,
         state: &mut state,
         now: 0,
         stop: receiver,
+        conditions: Conditions { status: |_, _| WaitStatus::Met, activity: |_| None },
     };
     bench.world.broken.lock().unwrap().insert("h2:/a".to_owned());
     let mut begun = 0;
-    let result = maintenance.run(&steps(), |_| begun += 1).await;
+    let result = maintenance.in_order(&steps(), Stop::Finish, |_| begun += 1).await;
     assert!(matches!(result, Err(Halt::World(_))), "{result:?}");
     let work = &maintenance.state.state().maintenance["defrag"];
     assert_eq!((begun, work.begun, work.done, work.steps.len()), (2, 2, 1, 3));
@@ -34,9 +36,9 @@ async fn state_records_maintenance_progress() {
     // Cleanup runs even after an interrupt, and clears the maintenance record.
     bench.world.broken.lock().unwrap().clear();
     stop.send(Stop::Finish).unwrap();
-    let result = maintenance.run(&steps(), |_| panic!("a step began")).await;
+    let result = maintenance.in_order(&steps(), Stop::Finish, |_| panic!("a step began")).await;
     assert!(matches!(result, Err(Halt::Interrupted)), "{result:?}");
-    maintenance.clean_up(&steps(), |_| {}).await.unwrap();
+    maintenance.in_order(&steps(), Stop::Abort, |_| {}).await.unwrap();
     assert!(maintenance.state.state().maintenance.is_empty());
     drop(state);
     assert!(bench.lock().unwrap().resumed().is_none(), "no journal is left");

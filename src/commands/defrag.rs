@@ -1,13 +1,13 @@
 //! The command `quorate defrag`.
 
 use clap::Args as ClapArgs;
-use quorate_engine::apply::Halt;
+use quorate_engine::apply::{Halt, Stop::Finish};
 use quorate_engine::world::{Host, Step};
 use quorate_providers::etcd::defrag;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::transport::Hosts;
 
-use super::maintenance::Maintenance;
+use super::maintenance::{begin, printer};
 use super::status::member_hosts;
 use crate::args::LockArgs;
 use crate::context::{Context, Stop};
@@ -38,7 +38,6 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "defrag", args.lock.lock_timeout)?;
     crate::trust::check_state(context, locked.state(), &[])?;
     let vantages = member_hosts(locked.state())?;
-    let now = now();
     with_hosts(locked.lease(), async |hosts, interrupts| {
         let steps = plan(context, hosts, &vantages, args.threshold).await?;
         if steps.is_empty() {
@@ -54,10 +53,9 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
             return Err(Stop::Cancelled);
         }
         let all: Vec<Host> = vantages.iter().map(|vantage| vantage.host.clone()).collect();
-        let mut maintenance = Maintenance { hosts, interrupts, locked: &mut locked, now };
-        maintenance.begin(&all).await?;
+        let mut runner = begin(hosts, interrupts, &mut locked, &all).await?;
         context.ui.line("")?;
-        maintenance.run(context, &steps).await.map_err(failed)?;
+        runner.in_order(&steps, Finish, printer(context)).await.map_err(failed)?;
         context.ui.line("")?;
         let (found, _) = clusters(hosts, vantages.clone()).await;
         print_status(context, &found)?;

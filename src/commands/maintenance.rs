@@ -3,55 +3,30 @@
 
 use std::io::Write as _;
 
-use quorate_engine::apply::{Halt, Maintenance as Journalled, Progress};
+use quorate_engine::apply::{Progress, StepRunner};
 use quorate_engine::state::LockedState;
-use quorate_engine::world::{Host, Step};
+use quorate_engine::world::{Act as _, Host};
+use quorate_providers::etcd::rolling::WAITS;
 use quorate_providers::transport::Hosts;
 
 use crate::context::{Context, Stop};
+use crate::identity::now;
 use crate::interrupt::Interrupts;
 use crate::review::step_line;
 use crate::text::clean;
 use crate::view::meter::Ticker;
-use quorate_engine::world::Act as _;
 
-/// Runs the approved steps of a maintenance command.
-pub struct Maintenance<'a> {
-    pub hosts: &'a Hosts,
-    pub interrupts: &'a Interrupts,
-    pub locked: &'a mut LockedState,
-    /// The current Unix time in seconds.
-    pub now: i64,
-}
-
-impl Maintenance<'_> {
-    /// Locks the hosts against other runs. Changes may be made from this point on.
-    pub async fn begin(&self, hosts: &[Host]) -> Result<(), Stop> {
-        self.hosts.lock(hosts, self.locked.holder()).await?;
-        self.interrupts.begin_changes();
-        Ok(())
-    }
-
-    /// Runs the steps in order until one fails or the user interrupts.
-    pub async fn run(&mut self, context: &mut Context, steps: &[Step]) -> Result<(), Halt> {
-        self.journaled().run(steps, printer(context)).await
-    }
-
-    /// Runs cleanup steps, even after an interrupt.
-    pub async fn clean_up(&mut self, context: &mut Context, steps: &[Step]) -> Result<(), Halt> {
-        self.journaled().clean_up(steps, printer(context)).await
-    }
-
-    /// Returns the engine's runner for these hosts and this state.
-    pub fn journaled(&mut self) -> Journalled<'_> {
-        Journalled {
-            operation: self.locked.holder().operation.as_str().into(),
-            world: self.hosts,
-            now: self.now,
-            stop: self.interrupts.stop.clone(),
-            state: self.locked,
-        }
-    }
+/// Locks the hosts `to_lock` against other runs, and returns the runner for the approved steps.
+pub async fn begin<'a>(
+    world: &'a Hosts,
+    interrupts: &Interrupts,
+    state: &'a mut LockedState,
+    to_lock: &[Host],
+) -> Result<StepRunner<'a>, Stop> {
+    world.lock(to_lock, state.holder()).await?;
+    interrupts.begin_changes();
+    let (operation, stop) = (state.holder().operation.as_str().into(), interrupts.stop.clone());
+    Ok(StepRunner { operation, world, state, now: now(), stop, conditions: WAITS })
 }
 
 /// Returns a function that prints the progress of steps. It ignores write errors so that they

@@ -9,7 +9,7 @@ use quorate_engine::plan::Target;
 use quorate_providers::etcd::restore::find_cluster;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
-use super::maintenance::{Maintenance, printer};
+use super::maintenance::{begin, printer};
 use crate::args::{LockArgs, duration};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
@@ -83,10 +83,10 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             return Err(Stop::Cancelled);
         }
         context.ui.line("")?;
-        interrupts.begin_changes();
         let members = count(plan.turns.len(), "member");
-        let mut maintenance = Maintenance { hosts, interrupts, locked: &mut locked, now };
-        plan.run::<Stop>(maintenance.journaled(), &registry, printer(context)).await?;
+        // The plan locks its hosts itself.
+        let runner = begin(hosts, interrupts, &mut locked, &[]).await?;
+        plan.run::<Stop>(runner, &registry, printer(context)).await?;
         context.ui.line(format_args!("\nThe rolling {command} of {members} is complete."))?;
         Ok(Exit::Success)
     })

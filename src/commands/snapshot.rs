@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::{Subcommand, ValueHint};
+use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::configured_values;
@@ -22,13 +23,15 @@ use quorate_providers::etcd::health::diagnosis::{age, size};
 use quorate_providers::etcd::health::status::{
     MemberHost, clusters, detect_members, pick_snapshot_source,
 };
+use quorate_providers::transport::Hosts;
 
 use self::catalog::Catalog;
-use super::maintenance::Maintenance;
+use super::maintenance::{begin, printer};
 use super::status::{member_hosts, members, recorded_clusters, ssh_host};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
+use crate::interrupt::Interrupts;
 use crate::session::{lock_state, with_hosts};
 use crate::text::{clean, rfc3339, stamp};
 use crate::view::meter::ticker;
@@ -199,8 +202,7 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
         print_snapshot(context, &format!("Intact: {source}"), &snapshot)?;
         let trial = verification(context, &locked, host)?;
         trial.check_space(hosts, &snapshot).await?;
-        let maintenance = Maintenance { hosts, interrupts, locked: &mut locked, now: now() };
-        load(context, maintenance, &trial, &snapshot).await
+        load(context, hosts, interrupts, &mut locked, &trial, &snapshot).await
     });
     downloads::remove_all();
     let (revision, keys) = counted?;
@@ -226,21 +228,23 @@ fn verification(
 /// Runs a temporary etcd on the snapshot. Returns its revision and key count.
 async fn load(
     context: &mut Context,
-    mut maintenance: Maintenance<'_>,
+    hosts: &Hosts,
+    interrupts: &Interrupts,
+    locked: &mut LockedState,
     trial: &Verification,
     snapshot: &Snapshot,
 ) -> Result<(u64, u64), Stop> {
     let host = &trial.host;
     context.ui.line(format_args!("Starting a temporary etcd from the snapshot on {host}:"))?;
-    maintenance.begin(std::slice::from_ref(host)).await?;
-    let counted = match maintenance.run(context, &trial.start(snapshot)).await {
+    let mut runner = begin(hosts, interrupts, locked, std::slice::from_ref(host)).await?;
+    let counted = match runner.in_order(&trial.start(snapshot), Finish, printer(context)).await {
         Ok(()) => tokio::select! {
-            counted = trial.count(maintenance.hosts) => counted.map_err(Stop::from),
-            () = maintenance.interrupts.stopped() => Err(Stop::Interrupted),
+            counted = trial.count(hosts) => counted.map_err(Stop::from),
+            () = interrupts.stopped() => Err(Stop::Interrupted),
         },
         Err(halt) => Err(halt.into()),
     };
-    maintenance.clean_up(context, &trial.stop()).await?;
+    runner.in_order(&trial.stop(), Abort, printer(context)).await?;
     counted
 }
 

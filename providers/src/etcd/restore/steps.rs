@@ -1,7 +1,10 @@
 //! How a restore makes its plans, runs its steps and writes the state.
 
-use quorate_engine::apply::{Halt, HostSteps, Outcome, Revalidated, Stop, apply, revalidate};
+use quorate_engine::apply::{
+    Halt, Outcome, Progress, Revalidated, StepRunner, Stop, apply, revalidate,
+};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
+use quorate_engine::event::Event;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Extent, PlanOptions, Planning, Target, schedule};
 use quorate_engine::quorum::RestoreRecord;
@@ -101,9 +104,23 @@ impl<O: Operator> Restoring<'_, O> {
         steps: Vec<Step>,
         cancel_at: Stop,
     ) -> Result<Vec<(Host, Halt)>, Halt> {
-        let operation = (OPERATION, self.run.inputs.now);
-        let steps = HostSteps::journal(self.state, operation, steps, wait::CONDITIONS, cancel_at)?;
-        Ok(self.operator.during(0, steps.run(&self.run)).await)
+        let run = &self.run;
+        let mut runner = StepRunner {
+            operation: OPERATION.into(),
+            world: &*run.world,
+            state: self.state,
+            now: run.inputs.now,
+            stop: run.stop.clone(),
+            conditions: wait::CONDITIONS,
+        };
+        let report = |host: &Host, progress: Progress<'_>| match progress {
+            Progress::Started(step) => run.events.emit(Event::HostStep { step: step.clone() }),
+            Progress::Working(activity) => {
+                run.events.emit(Event::HostWorking { host: host.clone(), activity })
+            }
+            Progress::Waiting(..) | Progress::Failing(_) => {}
+        };
+        Ok(self.operator.during(0, runner.by_host(&steps, cancel_at, report)).await?)
     }
 
     /// Like [`Self::on_hosts`], but fails unless all hosts finish.

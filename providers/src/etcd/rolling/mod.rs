@@ -12,7 +12,7 @@ mod turn;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_engine::apply::{Halt, Maintenance, Progress, check_unchanged};
+use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Registry;
 use quorate_engine::state::{Entry, RestartRecord};
@@ -20,10 +20,9 @@ use quorate_engine::value::Text;
 use quorate_engine::world::{FailureEffect, Host, WorldError};
 
 pub use plan::{Plan, plan};
-pub use turn::{BOOT_ID, Turn};
+pub use turn::{BOOT_ID, Turn, WAITS};
 
 use crate::transport::error;
-use turn::WAITS;
 
 /// The arguments of `quorate restart` or `quorate reboot`.
 #[derive(Clone, Debug, Default)]
@@ -59,56 +58,56 @@ impl Plan {
     /// Stops at the first failure. The same request then resumes with the remaining members.
     pub async fn run<E: From<Diagnostic> + From<Halt>>(
         mut self,
-        mut maintenance: Maintenance<'_>,
+        mut runner: StepRunner<'_>,
         registry: &Registry,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), E> {
-        let (world, state) = (maintenance.world, maintenance.state.state());
+        let (world, state) = (runner.world, runner.state.state());
         // A reboot clears the lock in /run. The transport takes it again when it reconnects.
         let hosts: Vec<Host> = Vec::from_iter(BTreeSet::from_iter(state.hosts(registry)));
-        world.lock(&hosts, maintenance.state.holder()).await.map_err(Halt::World)?;
+        world.lock(&hosts, runner.state.holder()).await.map_err(Halt::World)?;
         let probe = || plan::probe_members(world, state, registry);
         check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
         for turn in std::mem::take(&mut self.turns) {
-            let result = self.take_turn(&turn, &mut maintenance, &mut report).await;
+            let result = self.take_turn(&turn, &mut runner, &mut report).await;
             result.map_err(|halt| self.stopped_at(&turn, halt))?;
         }
-        maintenance.run_with_waits(&self.health_check, WAITS, report).await?;
-        Ok(self.save(None, &mut maintenance)?)
+        runner.in_order(&self.health_check, Stop::Finish, report).await?;
+        Ok(self.save(None, &mut runner)?)
     }
 
     async fn take_turn(
         &mut self,
         turn: &Turn,
-        maintenance: &mut Maintenance<'_>,
+        runner: &mut StepRunner<'_>,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
         if turn.is_done {
-            return maintenance.run_with_waits(&turn.verify, WAITS, report).await;
+            return runner.in_order(&turn.verify, Stop::Finish, report).await;
         }
-        maintenance.run_with_waits(&turn.prepare, WAITS, &mut report).await?;
+        runner.in_order(&turn.prepare, Stop::Finish, &mut report).await?;
         // An incarnation from the plan could have ended since, which would pass for the restart.
-        let previous = turn.method.incarnation(maintenance.world, &turn.host).await;
+        let previous = turn.method.incarnation(runner.world, &turn.host).await;
         let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
         let previous = previous.map_err(Halt::World)?;
         self.record.previous.insert(turn.member.clone(), previous.clone());
-        self.save(Some(self.record.clone()), maintenance)?;
+        self.save(Some(self.record.clone()), runner)?;
         let [restart, proof] = turn.method.steps(&turn.host, &previous);
-        match maintenance.run_with_waits(&[restart], WAITS, &mut report).await {
+        match runner.in_order(&[restart], Stop::Finish, &mut report).await {
             // A reboot may close the connection before the result arrives.
             Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {}
             result => result?,
         }
-        match maintenance.run_with_waits(&[proof], WAITS, &mut report).await {
+        match runner.in_order(&[proof], Stop::Finish, &mut report).await {
             Err(Halt::World(error)) if self.request.reboot.is_some() => {
                 return Err(Halt::World(WorldError { summary: "Host did not come back", ..error }));
             }
             result => result?,
         }
-        maintenance.run_with_waits(&turn.verify, WAITS, report).await
+        runner.in_order(&turn.verify, Stop::Finish, report).await
     }
 
-    fn save(&self, record: Option<RestartRecord>, on: &mut Maintenance<'_>) -> Result<(), Halt> {
+    fn save(&self, record: Option<RestartRecord>, on: &mut StepRunner<'_>) -> Result<(), Halt> {
         on.state.record(&[Entry::Restart { of: self.key.clone(), record }])?;
         Ok(on.state.fold()?)
     }

@@ -120,8 +120,8 @@ fn incarnation(replies: &[Reply]) -> Option<Text> {
     }
 }
 
-/// Evaluates any wait of a turn.
-pub(super) const WAITS: Conditions = Conditions { status: evaluate, activity: activity::of };
+/// Evaluates the waits for members, API servers and reboots.
+pub const WAITS: Conditions = Conditions { status: evaluate, activity: activity::of };
 
 fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::apply::{Maintenance, Progress, Stop};
+use quorate_engine::apply::{Progress, StepRunner, Stop};
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_providers::etcd::restore::find_cluster;
 use quorate_providers::etcd::rolling::{self, Plan, Reboot, Request};
@@ -124,7 +124,14 @@ impl Run {
         let (world, state) =
             (&Slow(self.bench.hosts.clone(), self.bench.latency), &mut self.bench.lock());
         let (now, stop) = (self.bench.env.now, watch::channel(Stop::Run).1);
-        let maintenance = Maintenance { operation: "restart".into(), world, state, now, stop };
+        let runner = StepRunner {
+            operation: "restart".into(),
+            world,
+            state,
+            now,
+            stop,
+            conditions: rolling::WAITS,
+        };
         let mut approved: Vec<String> = (plan.turns.iter().flat_map(rolling::Turn::steps))
             .chain(plan.health_check.clone())
             .map(|step| step.op.to_string())
@@ -134,7 +141,7 @@ impl Run {
             let (step, approved) = (step.op.to_string(), approved.remove(0));
             assert!(step == approved || approved.contains("kill PID"), "{step} is not {approved}");
         };
-        Box::pin(plan.run(maintenance, &registry_with_builtins(), report)).await
+        Box::pin(plan.run(runner, &registry_with_builtins(), report)).await
     }
 
     /// Lets the reboots of a killed run take effect, and clears the scheduled faults.

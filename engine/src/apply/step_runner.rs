@@ -1,0 +1,156 @@
+//! Runs steps that are not tied to an object, such as defragmentation. As during apply, the journal
+//! records which steps have started.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use tokio::sync::watch;
+
+use super::wait::{Progress, Wait, WaitError};
+use super::{Stop, batch, stopped};
+use crate::activity::Activity;
+use crate::observe::join_all;
+use crate::resource::WaitStatus;
+use crate::sensitive::Secrets;
+use crate::state::{Entry, LockedState, StepProgress, StoreError};
+use crate::value::Text;
+use crate::world::{Act, Host, Op, Reply, Step, WorldError};
+
+/// Interprets the replies to the queries of [`Op::Await`] steps.
+#[derive(Clone, Copy)]
+pub struct Conditions {
+    /// See [`crate::resource::Resource::wait_status`].
+    pub status: fn(&Step, &[Reply]) -> WaitStatus,
+    /// See [`crate::resource::Resource::activity`].
+    pub activity: fn(&[Reply]) -> Option<Activity>,
+}
+
+/// Runs the steps of a command outside a plan of objects.
+pub struct StepRunner<'a> {
+    /// The command, such as `defrag`.
+    pub operation: Text,
+    /// Read and write access to the hosts.
+    pub world: &'a dyn Act,
+    /// The locked state.
+    pub state: &'a mut LockedState,
+    /// The current time, in Unix seconds.
+    pub now: i64,
+    /// The user's request to stop.
+    pub stop: watch::Receiver<Stop>,
+    /// Decides the waits. During a wait, a host may be unreachable until the timeout.
+    pub conditions: Conditions,
+}
+
+/// The reason an operation stopped early.
+#[derive(Debug)]
+pub enum Halt {
+    /// The user interrupted the operation.
+    Interrupted,
+    /// A step failed.
+    World(WorldError),
+    /// The journal or the state could not be written.
+    Store(StoreError),
+}
+
+impl From<StoreError> for Halt {
+    fn from(error: StoreError) -> Halt {
+        Halt::Store(error)
+    }
+}
+
+impl StepRunner<'_> {
+    /// Runs steps in order until one fails. No step starts from the stop level `until`, which is
+    /// [`Stop::Abort`] for a cleanup.
+    ///
+    /// # Errors
+    /// Fails unless all steps completed. The state keeps the progress until the operation succeeds.
+    pub async fn in_order(
+        &mut self,
+        steps: &[Step],
+        until: Stop,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        let mut work = StepProgress::begin(steps, 0, self.now);
+        for (index, step) in steps.iter().enumerate() {
+            self.check_stop(until)?;
+            (work.done, work.begun) = (index, index + 1);
+            self.journal(Some(work.clone()))?;
+            self.run(step, Stop::Abort, &mut report).await?;
+        }
+        self.journal(None)?;
+        Ok(self.state.fold()?)
+    }
+
+    /// Runs the steps of each host in order, on all hosts at once, and returns the hosts that did
+    /// not finish. No step is started or awaited from the stop level `until`. The state keeps the
+    /// steps until the operation clears them.
+    ///
+    /// # Errors
+    /// The journal cannot be written.
+    pub async fn by_host(
+        &mut self,
+        steps: &[Step],
+        until: Stop,
+        report: impl Fn(&Host, Progress<'_>),
+    ) -> Result<Vec<(Host, Halt)>, StoreError> {
+        if !steps.is_empty() {
+            self.journal(Some(StepProgress::begin(steps, steps.len(), self.now)))?;
+        }
+        let run_on = async |host: &Host| -> Result<(), Halt> {
+            for step in steps.iter().filter(|step| step.host.as_ref() == Some(host)) {
+                self.check_stop(until)?;
+                self.run(step, until, |progress| report(host, progress)).await?;
+            }
+            Ok(())
+        };
+        let hosts = BTreeSet::from_iter(steps.iter().filter_map(|step| step.host.clone()));
+        let results = join_all(hosts.iter().map(&run_on)).await;
+        Ok(hosts
+            .into_iter()
+            .zip(results)
+            .filter_map(|(host, of)| Some((host, of.err()?)))
+            .collect())
+    }
+
+    fn check_stop(&self, until: Stop) -> Result<(), Halt> {
+        if *self.stop.borrow() >= until { Err(Halt::Interrupted) } else { Ok(()) }
+    }
+
+    fn journal(&mut self, work: Option<StepProgress>) -> Result<(), StoreError> {
+        self.state.record(&[Entry::Maintenance { operation: self.operation.clone(), work }])
+    }
+
+    /// Runs one step. From the given stop level, it is no longer awaited, but it may still
+    /// complete.
+    async fn run(
+        &self,
+        step: &Step,
+        cancel_at: Stop,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        let mut stop = self.stop.clone();
+        if let Op::Await { .. } = &step.op {
+            report(Progress::Started(step));
+            let (look, secrets, shared) = (self.world, Secrets::default(), RefCell::new(report));
+            let status = |replies: &[Reply]| (self.conditions.status)(step, replies);
+            let report = |progress: Progress<'_>| shared.borrow_mut()(progress);
+            let activity = &self.conditions.activity;
+            let wait =
+                Wait { step, look, stop, secrets, allows_reboot: true, status, activity, report };
+            return wait.run().await.map(drop).map_err(|error| match error {
+                WaitError::Interrupted => Halt::Interrupted,
+                WaitError::Failed { error, .. } => Halt::World(error),
+            });
+        }
+        let Some(host) = &step.host else {
+            report(Progress::Started(step));
+            return Ok(());
+        };
+        tokio::select! {
+            done = batch::run(self.world, host, std::slice::from_ref(step), report) => {
+                done.failed.map_or(Ok(()), |error| Err(Halt::World(error)))
+            }
+            () = stopped(&mut stop, cancel_at) => Err(Halt::Interrupted),
+        }
+    }
+}
