@@ -158,8 +158,10 @@ fn unfinished(state: &State) -> Option<Diagnostic> {
     let unnamed = in_flight.len().saturating_sub(MAX_LISTED);
     lines.extend((unnamed > 0).then(|| format!("  and {unnamed} more")));
     // Skip restores, which are reported separately: rerunning a finished restore loses writes.
-    let maintenance =
-        state.maintenance.iter().filter(|(operation, _)| ***operation != *restore::OPERATION);
+    let maintenance = state.maintenance.iter().filter(|(operation, work)| {
+        ***operation != *restore::OPERATION
+            && work.still_applies(&Vec::from_iter(state.hosts(&registry())), crate::identity::now())
+    });
     lines.extend(maintenance.map(|(operation, work)| format!("  quorate {operation}: {work}")));
     let detail = format!("An earlier run did not finish these changes:\n{}", lines.join("\n"));
     let help = match in_flight.is_empty() {

@@ -6,7 +6,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::value::Text;
-use crate::world::Step;
+use crate::world::{Host, Step};
+
+/// How long an unfinished maintenance command is reported and can be resumed, in seconds.
+pub const RESUMABLE_FOR: i64 = 7 * 86_400;
 
 /// The steps of a change and how far they got.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +54,14 @@ impl StepProgress {
         };
         let steps = steps.into_iter().map(record).collect();
         StepProgress { since: rfc3339(now), steps, begun, done: 0 }
+    }
+
+    /// Returns true if the work is recent at the Unix time `now`, and the step at which it stopped
+    /// is on one of these hosts.
+    pub fn still_applies(&self, hosts: &[Host], now: i64) -> bool {
+        let mut names = self.in_flight().iter().filter_map(|step| step.host.as_deref());
+        self.since > rfc3339(now - RESUMABLE_FOR)
+            && names.all(|name| hosts.iter().any(|host| *host.name == *name))
     }
 
     /// Returns the steps that started and whose outcome is unknown.
@@ -103,6 +114,16 @@ mod tests {
         let steps =
             vec![step(None, "make a key"), step(Some("h"), "write /x"), step(Some("h"), "wait")];
         StepProgress { since: rfc3339(0), steps, begun, done }.to_string()
+    }
+
+    #[test]
+    fn work_no_longer_applies_after_a_week_or_without_its_host() {
+        let hosts = [Host { name: "h".into(), connection: "{}".into() }];
+        let work =
+            StepProgress::begin([&Step::on(&hosts[0], crate::world::Op::DaemonReload)], 1, 0);
+        assert!(work.still_applies(&hosts, RESUMABLE_FOR - 1));
+        assert!(!work.still_applies(&hosts, RESUMABLE_FOR));
+        assert!(!work.still_applies(&[], 0));
     }
 
     #[test]

@@ -36,7 +36,7 @@ pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
-pub use in_progress::{RestartRecord, StepProgress, StepRecord, rfc3339};
+pub use in_progress::{RESUMABLE_FOR, RestartRecord, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
 pub use load::peek;
 pub use locked::{LockRequest, LockedState, Overwrite, Resumed};

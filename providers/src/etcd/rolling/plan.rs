@@ -10,7 +10,7 @@ use quorate_engine::quorum::{
     ChangePhase, ChangeRef, ObservedCluster, ObservedMember, Rollout, group_into_clusters,
 };
 use quorate_engine::resource::{Refusal, Registry};
-use quorate_engine::state::{RestartRecord, State};
+use quorate_engine::state::{RESUMABLE_FOR, RestartRecord, State};
 use quorate_engine::value::Text;
 use quorate_engine::world::{Host, Look, Step};
 
@@ -21,10 +21,6 @@ use crate::etcd::plan::membership::unknown_status;
 use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::wait;
 use crate::kubeadm::{api_servers, restart};
-
-/// How long an unfinished run can be resumed, in seconds. A later run starts over, so that the next
-/// month's patches skip no host.
-const RESUMABLE_FOR: i64 = 7 * 86_400;
 
 /// The turns of a rolling restart or reboot.
 #[derive(Debug)]
