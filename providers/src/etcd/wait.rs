@@ -390,8 +390,8 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
         Ok(Condition::Accepted { .. }) => {
             return accepted(step, replies).unwrap_or(WaitStatus::Met);
         }
-        Ok(Condition::QuorumWithout { change, cluster, .. }) => {
-            let awaited = has_quorum_without(&change, cluster.as_deref(), replies);
+        Ok(Condition::QuorumWithout { change, cluster, is_down }) => {
+            let awaited = has_quorum_without(&change, cluster.as_deref(), is_down, replies);
             return failure_log::explained(awaited, step, replies);
         }
         Ok(Condition::SameMembers { .. }) => match service_status(replies) {
@@ -437,10 +437,12 @@ fn check_cluster_version(minor: &str, replies: &[Reply]) -> WaitStatus {
     }
 }
 
-/// Repeats the plan's quorum check against the members' current responses.
+/// Repeats the plan's quorum check against the members' current responses. `was_down` is true
+/// if the plan expects the member to have no leader.
 fn has_quorum_without(
     change: &MemberChange,
     cluster: Option<&str>,
+    was_down: bool,
     replies: &[Reply],
 ) -> WaitStatus {
     let is_same_cluster = |report: &MemberReport| match (&report.probe, cluster) {
@@ -448,9 +450,16 @@ fn has_quorum_without(
         _ => true,
     };
     let pairs = replies.chunks_exact(2);
-    let is_voting = has_leader(pairs.remainder().first());
-    let reports: Vec<MemberReport> = pairs.map(member_report).filter(is_same_cluster).collect();
     let is_restart = change.kind == MemberChangeKind::Restart;
+    let has_failures = replies.iter().any(|reply| matches!(reply, Reply::Failed(_)));
+    // A failed query does not show that a member is down. Neither does its closed metrics port
+    // alone, which the restart may be about to open.
+    let is_voting = match pairs.remainder().first() {
+        Some(Reply::Failed(_)) => true,
+        Some(Reply::Absent) | None => has_failures && is_restart && !was_down,
+        metrics => has_leader(metrics),
+    };
+    let reports: Vec<MemberReport> = pairs.map(member_report).filter(is_same_cluster).collect();
     match ClusterCondition::of(&reports) {
         ClusterCondition::Running(mut cluster) => {
             let own = cluster.members.iter_mut().filter(|member| member.name == change.member);
@@ -463,7 +472,7 @@ fn has_quorum_without(
         }
         ClusterCondition::MemberListMismatch(lists) => WaitStatus::Pending(disagreement(&lists)),
         // Starting a member that is down is always safe.
-        _ if is_restart && (!is_voting || change.is_recovery) => WaitStatus::Met,
+        _ if is_restart && (!is_voting || change.is_recovery && was_down) => WaitStatus::Met,
         _ => WaitStatus::Pending("no member is reachable".to_owned()),
     }
 }
@@ -592,6 +601,23 @@ mod tests {
         }
         let refused = back("c", "a", 20, Reply::Failed("bad certificate".to_owned()));
         assert!(matches!(&refused, WaitStatus::Pending(why) if why.contains("bad certificate")));
+    }
+
+    #[test]
+    fn gate_stays_closed_while_every_query_fails() {
+        let failed = Reply::Failed("no answer within 10 seconds".to_owned());
+        for is_recovery in [false, true] {
+            let restart = MemberChange::new(MemberChangeKind::Restart, "m", "");
+            let change = MemberChange { is_recovery, ..restart };
+            let is_open = |was_down, metrics: Option<&Reply>| {
+                let replies = Vec::from_iter([&failed; 6].into_iter().chain(metrics).cloned());
+                has_quorum_without(&change, Some("c"), was_down, &replies) == WaitStatus::Met
+            };
+            assert!(!is_open(false, Some(&failed)) && !is_open(false, None));
+            assert!(!is_open(false, Some(&Reply::Absent)));
+            assert!(is_open(true, Some(&Reply::Absent)), "a stopped member can be started");
+            assert_eq!(is_open(true, Some(&failed)), is_recovery);
+        }
     }
 
     #[test]
