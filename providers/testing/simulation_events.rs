@@ -42,6 +42,13 @@ impl Inner {
 }
 
 impl Simulation {
+    /// Enables a downgrade by one minor version, as `etcdctl downgrade enable` does.
+    pub fn enable_downgrade(&self) {
+        for etcd in self.inner().clusters.values_mut() {
+            (etcd.minor, etcd.target) = (etcd.minor - 1, Some(etcd.minor - 1));
+        }
+    }
+
     /// Makes the member on a host report a false member list.
     pub fn falsify_member_list(&self, host: &str, field: SwappedField) {
         self.inner().lies.insert(host.to_owned(), field);

@@ -117,7 +117,8 @@ impl Inner {
             let mut found = running.filter(|(_, etcd)| {
                 urls == etcd.members.iter().map(ListedMember::peer_url).collect()
             });
-            let (cluster, etcd) = found.next()?;
+            // In downgrade mode, it exits with "incompatible with current running cluster".
+            let (cluster, etcd) = found.next().filter(|(_, etcd)| etcd.target.is_none())?;
             // A member that has started before exits if its data is gone.
             let new =
                 |member: &&ListedMember| member.peer_url() == own && member.client_urls.is_empty();

@@ -138,6 +138,8 @@ pub struct MemberView {
     pub version: Text,
     /// The cluster version, which is that of the oldest member. Empty if unknown.
     pub cluster_version: Text,
+    /// The target version of the cluster's downgrade mode, if that is enabled.
+    pub downgrade: Option<Text>,
     /// The ID of the member's leader, if it has one.
     pub leader: Option<Text>,
     /// The member list.

@@ -168,6 +168,7 @@ fn view(own: &str, leader: &str, members: &str) -> Option<ProbeResult> {
         members: members.split(' ').map(listed).collect(),
         revision: 0,
         db_size: 0,
+        downgrade: None,
     }))
 }
 

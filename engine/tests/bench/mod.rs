@@ -293,6 +293,7 @@ impl Membership for Toy {
             members: key.peers.keys().filter(|_| has_list).map(listed).collect(),
             revision: 0,
             db_size: 0,
+            downgrade: None,
         })
     }
 }

@@ -153,6 +153,7 @@ pub mod downgrade_request {
     pub enum DowngradeAction {
         Validate = 0,
         Enable = 1,
+        Cancel = 2,
     }
     impl DowngradeAction {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -163,6 +164,7 @@ pub mod downgrade_request {
             match self {
                 Self::Validate => "VALIDATE",
                 Self::Enable => "ENABLE",
+                Self::Cancel => "CANCEL",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -170,6 +172,7 @@ pub mod downgrade_request {
             match value {
                 "VALIDATE" => Some(Self::Validate),
                 "ENABLE" => Some(Self::Enable),
+                "CANCEL" => Some(Self::Cancel),
                 _ => None,
             }
         }

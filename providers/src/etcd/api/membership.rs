@@ -35,6 +35,8 @@ pub(crate) enum Change {
     SetPeerUrl { member: String, peer_url: String },
     /// Enables a downgrade, which migrates all members' storage to a minor version such as `3.6`.
     EnableDowngrade { to: String },
+    /// Ends downgrade mode. The cluster version then follows the oldest member again.
+    CancelDowngrade,
     /// Persists which members are voters. Before 3.5.20, etcd 3.5 did not persist learner
     /// promotions, and a member that starts as 3.6 exits if its data lists two learners (etcd issue
     /// 20793). Newer patch releases persist the flag on any member update, even a no-op.
@@ -112,6 +114,7 @@ impl fmt::Display for Change {
             Change::EnableDowngrade { to } => {
                 write!(f, "enable the downgrade to etcd {to} on all members")
             }
+            Change::CancelDowngrade => f.write_str("cancel downgrade mode if it is enabled"),
             Change::PersistVoters => write!(f, "persist the voting status of every member"),
             Change::WriteSnapshots { .. } => {
                 f.write_str("force a Raft snapshot on every member for etcd 3.6 to start from")
@@ -168,6 +171,7 @@ impl Change {
         matches!(
             self,
             Change::EnableDowngrade { .. }
+                | Change::CancelDowngrade
                 | Change::WriteSnapshots { .. }
                 | Change::Defragment { .. }
                 | Change::ClearNoSpace { .. }
@@ -189,6 +193,7 @@ impl Change {
         let Some(status) = all.first() else { return not_yet("no member is reachable") };
         match self {
             Change::EnableDowngrade { to } => enable_downgrade(to, members, all),
+            Change::CancelDowngrade => cancel_downgrade(members, all),
             Change::PersistVoters => persist_voters(members, status),
             Change::WriteSnapshots { entries } => write_snapshots(*entries, members, all),
             Change::Compact => compact(members, status),
@@ -319,7 +324,7 @@ fn enable_downgrade(to: &str, members: &[ListedMember], all: &[Status]) -> Next 
         return not_yet("not all members are reachable");
     }
     let is_migrated = all.iter().all(|status| is_target(&status.storage_version));
-    let is_enabled = all.iter().any(|status| !status.downgrade_info.target_version.is_empty());
+    let is_enabled = all.iter().any(|status| status.downgrade().is_some());
     match (is_migrated, is_enabled) {
         (true, true) => return Next::Done,
         (false, true) => return not_yet("the members are still migrating their storage"),
@@ -329,6 +334,25 @@ fn enable_downgrade(to: &str, members: &[ListedMember], all: &[Status]) -> Next 
     }
     let (action, version) = (DowngradeAction::Enable.into(), format!("{to}.0"));
     send(members, &all[0], Rpc::Downgrade(pb::DowngradeRequest { action, version }))
+}
+
+/// Cancels a downgrade through a voter that reports it, which etcd 3.5 does not.
+fn cancel_downgrade(members: &[ListedMember], all: &[Status]) -> Next {
+    let reports = |member: &&ListedMember| {
+        let own = all.iter().find(|status| status.header.member_id == member.id);
+        own.is_some_and(|own| own.leader.is_some() && own.downgrade().is_some())
+    };
+    let (action, version) = (DowngradeAction::Cancel.into(), String::new());
+    let rpc = Rpc::Downgrade(pb::DowngradeRequest { action, version });
+    let voter = members.iter().filter(|member| !member.is_learner).find(reports);
+    let is_off = |status: &Status| status.leader.is_some() && status.downgrade().is_none();
+    let has_all_voters = all.len() >= members.iter().filter(|member| !member.is_learner).count();
+    let is_known = has_all_voters || all.iter().any(|status| !status.storage_version.is_empty());
+    match voter {
+        Some(voter) => Next::Send { endpoint: voter.client_url().to_owned(), rpc },
+        None if is_known && all.iter().all(is_off) => Next::Done,
+        None => not_yet("no voting member that knows the downgrade status has a leader"),
+    }
 }
 
 /// Sends a no-op update for each voter. Learners are skipped, because an update can promote them

@@ -132,6 +132,13 @@ pub struct ListedMember {
     pub is_learner: bool,
 }
 
+impl Status {
+    /// Returns the target version of downgrade mode, such as `3.6.0`, if that mode is enabled.
+    pub fn downgrade(&self) -> Option<&str> {
+        Some(&*self.downgrade_info.target_version).filter(|target| !target.is_empty())
+    }
+}
+
 impl ListedMember {
     /// Returns the first peer URL.
     pub fn peer_url(&self) -> &str {

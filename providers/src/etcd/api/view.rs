@@ -22,6 +22,7 @@ pub(crate) fn view(status: Option<&Reply>, members: Option<&Reply>) -> Result<Me
         is_voter: !member.is_learner,
     });
     Ok(MemberView {
+        downgrade: status.downgrade().map(Text::from),
         cluster_id: status.header.cluster_id.into(),
         member_id: status.header.member_id.into(),
         version: status.version.into(),

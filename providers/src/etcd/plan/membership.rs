@@ -203,7 +203,11 @@ pub(crate) fn join(
     let urls = stay.iter().map(|known| known.peer_url.to_string()).collect();
     let (name, url) = (member.name.clone(), peer_url.clone());
     let add = others.step(Change::AddLearner { member: name.clone(), peer_url: url, others: urls });
-    let before = at.remove(&others, "").into_iter().chain(vote).chain([add]).collect();
+    // No member can start empty in downgrade mode (etcd: `allowedVersionRange`). A learner that has
+    // not started keeps the cluster version from rising, so the downgrade can continue afterward.
+    let cancel = downgrade_target(at.service).map(|_| others.step(Change::CancelDowngrade));
+    let before =
+        at.remove(&others, "").into_iter().chain(vote).chain([add]).chain(cancel).collect();
     let own = model::Peer { name: name.clone(), url: peer_url.clone() };
     let initial_cluster = stay.into_iter().map(model::Peer::from).chain([own]).collect();
     let promote = others.step(Change::Promote { member: name, peer_url });
@@ -308,6 +312,27 @@ pub(crate) fn cluster_version(service: &ObservedCluster) -> Option<Minor> {
     let answers = |cluster: &&Cluster| cluster.members.iter().all(|member| member.is_responding);
     let all_run = |_| service.members.values().filter_map(release_of).map(upgrade::minor).min();
     reported.max().max(service.running().filter(answers).and_then(all_run))
+}
+
+/// Returns the target of the cluster's downgrade mode, if that is enabled.
+fn downgrade_target(service: &ObservedCluster) -> Option<Minor> {
+    let views = service.members.values().filter_map(ObservedMember::view);
+    let mut current = views.filter(|view| view.leader.is_some());
+    current.find_map(|view| upgrade::minor_of(view.downgrade.as_ref()?))
+}
+
+/// Returns the step that cancels a downgrade below the `wanted` release. It belongs to the first
+/// serving voter that stays in the cluster.
+pub(crate) fn cancel_downgrade(request: &PlanRequest<'_>, wanted: &str) -> Option<Step> {
+    let service = request.cluster?;
+    let is_reverted = downgrade_target(service)? < upgrade::minor_of(wanted)?;
+    let first = service.members.values().find(|peer| {
+        let listed = peer.listed.as_ref().filter(|_| peer.desired.is_some());
+        listed.is_some_and(|listed| listed.is_voter && listed.is_serving())
+    })?;
+    let all = endpoints_from(service, request.proposed)?;
+    (is_reverted && first.listed == request.member?.listed)
+        .then(|| all.step(Change::CancelDowngrade))
 }
 
 /// Returns the release that a member reports.
@@ -549,6 +574,7 @@ mod tests {
                 members: Vec::new(),
                 revision: 0,
                 db_size: 0,
+                downgrade: None,
             };
             let heard = runs.iter().map(|runs| Some(ProbeResult::Responding(view(runs))));
             let peer = |probe| ObservedMember {

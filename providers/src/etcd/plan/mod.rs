@@ -236,6 +236,8 @@ impl MemberPlan<'_> {
             if case.keeps_the_member() { stays.check_in_place_change(prior, case)? } else { None };
         let lost = stays.lost_data_warning(facts);
         let idle = stays.until_idle(prior, case)?;
+        let release = attrs::text(self.wanted, self.runner.version_attr()).unwrap_or_default();
+        let cancel = membership::cancel_downgrade(self.request, release);
         let mut planned = match case {
             Case::Restore => self.restore(),
             Case::Bootstrap | Case::RefuseBootstrap | Case::StartAsListed | Case::Join => {
@@ -263,6 +265,7 @@ impl MemberPlan<'_> {
             Case::RefuseRebootstrap => Err(stays.cannot_rejoin()),
             Case::RefuseChange => Err(stays.unknown_status("was not changed")),
         }?;
+        planned.steps.extend(cancel.filter(|_| matches!(case, Case::Keep | Case::Restart)));
         idle.into_iter().for_each(|idle| before_start::insert(&mut planned, 0, idle));
         let warnings = warning.into_iter().chain(lost).collect();
         Ok(Planned { warnings, ..planned })

@@ -102,6 +102,7 @@ fn healthy(own: &str, all: &[&str]) -> ProbeResult {
         members: all.iter().map(listed).collect(),
         revision: 1,
         db_size: 0,
+        downgrade: None,
     })
 }
 

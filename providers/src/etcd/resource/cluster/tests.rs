@@ -183,6 +183,7 @@ fn recorded_revision_is_one_that_a_majority_has_reached() {
                 members: Vec::new(),
                 revision,
                 db_size: 0,
+                downgrade: None,
             };
             let probe = revision.map(|revision| ProbeResult::Responding(view(revision)));
             let member = ObservedMember { probe, ..ObservedMember::default() };
