@@ -7,6 +7,7 @@ use quorate_engine::world::{Host, Op, Query, Reply, Step};
 use crate::advice::Advice;
 
 const KUBELET: &str = "kubelet.service";
+const BIND_ERRORS: [&str; 2] = ["address already in use", "cannot assign requested address"];
 /// The length at which a message is truncated.
 const MAX_MESSAGE_LEN: usize = 300;
 
@@ -40,7 +41,7 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
     let why = format!("{why}; {} on {host} logged: {}{advice}", message.source, message.text);
     match message.severity {
         Severity::Fatal if times > 1 => WaitStatus::Failed(why),
-        Severity::Fatal | Severity::PortInUse | Severity::Timeout => WaitStatus::Failing(why),
+        Severity::Fatal | Severity::CannotBind | Severity::Timeout => WaitStatus::Failing(why),
         Severity::Error | Severity::Warning => WaitStatus::Pending(why),
     }
 }
@@ -91,7 +92,8 @@ enum Severity {
     /// A connection timeout, typical of a firewall. A starting member refuses connections instead.
     Timeout,
     /// The previous process may still hold the port: etcd exits slowly while clients are watching.
-    PortInUse,
+    /// After a reboot, the host may not have its address yet.
+    CannotBind,
     /// A process exited or failed to start.
     Fatal,
 }
@@ -136,7 +138,9 @@ fn parse_etcd_line(line: &str) -> Option<Message> {
     }
     let message = |severity: Severity, text: &str| {
         let severity = match severity {
-            Severity::Fatal if text.contains("address already in use") => Severity::PortInUse,
+            Severity::Fatal if BIND_ERRORS.iter().any(|error| text.contains(error)) => {
+                Severity::CannotBind
+            }
             _ if text.contains("i/o timeout") => severity.max(Severity::Timeout),
             _ => severity,
         };
@@ -277,6 +281,12 @@ mod tests {
         let messages = last_fatal_message(&query(Some("etcd")), &Reply::Log { unit, pod }).unwrap();
         let line_text = "etcd logged: fatal error: fault".to_owned();
         assert_eq!(messages, (line_text, Some(Advice::DamagedData)));
+    }
+
+    #[test]
+    fn missing_address_does_not_end_a_wait() {
+        let line = r#"{"level":"fatal","msg":"discovery failed","error":"listen tcp 10.0.0.6:2380: bind: cannot assign requested address"}"#;
+        assert_eq!(parse_etcd_line(line).unwrap().severity, Severity::CannotBind);
     }
 
     /// Under systemd, etcd 3.4 logs messages without a severity marker.
