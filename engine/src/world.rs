@@ -85,6 +85,20 @@ pub enum Query {
         /// The absolute path.
         path: String,
     },
+    /// The file system that holds a path, or would hold it. [`Reply::Disk`], or `Absent` if the
+    /// host cannot tell.
+    Disk {
+        /// The absolute path, which need not exist.
+        path: String,
+    },
+    /// The owner of a directory, or of a database or log file in it, if that is not `user` and
+    /// only that owner can write to it. [`Reply::Value`] with the name, or `Absent`.
+    OtherOwner {
+        /// The absolute path.
+        path: String,
+        /// A name or a numeric ID.
+        user: String,
+    },
     /// A systemd unit. [`Reply::Unit`], or `Absent` if there is no such unit.
     Unit {
         /// `kubelet.service`
@@ -254,6 +268,8 @@ pub enum Reply {
         /// The number of free bytes on the disk.
         free: u64,
     },
+    /// A file system.
+    Disk(Disk),
     /// A systemd unit.
     Unit(UnitReply),
     /// The ids of the matching processes.
@@ -289,6 +305,15 @@ pub enum Reply {
     Failed(String),
     /// A structured reply.
     Value(Value),
+}
+
+/// What a file system has left for unprivileged users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Disk {
+    /// The free bytes.
+    pub free: u64,
+    /// The free inodes, or `None` if their number is not limited, as on Btrfs.
+    pub free_inodes: Option<u64>,
 }
 
 /// The work that a process has done since it started.

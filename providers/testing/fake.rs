@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Content, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, Tracker,
+    Content, Disk, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, Tracker,
     UnitReply, WantContent, WorldError,
 };
 use serde_json::Value as Json;
@@ -145,6 +145,8 @@ pub struct World {
     pub missing_images: BTreeSet<String>,
     /// Mount points that are configured but not mounted.
     pub unmounted: BTreeSet<String>,
+    /// The file systems whose free space is known, by mount point.
+    pub disks: BTreeMap<String, Disk>,
     /// The names of the executables that are not installed.
     pub missing_executables: BTreeSet<String>,
     /// The number of records that the disk syncs per second, if it is slow.
@@ -293,6 +295,17 @@ impl Fake {
                 Ok(Reply::Listing { files: names.map(file).collect(), free: u64::MAX })
             }
             Query::Listing { .. } => Ok(Reply::Absent),
+            Query::Disk { path } => {
+                let disk =
+                    world.disks.iter().rfind(|(mount, _)| path::below(path, mount).is_some());
+                Ok(disk.map_or(Reply::Absent, |(_, disk)| Reply::Disk(*disk)))
+            }
+            // A member in memory sets only the owner of its log directory.
+            Query::OtherOwner { path, user } => {
+                let directory = world.directories.get(path).filter(|_| path.ends_with("/wal"));
+                let other = directory.map(|(_, owner, _)| owner).filter(|owner| *owner != user);
+                Ok(other.map_or(Reply::Absent, |owner| Reply::Value(owner.as_str().into())))
+            }
             Query::MissingMount { path } => {
                 let missing =
                     world.unmounted.iter().find(|mount| path::below(path, mount).is_some());

@@ -115,6 +115,8 @@ impl Directory {
             | Query::SourceAddress { .. }
             | Query::User { .. }
             | Query::MissingMount { .. }
+            | Query::Disk { .. }
+            | Query::OtherOwner { .. }
             | Query::RaftLog { .. }
             | Query::Usage { .. }
             | Query::Http { .. }

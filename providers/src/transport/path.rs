@@ -65,6 +65,8 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     | Query::Locked { path }
     | Query::Usage { path, .. }
     | Query::MissingMount { path }
+    | Query::Disk { path }
+    | Query::OtherOwner { path, .. }
     | Query::RaftLog { path }) = query
     else {
         return Ok(());

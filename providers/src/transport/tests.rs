@@ -557,6 +557,19 @@ async fn this_machine_has_facts_and_processes() {
 }
 
 #[tokio::test]
+async fn disk_and_owner_of_a_directory_are_reported() {
+    use std::os::unix::fs::DirBuilderExt as _;
+    let root = tempfile::tempdir().unwrap();
+    std::fs::DirBuilder::new().mode(0o700).create(root.path().join("wal")).unwrap();
+    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let owner = |user: &str| Query::OtherOwner { path: "/wal".into(), user: user.into() };
+    let queries = vec![Query::Disk { path: "/not/yet".into() }, owner(&me().0), owner("54321")];
+    let replies = hosts.ask(&host, queries).await.unwrap();
+    assert!(matches!(replies[0], Reply::Disk(disk) if disk.free > 0), "{replies:?}");
+    assert_eq!(replies[1..], [Reply::Absent, Reply::Value(me().0.into())]);
+}
+
+#[tokio::test]
 async fn local_script_gets_neither_the_environment_nor_the_terminal() {
     assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some(), "cargo sets this variable");
     let root = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{
-    Account, FileReply, ListedFile, Query, Reply, UnitReply, Usage, WantContent, WorldError,
+    Account, Disk, FileReply, ListedFile, Query, Reply, UnitReply, Usage, WantContent, WorldError,
 };
 
 use super::{Answer, HEAD, PATHS, Request, body, decode, facts};
@@ -46,6 +46,10 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Listing { path } => commands.push(format!("listing {index} {}", word(path))),
             Query::MissingMount { path } => {
                 commands.push(format!("missing_mount {index} {}", word(path)));
+            }
+            Query::Disk { path } => commands.push(format!("disk {index} {}", word(path))),
+            Query::OtherOwner { path, user } => {
+                commands.push(format!("other_owner {index} {} {}", word(path), sh::quote(user)));
             }
             Query::RaftLog { path } => commands.push(format!("raft_log {index} {}", word(path))),
             Query::Locked { path } => commands.push(format!("holders {index} {}", word(path))),
@@ -160,7 +164,7 @@ struct ScriptOutput<'a> {
     /// The output of `find` for each listed directory, in base64.
     listed: BTreeMap<usize, &'a str>,
     logs: BTreeMap<usize, (&'a str, &'a str)>,
-    /// The base64 text that answers a query, by the index of the query.
+    /// The encoded text that answers a query, by the index of the query.
     values: BTreeMap<usize, &'a str>,
     facts: Vec<&'a str>,
     error_lines: Vec<&'a str>,
@@ -184,6 +188,14 @@ fn usage(encoded: &str) -> Option<Usage> {
     let (read, inode, size) = (number()?, number()?, number());
     let cpu = Duration::from_millis(ticks.saturating_mul(10));
     Some(Usage { pid, inode, cpu, read, open: words.next().map(str::to_owned).zip(size) })
+}
+
+/// Parses the output of `disk`. A total of 0 means that the file system has no limit (statfs(2)).
+fn disk(text: &str) -> Option<Disk> {
+    let numbers =
+        text.split(',').map(|number| number.parse().ok()).collect::<Option<Vec<u64>>>()?;
+    let [size, free, 1..=u64::MAX, free_inodes, inodes] = numbers[..] else { return None };
+    Some(Disk { free: free.saturating_mul(size), free_inodes: (inodes > 0).then_some(free_inodes) })
 }
 
 /// Parses an account from `stat`: `alice:1000`, or `UNKNOWN:1000` if it has no name.
@@ -320,7 +332,13 @@ impl<'a> ScriptOutput<'a> {
                 false => Ok(Reply::Absent),
             },
             Query::Log { .. } => Ok(self.log(index)),
+            Query::Disk { .. } => Ok(self
+                .values
+                .get(&index)
+                .and_then(|text| disk(text))
+                .map_or(Reply::Absent, Reply::Disk)),
             Query::MissingMount { .. }
+            | Query::OtherOwner { .. }
             | Query::PackageCandidate { .. }
             | Query::SshClient
             | Query::SourceAddress { .. } => {

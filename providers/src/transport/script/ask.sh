@@ -60,6 +60,17 @@ listing() {
         printf '\n'
     fi
 }
+# Prints the block size, the free and total blocks, and the free and total inodes for path $2.
+disk() {
+    p=$2
+    while [ -n "$p" ] && [ ! -e "$p" ]; do p=${p%/*}; done
+    printf 'v %s %s\n' "$1" "$(stat -f -c '%S,%a,%b,%d,%c' -- "${p:-/}" 2>/dev/null)"
+}
+other_owner() {
+    a=$(find "$2" -maxdepth 1 \( -path "$2" -o -name db -o -name '*.wal' \) \
+        ! -user "$3" ! -perm /022 -printf %u -quit 2>/dev/null)
+    [ -z "$a" ] || printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
+}
 units() {
     if [ -d /run/systemd/system ] && command -v systemctl >/dev/null; then
         s=$(systemctl show -p Id,LoadState,ActiveState,UnitFileState,NeedDaemonReload,FragmentPath,DropInPaths \
