@@ -19,6 +19,7 @@
 pub mod activity;
 pub mod apply;
 pub mod builtin;
+pub mod checks;
 pub mod clock_skew;
 pub mod console;
 pub mod diag;
@@ -26,6 +27,7 @@ pub mod evaluation;
 pub mod event;
 mod files_in_use;
 mod holder;
+mod inspect;
 pub mod observe;
 pub mod observed;
 pub mod plan;

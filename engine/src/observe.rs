@@ -16,6 +16,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
+use crate::inspect::inspect;
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Refresh, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
@@ -126,6 +127,10 @@ pub async fn observe(
         let none = BTreeSet::new();
         let listed = probe_members(inputs, config_graph, state, options, &none, context, &observed);
         observed.members = Some(listed.await.0);
+    } else if options.goal != Goal::Destroy {
+        let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
+        let findings = inspect(inputs, &state, &observed, look).await;
+        observed.remarks.extend(findings);
     }
     refuse_without_hosts(&observed, &declared, diagnostics);
     diagnostics.reported().map(|()| observed)
@@ -163,14 +168,15 @@ pub(crate) async fn query_clocks(
     }
 }
 
-/// Queries the objects that had remarks (warnings or findings) again, and returns the new remarks.
+/// Repeats the checks after an apply, and queries the objects that had remarks again. Returns the
+/// new warnings and findings.
 pub async fn refresh_remarks(
     inputs: &Inputs,
     state: &State,
-    before: &[(InstanceAddr, Diagnostic)],
+    before: &Observed,
     look: &dyn Look,
 ) -> Vec<Diagnostic> {
-    let about: BTreeSet<&InstanceAddr> = before.iter().map(|(addr, _)| addr).collect();
+    let about: BTreeSet<&InstanceAddr> = before.remarks.iter().map(|(addr, _)| addr).collect();
     let lookups = about.into_iter().filter_map(|addr| {
         let attrs = state.objects.get(addr)?.value(addr, &inputs.registry)?;
         let asks = inputs.registry.find_resource(&addr.block.kind)?.look(&attrs);
@@ -183,7 +189,8 @@ pub async fn refresh_remarks(
         let remarks = inputs.registry.find_resource(&addr.block.kind)?.remarks(&attrs, &replies?);
         Some(remarks.into_iter().map(move |remark| remark.about(addr.to_string())))
     });
-    remarks.flatten().collect()
+    let findings = inspect(inputs, state, before, look).await;
+    remarks.flatten().chain(findings.into_iter().map(|(_, finding)| finding)).collect()
 }
 
 /// Probes all members of the clusters that the `touched` objects belong to, including members
@@ -369,7 +376,7 @@ async fn run_probes(
             }
             let redacted = |remark| Secrets::of(&attrs).redact_diagnostic(remark);
             let about = |remark| (addr.clone(), redacted(remark).about(addr.to_string()));
-            remarks.extend(membership.remarks(&attrs, &replies).into_iter().map(about));
+            remarks.extend(membership.remarks(&addr, &attrs, &replies).into_iter().map(about));
         }
     }
     remarks

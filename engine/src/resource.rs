@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 
 use crate::activity::Activity;
 use crate::addr::{BlockAddr, InstanceAddr, Mode};
+use crate::checks::Checks;
 use crate::diag::Diagnostic;
 use crate::quorum::{Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn};
 use crate::schema::Schema;
@@ -392,6 +393,7 @@ pub trait DataSource: Send + Sync {
 #[derive(Clone, Default)]
 pub struct Registry {
     pub(crate) verifier: Option<Verifier>,
+    pub(crate) checks: Option<Arc<dyn Checks>>,
     resources: BTreeMap<&'static str, Arc<dyn Resource>>,
     data: BTreeMap<&'static str, Arc<dyn DataSource>>,
 }
@@ -412,6 +414,12 @@ impl Registry {
     /// Sets the check that every finished plan must pass.
     pub fn verifier(&mut self, verifier: Verifier) -> &mut Self {
         self.verifier = Some(verifier);
+        self
+    }
+
+    /// Sets the checks of running clusters, whose findings every plan reports.
+    pub fn checks(&mut self, checks: Arc<dyn Checks>) -> &mut Self {
+        self.checks = Some(checks);
         self
     }
 

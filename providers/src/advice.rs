@@ -3,6 +3,10 @@
 
 use std::fmt;
 
+use quorate_engine::addr::InstanceAddr;
+
+use crate::transport::sh;
+
 /// A remediation, displayed as complete sentences.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Advice {
@@ -41,18 +45,14 @@ impl fmt::Display for Advice {
                 "Find out who uses this learner. Then promote it with \
                  `etcdctl member promote {id}`, or remove it with `etcdctl member remove {id}`."
             ),
-            Advice::DamagedData => f.write_str(
-                "Its data is damaged. While the other members are healthy, run \
-                 `quorate apply -replace=ADDRESS` to recreate it from their data",
-            ),
+Advice::DamagedData => f.write_str("Its data is damaged. While the other members are healthy, rebuild it from their data"),
             Advice::FullDatabase => f.write_str(
                 "Run `quorate defrag`, which compacts the history of all keys, defragments one \
                  member at a time, and disarms the alarm.",
             ),
             Advice::InconsistentData => f.write_str(
-                "Run `etcdctl endpoint hashkv --cluster` to find the member whose hash differs. \
-                 Rebuild it with `quorate apply -replace=ADDRESS`, then run \
-                 `etcdctl alarm disarm`.",
+"Run `quorate status -hashkv` to find the member whose data differs, and rebuild \
+                 it. Then run `quorate etcdctl alarm disarm`.",
             ),
             Advice::NoQuorum(down) if down.is_empty() => f.write_str(
                 "All members respond, but there is no leader. Check that they can reach each other \
@@ -62,7 +62,7 @@ impl fmt::Display for Advice {
                 f,
                 "Start one of the members that are down: {}. Members cannot be added or removed \
                  without quorum. Do not delete any member's data. If a configured member has never \
-                 run, create it first with `quorate apply -target=ADDRESS`. If the hosts are \
+                 run, create it first, by passing its address to `-target`. If the hosts are \
                  permanently lost, run `quorate restore` to recover the cluster from the \
                  remaining members.",
                 down.join(", ")
@@ -90,4 +90,10 @@ impl fmt::Display for Advice {
             ),
         }
     }
+}
+
+/// Ends a sentence that advises rebuilding a member: with the command, if it is in the state.
+pub(crate) fn rebuild_command(member: Option<&InstanceAddr>) -> String {
+    let command = |addr| format!(":\n  quorate apply -replace={}", sh::quote(&format!("{addr}")));
+    member.map_or_else(|| ".".to_owned(), command)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use quorate_engine::resource::Registry;
 
+use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, verify};
 use crate::host;
@@ -27,6 +28,7 @@ pub fn registry() -> Registry {
         .resource(Arc::new(KubeadmExternalEtcd))
         .resource(Arc::new(KubeadmInit))
         .resource(Arc::new(KubeadmJoin::default()))
+        .checks(Arc::new(PlanChecks))
         .verifier(verify);
     registry
 }

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
-use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::{
     Outcome, Rejection, Revalidated, Run, Stop as StopSignal, apply, revalidate,
 };
@@ -79,7 +78,7 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
             Err(Rejection::Stale(_)) if retries > 0 => retries -= 1,
             result => {
                 let plan = runtime.block_on(work.begin(context, result))?;
-                return work.run(context, runtime, plan, &observed.remarks, &mut locked, args);
+                return work.run(context, runtime, plan, &observed, &mut locked, args);
             }
         }
         context.diagnostics = before.clone();
@@ -122,7 +121,7 @@ fn apply_saved(
     let result =
         runtime.block_on(work.revalidate((planning, schedule), replay.observed(), &locked));
     let plan = runtime.block_on(work.begin(context, result))?;
-    work.run(context, runtime, plan, &[], &mut locked, args)
+    work.run(context, runtime, plan, replay.observed(), &mut locked, args)
 }
 
 fn needs_approval() -> Diagnostic {
@@ -196,7 +195,7 @@ impl Work<'_> {
         context: &mut Context,
         runtime: Runtime,
         plan: Revalidated,
-        remarks: &[(InstanceAddr, Diagnostic)],
+        observed: &Observed,
         locked: &mut LockedState,
         args: &ApplyArgs,
     ) -> Result<Exit, Stop> {
@@ -204,12 +203,14 @@ impl Work<'_> {
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
         let outcome = runtime.block_on(async {
             let outcome = self.apply(plan, locked, args.work.parallelism).await;
-            if outcome.is_complete() && !outcome.interrupted {
-                // The apply may have resolved earlier warnings, so check them again.
+            let remarks = &observed.remarks;
+            if !(outcome.interrupted || remarks.is_empty() && outcome.is_complete()) {
+                // The apply may have resolved earlier findings, and new ones may explain a failure.
                 let Session { inputs, hosts, .. } = self.session;
-                let now = refresh_remarks(inputs, locked.state(), remarks, &**hosts).await;
+                let now = refresh_remarks(inputs, locked.state(), observed, &**hosts).await;
                 let is_previous = |diagnostic: &Diagnostic| {
-                    remarks.iter().any(|(_, before)| before == diagnostic)
+                    now.contains(diagnostic)
+                        || outcome.is_complete() && remarks.iter().any(|(_, of)| of == diagnostic)
                 };
                 context.diagnostics.retain(|diagnostic| !is_previous(diagnostic));
                 now.into_iter().for_each(|remark| context.diagnostics.push(remark));

@@ -9,9 +9,10 @@ use quorate_engine::state::{State, Stored};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
+use quorate_providers::etcd::health::checks::Finding;
 use quorate_providers::etcd::health::diagnosis::recently_started;
 use quorate_providers::etcd::health::report::{Report, Request, report};
-use quorate_providers::etcd::health::status::{ClusterStatus, Finding, MemberHost};
+use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost};
 use quorate_providers::transport::connection::{Connection, Transport};
 use serde_json::{Value as Json, json};
 
@@ -147,7 +148,7 @@ pub fn ssh_host(name: &str) -> Host {
 
 fn document(clusters: &[ClusterStatus], lists: [&[Finding]; 2], now: i64) -> Json {
     let clusters: Vec<Json> = clusters.iter().map(|cluster| cluster_json(cluster, now)).collect();
-    let entry = |Finding { name, member, diagnostic }: &Finding| json!({ "name": name, "member": member, "detail": diagnostic.detail, "help": diagnostic.help });
+    let entry = |Finding { name, member, diagnostic, .. }: &Finding| json!({ "name": name, "member": member, "detail": diagnostic.detail, "help": diagnostic.help });
     let [findings, recommendations] = lists.map(|list| Json::from_iter(list.iter().map(entry)));
     json!({
         "format_version": "1.0",

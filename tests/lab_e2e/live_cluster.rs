@@ -108,7 +108,7 @@ mod slow {
         lab::on("h3", "systemctl stop etcd && umount /var/lib/etcd && mv /srv/disk /srv/away");
         lab::on("h3", "touch /srv/disk; systemctl start etcd; true");
         assert!(!cluster::runs("h3"));
-        let refused = workspace.run(&APPLY).expect_exit(1);
+        let refused = workspace.run(&APPLY).expect_exit(3);
         assert!(refused.err.contains("Data mount is missing"), "{}", refused.err);
         assert!(lab::succeeds_on("h3", "test ! -e /var/lib/etcd/member"));
         lab::on("h3", "rm /srv/disk && mv /srv/away /srv/disk && mount /var/lib/etcd");

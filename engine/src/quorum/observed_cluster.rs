@@ -35,7 +35,7 @@ pub trait Membership: Send + Sync {
     fn probe_result(&self, attrs: &Value, replies: &[Reply]) -> ProbeResult;
 
     /// Returns findings from the replies, such as the last log lines of a stopped member.
-    fn remarks(&self, _attrs: &Value, _replies: &[Reply]) -> Vec<Diagnostic> {
+    fn remarks(&self, _: &InstanceAddr, _attrs: &Value, _replies: &[Reply]) -> Vec<Diagnostic> {
         Vec::new()
     }
 

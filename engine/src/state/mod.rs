@@ -49,6 +49,7 @@ pub use signing::Signing;
 pub use store::FileStore;
 
 use crate::addr::{ConfigAddr, InstanceAddr};
+use crate::checks::ClusterObject;
 use crate::digest::sha256_hex;
 use crate::quorum::{MemberId, RestoreRecord};
 use crate::resource::{Registry, Seen as Observation};
@@ -227,6 +228,23 @@ impl State {
         objects.filter_map(|(addr, stored)| {
             Host::from_value(stored.value(addr, registry)?.attr("host")?)
         })
+    }
+
+    /// Returns the members, and the objects that describe their clusters.
+    pub fn cluster_objects(&self, registry: &Registry) -> Vec<ClusterObject> {
+        let object = |(addr, stored): (&InstanceAddr, &Stored)| {
+            let resource = registry.find_resource(&addr.block.kind);
+            resource.filter(|of| of.membership().is_some() || of.waits_for_members())?;
+            let (attrs, is_changing) =
+                (stored.value(addr, registry)?, stored.status.is_in_flight());
+            Some(ClusterObject {
+                addr: addr.clone(),
+                attrs,
+                id: stored.member.clone(),
+                is_changing,
+            })
+        };
+        self.objects.iter().filter_map(object).collect()
     }
 
     /// Applies a journal entry. Used both when recording and when replaying.

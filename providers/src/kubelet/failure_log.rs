@@ -36,8 +36,9 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
     else {
         return WaitStatus::Pending(why);
     };
-    let advice =
-        corruption_advice(&message.text).map_or_else(String::new, |advice| format!(". {advice}"));
+    let advice = corruption_advice(&message.text).map_or_else(String::new, |advice| {
+        format!(". {advice}, with the `-replace` command that `quorate status` prints")
+    });
     let why = format!("{why}; {} on {host} logged: {}{advice}", message.source, message.text);
     match message.severity {
         Severity::Fatal if times > 1 => WaitStatus::Failed(why),
@@ -65,7 +66,9 @@ fn corruption_advice(line_text: &str) -> Option<Advice> {
         // The database file is shorter than its recorded size.
         "fatal error: fault",
     ];
-    DAMAGED.iter().any(|pattern| line_text.contains(pattern)).then_some(Advice::DamagedData)
+    const INTACT: [&str; 3] = ["permission denied", "no space left", "read-only file system"];
+    let has = |patterns: &[&str]| patterns.iter().any(|pattern| line_text.contains(pattern));
+    (has(&DAMAGED) && !has(&INTACT)).then_some(Advice::DamagedData)
 }
 
 /// The message in a log line.
@@ -281,6 +284,7 @@ mod tests {
         let messages = last_fatal_message(&query(Some("etcd")), &Reply::Log { unit, pod }).unwrap();
         let line_text = "etcd logged: fatal error: fault".to_owned();
         assert_eq!(messages, (line_text, Some(Advice::DamagedData)));
+        assert_eq!(corruption_advice("failed to open database: open db: permission denied"), None);
     }
 
     #[test]

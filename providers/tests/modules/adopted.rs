@@ -6,7 +6,8 @@ use std::sync::Arc;
 use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_engine::world::Host;
 use quorate_providers::etcd::adopt::{RunningCluster, discover};
-use quorate_providers::etcd::health::status::{MemberHost, clusters, detect_members};
+use quorate_providers::etcd::health::report::{Report, Request, report};
+use quorate_providers::etcd::health::status::MemberHost;
 use quorate_providers::etcd::simulation::Simulation;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::connection::{Connection, Transport};
@@ -259,9 +260,9 @@ async fn unit_with_drop_in_is_not_replaced() {
 #[tokio::test(start_paused = true)]
 async fn status_discovers_member_on_unknown_host() {
     let (bench, _, _, _, _) = foreign_cluster().await;
-    let vantages =
-        detect_members(&*bench.hosts, vec![MemberHost::unknown(resolve_host(NAMES[0]))]).await;
-    let (found, failed) = clusters(&*bench.hosts, vantages).await;
+    let hosts = vec![MemberHost::unknown(resolve_host(NAMES[0]))];
+    let Report { clusters: found, failed, findings, .. } =
+        report(&*bench.hosts, Request { hosts, now: crate::NOW, ..Request::default() }).await;
     assert_eq!((found.len(), failed.len()), (1, 0));
-    assert_eq!((found[0].healthy(), found[0].findings().len()), (3, 0), "{found:#?}");
+    assert_eq!((found[0].healthy(), findings.len()), (3, 0), "{found:#?}");
 }

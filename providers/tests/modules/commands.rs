@@ -133,8 +133,10 @@ impl Bench {
             errors
         })?;
         let outcome = apply(run, ready, &mut state).await;
-        let remarks = &observed.remarks;
-        planned.remaining = refresh_remarks(&inputs, state.state(), remarks, &*self.hosts).await;
+        if !observed.remarks.is_empty() {
+            planned.remaining =
+                refresh_remarks(&inputs, state.state(), &observed, &*self.hosts).await;
+        }
         Ok((planned, outcome))
     }
 }

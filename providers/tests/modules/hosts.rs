@@ -104,14 +104,7 @@ async fn host_name_shifting_to_another_machine_is_refused() {
 
 /// Returns the hosts of the members in the state.
 pub(crate) fn member_hosts(bench: &Bench) -> Vec<MemberHost> {
-    let registry = registry();
-    let state = bench.lock().state().clone();
-    let hosts = state.objects.iter().filter_map(|(addr, stored)| {
-        let resource = registry.find_resource(&addr.block.kind)?;
-        resource.membership()?;
-        MemberHost::of(&stored.record.value(resource.schema().ty()).unwrap())
-    });
-    hosts.collect()
+    MemberHost::all(bench.lock().state(), &registry())
 }
 
 /// Returns what `status` reports, and the number of hosts that failed.
@@ -143,13 +136,13 @@ async fn member_with_corrupt_data_is_replaced() {
     host.world().log = vec![log_line.to_owned()];
     host.put("/var/lib/etcd/member/id", 0o600, b"damaged");
     simulation.revive("infra1");
-    let (found, _) = status(&bench).await;
-    let findings = found[0].findings();
+    let findings = crate::status::status(&bench, &*bench.hosts).await.findings;
     let [finding] = &findings[..] else { panic!("{findings:?}") };
     let expected =
         "infra1 is no longer running. etcd logged: failed to open database: invalid database.";
     assert_eq!(finding.diagnostic.detail, expected);
-    assert!(finding.diagnostic.help.as_ref().unwrap().contains("`quorate apply -replace=ADDRESS`"));
+    let command = r#"quorate apply -replace='module.etcd.etcd_static_pod.member["infra1"]'"#;
+    assert!(finding.diagnostic.help.as_ref().unwrap().ends_with(command), "{finding:?}");
     let quiet = bench.apply(&hcl(&ALL[..3], "")).await;
     for words in ["failed to open database", "-replace"] {
         assert!(quiet.warnings.contains(words), "{}", quiet.warnings);

@@ -8,6 +8,7 @@ use super::{file, text};
 use crate::etcd::api::Credentials;
 use crate::etcd::runner::Flags;
 use crate::etcd::spec::settings_file::SettingsFormat;
+use crate::etcd::topology::member_host::kubeadm_certificates;
 use crate::kube::pod::flags_in;
 
 /// The supervisor that starts a member after a reboot.
@@ -212,18 +213,6 @@ impl Process {
         let stem = self.flag("trusted-ca-file").and_then(|path| path.rsplit_once('.'));
         stem.map_or(Vec::new(), |(stem, _)| vec![format!("{stem}.key"), format!("{stem}-key.pem")])
     }
-}
-
-/// Returns the certificate paths in kubeadm's layout, starting with the CA.
-pub(in crate::etcd) fn kubeadm_certificates(dir: &str) -> Vec<String> {
-    let names = [
-        "etcd/ca.crt",
-        "etcd/server.crt",
-        "etcd/peer.crt",
-        "etcd/healthcheck-client.crt",
-        "apiserver-etcd-client.crt",
-    ];
-    names.map(|name| format!("{dir}/{name}")).into()
 }
 
 /// Returns true for the cgroup of `etcd.service` or of a pod. The match starts at the root of the

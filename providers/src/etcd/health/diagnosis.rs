@@ -7,14 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look, Query, Reply};
 use tokio::time::{Instant, sleep};
 
-use super::status::{ClusterStatus, Finding, MemberHost, MemberStatus};
-
+use super::problem::Problem;
+use super::status::{ClusterStatus, MemberHost, MemberStatus};
 use crate::etcd::api::metrics::{Metrics, Period};
 use crate::etcd::plan::bootstrap_disk::SLOW_DISK_HELP;
 use crate::etcd::spec::lint;
@@ -39,11 +38,9 @@ const NEARLY_FULL: f64 = 0.8;
 const MAX_APPLY_LAG: f64 = 5000.0;
 /// The clock skew above which a clock is assumed not to be synchronized.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(5);
-/// The expiry warning threshold. `apply` renews certificates long before this.
-const DAYS_LEFT: i64 = 14;
 
 const HOUR: f64 = 3600.0;
-const DAY: i64 = 86_400;
+pub(super) const DAY: i64 = 86_400;
 
 /// A member and its metrics.
 struct MemberMetrics<'c> {
@@ -55,7 +52,7 @@ struct MemberMetrics<'c> {
 }
 
 /// The metrics of a cluster's members, and when they were scraped.
-struct ClusterMetrics<'c> {
+pub(super) struct ClusterMetrics<'c> {
     cluster: &'c ClusterStatus,
     members: Vec<MemberMetrics<'c>>,
     /// Unix time, in seconds.
@@ -64,17 +61,16 @@ struct ClusterMetrics<'c> {
     between: Option<f64>,
 }
 
-/// Scrapes and evaluates the members' metrics, twice if `between` is given. Returns the most severe
-/// findings first.
-pub async fn diagnose(
+/// Scrapes the members' metrics, twice if `between` is given.
+pub(super) async fn measure<'c>(
     look: &dyn Look,
     vantages: &[MemberHost],
-    clusters: &[ClusterStatus],
+    clusters: &'c [ClusterStatus],
     now: i64,
     between: Option<Duration>,
-) -> Vec<Finding> {
+) -> Vec<ClusterMetrics<'c>> {
     let known = clusters.iter().filter(|cluster| cluster.id.is_some());
-    let all = known.map(async |cluster| {
+    let all = known.map(async |cluster: &'c ClusterStatus| {
         let ask = async || cluster.scrape(look, vantages).await;
         let mut before = BTreeMap::new();
         if let Some(between) = between {
@@ -93,10 +89,9 @@ pub async fn diagnose(
         });
         let members = measured.collect();
         let between = between.map(|between| between.as_secs_f64());
-        ClusterMetrics { cluster, members, now, between }.findings()
+        ClusterMetrics { cluster, members, now, between }
     });
-    let (found, clocks) = tokio::join!(join_all(all), check_clocks(look, vantages));
-    found.into_iter().flatten().chain(clocks).collect()
+    join_all(all).await
 }
 
 /// Returns the members that started too recently for their latency and elections to be evaluated.
@@ -106,21 +101,35 @@ pub fn recently_started(cluster: &ClusterStatus, now: i64) -> Vec<&str> {
     recent.map(|member| &*member.name).collect()
 }
 
-/// Compares each host's clock with the median, allowing for the time it takes to read them.
-async fn check_clocks(look: &dyn Look, vantages: &[MemberHost]) -> Vec<Finding> {
-    let started = Instant::now();
-    let read = async |vantage: &MemberHost| {
-        let replies = look.ask(&vantage.host, vec![Query::Facts]).await.ok()?;
-        let Some(Reply::Value(facts)) = replies.first() else { return None };
-        let clock = facts.attr("clock_ms").and_then(Value::as_number)?.as_i64()?;
-        Some((clock, vantage.name.clone()))
-    };
-    let clocks = join_all(vantages.iter().map(read)).await;
-    skewed_clocks(clocks.into_iter().flatten().collect(), MAX_CLOCK_SKEW + started.elapsed())
+/// The clocks of the hosts.
+#[derive(Default)]
+pub(super) struct Clocks {
+    /// Each Unix time in milliseconds, with the name of the host's member.
+    times: Vec<(i64, String)>,
+    /// The time that it took to read them.
+    took: Duration,
+}
+
+impl Clocks {
+    pub async fn read(look: &dyn Look, vantages: &[MemberHost]) -> Clocks {
+        let started = Instant::now();
+        let read = async |vantage: &MemberHost| {
+            let replies = look.ask(&vantage.host, vec![Query::Facts]).await.ok()?;
+            let Some(Reply::Value(facts)) = replies.first() else { return None };
+            let clock = facts.attr("clock_ms").and_then(Value::as_number)?.as_i64()?;
+            Some((clock, vantage.name.clone()))
+        };
+        let clocks = join_all(vantages.iter().map(read)).await;
+        Clocks { times: clocks.into_iter().flatten().collect(), took: started.elapsed() }
+    }
+
+    pub fn skewed(&self) -> Vec<Problem> {
+        skewed_clocks(self.times.clone(), MAX_CLOCK_SKEW + self.took)
+    }
 }
 
 /// Reports the clocks that differ from the median by more than `limit`.
-fn skewed_clocks(mut clocks: Vec<(i64, String)>, limit: Duration) -> Vec<Finding> {
+fn skewed_clocks(mut clocks: Vec<(i64, String)>, limit: Duration) -> Vec<Problem> {
     clocks.sort();
     let Some((median, other)) = clocks.get(clocks.len().saturating_sub(1) / 2).cloned() else {
         return Vec::new();
@@ -135,41 +144,32 @@ fn skewed_clocks(mut clocks: Vec<(i64, String)>, limit: Duration) -> Vec<Finding
              certificates, and their log timestamps cannot be compared."
         );
         let help = "Run `timedatectl` on that host to check NTP synchronization.";
-        Finding::of("clock_skew", Some(&name), "Clock skew detected", detail, help)
+        Problem::new("Clock skew detected", detail, help).of(&name)
     };
     wrong.map(finding).collect()
 }
 
-impl Finding {
-    fn of(
-        name: &'static str,
-        member: Option<&str>,
-        summary: &'static str,
-        detail: String,
-        help: impl Into<String>,
-    ) -> Finding {
-        let diagnostic = Diagnostic::warning(summary, detail).help(help);
-        Finding { name, member: member.map(str::to_owned), diagnostic }
-    }
-}
-
 impl ClusterMetrics<'_> {
-    fn findings(&self) -> Vec<Finding> {
-        let slow: Vec<Finding> = self.members.iter().filter_map(|of| self.slow_disk(of)).collect();
-        let high_latency = self.high_latency();
-        let each = |judge: fn(&Self, &MemberMetrics<'_>) -> Option<Finding>| {
-            self.members.iter().filter_map(move |member| judge(self, member))
-        };
-        let is_slow = |late: &Finding| slow.iter().any(|slow| slow.member == late.member);
-        let late: Vec<Finding> =
-            each(Self::late_heartbeats).filter(|late| !is_slow(late)).collect();
-        let cause = slow.iter().chain(&late).chain(&high_latency).next().cloned();
-        let elections = self.elections(cause.as_ref());
-        // All members hold the same data, so report only one.
-        let full = each(Self::nearly_full).next().into_iter();
-        let behind = each(Self::behind);
-        let all = full.chain(slow.clone()).chain(elections).chain(late).chain(high_latency.clone());
-        all.chain(behind).chain(each(Self::release)).chain(each(Self::certificate)).collect()
+    pub fn slow_disks(&self) -> Vec<Problem> {
+        self.members.iter().filter_map(|member| self.slow_disk(member)).collect()
+    }
+
+    pub fn late_leaders(&self) -> Vec<Problem> {
+        let fast = self.members.iter().filter(|member| self.slow_disk(member).is_none());
+        fast.filter_map(|member| self.late_heartbeats(member)).collect()
+    }
+
+    /// All members hold the same data, so this reports only one.
+    pub fn fullest(&self) -> Option<Problem> {
+        self.members.iter().find_map(|member| self.nearly_full(member))
+    }
+
+    pub fn lagging(&self) -> Vec<Problem> {
+        self.members.iter().filter_map(|member| self.behind(member)).collect()
+    }
+
+    pub fn unsafe_releases(&self) -> Vec<Problem> {
+        self.members.iter().filter_map(|member| self.release(member)).collect()
     }
 
     /// Returns the period a member's counters cover and its length, or `None` if it is too short.
@@ -179,7 +179,7 @@ impl ClusterMetrics<'_> {
         (self.between.is_some() || seconds >= MIN_UPTIME).then_some((period, seconds))
     }
 
-    fn slow_disk(&self, member: &MemberMetrics<'_>) -> Option<Finding> {
+    fn slow_disk(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let (period, seconds) = self.period(member)?;
         let judge = |metric: &str, limit: f64| {
             let times = period.histogram(metric, None);
@@ -204,11 +204,10 @@ impl ClusterMetrics<'_> {
                 false => "If it becomes the leader, it will slow down the whole cluster.",
             }
         );
-        let name = Some(&*member.status.name);
-        Some(Finding::of("slow_disk", name, "Slow disk", detail, SLOW_DISK_HELP))
+        Some(Problem::new("Slow disk", detail, SLOW_DISK_HELP).of(&member.status.name))
     }
 
-    fn elections(&self, cause: Option<&Finding>) -> Option<Finding> {
+    pub fn elections(&self) -> Option<Problem> {
         let changes = |member: &MemberMetrics<'_>| {
             let (period, seconds) = self.period(member)?;
             Some((period.count("etcd_server_leader_changes_seen_total"), seconds))
@@ -218,7 +217,8 @@ impl ClusterMetrics<'_> {
         let often =
             all.filter(|(count, seconds)| *count >= MIN_ELECTIONS && count * HOUR > *seconds);
         let (count, seconds) = often.max_by(|a, b| a.0.total_cmp(&b.0))?;
-        let why = match cause.and_then(|cause| cause.member.as_ref()) {
+        let causes = self.slow_disks().into_iter().chain(self.late_leaders());
+        let why = match causes.chain(self.high_latency()).find_map(|cause| cause.member) {
             Some(member) => {
                 format!("The most likely cause is {member}, which has its own finding.")
             }
@@ -230,10 +230,10 @@ impl ClusterMetrics<'_> {
         );
         let help = "Search the member logs for `lost leader` to see when. CPU starvation and \
                     swapping also cause elections.";
-        Some(Finding::of("frequent_elections", None, "Frequent leader changes", detail, help))
+        Some(Problem::new("Frequent leader changes", detail, help))
     }
 
-    fn late_heartbeats(&self, member: &MemberMetrics<'_>) -> Option<Finding> {
+    fn late_heartbeats(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let (period, seconds) = self.period(member)?;
         let late = period.count("etcd_server_heartbeat_send_failures_total");
         if late < LATE_HEARTBEATS || late * HOUR < LATE_HEARTBEATS * seconds {
@@ -246,8 +246,7 @@ impl ClusterMetrics<'_> {
             within(seconds)
         );
         let help = "Run `vmstat 5` on the host to check for CPU starvation or swapping.";
-        let name = Some(&*member.status.name);
-        Some(Finding::of("late_heartbeats", name, "Late heartbeats", detail, help))
+        Some(Problem::new("Late heartbeats", detail, help).of(&member.status.name))
     }
 
     /// Returns the round-trip time between two members, which etcd measures twice a minute. (etcd:
@@ -261,7 +260,7 @@ impl ClusterMetrics<'_> {
 
     /// Reports the member with the highest peer latency if it exceeds the heartbeat interval. Both
     /// ends must measure it, because either one may just have been busy.
-    fn high_latency(&self) -> Option<Finding> {
+    pub fn high_latency(&self) -> Option<Problem> {
         let distance = |a: &MemberMetrics<'_>, b: &MemberMetrics<'_>| {
             Some(self.round_trip(a, b)?.min(self.round_trip(b, a)?))
                 .filter(|_| a.status.id != b.status.id)
@@ -290,11 +289,10 @@ impl ClusterMetrics<'_> {
              \"{:.0}\" }}` for all members, or reduce the latency between them.",
             heartbeat * 10.0
         );
-        let name = Some(&*member.status.name);
-        Some(Finding::of("high_peer_latency", name, "High peer latency", detail, help))
+        Some(Problem::new("High peer latency", detail, help).of(&member.status.name))
     }
 
-    fn nearly_full(&self, member: &MemberMetrics<'_>) -> Option<Finding> {
+    fn nearly_full(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let MemberStatus { name, db_size, alarms, quota, .. } = member.status;
         let (used, quota) = (*db_size as f64, (*quota)?);
         if used < NEARLY_FULL * quota as f64 || !alarms.is_empty() {
@@ -312,7 +310,7 @@ impl ClusterMetrics<'_> {
         let help = "Compact the history with `etcdctl compact REVISION` or \
                     `auto-compaction-retention`, then run `quorate defrag` to free the space. If \
                     that is not enough, raise `quota-backend-bytes` in `extra_args`, up to 8 GiB.";
-        Some(Finding::of("nearly_full", Some(name), "Database nearly full", detail, help))
+        Some(Problem::new("Database nearly full", detail, help).of(name))
     }
 
     /// Extrapolates the seconds until the database is full from the first and last snapshot sizes.
@@ -324,7 +322,7 @@ impl ClusterMetrics<'_> {
         (days >= 1.0 && daily > 0.0).then(|| ((quota - size).max(0.0) / daily * DAY as f64) as i64)
     }
 
-    fn behind(&self, member: &MemberMetrics<'_>) -> Option<Finding> {
+    fn behind(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let committed =
             |of: &MemberMetrics<'_>| of.now.value("etcd_server_proposals_committed_total");
         let last = self.members.iter().filter_map(committed).max_by(f64::total_cmp)?;
@@ -339,40 +337,15 @@ impl ClusterMetrics<'_> {
         );
         let help = "Run this command again to see whether the gap shrinks. If it grows, the \
                     member's disk or CPU is too slow.";
-        Some(Finding::of(
-            "member_lagging",
-            Some(&member.status.name),
-            "Member is lagging",
-            detail,
-            help,
-        ))
+        Some(Problem::new("Member is lagging", detail, help).of(&member.status.name))
     }
 
-    fn release(&self, member: &MemberMetrics<'_>) -> Option<Finding> {
+    fn release(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let MemberStatus { name, version, .. } = member.status;
         let unsafe_release = lint::corrupts_data(&version.parse().ok()?)?;
         let detail = format!("{name} runs etcd {version}. {}", unsafe_release.detail);
         let help = "Set a newer patch release and apply. The members restart one at a time.";
-        Some(Finding::of("unsafe_release", Some(name), unsafe_release.summary, detail, help))
-    }
-
-    fn certificate(&self, member: &MemberMetrics<'_>) -> Option<Finding> {
-        let MemberStatus { name, certificates, .. } = member.status;
-        let next = certificates.iter().min_by_key(|certificate| certificate.not_after)?;
-        let left = next.not_after - self.now;
-        if !(0..DAYS_LEFT * DAY).contains(&left) {
-            return None;
-        }
-        let (path, left) = (&next.path, age(left));
-        let detail = format!("{path} of {name} expires in {left}. Connections will then fail.");
-        let help = "Run `quorate apply` to renew it. Schedule a weekly apply to automate renewal.";
-        Some(Finding::of(
-            "certificate_expiring",
-            Some(name),
-            "Certificate expires soon",
-            detail,
-            help,
-        ))
+        Some(Problem::new(unsafe_release.summary, detail, help).of(name))
     }
 }
 

@@ -2,33 +2,46 @@
 //!
 //! Hashing reads the whole database, so the check runs only on request, one member at a time.
 
-use quorate_engine::diag::Diagnostic;
+use std::collections::BTreeMap;
+
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::observe::join_all;
 use quorate_engine::world::Look;
 
-use super::status::{ClusterStatus, Finding, MemberHost, MemberStatus};
+use super::problem::Problem;
+use super::status::{ClusterStatus, MemberHost, MemberStatus};
+use crate::advice::rebuild_command;
 use crate::etcd::api::{self, Call, DataHash};
 
 /// How often to try the comparison. A compaction between two hashes makes them incomparable.
 const ATTEMPTS: usize = 3;
 
-const REBUILD: &str = "Rebuild the inconsistent member with `quorate apply -replace=ADDRESS`, \
-    where ADDRESS is its resource address. It then copies the data from the other members.";
 const SAVE_ALL: &str = "No majority shows which data is correct. Before you change anything, back \
     up each member: `etcdctl --endpoints=URL snapshot save FILE`.";
 
 /// Each member's name and hash.
 type Hashes = Vec<(String, DataHash)>;
 
+/// The hashes of a cluster's members at one revision.
+pub(super) struct Comparison {
+    revision: u64,
+    hashes: Hashes,
+    /// The members' addresses in the state, by name.
+    addrs: BTreeMap<String, InstanceAddr>,
+}
+
 /// Compares the data of the reachable voting members of each cluster. Learners serve no hash.
-pub async fn compare_data(
+pub(super) async fn compare_data(
     look: &dyn Look,
     vantages: &[MemberHost],
     clusters: &[ClusterStatus],
-) -> Vec<Finding> {
+) -> Vec<Result<Comparison, String>> {
     let compared = clusters.iter().map(async |cluster| {
         let from = cluster.member_host(vantages)?;
-        compare(look, from, cluster).await.unwrap_or_else(|why| Some(not_compared(&why)))
+        let own = vantages.iter().filter(|host| cluster.members.iter().any(|of| host.is_of(of)));
+        let addrs = own.filter_map(|of| Some((of.name.clone(), of.addr.clone()?))).collect();
+        let compared = compare(look, from, cluster).await;
+        Some(compared.map(|(revision, hashes)| Comparison { revision, hashes, addrs }))
     });
     join_all(compared).await.into_iter().flatten().collect()
 }
@@ -41,14 +54,14 @@ async fn compare(
     look: &dyn Look,
     from: &MemberHost,
     cluster: &ClusterStatus,
-) -> Result<Option<Finding>, String> {
+) -> Result<(u64, Hashes), String> {
     let members = cluster.members.iter().filter(|of| of.votes && !of.version.is_empty());
     let members: Vec<&MemberStatus> = members.collect();
     for _ in 0..ATTEMPTS {
         let (revision, hashes) = hashes(look, from, &members).await?;
         let first = hashes.first().map(|(_, hash)| &hash.compact_revision);
         if hashes.iter().all(|(_, hash)| Some(&hash.compact_revision) == first) {
-            return Ok(mismatch(&hashes, revision));
+            return Ok((revision, hashes));
         }
     }
     Err("a compaction ran during every attempt".to_owned())
@@ -77,7 +90,11 @@ async fn hashes(
 }
 
 /// Reports the members whose hash differs from the majority.
-fn mismatch(hashes: &Hashes, revision: u64) -> Option<Finding> {
+pub(super) fn mismatches(all: &[Result<Comparison, String>]) -> Vec<Problem> {
+    all.iter().flatten().filter_map(mismatch).collect()
+}
+
+fn mismatch(Comparison { revision, hashes, addrs }: &Comparison) -> Option<Problem> {
     let alike = |hash: &DataHash| hashes.iter().filter(|(_, other)| other == hash).count();
     let (_, most) = hashes.iter().max_by_key(|(_, hash)| alike(hash))?;
     let has_majority = alike(most) * 2 > hashes.len();
@@ -93,20 +110,21 @@ fn mismatch(hashes: &Hashes, revision: u64) -> Option<Finding> {
         }
         (_, false) => format!("At revision {revision}, {} have different data.", others.join(", ")),
     };
-    let diagnostic = Diagnostic::finding("etcd members have inconsistent data", detail);
-    let member = others.first().filter(|_| has_majority && others.len() == 1);
-    Some(Finding {
-        name: "inconsistent_data",
-        member: member.map(|name| (*name).to_owned()),
-        diagnostic: diagnostic.help(if has_majority { REBUILD } else { SAVE_ALL }),
-    })
+    let rebuild = |name: &&str| {
+        format!("Rebuild {name} from the data of the majority{}", rebuild_command(addrs.get(*name)))
+    };
+    let rebuild = Vec::from_iter(others.iter().map(rebuild)).join("\n");
+    let help = if has_majority { &*rebuild } else { SAVE_ALL };
+    let problem = Problem::new("etcd members have inconsistent data", detail, help);
+    Some(if let [only] = others[..] { problem.of(only) } else { problem })
 }
 
-fn not_compared(why: &str) -> Finding {
-    let detail = format!("Cannot compare the data of the members: {why}.");
+/// Reports the clusters whose data could not be compared.
+pub(super) fn failures(all: &[Result<Comparison, String>]) -> Vec<Problem> {
     let help = "Run `quorate status -hashkv` again once all members are healthy.";
-    let diagnostic = Diagnostic::warning("Data not compared", detail).help(help);
-    Finding { name: "hash_unavailable", member: None, diagnostic }
+    let reasons = all.iter().filter_map(|result| result.as_ref().err());
+    let details = reasons.map(|why| format!("Cannot compare the data of the members: {why}."));
+    details.map(|detail| Problem::new("Data not compared", detail, help)).collect()
 }
 
 #[cfg(test)]
@@ -118,7 +136,8 @@ mod tests {
         let report = |hashes: &[u32]| {
             let names = ["a", "b", "c"].map(str::to_owned).into_iter();
             let hash = |hash: &u32| DataHash { hash: *hash, compact_revision: -1 };
-            let found = mismatch(&names.zip(hashes.iter().map(hash)).collect(), 7)?;
+            let hashes = names.zip(hashes.iter().map(hash)).collect();
+            let found = mismatch(&Comparison { revision: 7, hashes, addrs: BTreeMap::new() })?;
             Some((found.member, found.diagnostic.detail))
         };
         assert_eq!((report(&[5, 5, 5]), report(&[5]), report(&[])), (None, None, None));

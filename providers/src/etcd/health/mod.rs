@@ -1,8 +1,13 @@
-//! Cluster health for `quorate status`: member status, diagnosis and corruption checks.
+//! The health of running clusters: one view of them, and the checks that `plan` and `status` share.
 
+pub mod checks;
+mod cluster_checks;
 mod deadline;
 pub mod diagnosis;
-pub mod hashkv;
+mod hashkv;
+mod host_checks;
+mod problem;
 mod recommendations;
 pub mod report;
 pub mod status;
+mod view;

@@ -4,76 +4,28 @@
 //! member. The first host's view is reported: it is what clients in that network see.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{ListEntry, MemberId, MemberIdentity, host_address, match_members};
-use quorate_engine::resource::Registry;
-use quorate_engine::state::State;
-use quorate_engine::value::{Text, Value};
+use quorate_engine::quorum::{ListEntry, MemberId, MemberIdentity, match_members};
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
 use super::diagnosis::size;
 use crate::advice::Advice;
-use crate::attrs;
-use crate::attrs::typed::Names;
-use crate::etcd::adopt::process::{self, Supervisor, kubeadm_certificates};
+use crate::etcd::activity;
+use crate::etcd::adopt::process::{self, Supervisor};
 use crate::etcd::api::alarm::Alarm;
 use crate::etcd::api::metrics::Metrics;
-use crate::etcd::api::{self, Call, Credentials, ListedMember, MemberList};
+use crate::etcd::api::{self, Call, ListedMember, MemberList};
 use crate::etcd::backup::list::HostSnapshots;
 use crate::etcd::backup::save::Source;
 use crate::etcd::backup::snapshot_file::is_complete;
-use crate::etcd::runner::RunnerKind;
-use crate::etcd::runner::systemd::Certificates;
-use crate::etcd::spec::data_dir;
-use crate::etcd::spec::flags::{POD_NAME, Ports, host_of, https};
-use crate::etcd::spec::member::{self, Inputs};
-use crate::etcd::topology::probe;
-use crate::etcd::{activity, adopt, runner};
-use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
+pub use crate::etcd::topology::member_host::MemberHost;
+use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
+pub use crate::etcd::topology::observation::Expiry;
+use crate::etcd::topology::observation::{Observation, in_one_round_trip, observe};
 use crate::kubelet::failure_log;
-use crate::tls::bundle;
 
-const HEARTBEAT: &str = "heartbeat-interval";
 const NO_LEADER: &str = "has no leader";
-
-/// A host that runs a member, with the settings needed to query etcd from it.
-#[derive(Clone, Debug)]
-pub struct MemberHost {
-    /// The host.
-    pub host: Host,
-    /// The member's name, or the host's name if the member is not in the state.
-    pub(crate) name: String,
-    /// What the state knows about the member's identity.
-    identity: MemberIdentity,
-    /// The names of all configured members of its cluster, as of the last apply.
-    pub(crate) peers: BTreeSet<String>,
-    /// The member's client URL, or `None` if it must be discovered on the host.
-    pub(super) endpoint: Option<String>,
-    pub(crate) credentials: Credentials,
-    /// The query for the member's metrics, if it also serves them apart from its client URL.
-    metrics: Option<Query>,
-    /// The member's data directory.
-    pub(crate) data_dir: String,
-    /// The certificate files whose expiry is reported.
-    certificates: Vec<String>,
-    /// The query for the member's recent logs.
-    log: Query,
-    /// The heartbeat interval.
-    pub(crate) heartbeat: Duration,
-    /// True if the state shows that the member could bootstrap again after losing its data.
-    pub(crate) lacks_bootstrap_guard: bool,
-    /// The query for the drop-in that guards a member under systemd.
-    pub(crate) guard_drop_in: Option<Query>,
-    /// True if the member has auto-compaction, or is a static pod, which Kubernetes compacts.
-    pub(super) expects_compaction: bool,
-    /// The directory of the write-ahead log, if it is known.
-    wal_dir: Option<String>,
-    /// The address under which a restore records the host as left out.
-    pub(super) address: Option<Text>,
-}
 
 /// A cluster as seen from one of its members.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -125,30 +77,8 @@ pub struct MemberStatus {
     pub error: Option<String>,
     /// The last log message of a member that has exited, and the remediation if one is known.
     pub exit_log: Option<(String, Option<Advice>)>,
-    /// The mount point of an unreachable member's data, if nothing is mounted there.
-    pub missing_mount: Option<String>,
     /// The certificates on the member's host, if the host was queried.
     pub certificates: Vec<Expiry>,
-}
-
-/// The expiry of a certificate.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Expiry {
-    /// Path of the certificate.
-    pub path: String,
-    /// The last second of validity, as Unix time.
-    pub not_after: i64,
-}
-
-/// A current or impending problem.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Finding {
-    /// A stable, machine-readable identifier.
-    pub name: &'static str,
-    /// The responsible member, if there is exactly one.
-    pub member: Option<String>,
-    /// The human-readable description.
-    pub diagnostic: Diagnostic,
 }
 
 impl ClusterStatus {
@@ -177,30 +107,6 @@ impl ClusterStatus {
     /// Returns the alarms that any member reports.
     pub fn alarms(&self) -> BTreeSet<Alarm> {
         self.members.iter().flat_map(|member| member.alarms.iter().copied()).collect()
-    }
-
-    /// Returns the problems other than member health, each with its remediation.
-    pub fn findings(&self) -> Vec<Finding> {
-        let alarms = self.alarms().into_iter().map(|alarm| match alarm {
-            Alarm::Corrupt => ("inconsistent_data", None, alarm.finding()),
-            Alarm::NoSpace => ("nospace_alarm", None, alarm.finding()),
-        });
-        let exited = self.members.iter().filter_map(|member| {
-            if let Some(path) = &member.missing_mount {
-                let diagnostic = match member.is_healthy {
-                    true => probe::on_bare_mount_point(&member.name, path),
-                    false => missing_mount(&member.name, path),
-                };
-                return Some(("mount_missing", Some(member.name.clone()), diagnostic));
-            }
-            let (log_line, advice) = member.exit_log.as_ref()?;
-            let diagnostic = probe::exited(&member.name, log_line, advice.as_ref());
-            Some(("member_exited", Some(member.name.clone()), diagnostic))
-        });
-        let unsaved = self.snapshots.iter().filter_map(|kept| kept.finding.clone());
-        let unsaved = unsaved.map(|diagnostic| ("snapshots_failing", None, diagnostic));
-        let all = alarms.chain(exited).chain(unsaved);
-        all.map(|(name, member, diagnostic)| Finding { name, member, diagnostic }).collect()
     }
 
     /// Returns the Unix time of the latest snapshot on any host.
@@ -244,13 +150,6 @@ impl ClusterStatus {
     }
 }
 
-fn missing_mount(name: &str, path: &str) -> Diagnostic {
-    let detail = format!("The data of {name} is on {path}, which is not mounted on its host.");
-    let help = "Mount the file system, then run `quorate apply` to start the member. Do not replace \
-                the member unless the disk is permanently lost.";
-    Diagnostic::finding("Data mount is missing", detail).help(help)
-}
-
 /// Picks the member to take a snapshot from: a healthy one, preferably a follower. It is reached
 /// from its own host, if that is known.
 pub fn pick_snapshot_source(
@@ -264,81 +163,6 @@ pub fn pick_snapshot_source(
 }
 
 impl MemberHost {
-    /// Returns the hosts of all members in the state.
-    pub fn all(state: &State, registry: &Registry) -> Vec<MemberHost> {
-        let members = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-        let hosts = members.filter_map(|(addr, stored)| {
-            let mut host = MemberHost::of(&stored.value(addr, registry)?)?;
-            host.identity.id.clone_from(&stored.member);
-            Some(host)
-        });
-        hosts.collect()
-    }
-
-    /// Returns the host of a member object.
-    pub fn of(member: &Value) -> Option<MemberHost> {
-        let (host, runner) = (attrs::host(member).ok()?, runner::of(member));
-        let flags = runner.known_flags(member).unwrap_or_default();
-        let (credentials, flag) =
-            (probe::credentials(member), |name: &str| flags.get(name).cloned());
-        let guard_drop_in = runner::bootstrap_guard::ask(member, &host).map(|ask| ask.query);
-        Some(MemberHost {
-            metrics: metrics_query(&host, &credentials, flag),
-            name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
-            host,
-            identity: probe::identity(member),
-            peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
-            endpoint: probe::client_url(member),
-            credentials,
-            data_dir: member::data_dir(member).ok()?,
-            certificates: match Certificates::read(member) {
-                Ok(Certificates { ca_file, cert_file, peer_cert_file, peer_ca_file, .. }) => {
-                    [ca_file, cert_file]
-                        .into_iter()
-                        .chain(peer_cert_file)
-                        .chain(peer_ca_file)
-                        .collect()
-                }
-                Err(_) => kubeadm_certificates(&Inputs::of(member).certificates_dir()?),
-            },
-            log: runner.log(member).ok()?,
-            lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
-            guard_drop_in,
-            expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
-                || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
-            wal_dir: runner::wal_path(member).ok(),
-            address: host_address(member),
-            heartbeat: heartbeat(flags.get(HEARTBEAT).map(String::as_str)),
-        })
-    }
-
-    /// Returns a host that is not in the state. Assumes kubeadm's layout until [`detect_members`].
-    pub fn unknown(host: Host) -> MemberHost {
-        let credentials = Credentials::healthcheck(CERTIFICATES_DIR);
-        let (name, certificates) = (host.to_string(), kubeadm_certificates(CERTIFICATES_DIR));
-        let log = failure_log::query(Some(POD_NAME));
-        let data_dir = DATA_DIR.to_owned();
-        let heartbeat = heartbeat(None);
-        MemberHost {
-            host,
-            name,
-            identity: MemberIdentity::default(),
-            peers: BTreeSet::new(),
-            endpoint: None,
-            metrics: None,
-            credentials,
-            data_dir,
-            certificates,
-            log,
-            heartbeat,
-            lacks_bootstrap_guard: false,
-            guard_drop_in: None,
-            expects_compaction: true,
-            wal_dir: None,
-            address: None,
-        }
-    }
-
     /// Fills in the settings from the running etcd process, if only the host is known.
     async fn detect(self, look: &dyn Look) -> MemberHost {
         // Ignore errors: an unreachable host is queried again later and reported then.
@@ -373,7 +197,7 @@ impl MemberHost {
         member.location == Some(self.location())
     }
 
-    fn location(&self) -> (Host, String) {
+    pub(super) fn location(&self) -> (Host, String) {
         (self.host.clone(), self.data_dir.clone())
     }
 
@@ -400,34 +224,12 @@ pub async fn detect_members(look: &dyn Look, member_hosts: Vec<MemberHost>) -> V
     join_all(member_hosts.into_iter().map(|member_host| member_host.detect(look))).await
 }
 
-/// Returns the query for the metrics of a member whose client URL serves no HTTP.
-fn metrics_query(
-    host: &Host,
-    credentials: &Credentials,
-    flag: impl Fn(&str) -> Option<String>,
-) -> Option<Query> {
-    let urls = flag("listen-metrics-urls").or_else(|| flag("listen-client-http-urls"))?;
-    // The certificate is valid for the advertised address, but not for the wildcard address.
-    let own = flag("advertise-client-urls")?;
-    let url = urls.split(',').next()?.replace("//0.0.0.0:", &format!("//{}:", host_of(&own)));
-    Some(credentials.ask(host, Call::Metrics, &url).query)
-}
-
-/// Parses `--heartbeat-interval`, in milliseconds. etcd's default is 100.
-fn heartbeat(flag: Option<&str>) -> Duration {
-    Duration::from_millis(flag.and_then(|text| text.parse().ok()).unwrap_or(100))
-}
-
 /// The result of the first query to a host.
 struct HostReport {
-    member_host: MemberHost,
-    certificates: Vec<Expiry>,
-    /// The member list according to the host's own member, or why the query failed.
-    list: Result<MemberList, String>,
+    own: Observation,
     /// The listed members as seen from this host.
     members: Vec<MemberStatus>,
     exit_log: Option<(String, Option<Advice>)>,
-    missing_mount: Option<String>,
     /// The bytes of a snapshot that the member has received so far.
     received: Option<u64>,
 }
@@ -441,13 +243,12 @@ impl HostReport {
     /// Returns the member's status from its host and the state alone.
     fn fallback_status(&self) -> MemberStatus {
         MemberStatus {
-            name: self.member_host.name.clone(),
-            client_url: self.member_host.endpoint.clone().unwrap_or_default(),
-            location: Some(self.member_host.location()),
-            error: self.receiving().or_else(|| self.list.clone().err()),
-            certificates: self.certificates.clone(),
+            name: self.own.member.name.clone(),
+            client_url: self.own.member.endpoint.clone().unwrap_or_default(),
+            location: Some(self.own.member.location()),
+            error: self.receiving().or_else(|| self.own.list.clone().err()),
+            certificates: self.own.certificates.clone(),
             exit_log: self.exit_log.clone(),
-            missing_mount: self.missing_mount.clone(),
             ..MemberStatus::default()
         }
     }
@@ -462,14 +263,13 @@ impl HostReport {
         let (id, mut members) = (&list.header.cluster_id, self.members.clone());
         for (member, host) in members.iter_mut().zip(hosts_of(list, hosts)) {
             member.location = host.map(MemberHost::location);
-            let Some(own) = all.iter().find(|of| of.member_host.is_of(member)) else { continue };
-            member.certificates.clone_from(&own.certificates);
-            member.error = own.receiving().or(member.error.take());
-            member.exit_log.clone_from(&own.exit_log);
-            member.missing_mount.clone_from(&own.missing_mount);
+            let Some(report) = all.iter().find(|of| of.own.member.is_of(member)) else { continue };
+            member.certificates.clone_from(&report.own.certificates);
+            member.error = report.receiving().or(member.error.take());
+            member.exit_log.clone_from(&report.exit_log);
         }
         members.sort_by(|a, b| a.name.cmp(&b.name));
-        let (id, seen_from) = (Some(id.to_owned()), self.member_host.host.to_string());
+        let (id, seen_from) = (Some(id.to_owned()), self.own.member.host.to_string());
         ClusterStatus { id, seen_from, members, ..ClusterStatus::default() }
     }
 }
@@ -489,8 +289,17 @@ fn hosts_of<'h>(list: &MemberList, hosts: &'h [MemberHost]) -> Vec<Option<&'h Me
 /// The second list holds the errors for unreachable hosts.
 pub async fn clusters(
     look: &dyn Look,
-    mut member_hosts: Vec<MemberHost>,
+    member_hosts: Vec<MemberHost>,
 ) -> (Vec<ClusterStatus>, Vec<WorldError>) {
+    let (clusters, _, failed) = survey(look, member_hosts).await;
+    (clusters, failed)
+}
+
+/// Like [`clusters`], but also returns what each reachable host reports about its own member.
+pub(super) async fn survey(
+    look: &dyn Look,
+    mut member_hosts: Vec<MemberHost>,
+) -> (Vec<ClusterStatus>, Vec<Observation>, Vec<WorldError>) {
     let mut reports = Vec::new();
     let mut failed = Vec::new();
     for result in join_all(member_hosts.iter_mut().map(|host| query_host(look, host))).await {
@@ -501,7 +310,7 @@ pub async fn clusters(
     }
     let mut clusters: BTreeMap<String, ClusterStatus> = BTreeMap::new();
     for report in &reports {
-        let Ok(list) = &report.list else { continue };
+        let Ok(list) = &report.own.list else { continue };
         let id = &list.header.cluster_id;
         clusters.entry(id.clone()).or_insert_with(|| report.cluster(list, &member_hosts, &reports));
     }
@@ -522,35 +331,12 @@ pub async fn clusters(
         listed.any(|listed| listed.location == member.location)
     };
     let unreachable =
-        reports.iter().filter(|report| report.list.is_err()).map(HostReport::fallback_status);
+        reports.iter().filter(|report| report.own.list.is_err()).map(HostReport::fallback_status);
     let members: Vec<MemberStatus> = unreachable.filter(|member| !is_listed(member)).collect();
     let unknown = ClusterStatus { members, ..ClusterStatus::default() };
     let unknown = Some(unknown).filter(|cluster| !cluster.members.is_empty());
-    (clusters.into_values().chain(unknown).collect(), failed)
-}
-
-/// Detects a split brain: two clusters list the same client URL, because members of the old cluster
-/// came back after a restore.
-pub fn split_brain(clusters: &[ClusterStatus]) -> Option<Finding> {
-    let urls = |cluster: &ClusterStatus| -> BTreeSet<String> {
-        let members = cluster.members.iter().filter(|_| cluster.id.is_some());
-        members.map(|member| member.client_url.clone()).filter(|url| !url.is_empty()).collect()
-    };
-    let (one, other) = clusters.iter().enumerate().find_map(|(index, one)| {
-        let mut others = clusters[..index].iter();
-        Some((one, others.find(|other| !urls(one).is_disjoint(&urls(other)))?))
-    })?;
-    let id = |cluster: &ClusterStatus| cluster.id.clone().unwrap_or_default();
-    let detail = format!(
-        "Clusters {} and {} list the same client URLs: one was restored from a snapshot while \
-         members of the other were down. Clients may be writing to both.",
-        id(one),
-        id(other)
-    );
-    let help = "Run `quorate restore` to see each cluster's revision and, once you approve, \
-                reunite the members. No other command changes them until then.";
-    let diagnostic = Diagnostic::finding("Split brain detected", detail).help(help);
-    Some(Finding { name: "split_brain", member: None, diagnostic })
+    let observations = reports.into_iter().map(|report| report.own).collect();
+    (clusters.into_values().chain(unknown).collect(), observations, failed)
 }
 
 /// Queries one host. A host that is not in the state gets the identity that it reports.
@@ -558,73 +344,28 @@ async fn query_host(
     look: &dyn Look,
     member_host: &mut MemberHost,
 ) -> Result<HostReport, WorldError> {
-    let files = member_host.certificates.iter().map(|path| adopt::file(path));
-    let endpoints = match &member_host.endpoint {
-        Some(endpoint) => vec![endpoint.clone()],
-        None => own_endpoints(look, &member_host.host).await?,
-    };
-    let credentials = &member_host.credentials;
-    let views =
-        endpoints.iter().map(|at| credentials.ask(&member_host.host, Call::LocalMembers, at).query);
-    let usage = activity::usage(&member_host.data_dir);
-    let mounts = [&member_host.data_dir].into_iter().chain(&member_host.wal_dir).cloned();
-    let mounts = Vec::from_iter(mounts.map(|path| Query::MissingMount { path }));
-    let queries = files.chain(views).chain([usage]).chain(mounts.clone());
-    let mut replies = look.ask(&member_host.host, queries.collect()).await?;
-    let mounts = replies.split_off(replies.len().saturating_sub(mounts.len()));
-    let missing_mount = probe::missing_mount(&mounts).map(str::to_owned);
-    let received = match replies.pop() {
-        Some(Reply::Usage(usage)) => usage.open.map(|(_, size)| size),
-        _ => None,
-    };
-    let (files, views) = replies.split_at(member_host.certificates.len().min(replies.len()));
-    let lists = views.iter().map(|view| api::members(Some(view)));
-    // Prefer a member list, then a rejected request, which is more informative than a closed port.
-    let best = lists.max_by_key(|list| (list.is_ok(), list != &api::members(None)));
-    let list = best.unwrap_or_else(|| api::members(None));
-    let certificates = expiries(&member_host.certificates, files);
-    if let Some(list) = list.as_ref().ok().filter(|_| member_host.peers.is_empty()) {
+    let own = observe(look, member_host).await?;
+    let Ok(list) = &own.list else { return query_silent(look, own).await };
+    if member_host.peers.is_empty() {
         let (cluster_id, member_id) = (&*list.header.cluster_id, &*list.header.member_id);
         member_host.identity.id =
             Some(MemberId { cluster_id: cluster_id.into(), member_id: member_id.into() });
     }
-    let member_host = member_host.clone();
-    let (members, exit_log) = match &list {
-        // Every host queries the members independently, so an unreachable host delays no others.
-        Ok(list) => (query_members(look, &member_host, list).await?, None),
-        Err(_) => (Vec::new(), query_exit(look, &member_host).await?),
-    };
-    Ok(HostReport { member_host, certificates, list, members, exit_log, missing_mount, received })
+    // Every host queries the members independently, so an unreachable host delays no others.
+    let members = query_members(look, member_host, list).await?;
+    Ok(HostReport { own, members, exit_log: None, received: None })
 }
 
-/// Returns the last fatal log message of a member that has exited.
-async fn query_exit(
-    look: &dyn Look,
-    MemberHost { host, data_dir, log, .. }: &MemberHost,
-) -> Result<Option<(String, Option<Advice>)>, WorldError> {
-    let replies = look.ask(host, vec![data_dir::lock(data_dir), log.clone()]).await?;
-    let has_exited = replies.first() == Some(&Reply::Processes(Vec::new()));
-    let logged = replies.get(1).filter(|_| has_exited);
-    Ok(logged.and_then(|reply| failure_log::last_fatal_message(log, reply)))
-}
-
-/// Returns the URLs that a member might listen on, for a host that is not in the state.
-async fn own_endpoints(look: &dyn Look, host: &Host) -> Result<Vec<String>, WorldError> {
-    let replies = look.ask(host, vec![Query::Facts]).await?;
-    let own = match replies.first() {
-        Some(Reply::Value(facts)) => attrs::texts(facts, "addresses"),
-        _ => Vec::new(),
+/// Finds out whether a member that does not respond has exited, or is receiving a snapshot.
+async fn query_silent(look: &dyn Look, own: Observation) -> Result<HostReport, WorldError> {
+    let MemberHost { host, data_dir, log, .. } = &own.member;
+    let both =
+        in_one_round_trip(look, host, |ask| (ask(activity::usage(data_dir)), ask(log.clone())));
+    let (received, exit_log) = match both.await? {
+        (Reply::Usage(usage), _) => (usage.open.map(|(_, size)| size), None),
+        (_, logged) => (None, failure_log::last_fatal_message(log, &logged)),
     };
-    let all = std::iter::once("127.0.0.1".to_owned()).chain(own);
-    let port = Ports::default().client;
-    Ok(all.filter_map(|at| Some(https(at.parse().ok()?, port))).collect())
-}
-
-fn expiries(paths: &[String], files: &[Reply]) -> Vec<Expiry> {
-    let expiry = |(path, reply): (&String, &Reply)| {
-        Some(Expiry { path: path.clone(), not_after: bundle::expiry(&adopt::text(Some(reply))?)? })
-    };
-    paths.iter().zip(files).filter_map(expiry).collect()
+    Ok(HostReport { own, members: Vec::new(), exit_log, received })
 }
 
 /// Queries every member of a cluster from one host.
@@ -633,20 +374,15 @@ async fn query_members(
     MemberHost { host, credentials, .. }: &MemberHost,
     list: &MemberList,
 ) -> Result<Vec<MemberStatus>, WorldError> {
-    let asks = |listed: &&ListedMember| {
-        let ask = |call| credentials.ask(host, call, listed.client_url()).query;
-        [Call::Status, Call::Health].map(ask)
-    };
-    let started: Vec<&ListedMember> =
-        list.members.iter().filter(|member| !member.client_urls.is_empty()).collect();
-    let replies = look.ask(host, started.iter().flat_map(asks).collect()).await?;
-    let answers = |listed: &ListedMember| {
-        let at = started.iter().position(|other| other.id == listed.id)?;
-        replies.get(at * 2..at * 2 + 2)
-    };
-    let id = &list.header.cluster_id;
-    let status = |listed| member(listed, id, answers(listed).unwrap_or_default());
-    let mut members: Vec<MemberStatus> = list.members.iter().map(status).collect();
+    let members = in_one_round_trip(look, host, |ask| {
+        Vec::from_iter(list.members.iter().map(|listed| {
+            let url = listed.client_urls.first();
+            let [status, health] = [Call::Status, Call::Health]
+                .map(|call| url.map(|url| ask(credentials.ask(host, call, url).query)));
+            member(listed, &list.header.cluster_id, status.as_ref(), health.as_ref())
+        }))
+    });
+    let mut members = members.await?;
     // A learner never campaigns, so it keeps reporting its last leader after quorum is lost.
     if !members.iter().any(|member| member.votes && member.is_healthy) {
         for learner in members.iter_mut().filter(|member| member.is_healthy) {
@@ -656,7 +392,12 @@ async fn query_members(
     Ok(members)
 }
 
-fn member(listed: &ListedMember, cluster: &str, replies: &[Reply]) -> MemberStatus {
+fn member(
+    listed: &ListedMember,
+    cluster: &str,
+    status: Option<&Reply>,
+    health: Option<&Reply>,
+) -> MemberStatus {
     let known = MemberStatus {
         id: listed.id.clone(),
         name: listed.name.clone(),
@@ -664,14 +405,14 @@ fn member(listed: &ListedMember, cluster: &str, replies: &[Reply]) -> MemberStat
         votes: !listed.is_learner,
         ..MemberStatus::default()
     };
-    let status = match api::status(replies.first()) {
+    let status = match api::status(status) {
         Err(_) if listed.name.is_empty() => {
             return MemberStatus { error: Some("has not started yet".to_owned()), ..known };
         }
         Err(why) => {
             // Some releases deny status requests. That must not be mistaken for a loss of quorum.
-            let is_denied = replies.first().and_then(api::Denial::of).is_some();
-            let is_healthy = is_denied && api::health(replies.get(1)).is_ok();
+            let is_denied = status.and_then(api::Denial::of).is_some();
+            let is_healthy = is_denied && api::health(health).is_ok();
             return MemberStatus { error: Some(why), is_healthy, ..known };
         }
         Ok(status) if status.header.cluster_id != cluster => {
@@ -681,7 +422,7 @@ fn member(listed: &ListedMember, cluster: &str, replies: &[Reply]) -> MemberStat
         Ok(status) => status,
     };
     let has_leader = status.leader.as_ref().map(|_| ()).ok_or_else(|| NO_LEADER.to_owned());
-    let health = has_leader.and_then(|()| api::health(replies.get(1)));
+    let health = has_leader.and_then(|()| api::health(health));
     MemberStatus {
         is_leader: status.leader.as_ref() == Some(&status.header.member_id),
         is_healthy: health.is_ok(),

@@ -14,7 +14,7 @@ pub(super) mod inputs;
 mod keep_existing_config;
 mod learner;
 pub(super) mod membership;
-mod preflight;
+pub(super) mod preflight;
 pub(super) mod quota;
 mod restart;
 mod restore;

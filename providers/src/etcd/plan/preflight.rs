@@ -5,8 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Query, Reply};
 
 use crate::etcd::spec::flags::EtcdMember;
+use crate::etcd::spec::member::storage_dirs;
 use crate::host::facts::Facts;
 use crate::host::readiness::{self, Readiness, port_conflict};
 use crate::kube::release::DATA_DIR;
@@ -14,7 +16,8 @@ use crate::kube::release::DATA_DIR;
 /// Certificates are backdated by this much, so that they are valid on hosts with a slow clock.
 const MAX_CLOCK_SKEW_MS: i64 = 300_000;
 /// etcd preallocates two 64 MB WAL files before it writes anything.
-const MIN_FREE_MIB: i64 = 192;
+pub(crate) const MIN_FREE_BYTES: u64 = 200_000_000;
+const MIN_FREE_MIB: i64 = (MIN_FREE_BYTES >> 20).cast_signed();
 
 /// Checks whether a host is ready for a member. `unit` may already be running that member.
 pub(crate) fn for_member(config: &Value, member: &EtcdMember, unit: Option<&str>) -> Readiness {
@@ -60,6 +63,26 @@ fn low_disk_space(facts: &Facts, member: &EtcdMember) -> Option<String> {
     member.data_dir.starts_with("/var/lib/").then(|| {
         format!("there is too little space for {} (less than {} MiB)", member.data_dir, free + 64)
     })
+}
+
+/// Returns the data directory and the WAL directory of a member, which need not exist yet.
+pub(crate) fn storage(object: &Value, data_dir: String) -> [String; 2] {
+    [data_dir.clone(), storage_dirs(object).pop().unwrap_or(data_dir)]
+}
+
+/// Returns the error for a disk on which a new member cannot start. The facts of its host cover the
+/// default data directory.
+pub(crate) fn small_disk((Ask { host, query }, reply): (&Ask, &Reply)) -> Option<Diagnostic> {
+    let (Query::Disk { path }, Reply::Disk(disk)) = (query, reply) else { return None };
+    let detail = format!(
+        "The file system of {path} on {host} has {} MB free, and a new member needs {} MB. Nothing \
+         was changed.",
+        disk.free / 1_000_000,
+        MIN_FREE_BYTES / 1_000_000
+    );
+    let error = Diagnostic::error("Not enough disk space", detail);
+    (disk.free < MIN_FREE_BYTES && path != DATA_DIR)
+        .then(|| error.help("Enlarge the disk, or free some space."))
 }
 
 /// Refuses to create a member if its new data does not fit next to the data being set aside.

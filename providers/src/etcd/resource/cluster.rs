@@ -23,14 +23,13 @@ use quorate_engine::value::{Text, Type, Value};
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 use serde::Deserialize as _;
 
-use crate::advice::Advice;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::etcd::activity;
-use crate::etcd::api::alarm::Alarm;
 use crate::etcd::api::{self, Call, Credentials, ListedMember, MemberList, Request, Status};
 use crate::etcd::spec::flags::POD_NAME;
 use crate::etcd::spec::member::{self, Lifecycle};
+use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::probe;
 use crate::import_id;
 use crate::kube::release::CERTIFICATES_DIR;
@@ -156,7 +155,7 @@ impl Resource for EtcdCluster {
             members(attrs).into_iter().filter(Member::is_queryable).collect();
         let list = members.first().map(|member| (Call::LocalMembers, member));
         let to_each = |call| members.iter().map(move |member| (call, member));
-        let calls = to_each(Call::Status).chain(to_each(Call::Permissions)).chain(list);
+        let calls = to_each(Call::Status).chain(list);
         let asks: Vec<Ask> = credentials(attrs).map_or_else(
             |_| Vec::new(),
             |files| calls.map(|(call, m)| files.of(m).ask(&m.host, call, &m.client_url)).collect(),
@@ -164,24 +163,10 @@ impl Resource for EtcdCluster {
         members.into_iter().filter_map(Member::health).chain(asks).collect()
     }
 
-    /// Returns warnings from the refresh, which is the only query unless a member changes.
+    /// Returns the warnings about members that a plan can repair.
     fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
-        let statuses = replies.iter().filter_map(|reply| api::status(Some(reply)).ok());
-        let alarms: BTreeSet<Alarm> = statuses.flat_map(|status| status.alarms()).collect();
         let listed = api::members(replies.last()).map_or_else(|_| Vec::new(), |list| list.members);
-        let never_started =
-            |member: &&ListedMember| member.name.is_empty() && member.client_urls.is_empty();
-        let unstarted = listed.iter().filter(never_started).map(unstarted);
-        let alarms = alarms.into_iter().map(Alarm::finding);
-        let rollback = revision_rollback(attrs, replies);
-        unhealthy(attrs, replies)
-            .into_iter()
-            .chain(rollback)
-            .chain(alarms)
-            .chain(api::Denial::finding(replies))
-            .chain(unstarted)
-            .chain(unpromoted(attrs, &listed))
-            .collect()
+        unhealthy(attrs, replies).into_iter().chain(unpromoted(attrs, &listed)).collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
@@ -356,6 +341,14 @@ impl Member {
 pub(crate) fn members(object: &Value) -> Vec<Member> {
     let entries = object.attr(MEMBERS).and_then(Value::entries).into_iter().flatten();
     entries.filter_map(|(name, value)| Member::of(name, value)).collect()
+}
+
+/// Returns true if an `etcd_cluster` object has this member.
+pub(crate) fn has_member(object: &Value, member: &MemberHost) -> bool {
+    let is_it = |of: &Member| {
+        of.host.name == member.host.name && member.endpoint.as_ref() == Some(&of.client_url)
+    };
+    members(object).iter().any(is_it)
 }
 
 /// Returns the members whose health is checked, in request order.
@@ -562,26 +555,6 @@ fn cluster_id_mismatches(members: &[Member], replies: &[Reply]) -> Vec<String> {
     others.map(|(name, _)| format!("{name} is in a different cluster than {first}.")).collect()
 }
 
-/// Warns if the members with a leader are behind a revision that clients have already seen.
-fn revision_rollback(attrs: &Value, replies: &[Reply]) -> Option<Diagnostic> {
-    let members = members(attrs);
-    let statuses = statuses(&members, replies).filter(|(_, status)| status.leader.is_some());
-    let now = statuses.map(|(_, status)| status.header.revision).max()?;
-    revision_warning(attrs, now)
-}
-
-/// Warns if the revision `now` is below the one that an `etcd_cluster` has recorded.
-pub(crate) fn revision_warning(attrs: &Value, now: u64) -> Option<Diagnostic> {
-    let recorded = u64::try_from(Cluster::of(attrs).revision()?).ok()?;
-    let detail = format!(
-        "The cluster is at revision {now}, but the state has recorded revision {recorded}. Its data \
-         was lost or replaced outside Quorate, and watches can miss changes."
-    );
-    let help = "Check that the data disks are mounted. To continue from a snapshot with a higher \
-                revision, run `quorate restore FILE`.";
-    (now < recorded).then(|| Diagnostic::warning("The revision went backwards", detail).help(help))
-}
-
 /// Warns about voting members that the cluster lists as learners. The plan then promotes them.
 fn unpromoted(attrs: &Value, listed: &[ListedMember]) -> Option<Diagnostic> {
     let is_learner = |own: &Member| {
@@ -590,17 +563,6 @@ fn unpromoted(attrs: &Value, listed: &[ListedMember]) -> Option<Diagnostic> {
     let name = members(attrs).into_iter().find(is_learner)?.name;
     let detail = format!("{name} has joined as a learner, and does not vote yet.");
     Some(Diagnostic::warning("Member was not promoted", detail).help("Run `quorate apply`."))
-}
-
-fn unstarted(member: &ListedMember) -> Diagnostic {
-    let (id, url) = (&member.id, member.peer_url());
-    let counts = match member.is_learner {
-        true => "No other learner can be added while it is listed.",
-        false => "It counts toward quorum, so the cluster tolerates one failure fewer.",
-    };
-    let detail = format!("Member {id} at {url} is listed but has never started. {counts}");
-    let advice = Advice::NeverStarted(id.clone());
-    Diagnostic::warning("Member was added but never started", detail).help(advice.to_string())
 }
 
 #[cfg(test)]

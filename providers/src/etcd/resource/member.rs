@@ -2,6 +2,7 @@
 
 use crate::etcd::plan::inputs::Reader;
 use quorate_engine::activity::Activity;
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberKey, Membership, ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{
@@ -9,13 +10,12 @@ use quorate_engine::resource::{
 };
 use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Op, Reply, Step};
+use quorate_engine::world::{Ask, Op, Query, Reply, Step};
 
 use super::import;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::api::Denial;
-use crate::etcd::plan::{bootstrap_disk, membership};
+use crate::etcd::plan::{bootstrap_disk, membership, preflight};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
@@ -158,26 +158,23 @@ impl<R: Runner> Resource for MemberType<R> {
         let (Ok(host), Ok(data_dir), Ok(parts)) = place else { return Vec::new() };
         let texts = parts.iter().map(|part| files::ask(&host, attrs, &part.path));
         let data = data_dir::asks(&host, &data_dir);
-        let mounts = probe::ask_for_mounts(attrs, &data_dir);
-        let mounts = mounts.map(|query| Ask { host: host.clone(), query });
+        let disks = preflight::storage(attrs, data_dir);
+        let disks = disks.map(|path| Ask { host: host.clone(), query: Query::Disk { path } });
         let own = self.runner.look(attrs, &host);
-        texts.chain(data).chain(own).chain(mounts).collect()
+        texts.chain(data).chain(own).chain(disks).collect()
     }
 
-    /// A member that runs without its mount is healthy, so no probe would report it.
+    /// Refuses a new member whose disks are too small. The checks cover those of existing members.
     fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
-        let missing = replies.last_chunk::<2>().and_then(|mounts| probe::missing_mount(mounts));
-        let has_data = |_: &&str| match self.seen(attrs, replies) {
-            Seen::Present(seen) => Lifecycle::of(&seen).data() == Some(Data::Present),
-            _ => false,
-        };
-        let name = Inputs::of(attrs).name().unwrap_or_default();
-        Vec::from_iter(missing.filter(has_data).map(|path| probe::on_bare_mount_point(&name, path)))
+        let is_new = Lifecycle::of(attrs).client_url().is_none()
+            && self.seen(attrs, replies) == Seen::Absent;
+        let asks = if is_new { Resource::look(self, attrs) } else { Vec::new() };
+        Vec::from_iter(asks.iter().zip(replies).find_map(preflight::small_disk))
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         // Nothing was queried because the member's location is unknown. It may still be running.
-        let [replies @ .., _data_mount, _wal_mount] = replies else {
+        let [replies @ .., _data_disk, _wal_disk] = replies else {
             return Seen::Present(attrs.clone());
         };
         let Ok(parts) = self.runner.startup_files(attrs) else { return Seen::Absent };
@@ -310,17 +307,15 @@ impl<R: Runner> Membership for MemberType<R> {
     }
 
     /// Reports logs only if the process has exited. A running process may still be starting.
-    fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
+    fn remarks(&self, addr: &InstanceAddr, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
         let [earlier @ .., lock, log] = replies else { return Vec::new() };
         let has_exited = *lock == Reply::Processes(Vec::new())
             && self.probe_result(attrs, replies) == ProbeResult::Down;
         let asked = Membership::look(self, attrs).pop().filter(|_| has_exited);
         let last_log = asked.and_then(|ask| failure_log::last_fatal_message(&ask.query, log));
         let name = Inputs::of(attrs).name().unwrap_or_default();
-        let exited =
-            last_log.map(|(last_log, advice)| probe::exited(&name, &last_log, advice.as_ref()));
-        // `etcd_cluster` reports the denials of the voters.
-        let denied = Denial::finding(earlier).filter(|_| member::is_learner(attrs));
-        exited.into_iter().chain(denied).chain(routes::warning(attrs, earlier)).collect()
+        let exited = last_log
+            .map(|(last_log, advice)| probe::exited(&name, Some(addr), &last_log, advice.as_ref()));
+        exited.into_iter().chain(routes::warning(attrs, earlier)).collect()
     }
 }

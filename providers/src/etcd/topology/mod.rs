@@ -1,5 +1,7 @@
 //! Finds what identifies a member and its clients. The engine's `quorum::topology` matches them.
 
 pub(super) mod clients;
+pub(super) mod member_host;
+pub(super) mod observation;
 pub(super) mod probe;
 pub(crate) mod routes;

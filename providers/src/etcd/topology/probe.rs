@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberIdentity, MemberKey, MemberView, ProbeResult};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
 
-use crate::advice::Advice;
+use crate::advice::{Advice, rebuild_command};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::api::view::{cluster_version, metric, view};
@@ -201,22 +202,6 @@ pub(crate) fn client_url(object: &Value) -> Option<String> {
     })
 }
 
-/// Returns the finding for a member that has data in the bare mount point `path`. A static pod
-/// starts there, and copies the data from the leader after the next election.
-pub(crate) fn on_bare_mount_point(name: &str, path: &str) -> Diagnostic {
-    let detail = format!(
-        "{path} is not mounted on the host of {name}, and the member has written to the underlying \
-         file system."
-    );
-    let help = format!(
-        "Mount the file system. If {name} is healthy, the data on that disk is outdated, which \
-         Quorate cannot detect after the mount: once the other members are healthy, rebuild it \
-         with `quorate apply -replace=ADDRESS`. If the disk is no longer used, remove its entry from \
-         /etc/fstab instead."
-    );
-    Diagnostic::finding("Data mount is missing", detail).help(help)
-}
-
 /// Returns the error for a change of a member whose file system is not mounted at `path`.
 pub(crate) fn missing_data_mount(name: &str, path: &str, host: &Host) -> Diagnostic {
     let detail = format!(
@@ -245,10 +230,15 @@ pub(crate) fn missing_mount(replies: &[Reply]) -> Option<&str> {
 }
 
 /// Returns the finding for a member that has exited, with its last log message.
-pub(crate) fn exited(name: &str, words: &str, advice: Option<&Advice>) -> Diagnostic {
+pub(crate) fn exited(
+    name: &str,
+    addr: Option<&InstanceAddr>,
+    words: &str,
+    advice: Option<&Advice>,
+) -> Diagnostic {
     let detail = format!("{name} is no longer running. {words}.");
     let finding = Diagnostic::finding("etcd member has exited", detail);
-    finding.maybe_help(advice.map(|advice| format!("{advice}.")))
+    finding.maybe_help(advice.map(|advice| format!("{advice}{}", rebuild_command(addr))))
 }
 
 #[cfg(test)]

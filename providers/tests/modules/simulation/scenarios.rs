@@ -3,6 +3,7 @@
 mod adopted;
 mod api_servers;
 mod certificates;
+mod checks;
 mod identity;
 mod interrupted;
 mod lying_member;

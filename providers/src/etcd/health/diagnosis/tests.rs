@@ -1,5 +1,6 @@
 use super::*;
-use crate::etcd::health::status::Expiry;
+use crate::etcd::health::checks::CHECKS;
+use crate::etcd::health::view::View;
 
 /// Unix time, one day after the members started.
 const NOW: i64 = 1_000_000 + DAY;
@@ -62,7 +63,8 @@ fn found_in(
     });
     let members = measured.collect();
     let examined = ClusterMetrics { cluster: &cluster, members, now: NOW, between: None };
-    let all = examined.findings().into_iter();
+    let view = View { metrics: vec![examined], ..View::default() };
+    let all = CHECKS.iter().flat_map(|check| check.findings(&view));
     all.map(|finding| (finding.name, finding.member, finding.diagnostic.detail)).collect()
 }
 
@@ -146,17 +148,6 @@ fn each_finding_names_its_member() {
     assert!(detail.contains("has reached 91% of its 110 MB quota"), "{detail}");
     let (name, ..) = one("", |cluster| cluster.members[1].version = "3.5.1".to_owned());
     assert_eq!(name, "unsafe_release");
-    let (name, _, detail) = one("", |cluster| {
-        let path = "/pki/peer.crt".to_owned();
-        cluster.members[2].certificates = vec![Expiry { path, not_after: NOW + 3 * DAY }];
-    });
-    assert_eq!(
-        (name, &*detail),
-        (
-            "certificate_expiring",
-            "/pki/peer.crt of c expires in 3 days. Connections will then fail."
-        )
-    );
 }
 
 #[test]

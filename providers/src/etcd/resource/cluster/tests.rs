@@ -101,8 +101,8 @@ fn firewall_between_members_is_reported() {
 fn unhealthy_member_warns_without_planning_a_change() {
     let made = finished();
     let cluster = EtcdCluster::default();
-    // Health, status and permissions of both members, and the member list.
-    assert_eq!(cluster.look(&made).len(), 7);
+    // Health and status of both members, and the member list.
+    assert_eq!(cluster.look(&made).len(), 5);
     let http = |body: &str| Reply::Http { status: 200, body: body.as_bytes().into() };
     let healthy = || http(r#"{"health":"true","reason":""}"#);
     assert_eq!(cluster.seen(&made, &[healthy(), healthy()]), Seen::Present(made.clone()));
@@ -133,39 +133,6 @@ fn simulated_hosts_are_not_queried() {
     assert_eq!(cluster.seen(&made.after, &[]), Seen::Present(made.after.clone()));
     let again = plan(&cluster, &config(directory_host_value), Some(&made.after)).unwrap();
     assert_eq!((again.after, again.steps), (made.after, vec![]));
-}
-
-#[test]
-fn unstarted_member_is_reported() {
-    let started = ListedMember { id: "a".into(), name: "infra0".into(), ..Default::default() };
-    let peer_urls = vec!["https://10.77.0.99:2380".to_owned()];
-    let added = ListedMember { id: "1f".into(), peer_urls, is_learner: true, ..Default::default() };
-    let list = list(vec![started, added]);
-    let remarks = EtcdCluster::default().remarks(&Value::NULL, &[list]);
-    let [remark] = &remarks[..] else { panic!("{remarks:?}") };
-    assert!(remark.detail.starts_with("Member 1f at https://10.77.0.99:2380"));
-    assert!(remark.help.as_ref().unwrap().contains("`etcdctl member remove 1f`"));
-}
-
-#[test]
-fn alarm_is_reported_with_remediation() {
-    let status = |errors: &[&str]| {
-        let errors = errors.iter().map(|error| error.to_string()).collect();
-        Status { errors, ..Status::new(Header::new("c", "1", 0), None, "3.5.9") }.reply()
-    };
-    let full = "memberID:1 alarm:NOSPACE ";
-    // Alarms are reported once each, even while a member is down.
-    let replies =
-        [Reply::Absent, status(&[full]), status(&[full, "alarm:CORRUPT"]), listed(&["infra0"])];
-    let remarks = EtcdCluster::default().remarks(&Value::NULL, &replies);
-    let [space, damage] = &remarks[..] else { panic!("{remarks:?}") };
-    assert!(space.detail.contains("NOSPACE") && damage.detail.contains("CORRUPT"));
-    assert!(space.help.as_ref().unwrap().contains("`quorate defrag`"));
-    assert!(damage.help.as_ref().unwrap().contains("`etcdctl alarm disarm`"));
-    assert_eq!(
-        EtcdCluster::default().remarks(&Value::NULL, &[status(&["etcdserver: no leader"])]),
-        []
-    );
 }
 
 #[test]

@@ -1,0 +1,36 @@
+//! The interface to a provider's checks of its running clusters.
+
+use std::collections::BTreeMap;
+
+use crate::addr::InstanceAddr;
+use crate::diag::Diagnostic;
+use crate::quorum::MemberId;
+use crate::value::Value;
+use crate::world::{Host, Look, WorldError};
+
+/// A member in the state, or an object that describes its cluster.
+#[derive(Clone, Debug)]
+pub struct ClusterObject {
+    /// The address of the object.
+    pub addr: InstanceAddr,
+    /// The attributes, without secrets.
+    pub attrs: Value,
+    /// The IDs of a member that has served.
+    pub id: Option<MemberId>,
+    /// True if a change is unfinished, so that the host may not match `attrs`.
+    pub is_changing: bool,
+}
+
+/// Finds problems of running clusters.
+#[async_trait::async_trait]
+pub trait Checks: Send + Sync {
+    /// Queries the objects' hosts, except those that have `failed`, at the Unix time `now`. Returns
+    /// each finding with a member of the cluster that it concerns.
+    async fn run(
+        &self,
+        look: &dyn Look,
+        objects: &[ClusterObject],
+        failed: &BTreeMap<Host, WorldError>,
+        now: i64,
+    ) -> Vec<(InstanceAddr, Diagnostic)>;
+}

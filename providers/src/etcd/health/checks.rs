@@ -1,0 +1,292 @@
+//! The list of checks. `status`, plans and the table in `docs/monitoring.md` all come from it.
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::diag::Diagnostic;
+
+use self::Severity::{Failure, Recommendation, Warning};
+use super::problem::Problem;
+use super::view::View;
+use super::{cluster_checks as cluster, hashkv, host_checks as host, recommendations};
+use crate::etcd::api::alarm::Alarm;
+
+/// How a finding affects the exit status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// The command exits with status 3.
+    Failure,
+    /// `status -detailed-exitcode` exits with status 2.
+    Warning,
+    /// The exit status is not affected.
+    Recommendation,
+}
+
+/// A current or impending problem.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Finding {
+    /// The name of the check, which is stable.
+    pub name: &'static str,
+    /// The severity of the check.
+    pub severity: Severity,
+    /// The responsible member, if there is exactly one.
+    pub member: Option<String>,
+    /// The evidence and the next step.
+    pub diagnostic: Diagnostic,
+    pub(super) witness: Option<InstanceAddr>,
+}
+
+/// A function from the view of the clusters to findings.
+pub struct Check {
+    /// The name in `status -json`.
+    pub name: &'static str,
+    /// The severity of its findings.
+    pub severity: Severity,
+    /// False if the check needs more than a plan's view, or if a plan shows the problem anyway.
+    pub in_plan: bool,
+    /// The description in the documentation, in Markdown.
+    pub meaning: &'static str,
+    run: fn(&View<'_>) -> Vec<Problem>,
+}
+
+impl Check {
+    pub(super) fn findings(&self, view: &View<'_>) -> Vec<Finding> {
+        let Check { name, severity, run, .. } = *self;
+        let finding = |Problem { member, witness, diagnostic }| {
+            let Diagnostic { summary, detail, help, .. } = diagnostic;
+            let failure = Diagnostic::finding(summary, detail).maybe_help(help);
+            let diagnostic = if severity == Failure { failure } else { failure.as_warning() };
+            Finding { name, severity, member, diagnostic, witness }
+        };
+        run(view).into_iter().map(finding).collect()
+    }
+}
+
+/// All checks, most severe first.
+pub const CHECKS: &[Check] = &[
+    Check {
+        name: "split_brain",
+        severity: Failure,
+        in_plan: false,
+        meaning: "The cluster has a [split brain](disaster-recovery.md#resolve-a-split-brain).",
+        run: |view| Vec::from_iter(cluster::split_brain(view.clusters)),
+    },
+    Check {
+        name: "permissions_missing",
+        severity: Failure,
+        in_plan: true,
+        meaning: "[Authentication](authentication.md) is enabled, and Quorate lacks the role \
+                  `root`.",
+        run: cluster::permissions_missing,
+    },
+    Check {
+        name: "member_missing",
+        severity: Failure,
+        in_plan: false,
+        meaning: "The cluster does not list a member that was configured at the last apply.",
+        run: |view| {
+            view.clusters.iter().flat_map(|of| cluster::missing_members(of, view.hosts)).collect()
+        },
+    },
+    Check {
+        name: "nospace_alarm",
+        severity: Failure,
+        in_plan: true,
+        meaning: "The [`NOSPACE` \
+                  alarm](compaction-and-defragmentation.md#clear-the-nospace-alarm) is active.",
+        run: |view| cluster::alarm(view, Alarm::NoSpace),
+    },
+    Check {
+        name: "inconsistent_data",
+        severity: Failure,
+        in_plan: true,
+        meaning: "The data is [inconsistent](#check-for-data-corruption), or the `CORRUPT` alarm \
+                  is active.",
+        run: |view| {
+            [cluster::alarm(view, Alarm::Corrupt), hashkv::mismatches(&view.hashes)].concat()
+        },
+    },
+    Check {
+        name: "mount_missing",
+        severity: Failure,
+        in_plan: true,
+        meaning: "The file system that holds a member's data is not mounted.",
+        run: |view| view.each_host(host::mount_missing),
+    },
+    Check {
+        name: "disk_full",
+        severity: Failure,
+        in_plan: true,
+        meaning: "The data or WAL directory has less than 64 MB or no inodes left.",
+        run: |view| view.each_host(host::disk_full),
+    },
+    Check {
+        name: "wrong_owner",
+        severity: Failure,
+        in_plan: true,
+        meaning: "A member does not respond, and its data belongs to another user.",
+        run: |view| view.each_host(host::wrong_owner),
+    },
+    Check {
+        name: "member_exited",
+        severity: Failure,
+        in_plan: false,
+        meaning: "A member has exited. The finding quotes the fatal error of its last run.",
+        run: host::member_exited,
+    },
+    Check {
+        name: "snapshots_failing",
+        severity: Failure,
+        in_plan: false,
+        meaning: "[Scheduled snapshots](backup-and-restore.md#schedule-snapshots) are failing or \
+                  overdue.",
+        run: cluster::snapshots_failing,
+    },
+    Check {
+        name: "quorum_lost",
+        severity: Warning,
+        in_plan: true,
+        meaning: "No reachable member has quorum. See [disaster recovery](disaster-recovery.md).",
+        run: cluster::quorum_lost,
+    },
+    Check {
+        name: "data_missing",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A member has lost its data, while its cluster serves.",
+        run: host::data_missing,
+    },
+    Check {
+        name: "revision_decreased",
+        severity: Warning,
+        in_plan: true,
+        meaning: "The revision is below the one that the last apply recorded: data was lost or \
+                  replaced outside Quorate.",
+        run: cluster::revision_decreased,
+    },
+    Check {
+        name: "predates_restore",
+        severity: Warning,
+        in_plan: false,
+        meaning: "Members that the last restore left out still serve the previous data. See \
+                  [split brain](disaster-recovery.md#resolve-a-split-brain).",
+        run: cluster::predates_restore,
+    },
+    Check {
+        name: "member_never_started",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A member was added, but has never started.",
+        run: |view| view.each_cluster(cluster::member_never_started),
+    },
+    Check {
+        name: "hash_unavailable",
+        severity: Warning,
+        in_plan: false,
+        meaning: "With `-hashkv`, a member returned no hash.",
+        run: |view| hashkv::failures(&view.hashes),
+    },
+    Check {
+        name: "disk_nearly_full",
+        severity: Warning,
+        in_plan: true,
+        meaning: "The data, WAL or snapshot directory has less than 200 MB or 1,000 inodes to \
+                  spare, after a copy of the database where one is needed.",
+        run: |view| view.each_host(host::disk_nearly_full),
+    },
+    Check {
+        name: "nearly_full",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The database has reached 80% of its [quota](compaction-and-defragmentation.md).",
+        run: |view| view.each_scrape(|of| of.fullest()),
+    },
+    Check {
+        name: "slow_disk",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A member has high [disk latency](#disk-latency), which slows the cluster \
+                  whenever that member is the leader.",
+        run: |view| view.each_scrape(|of| of.slow_disks()),
+    },
+    Check {
+        name: "frequent_elections",
+        severity: Warning,
+        in_plan: false,
+        meaning: "Leader elections are frequent. Check disk latency, peer latency, CPU starvation \
+                  and swapping.",
+        run: |view| view.each_scrape(|of| of.elections()),
+    },
+    Check {
+        name: "late_heartbeats",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The leader sends heartbeats late, although its disk is not slow.",
+        run: |view| view.each_scrape(|of| of.late_leaders()),
+    },
+    Check {
+        name: "high_peer_latency",
+        severity: Warning,
+        in_plan: false,
+        meaning: "[Peer latency](#tune-for-high-network-latency) exceeds the heartbeat interval.",
+        run: |view| view.each_scrape(|of| of.high_latency()),
+    },
+    Check {
+        name: "member_lagging",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A member lags by thousands of unapplied entries.",
+        run: |view| view.each_scrape(|of| of.lagging()),
+    },
+    Check {
+        name: "unsafe_release",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The etcd release has a known data corruption bug. [Upgrade](upgrade.md).",
+        run: |view| view.each_scrape(|of| of.unsafe_releases()),
+    },
+    Check {
+        name: "certificate_expiring",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A [certificate](certificates.md) expires within 14 days.",
+        run: host::certificate_expiring,
+    },
+    Check {
+        name: "clock_skew",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The hosts have clock skew. Check NTP.",
+        run: |view| view.clocks.skewed(),
+    },
+    Check {
+        name: "no_bootstrap_guard",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A member could form a new, empty cluster if it started without its data. For a \
+                  static pod, this is as of the last apply. `quorate apply` adds the guard.",
+        run: |view| view.each_host(host::no_bootstrap_guard),
+    },
+    Check {
+        name: "end_of_life",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "A member runs etcd 3.4 or older. [Upgrade](upgrade.md).",
+        run: recommendations::end_of_life,
+    },
+    Check {
+        name: "no_backups",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "The cluster has no [scheduled \
+                  snapshots](backup-and-restore.md#schedule-snapshots).",
+        run: recommendations::no_backups,
+    },
+    Check {
+        name: "no_compaction",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "A systemd member has no \
+                  [auto-compaction](compaction-and-defragmentation.md#enable-auto-compaction), \
+                  and clients have compacted less than half of the history.",
+        run: recommendations::no_compaction,
+    },
+];

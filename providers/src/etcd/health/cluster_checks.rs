@@ -1,0 +1,161 @@
+//! The checks of a cluster as a whole: its quorum, its members and what etcd remembers.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::value::Text;
+
+use super::problem::Problem;
+use super::status::{ClusterStatus, MemberHost};
+use super::view::View;
+use crate::advice::Advice;
+use crate::etcd::api::alarm::Alarm;
+use crate::etcd::api::{Denial, ListedMember, Status};
+use crate::etcd::resource::cluster::{self, Cluster};
+use crate::etcd::topology::observation::Observation;
+
+const REGAIN_QUORUM: &str = "Bring the hosts back with their data, check that they can reach each \
+    other, and run `quorate apply` to start their members. If a majority is permanently lost, run \
+    `quorate restore` to recover the cluster from the remaining members.";
+const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their disks mounted. If \
+    the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
+
+pub(super) fn quorum_lost(view: &View<'_>) -> Vec<Problem> {
+    let ids = BTreeSet::from_iter(view.hosts.iter().filter_map(MemberHost::cluster_id));
+    ids.into_iter().filter_map(|id| outage(view, id)).collect()
+}
+
+/// Reports a cluster in which no voter is known to serve, and a majority is unreachable or known
+/// not to. Failed queries prove nothing, and neither does a network that reaches no host.
+fn outage(view: &View<'_>, id: &Text) -> Option<Problem> {
+    let witness = &view.observations.iter().find(|of| of.member.cluster_id() == Some(id))?.member;
+    let own =
+        view.hosts.iter().filter(|of| of.cluster_id() == Some(id) && of.peers.contains(&of.name));
+    let condition = |member: &MemberHost| {
+        let condition = match view.observation(member) {
+            None => "its host is unreachable",
+            Some(own) if own.status.is_ok() => "has no leader",
+            Some(own) if own.has_lost_data() => "has no data",
+            Some(own) if own.is_stopped && !member.is_changing => "is not running",
+            Some(_) => return None,
+        };
+        Some(format!("\n  - {}: {condition}", member.name))
+    };
+    let rows = Vec::from_iter(own.clone().filter_map(condition));
+    if own.clone().any(|of| view.is_serving(of)) || rows.len() * 2 < witness.peers.len() {
+        return None;
+    }
+    let empty = own.filter_map(|of| view.observation(of)).filter(|of| of.has_lost_data());
+    let help = if empty.count() >= witness.peers.len() { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
+    let detail = format!("No member of cluster {id} is known to accept writes:{}", rows.concat());
+    Some(Problem::new("No reachable member has quorum", detail, help).seen_by(witness))
+}
+
+pub(super) fn alarm(view: &View<'_>, alarm: Alarm) -> Vec<Problem> {
+    view.each_cluster(|_, status| status.alarms().contains(&alarm).then(|| alarm.finding().into()))
+}
+
+/// Each host may have its own client certificate, and so its own user.
+pub(super) fn permissions_missing(view: &View<'_>) -> Vec<Problem> {
+    let mut denied = view.observations.iter().filter(|of| !of.denials.is_empty());
+    let finding = Denial::finding(denied.clone().flat_map(|of| &of.denials)).map(Problem::from);
+    Vec::from_iter(finding.zip(denied.next()).map(|(problem, of)| problem.seen_by(&of.member)))
+}
+
+/// The cluster is matched by its members, because one that bootstrapped again may have another ID.
+pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
+    let problem = |object| {
+        let own = view.observations.iter().filter(|of| cluster::has_member(object, &of.member));
+        let revisions = own.filter_map(|of| Some((of.following()?.header.revision, &of.member)));
+        let (now, witness) = revisions.max_by_key(|(revision, _)| *revision)?;
+        let recorded = u64::try_from(Cluster::of(object).revision()?).ok()?;
+        let detail = format!(
+            "The cluster is at revision {now}, but the state has recorded revision {recorded}. Its \
+             data was lost or replaced outside Quorate, and watches can miss changes."
+        );
+        let help = "Check that the data disks are mounted. To continue from a snapshot with a \
+                    higher revision, run `quorate restore FILE`.";
+        let problem = Problem::new("The revision went backwards", detail, help);
+        (now < recorded).then(|| problem.seen_by(witness))
+    };
+    view.recorded.iter().filter_map(problem).collect()
+}
+
+pub(super) fn member_never_started(own: &Observation, _: &Status) -> Vec<Problem> {
+    let problem = |member: &ListedMember| {
+        let (id, url) = (&member.id, member.peer_url());
+        let counts = match member.is_learner {
+            true => "No other learner can be added while it is listed.",
+            false => "It counts toward quorum, so the cluster tolerates one failure fewer.",
+        };
+        let detail = format!("Member {id} at {url} is listed but has never started. {counts}");
+        let advice = Advice::NeverStarted(id.clone());
+        Problem::new("Member was added but never started", detail, advice.to_string())
+    };
+    let listed = own.list.iter().flat_map(|list| &list.members);
+    listed.filter(|of| of.name.is_empty() && of.client_urls.is_empty()).map(problem).collect()
+}
+
+pub(super) fn snapshots_failing(view: &View<'_>) -> Vec<Problem> {
+    let hosts = view.clusters.iter().flat_map(|cluster| &cluster.snapshots);
+    hosts.filter_map(|host| Some(host.finding.clone()?.into())).collect()
+}
+
+pub(super) fn predates_restore(view: &View<'_>) -> Vec<Problem> {
+    let problem = |cluster| view.restores.iter().find_map(|of| superseded(cluster, view.hosts, of));
+    view.clusters.iter().filter_map(problem).collect()
+}
+
+/// Reports a cluster that only members which a restore left out still serve.
+fn superseded(
+    cluster: &ClusterStatus,
+    hosts: &[MemberHost],
+    restore: &RestoreRecord,
+) -> Option<Problem> {
+    let id = cluster.id.as_deref().filter(|id| **id != *restore.cluster_id)?;
+    let healthy = || cluster.members.iter().filter(|member| member.is_healthy);
+    let serving = hosts.iter().filter(|host| healthy().any(|member| host.is_of(member)));
+    let is_left_out = |of: &MemberHost| of.address.iter().any(|at| restore.excluded.contains(at));
+    let is_superseded = serving.map(is_left_out).reduce(|all, one| all && one)?;
+    is_superseded.then(|| restore.superseded(id).into())
+}
+
+/// Detects a split brain: two clusters list the same client URL, because members of the old cluster
+/// came back after a restore.
+pub(super) fn split_brain(clusters: &[ClusterStatus]) -> Option<Problem> {
+    let urls = |cluster: &ClusterStatus| -> BTreeSet<String> {
+        let members = cluster.members.iter().filter(|_| cluster.id.is_some());
+        members.map(|member| member.client_url.clone()).filter(|url| !url.is_empty()).collect()
+    };
+    let (one, other) = clusters.iter().enumerate().find_map(|(index, one)| {
+        let mut others = clusters[..index].iter();
+        Some((one, others.find(|other| !urls(one).is_disjoint(&urls(other)))?))
+    })?;
+    let id = |cluster: &ClusterStatus| cluster.id.clone().unwrap_or_default();
+    let detail = format!(
+        "Clusters {} and {} list the same client URLs: one was restored from a snapshot while \
+         members of the other were down. Clients may be writing to both.",
+        id(one),
+        id(other)
+    );
+    let help = "Run `quorate restore` to see each cluster's revision and, once you approve, \
+                reunite the members. No other command changes them until then.";
+    Some(Problem::new("Split brain detected", detail, help))
+}
+
+/// Reports the configured members that the cluster does not list.
+pub(super) fn missing_members(cluster: &ClusterStatus, hosts: &[MemberHost]) -> Vec<Problem> {
+    // A member has no name before its first start, so it could be any configured member.
+    let has_unnamed = cluster.members.iter().any(|member| member.name.is_empty());
+    let Some(id) = cluster.id.as_ref().filter(|_| !has_unnamed) else { return Vec::new() };
+    let own = hosts.iter().filter(|host| cluster.members.iter().any(|member| host.is_of(member)));
+    // The record of a member that the last apply skipped may still name a removed peer.
+    let configured = own.map(|host| host.peers.clone()).reduce(|a, b| &a & &b).unwrap_or_default();
+    let finding = |name: &String| {
+        let detail = format!("{name} is configured, but it is not a member of cluster {id}.");
+        let help = "Run `quorate plan` to see how it is added, or remove it from `members`.";
+        Problem::new("Member is missing", detail, help).of(name)
+    };
+    let is_missing = |name: &&String| cluster.members.iter().all(|member| member.name != **name);
+    configured.iter().filter(is_missing).map(finding).collect()
+}

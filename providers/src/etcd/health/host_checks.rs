@@ -1,0 +1,137 @@
+//! The checks of a member's own host: its disks, its data and its files.
+
+use quorate_engine::world::Disk;
+
+use super::diagnosis::{DAY, age, size};
+use super::problem::Problem;
+use super::status::{Expiry, MemberHost};
+use super::view::View;
+use crate::advice::rebuild_command;
+use crate::etcd::plan::preflight::MIN_FREE_BYTES;
+use crate::etcd::topology::observation::Observation;
+use crate::etcd::topology::probe;
+use crate::transport::path::below;
+use crate::transport::sh;
+
+/// The size of a WAL file. etcd exits if it cannot preallocate the next one
+/// (`wal.SegmentSizeBytes`).
+const WAL_FILE_BYTES: u64 = 64_000_000;
+const MIN_FREE_INODES: u64 = 1000;
+/// The expiry warning threshold. `apply` renews certificates long before this.
+const DAYS_LEFT: i64 = 14;
+const FREE_SPACE: &str = "Enlarge the disk, or delete other files on it, such as old snapshots. \
+                          Do not delete anything in `member` or in the WAL directory.";
+
+/// Describes a file system that has fewer free bytes or inodes than these.
+fn shortage(
+    own: &Observation,
+    (path, disk): &(String, Disk),
+    bytes: u64,
+    inodes: u64,
+) -> Option<String> {
+    let left = match disk.free_inodes.filter(|free| *free < inodes) {
+        Some(free) => format!("{free} free inodes"),
+        None if disk.free < bytes => format!("{} free", size(disk.free)),
+        None => return None,
+    };
+    Some(format!("The file system of {path} on {} has {left}.", own.member.host))
+}
+
+pub(super) fn disk_full(own: &Observation) -> Option<Problem> {
+    let evidence = own.disks.iter().find_map(|disk| shortage(own, disk, WAL_FILE_BYTES, 1))?;
+    let detail = format!("{evidence} etcd exits when it cannot create its next WAL file of 64 MB.");
+    Some(Problem::new("Disk is full", detail, FREE_SPACE))
+}
+
+/// A defragmentation, a snapshot from the leader and a scheduled one each copy the database.
+pub(super) fn disk_nearly_full(own: &Observation) -> Option<Problem> {
+    let copy = own.status.as_ref().map_or(0, |status| status.db_size);
+    let mut disks = own.disks.iter().filter(|_| disk_full(own).is_none()).chain(&own.snapshot_disk);
+    disks.find_map(|disk| {
+        let is_wal = own.member.wal_dir.as_ref() == Some(&disk.0);
+        let needed = MIN_FREE_BYTES.saturating_add(if is_wal { 0 } else { copy });
+        let evidence = shortage(own, disk, needed, MIN_FREE_INODES)?;
+        let detail =
+            format!("{evidence} Keep {} and {MIN_FREE_INODES} inodes free there.", size(needed));
+        Some(Problem::new("Disk is nearly full", detail, FREE_SPACE))
+    })
+}
+
+/// A member that responds may run as another user than recorded, and an unfinished change may have
+/// given the data to its next user.
+pub(super) fn wrong_owner(own: &Observation) -> Option<Problem> {
+    let MemberHost { name, host, user, is_changing, data_dir, wal_dir, .. } = &own.member;
+    let (path, owner) =
+        own.other_owners.iter().find(|(_, owner)| !is_changing || owner == "root")?;
+    let user = user.as_ref().filter(|_| own.status.is_err())?;
+    let detail = format!("{name} runs as {user}, but its data in {path} belongs to {owner}.");
+    // That user could turn any path within the data directory into a link.
+    let wal_dir = wal_dir.as_deref().filter(|dir| below(dir, data_dir).is_none());
+    let chown = sh::join(["chown", "-hR", user, data_dir].into_iter().chain(wal_dir));
+    let help =
+        format!("Keep the data. Run this as root on {host}, then `quorate apply`:\n  {chown}");
+    Some(Problem::new("Data has the wrong owner", detail, help))
+}
+
+/// A static pod starts on a bare mount point, and copies the data from the leader.
+pub(super) fn mount_missing(own: &Observation) -> Option<Problem> {
+    let (name, path) = (&own.member.name, own.missing_mount.as_ref()?);
+    let detail =
+        format!("The member data belongs on {path}, which is not mounted on the host of {name}.");
+    let help = match own.lacks_data {
+        true => "Mount the file system, then run `quorate apply` to start the member. Do not \
+                 replace the member unless the disk is permanently lost."
+            .to_owned(),
+        false => format!(
+            "Mount it, or remove it from /etc/fstab if it is no longer used. If {name} has run \
+             without it, the data on that disk is outdated, which Quorate cannot detect after the \
+             mount. In that case, rebuild the member once the others are healthy{}",
+            rebuild_command(own.member.addr.as_ref())
+        ),
+    };
+    Some(Problem::new("Data mount is missing", detail, help))
+}
+
+/// Without quorum, `quorum_lost` reports the missing data, because `apply` cannot repair it.
+pub(super) fn data_missing(view: &View<'_>) -> Vec<Problem> {
+    view.each_host(|own| {
+        let MemberHost { name, host, data_dir, .. } = &own.member;
+        let mut peers = view.hosts.iter().filter(|of| of.cluster_id() == own.member.cluster_id());
+        let detail =
+            format!("{name} cannot start, because {data_dir} on {host} has no member data.");
+        let help = "Run `quorate apply` to rebuild the member from the data of its peers.";
+        (own.has_lost_data() && peers.any(|peer| view.is_serving(peer)))
+            .then(|| Problem::new("Member data is missing", detail, help))
+    })
+}
+
+pub(super) fn member_exited(view: &View<'_>) -> Vec<Problem> {
+    view.each_host(|own| {
+        let mut listed = view.clusters.iter().flat_map(|cluster| &cluster.members);
+        let (logged, advice) = listed.find(|listed| own.member.is_of(listed))?.exit_log.as_ref()?;
+        let MemberHost { name, addr, .. } = &own.member;
+        // etcd's own message is misleading if it cannot access its data.
+        let is_explained = mount_missing(own).or_else(|| wrong_owner(own)).is_some();
+        (!is_explained).then(|| probe::exited(name, addr.as_ref(), logged, advice.as_ref()).into())
+    })
+}
+
+pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
+    let name = &own.member.name;
+    let detail = format!("{name} could form a new, empty cluster if it starts without its data.");
+    let help = "Run `quorate apply` to add the guard. A member in `keep_existing_config` has to be \
+                removed from that list first.";
+    (own.lacks_bootstrap_guard && !own.lacks_data)
+        .then(|| Problem::new("No bootstrap guard", detail, help))
+}
+
+pub(super) fn certificate_expiring(view: &View<'_>) -> Vec<Problem> {
+    view.each_host(|own| {
+        let Expiry { path, not_after } = own.certificates.iter().min_by_key(|of| of.not_after)?;
+        let left = Some(not_after - view.now).filter(|left| (0..DAYS_LEFT * DAY).contains(left))?;
+        let (name, left) = (&own.member.name, age(left));
+        let detail = format!("{path} of {name} expires in {left}. Connections will then fail.");
+        let help = "Run `quorate apply` to renew it. Schedule a weekly apply to automate renewal.";
+        Some(Problem::new("Certificate expires soon", detail, help))
+    })
+}

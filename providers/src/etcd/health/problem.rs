@@ -1,0 +1,38 @@
+//! What a check reports.
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::diag::Diagnostic;
+
+use super::status::MemberHost;
+
+/// The evidence for a finding, and its next step. The list of checks adds a name and a severity.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Problem {
+    /// The responsible member, if there is exactly one.
+    pub member: Option<String>,
+    /// The member in the state through which the problem was found. A plan probes its cluster.
+    pub witness: Option<InstanceAddr>,
+    pub diagnostic: Diagnostic,
+}
+
+impl From<Diagnostic> for Problem {
+    fn from(diagnostic: Diagnostic) -> Problem {
+        Problem { member: None, witness: None, diagnostic }
+    }
+}
+
+impl Problem {
+    pub fn new(summary: &'static str, detail: String, help: impl Into<String>) -> Problem {
+        Diagnostic::warning(summary, detail).help(help).into()
+    }
+
+    /// Names the responsible member.
+    pub fn of(self, member: &str) -> Problem {
+        Problem { member: Some(member.to_owned()), ..self }
+    }
+
+    /// Names the member that has reported a problem.
+    pub fn seen_by(self, member: &MemberHost) -> Problem {
+        Problem { witness: member.addr.clone(), ..self }
+    }
+}

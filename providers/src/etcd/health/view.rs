@@ -1,0 +1,78 @@
+//! Everything that the checks know about the running clusters.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::value::Value;
+
+use super::diagnosis::{Clocks, ClusterMetrics};
+use super::hashkv::Comparison;
+use super::problem::Problem;
+use super::status::{ClusterStatus, MemberHost};
+use crate::etcd::api::Status;
+use crate::etcd::topology::observation::Observation;
+
+/// The members and their hosts. A plan leaves the fields after `now` empty: they take further
+/// round trips.
+#[derive(Default)]
+pub(super) struct View<'a> {
+    /// All members, including those whose hosts are unreachable.
+    pub hosts: &'a [MemberHost],
+    /// The members whose hosts are reachable.
+    pub observations: &'a [Observation],
+    /// The `etcd_cluster` objects in the state.
+    pub recorded: &'a [Value],
+    /// The current Unix time.
+    pub now: i64,
+    /// The clusters, as the members see each other.
+    pub clusters: &'a [ClusterStatus],
+    pub restores: &'a [RestoreRecord],
+    pub metrics: Vec<ClusterMetrics<'a>>,
+    pub clocks: Clocks,
+    pub hashes: Vec<Result<Comparison, String>>,
+}
+
+impl View<'_> {
+    /// Runs a check on each member whose host is reachable.
+    pub fn each_host(&self, check: impl Fn(&Observation) -> Option<Problem>) -> Vec<Problem> {
+        let problem = |of: &Observation| Some(check(of)?.of(&of.member.name).seen_by(&of.member));
+        self.observations.iter().filter_map(problem).collect()
+    }
+
+    /// Runs a check on the member of each cluster that is most up to date.
+    pub fn each_cluster<P: IntoIterator<Item = Problem>>(
+        &self,
+        check: impl Fn(&Observation, &Status) -> P,
+    ) -> Vec<Problem> {
+        let all = self.observations.iter();
+        let mut all = Vec::from_iter(all.filter_map(|of| Some((of, of.status.as_ref().ok()?))));
+        all.sort_by_key(|(of, status)| {
+            (of.list.is_ok(), status.leader.is_some(), status.header.revision)
+        });
+        let newest = BTreeMap::from_iter(all.into_iter().map(|of| (&of.1.header.cluster_id, of)));
+        let problems = newest.into_values().flat_map(|(of, status)| {
+            check(of, status).into_iter().map(|problem| problem.seen_by(&of.member))
+        });
+        problems.collect()
+    }
+
+    /// Runs a check on the metrics of each cluster.
+    pub fn each_scrape<P: IntoIterator<Item = Problem>>(
+        &self,
+        check: impl Fn(&ClusterMetrics<'_>) -> P,
+    ) -> Vec<Problem> {
+        self.metrics.iter().flat_map(check).collect()
+    }
+
+    /// Returns true if a member has a leader, or its peers find it healthy.
+    pub fn is_serving(&self, member: &MemberHost) -> bool {
+        let mut listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
+        self.observation(member).is_some_and(|own| own.following().is_some() && own.list.is_ok())
+            || listed.any(|listed| member.is_of(listed) && listed.is_healthy)
+    }
+
+    /// Returns what a member's host reports, or `None` if it is unreachable.
+    pub fn observation(&self, member: &MemberHost) -> Option<&Observation> {
+        self.observations.iter().find(|of| of.member.location() == member.location())
+    }
+}

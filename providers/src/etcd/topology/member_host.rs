@@ -1,0 +1,199 @@
+//! What is known about a member before its host is queried.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::checks::ClusterObject;
+use quorate_engine::quorum::{MemberIdentity, host_address};
+use quorate_engine::resource::Registry;
+use quorate_engine::state::State;
+use quorate_engine::value::{Text, Value};
+use quorate_engine::world::{Host, Query};
+
+use super::probe;
+use crate::attrs;
+use crate::attrs::typed::Names;
+use crate::etcd::api::{Call, Credentials};
+use crate::etcd::runner::systemd::{self, Certificates};
+use crate::etcd::runner::{self, RunnerKind};
+use crate::etcd::spec::flags::{POD_NAME, host_of};
+use crate::etcd::spec::member::{self, Inputs};
+use crate::host::files;
+use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
+use crate::kubelet::failure_log;
+
+pub(crate) const HEARTBEAT: &str = "heartbeat-interval";
+
+/// A host that runs a member, with the settings needed to query etcd from it.
+#[derive(Clone, Debug)]
+pub struct MemberHost {
+    /// The host.
+    pub host: Host,
+    /// The address of the member's object, if it is in the state.
+    pub(crate) addr: Option<InstanceAddr>,
+    /// True if a change is unfinished, so that the host may not match these settings.
+    pub(crate) is_changing: bool,
+    /// True on a simulated host, where no etcd runs.
+    pub(crate) is_simulated: bool,
+    /// The user that etcd runs as, unless that is root or unknown.
+    pub(crate) user: Option<String>,
+    /// The directory of the scheduled snapshots, if there are any.
+    pub(crate) snapshot_dir: Option<String>,
+    /// The member's name, or the host's name if the member is not in the state.
+    pub(crate) name: String,
+    /// What the state knows about the member's identity.
+    pub(crate) identity: MemberIdentity,
+    /// The names of all configured members of its cluster, as of the last apply.
+    pub(crate) peers: BTreeSet<String>,
+    /// The member's client URL, or `None` if it must be discovered on the host.
+    pub(crate) endpoint: Option<String>,
+    pub(crate) credentials: Credentials,
+    /// The query for the member's metrics, if it also serves them apart from its client URL.
+    pub(crate) metrics: Option<Query>,
+    /// The member's data directory.
+    pub(crate) data_dir: String,
+    /// The certificate files whose expiry is reported.
+    pub(crate) certificates: Vec<String>,
+    /// The query for the member's recent logs.
+    pub(crate) log: Query,
+    /// The heartbeat interval.
+    pub(crate) heartbeat: Duration,
+    /// True if the state shows that the member could bootstrap again after losing its data.
+    pub(crate) lacks_bootstrap_guard: bool,
+    /// The query for the drop-in that guards a member under systemd.
+    pub(crate) guard_drop_in: Option<Query>,
+    /// True if the member has auto-compaction, or is a static pod, which Kubernetes compacts.
+    pub(crate) expects_compaction: bool,
+    /// The directory of the write-ahead log, if it is known.
+    pub(crate) wal_dir: Option<String>,
+    /// The address under which a restore records the host as left out.
+    pub(crate) address: Option<Text>,
+}
+
+impl MemberHost {
+    /// Returns the hosts of all members in the state.
+    pub fn all(state: &State, registry: &Registry) -> Vec<MemberHost> {
+        state.cluster_objects(registry).iter().filter_map(MemberHost::recorded).collect()
+    }
+
+    /// Returns the host of a member in the state, or `None` for any other object.
+    pub(crate) fn recorded(object: &ClusterObject) -> Option<MemberHost> {
+        let mut host = MemberHost::of(&object.attrs)?;
+        host.identity.id.clone_from(&object.id);
+        Some(MemberHost {
+            addr: Some(object.addr.clone()),
+            is_changing: object.is_changing,
+            ..host
+        })
+    }
+
+    /// Returns the host of a member object.
+    pub fn of(member: &Value) -> Option<MemberHost> {
+        let (host, runner) = (attrs::host(member).ok()?, runner::of(member));
+        let flags = runner.known_flags(member).unwrap_or_default();
+        let (credentials, flag) =
+            (probe::credentials(member), |name: &str| flags.get(name).cloned());
+        let guard_drop_in = runner::bootstrap_guard::ask(member, &host).map(|ask| ask.query);
+        Some(MemberHost {
+            metrics: metrics_query(&host, &credentials, flag),
+            name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
+            host,
+            addr: None,
+            is_changing: false,
+            is_simulated: files::is_simulated(member),
+            user: systemd::user_of(member).filter(|user| !["root", "0"].contains(&&**user)),
+            snapshot_dir: None,
+            identity: probe::identity(member),
+            peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
+            endpoint: probe::client_url(member),
+            credentials,
+            data_dir: member::data_dir(member).ok()?,
+            certificates: match Certificates::read(member) {
+                Ok(Certificates { ca_file, cert_file, peer_cert_file, peer_ca_file, .. }) => {
+                    [ca_file, cert_file]
+                        .into_iter()
+                        .chain(peer_cert_file)
+                        .chain(peer_ca_file)
+                        .collect()
+                }
+                Err(_) => kubeadm_certificates(&Inputs::of(member).certificates_dir()?),
+            },
+            log: runner.log(member).ok()?,
+            lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
+            guard_drop_in,
+            expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
+                || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
+            wal_dir: runner::wal_path(member).ok(),
+            address: host_address(member),
+            heartbeat: heartbeat(flags.get(HEARTBEAT).map(String::as_str)),
+        })
+    }
+
+    /// Returns a host that is not in the state. Assumes kubeadm's layout.
+    pub fn unknown(host: Host) -> MemberHost {
+        let credentials = Credentials::healthcheck(CERTIFICATES_DIR);
+        let (name, certificates) = (host.to_string(), kubeadm_certificates(CERTIFICATES_DIR));
+        let log = failure_log::query(Some(POD_NAME));
+        let data_dir = DATA_DIR.to_owned();
+        let heartbeat = heartbeat(None);
+        MemberHost {
+            host,
+            name,
+            identity: MemberIdentity::default(),
+            addr: None,
+            is_changing: false,
+            is_simulated: false,
+            user: None,
+            snapshot_dir: None,
+            peers: BTreeSet::new(),
+            endpoint: None,
+            metrics: None,
+            credentials,
+            data_dir,
+            certificates,
+            log,
+            heartbeat,
+            lacks_bootstrap_guard: false,
+            guard_drop_in: None,
+            expects_compaction: true,
+            wal_dir: None,
+            address: None,
+        }
+    }
+
+    /// Returns the ID of the cluster in which the member has served, according to the state.
+    pub(crate) fn cluster_id(&self) -> Option<&Text> {
+        self.identity.id.as_ref().map(|id| &id.cluster_id)
+    }
+}
+
+/// Returns the query for the metrics of a member whose client URL serves no HTTP.
+pub(crate) fn metrics_query(
+    host: &Host,
+    credentials: &Credentials,
+    flag: impl Fn(&str) -> Option<String>,
+) -> Option<Query> {
+    let urls = flag("listen-metrics-urls").or_else(|| flag("listen-client-http-urls"))?;
+    // The certificate is valid for the advertised address, but not for the wildcard address.
+    let own = flag("advertise-client-urls")?;
+    let url = urls.split(',').next()?.replace("//0.0.0.0:", &format!("//{}:", host_of(&own)));
+    Some(credentials.ask(host, Call::Metrics, &url).query)
+}
+
+/// Parses `--heartbeat-interval`, in milliseconds. etcd's default is 100.
+pub(crate) fn heartbeat(flag: Option<&str>) -> Duration {
+    Duration::from_millis(flag.and_then(|text| text.parse().ok()).unwrap_or(100))
+}
+
+/// Returns the certificate paths in kubeadm's layout, starting with the CA.
+pub(in crate::etcd) fn kubeadm_certificates(dir: &str) -> Vec<String> {
+    let names = [
+        "etcd/ca.crt",
+        "etcd/server.crt",
+        "etcd/peer.crt",
+        "etcd/healthcheck-client.crt",
+        "apiserver-etcd-client.crt",
+    ];
+    names.map(|name| format!("{dir}/{name}")).into()
+}

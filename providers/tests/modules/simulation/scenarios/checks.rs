@@ -1,0 +1,169 @@
+//! `plan` and `status` report the same findings, and their advice works.
+
+use quorate_engine::world::Disk;
+use quorate_providers::etcd::health::checks::{CHECKS, Check};
+use quorate_providers::etcd::health::report::{Request, report};
+
+use super::super::outages::Outage;
+use super::*;
+use crate::hosts::member_hosts;
+
+async fn systemd(steps: fn(&mut Run) -> ScenarioFuture<'_>) {
+    scenario_from(3, |desired| (desired.is_systemd, desired.release) = (true, 2), steps).await;
+}
+
+/// Asserts that `status` has exactly these findings, and that a plan reports them if it should.
+/// Returns their text.
+async fn assert_findings(run: &Run, expected: &[&str]) -> String {
+    let request =
+        Request { hosts: member_hosts(&run.bench), now: run.bench.env.now, ..<_>::default() };
+    let findings = report(&*run.bench.hosts, request).await.findings;
+    assert_eq!(Vec::from_iter(findings.iter().map(|of| of.name)), expected, "{findings:?}");
+    let planned = run.bench.attempt_with_diagnostics(&run.hcl(), <_>::default(), false).await;
+    let planned = planned.map_or_else(|refused| refused, |(planned, _)| planned.diagnostics);
+    for finding in &findings {
+        let in_plan = CHECKS.iter().any(|check| check.name == finding.name && check.in_plan);
+        let is_reported = planned.iter().any(|of| *of == finding.diagnostic);
+        assert_eq!(is_reported, in_plan, "{}", text(&planned));
+    }
+    findings.into_iter().map(|of| of.diagnostic.detail + &of.diagnostic.help.unwrap()).collect()
+}
+
+fn disk(megabytes: u64, inodes: u64) -> Disk {
+    Disk { free: megabytes * 1_000_000, free_inodes: Some(inodes) }
+}
+
+/// `SNAPSHOTS=overwrite` regenerates the table.
+#[test]
+fn documentation_lists_every_check() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/monitoring.md");
+    let page = std::fs::read_to_string(path).unwrap();
+    let rest = page.split_once("|---|---|---|---|\n").unwrap().1;
+    let table = rest.split_once("\n\n").unwrap().0;
+    let row = |Check { name, severity, in_plan, meaning, .. }: &Check| {
+        format!("| `{name}` | {severity:?} | {} | {meaning} |", if *in_plan { "yes" } else { "no" })
+    };
+    let expected = Vec::from_iter(CHECKS.iter().map(row)).join("\n");
+    if std::env::var("SNAPSHOTS").is_ok_and(|action| action == "overwrite") {
+        return std::fs::write(path, page.replace(table, &expected)).unwrap();
+    }
+    assert_eq!(table, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn disk_is_reported_before_it_is_full() {
+    systemd(|run| {
+        Box::pin(async move {
+            for (path, disk, expected) in [
+                ("/var/lib/etcd/member/wal", disk(150, 9000), "disk_nearly_full"),
+                ("/var/lib/etcd/member/wal", disk(63, 9000), "disk_full"),
+                ("/var/lib/etcd", disk(9000, 900), "disk_nearly_full"),
+                ("/var/lib/etcd", disk(9000, 0), "disk_full"),
+            ] {
+                run.hosts[1].world().disks = [(path.to_owned(), disk)].into();
+                assert!(assert_findings(run, &[expected]).await.contains(&format!("{path} on h1")));
+            }
+            run.hosts[1].world().disks = [("/var".to_owned(), disk(9000, 9000))].into();
+            assert_findings(run, &[]).await;
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_member_on_a_small_disk_is_refused() {
+    scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            run.desired.data_dir = 1;
+            run.hosts[1].world().disks = [("/data".to_owned(), disk(20, 9000))].into();
+            assert_refused(run, PlanOptions::default(), "/data/etcd on h1 has 20 MB free").await?;
+            run.desired.data_dir = 0;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn owner_of_copied_data_is_named() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.begin_outage(1, Outage::Crashing);
+            let wal = "/var/lib/etcd/member/wal";
+            run.hosts[1].world().directories.get_mut(wal).unwrap().1 = "root".to_owned();
+            let found = assert_findings(run, &["wrong_owner"]).await;
+            assert!(found.contains("to root") && found.ends_with(&format!("chown -R etcd {wal}")));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn outage_is_stated_with_both_remedies() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.kill_host(2);
+            assert_findings(run, &[]).await;
+            run.kill_host(1);
+            let found = assert_findings(run, &["quorum_lost"]).await;
+            assert!(found.contains("Bring the hosts back") && found.contains("`quorate restore`"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_reject_queries_are_no_outage() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.simulation.set_rejecting(true);
+            assert_findings(run, &[]).await;
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn blank_hosts_need_an_apply_or_a_snapshot() {
+    systemd(|run| {
+        Box::pin(async move {
+            reinstall(run, 2);
+            assert!(assert_findings(run, &["data_missing"]).await.contains("`quorate apply`"));
+            run.converge().await?;
+            (0..3).for_each(|host| reinstall(run, host));
+            assert!(assert_findings(run, &["quorum_lost"]).await.contains("restore latest"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn alarm_and_unstarted_member_are_reported_once() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.simulation.add_by_hand("https://10.0.0.99:2380", true);
+            run.simulation.exhaust_quota();
+            let found = assert_findings(run, &["nospace_alarm", "member_never_started"]).await;
+            assert!(found.contains("`quorate defrag`") && found.contains("etcdctl member remove"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn expiring_certificates_are_reported() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.advance_days(360).await;
+            assert_findings(run, &["certificate_expiring"; 3]).await;
+            Ok(())
+        })
+    })
+    .await;
+}
