@@ -171,6 +171,13 @@ pub const CHECKS: &[Check] = &[
         run: cluster::predates_restore,
     },
     Check {
+        name: "downgrade_enabled",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A [downgrade](upgrade.md#downgrade-etcd) is unfinished, so no member can join.",
+        run: cluster::downgrade_enabled,
+    },
+    Check {
         name: "member_never_started",
         severity: Warning,
         in_plan: true,

@@ -11,6 +11,7 @@ use super::view::View;
 use crate::advice::Advice;
 use crate::etcd::api::alarm::Alarm;
 use crate::etcd::api::{Denial, ListedMember, Status};
+use crate::etcd::plan::upgrade::minor_of;
 use crate::etcd::resource::cluster::{self, Cluster};
 use crate::etcd::topology::observation::Observation;
 
@@ -94,6 +95,22 @@ pub(super) fn member_never_started(own: &Observation, _: &Status) -> Vec<Problem
     };
     let listed = own.list.iter().flat_map(|list| &list.members);
     listed.filter(|of| of.name.is_empty() && of.client_urls.is_empty()).map(problem).collect()
+}
+
+/// Any member may report it, because those that already run etcd 3.5 cannot.
+pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
+    view.each_cluster(|_, Status { header, .. }| {
+        let all = view.observations.iter().filter_map(Observation::following);
+        let own = all.filter(|of| of.header.cluster_id == header.cluster_id);
+        // The mode ends by itself soon after the last member runs the target version.
+        let is_behind = |of: &&Status| of.downgrade().and_then(minor_of) < minor_of(&of.version);
+        let target = own.filter(is_behind).find_map(Status::downgrade)?;
+        let detail =
+            format!("The cluster is being downgraded to etcd {target}, so no member can join.");
+        let help = "Run `quorate apply`. It finishes the downgrade if that version is configured, \
+                    and cancels it otherwise.";
+        Some(Problem::new("Downgrade in progress", detail, help))
+    })
 }
 
 pub(super) fn snapshots_failing(view: &View<'_>) -> Vec<Problem> {
