@@ -5,6 +5,7 @@
 
 use crate::cluster::{self, Client};
 use crate::lab::{self, HOSTS};
+use crate::snapshots::assert_prints;
 use crate::traffic::Traffic;
 use crate::workspace::Workspace;
 
@@ -63,8 +64,60 @@ fn corrupt_data(workspace: &Workspace, host: &str) {
     );
 }
 
+/// Asserts that both `plan` and `status` print these words.
+fn assert_reported(workspace: &Workspace, words: &str) {
+    for command in ["plan", "status"] {
+        assert_prints(&workspace.run(&[command]), words);
+    }
+}
+
+fn check_disks_and_owner(workspace: &Workspace) {
+    for (options, words) in [("size=50m", "Disk is full"), ("nr_inodes=500", "free inodes")] {
+        // The member keeps writing to the files that it has open.
+        lab::on("h2", &format!("mount -t tmpfs -o {options} none /var/lib/etcd/member/wal"));
+        assert_reported(workspace, words);
+        lab::on("h2", "umount /var/lib/etcd/member/wal");
+    }
+    lab::on("h2", "chown -R root /var/lib/etcd/member/wal; systemctl restart --no-block etcd");
+    lab::on(
+        "h2",
+        "timeout 60 sh -c 'until journalctl -u etcd | grep -q code=exited; do sleep .2; done'",
+    );
+    let advice = "chown -hR etcd /var/lib/etcd";
+    assert_reported(workspace, advice);
+    lab::on("h2", advice);
+    workspace.run(&APPLY).expect_exit(0);
+    Client::new().wait_until_healthy();
+}
+
+/// One downgrade is reverted. During the next, a member loses its data.
+fn check_downgrades(workspace: &Workspace) {
+    workspace.run(&["etcdctl", "downgrade", "enable", "3.6"]).expect_exit(0);
+    assert_reported(workspace, "Downgrade in progress");
+    assert_prints(&workspace.run(&APPLY).expect_exit(0), "cancel downgrade mode");
+    assert!(!workspace.run(&["status"]).expect_exit(0).err.contains("Downgrade"));
+
+    workspace.edit("3.7.4", "3.6.17");
+    let first = r#"-target=module.etcd.etcd_service.member["infra2"]"#;
+    workspace.run(&[APPLY[0], APPLY[1], first]).expect_exit(0);
+    lab::on("h3", "systemctl stop etcd; rm -r /var/lib/etcd/member");
+    assert_reported(workspace, "Member data is missing");
+    workspace.run(&APPLY).expect_exit(0);
+    assert_eq!(workspace.run(&["status"]).expect_exit(0).out.matches("3.6.17").count(), 3);
+}
+
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn plan_and_status_report_disks_owners_and_downgrades() {
+        lab::reset();
+        let workspace = Workspace::services("3.7.4");
+        workspace.run(&APPLY).expect_exit(0);
+        check_disks_and_owner(&workspace);
+        check_downgrades(&workspace);
+    }
 
     /// The first apply benchmarks the disk. Later, `status` uses the member's fsync metrics. The
     /// members are static pods, so that kubelet's log is among the possible causes.

@@ -20,11 +20,15 @@ async fn assert_findings(run: &Run, expected: &[&str]) -> String {
     let findings = report(&*run.bench.hosts, request).await.findings;
     assert_eq!(Vec::from_iter(findings.iter().map(|of| of.name)), expected, "{findings:?}");
     let planned = run.bench.attempt_with_diagnostics(&run.hcl(), <_>::default(), false).await;
-    let planned = planned.map_or_else(|refused| refused, |(planned, _)| planned.diagnostics);
-    for finding in &findings {
+    // The bench drops the warnings of a refused plan, which only blank hosts should cause.
+    let planned = planned.inspect_err(|errors| {
+        assert!(text(errors).contains("all members is missing"), "{}", text(errors))
+    });
+    let planned = planned.ok().map(|(planned, _)| planned.diagnostics);
+    for (finding, planned) in findings.iter().zip(planned.iter().cycle()) {
         let in_plan = CHECKS.iter().any(|check| check.name == finding.name && check.in_plan);
         let is_reported = planned.iter().any(|of| *of == finding.diagnostic);
-        assert_eq!(is_reported, in_plan, "{}", text(&planned));
+        assert_eq!(is_reported, in_plan, "{}", text(planned));
     }
     findings.into_iter().map(|of| of.diagnostic.detail + &of.diagnostic.help.unwrap()).collect()
 }
@@ -93,7 +97,7 @@ async fn owner_of_copied_data_is_named() {
             let wal = "/var/lib/etcd/member/wal";
             run.hosts[1].world().directories.get_mut(wal).unwrap().1 = "root".to_owned();
             let found = assert_findings(run, &["wrong_owner"]).await;
-            assert!(found.contains("to root") && found.ends_with(&format!("chown -R etcd {wal}")));
+            assert!(found.contains("to root") && found.ends_with("chown -hR etcd /var/lib/etcd"));
             Ok(())
         })
     })
@@ -162,6 +166,39 @@ async fn expiring_certificates_are_reported() {
         Box::pin(async move {
             run.advance_days(360).await;
             assert_findings(run, &["certificate_expiring"; 3]).await;
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn reverted_downgrade_is_reported_and_canceled() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.simulation.enable_downgrade();
+            assert_findings(run, &["downgrade_enabled"]).await;
+            let started = run.simulation.started();
+            run.converge().await?;
+            assert_eq!(run.simulation.started(), started);
+            assert_findings(run, &[]).await;
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_that_loses_its_data_during_a_downgrade_rejoins() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.desired.release = 1;
+            run.apply(target(&run.desired.addr_of("m0")), FOREVER).await?;
+            assert_findings(run, &["downgrade_enabled"]).await;
+            reinstall(run, 0);
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            assert!(run.simulation.runs_only("3.6.17"));
             Ok(())
         })
     })
