@@ -18,7 +18,7 @@ use crate::etcd::runner::{self, systemd};
 use crate::tls::bundle;
 
 /// The inputs that say where a member is and how it is installed, rather than how it behaves.
-const MAY_DIFFER: [&str; 11] = [
+const MAY_DIFFER: [&str; 12] = [
     "name",
     "address",
     "peer_address",
@@ -26,6 +26,7 @@ const MAY_DIFFER: [&str; 11] = [
     "peer_dns_name",
     "learner",
     "cluster",
+    "listen_on_loopback",
     "metrics_urls",
     "wait_timeout",
     "binary",
