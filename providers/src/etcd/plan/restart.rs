@@ -28,6 +28,15 @@ const KEEP_VERSION: &str = "Keep the current version and start the members, then
 const START_MIXED_VERSIONS: &str = "Other members already have that version. Start all members as \
     they are, then plan again. If their certificates have expired, run `quorate apply -renew-only` \
     first. Do not delete their data.";
+const RESTORE: &str = "Too few members have data to form a quorum. Run `quorate restore` to recover \
+                       the cluster from them.";
+
+/// Returns true if at least half of the voters in the state are known to have no data.
+fn lacks_data_for_quorum(cluster: &ObservedCluster) -> bool {
+    let all = cluster.members.values();
+    let voters = all.filter(|of| of.stored.as_ref().is_some_and(|own| !member::is_learner(own)));
+    voters.clone().filter(|of| of.probe == Some(ProbeResult::NoData)).count() * 2 >= voters.count()
+}
 
 impl MemberPlan<'_> {
     /// Plans a rolling restart of the member while the rest of the cluster keeps serving.
@@ -201,6 +210,7 @@ impl MemberPlan<'_> {
         // A plan for the current version could be refused for the members that have changed.
         let is_stuck = is_begun && !upgrade::preparation(after, before, 0, None).is_empty();
         let (help, next) = match is_stuck && service.running().is_none() {
+            true if lacks_data_for_quorum(service) => (RESTORE, NextStep::Restore),
             true => (START_MIXED_VERSIONS, NextStep::Renew),
             false => (KEEP_VERSION, NextStep::IntermediateVersion { version }),
         };
