@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::quorum::RestoreRecord;
-use quorate_engine::value::Text;
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
@@ -22,20 +21,20 @@ const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their
     the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
 
 pub(super) fn quorum_lost(view: &View<'_>) -> Vec<Problem> {
-    let ids = BTreeSet::from_iter(view.hosts.iter().filter_map(MemberHost::cluster_id));
-    ids.into_iter().filter_map(|id| outage(view, id)).collect()
+    let all = view.observations.iter().map(|of| &of.member).filter(|of| of.cluster_id().is_some());
+    let is_first =
+        |(at, own): &(usize, &MemberHost)| !all.clone().take(*at).any(|of| of.is_peer_of(own));
+    all.clone().enumerate().filter(is_first).filter_map(|(_, own)| outage(view, own)).collect()
 }
 
 /// Reports a cluster in which no voter is known to serve, and a majority is unreachable or known
 /// not to. Failed queries prove nothing, and neither does a network that reaches no host.
-fn outage(view: &View<'_>, id: &Text) -> Option<Problem> {
-    let witness = &view.observations.iter().find(|of| of.member.cluster_id() == Some(id))?.member;
-    let own =
-        view.hosts.iter().filter(|of| of.cluster_id() == Some(id) && of.peers.contains(&of.name));
+fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
+    let own = view.hosts.iter().filter(|of| of.is_peer_of(witness) && of.peers.contains(&of.name));
     let condition = |member: &MemberHost| {
         let condition = match view.observation(member) {
             None => "its host is unreachable",
-            Some(own) if own.status.is_ok() => "has no leader",
+            Some(own) if own.status.is_ok() => "runs without quorum",
             Some(own) if own.has_lost_data() => "has no data",
             Some(own) if own.is_stopped && !member.is_changing => "is not running",
             Some(_) => return None,
@@ -48,7 +47,7 @@ fn outage(view: &View<'_>, id: &Text) -> Option<Problem> {
     }
     let empty = own.filter_map(|of| view.observation(of)).filter(|of| of.has_lost_data());
     let help = if empty.count() >= witness.peers.len() { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
-    let detail = format!("No member of cluster {id} is known to accept writes:{}", rows.concat());
+    let detail = format!("None of these members is known to accept writes:{}", rows.concat());
     Some(Problem::new("No reachable member has quorum", detail, help).seen_by(witness))
 }
 

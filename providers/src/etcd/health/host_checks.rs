@@ -96,7 +96,7 @@ pub(super) fn mount_missing(own: &Observation) -> Option<Problem> {
 pub(super) fn data_missing(view: &View<'_>) -> Vec<Problem> {
     view.each_host(|own| {
         let MemberHost { name, host, data_dir, .. } = &own.member;
-        let mut peers = view.hosts.iter().filter(|of| of.cluster_id() == own.member.cluster_id());
+        let mut peers = view.hosts.iter().filter(|of| of.is_peer_of(&own.member));
         let detail =
             format!("{name} cannot start, because {data_dir} on {host} has no member data.");
         let help = "Run `quorate apply` to rebuild the member from the data of its peers.";
@@ -121,7 +121,7 @@ pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
     let detail = format!("{name} could form a new, empty cluster if it starts without its data.");
     let help = "Run `quorate apply` to add the guard. A member in `keep_existing_config` has to be \
                 removed from that list first.";
-    (own.lacks_bootstrap_guard && !own.lacks_data)
+    (own.lacks_bootstrap_guard && !own.lacks_data && !own.member.is_changing)
         .then(|| Problem::new("No bootstrap guard", detail, help))
 }
 

@@ -64,11 +64,12 @@ impl View<'_> {
         self.metrics.iter().flat_map(check).collect()
     }
 
-    /// Returns true if a member has a leader, or its peers find it healthy.
+    /// Returns true if a member serves linearizable reads, or else has a leader if none was tried.
     pub fn is_serving(&self, member: &MemberHost) -> bool {
-        let mut listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
-        self.observation(member).is_some_and(|own| own.following().is_some() && own.list.is_ok())
-            || listed.any(|listed| member.is_of(listed) && listed.is_healthy)
+        let listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
+        let reads = listed.filter(|listed| member.is_of(listed)).map(|listed| listed.is_healthy);
+        let follows = |own: &Observation| own.following().is_some() && own.list.is_ok();
+        reads.max().unwrap_or_else(|| self.observation(member).is_some_and(follows))
     }
 
     /// Returns what a member's host reports, or `None` if it is unreachable.

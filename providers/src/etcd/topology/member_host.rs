@@ -162,6 +162,14 @@ impl MemberHost {
         }
     }
 
+    /// Returns true if both members are configured as one cluster. Their recorded cluster IDs
+    /// differ if a restore left one of them out.
+    pub(crate) fn is_peer_of(&self, other: &MemberHost) -> bool {
+        let block = |of: &MemberHost| of.addr.clone().map(|addr| (addr.module, addr.block));
+        self.cluster_id().is_some_and(|id| other.cluster_id() == Some(id))
+            || block(self) == block(other) && !self.peers.is_disjoint(&other.peers)
+    }
+
     /// Returns the ID of the cluster in which the member has served, according to the state.
     pub(crate) fn cluster_id(&self) -> Option<&Text> {
         self.identity.id.as_ref().map(|id| &id.cluster_id)

@@ -204,3 +204,20 @@ async fn member_that_loses_its_data_during_a_downgrade_rejoins() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn members_that_a_restore_left_out_are_no_cluster_of_their_own() {
+    systemd(|run| {
+        Box::pin(async move {
+            (0..2).for_each(|host| run.kill_host(host));
+            run.restore_from(None, FOREVER).await?;
+            (0..2).for_each(|host| reinstall(run, host));
+            let request = Request { hosts: member_hosts(&run.bench), ..Request::default() };
+            let found = report(&*run.bench.hosts, request).await.findings;
+            let has = |name| found.iter().any(|finding| finding.name == name);
+            assert!(has("data_missing") && !has("quorum_lost"), "{found:?}");
+            Ok(())
+        })
+    })
+    .await;
+}
