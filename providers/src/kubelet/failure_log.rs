@@ -51,7 +51,8 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
 /// start, along with a remediation if one is known.
 pub(crate) fn last_fatal_message(query: &Query, reply: &Reply) -> Option<(String, Option<Advice>)> {
     let messages = messages(query, reply)?;
-    let last = messages.into_iter().rev().find(|message| message.severity == Severity::Fatal)?;
+    let last =
+        messages.into_iter().rev().find(|message| message.severity >= Severity::CannotBind)?;
     Some((format!("{} logged: {}", last.source, last.text), corruption_advice(&last.text)))
 }
 
@@ -291,6 +292,8 @@ mod tests {
     fn missing_address_does_not_end_a_wait() {
         let line = r#"{"level":"fatal","msg":"discovery failed","error":"listen tcp 10.0.0.6:2380: bind: cannot assign requested address"}"#;
         assert_eq!(parse_etcd_line(line).unwrap().severity, Severity::CannotBind);
+        let log = Reply::Log { unit: vec![line.to_owned()], pod: Vec::new() };
+        assert!(last_fatal_message(&query(None), &log).unwrap().0.contains("cannot assign"));
     }
 
     /// Under systemd, etcd 3.4 logs messages without a severity marker.
