@@ -264,8 +264,8 @@ pub fn still_stopped(servers: &[ApiServer], resume_command: &str) -> Option<Diag
 
 /// Keeps the operator from repeating a restore because of an error that followed it.
 pub fn only_apply_remains(apply_command: &str) -> Diagnostic {
-    let detail = "The restored cluster serves, but the errors above left other changes undone. Do \
-                  not repeat the restore, which would discard the writes made since.";
+    let detail = "The restored cluster serves, but errors have left other changes undone. Do not \
+                  repeat the restore, which would discard the writes made since.";
     let help = format!("Fix the cause, then run: {apply_command}");
     Diagnostic::warning("The restore is complete", detail).help(help)
 }

@@ -61,7 +61,9 @@ impl Catalog<'_> {
         // Without the bucket, an older snapshot could pass for the latest.
         let all = [self.in_bucket(cluster).await?, self.on_hosts(cluster).await].concat();
         let found = latest(&all).map(|entry| entry.source.clone());
-        found.ok_or_else(|| not_found("The cluster has no complete scheduled snapshot."))
+        let detail = "Found no complete scheduled snapshot. Without a state, only the bucket is \
+                      searched, so pass a snapshot on a host as HOST:PATH.";
+        found.ok_or_else(|| not_found(detail))
     }
 
     /// Verifies a resolved snapshot, which is downloaded first unless it is a local file. The

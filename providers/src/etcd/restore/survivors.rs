@@ -60,7 +60,7 @@ impl<O: Operator> Restoring<'_, O> {
         // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
         let voters = reached.filter(|member| !member.known.is_learner);
         let survivors = Vec::from_iter(voters.filter(|of| of.has_data).map(|of| &of.known));
-        let detail = "None of the reachable hosts has the data of a voting member.";
+        let detail = "No voting member that is reachable and not excluded has data.";
         let help = "Bring a host with member data back online. If all are lost, restore from a \
                     snapshot: quorate restore SNAPSHOT";
         let none = Diagnostic::error("No surviving data", detail).help(help);
