@@ -67,3 +67,39 @@ async fn version_returns_only_to_the_one_that_wrote_the_snapshot() {
     })
     .await;
 }
+
+/// Only the members on control plane nodes listen on loopback.
+#[tokio::test(start_paused = true)]
+async fn stacked_cluster_is_restored_on_external_hosts() {
+    scenario_from(
+        3,
+        |desired| desired.control_planes = 0..3,
+        |run| {
+            Box::pin(async move {
+                (1..3).for_each(|host| run.lose_data(host));
+                run.desired.members = [("m3".to_owned(), placement(3))].into();
+                run.converge().await
+            })
+        },
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_is_advised_if_the_upgraded_member_of_two_loses_its_data() {
+    scenario_from(
+        2,
+        |desired| desired.is_systemd = true,
+        |run| {
+            Box::pin(async move {
+                run.desired.release = 1;
+                run.apply(target(&run.desired.addr_of("m1")), FOREVER).await?;
+                run.lose_data(1);
+                run.begin_outage(0, super::super::outages::Outage::Stopped);
+                assert_refused(run, PlanOptions::default(), "Too few members have data").await?;
+                run.converge().await
+            })
+        },
+    )
+    .await;
+}
