@@ -85,6 +85,9 @@ fn is_allowed(
 ) -> bool {
     let (old, new) = (&recorded.object, &planned.object);
     match name {
+        // A member that keeps its existing configuration still records a CA that an apply has
+        // deleted, and no revert brings that CA back.
+        CA_NAMES | CAS if pki.lacks_ca_of(old) && issuer_name(old) == issuer_name(new) => true,
         // Only a new CA can give certificates to the members if the current ones cannot.
         CA_NAMES => !pki.can_issue(attrs::text(old, CAS)),
         CAS | PEER_CAS => attrs::text(old, name).is_none_or(|cas| !pki.can_issue(Some(cas))),
@@ -106,6 +109,10 @@ fn is_allowed(
     }
 }
 
+fn issuer_name(member: &Value) -> Option<String> {
+    attrs::texts(member, CA_NAMES).into_iter().next()
+}
+
 /// Returns a member's additional flags, without the quota and those that hold its addresses.
 fn flags(member: &Value) -> BTreeMap<String, String> {
     let mut flags = attrs::text_map(member, FLAGS);
@@ -119,6 +126,8 @@ pub(super) struct Pki {
     usable: Vec<(String, String)>,
     /// The digests of the CAs that have issued a certificate.
     issuers: BTreeSet<String>,
+    /// The common names of all CAs.
+    names: BTreeSet<String>,
 }
 
 impl Pki {
@@ -138,8 +147,16 @@ impl Pki {
         let issuer = |of: Value| bundle::digest(attrs::text(of.attr("ca")?, "certificate_pem")?);
         Pki {
             usable: usable.collect(),
+            names: all("pki_ca")
+                .filter_map(|ca| Some(attrs::text(&ca, "common_name")?.to_owned()))
+                .collect(),
             issuers: all("pki_certificate").filter_map(issuer).collect(),
         }
+    }
+
+    /// Returns true if a member trusts a CA besides its issuer that is no longer in the state.
+    fn lacks_ca_of(&self, member: &Value) -> bool {
+        attrs::texts(member, CA_NAMES).iter().skip(1).any(|name| !self.names.contains(name))
     }
 
     /// Returns true if a CA of this bundle, or any CA if the bundle is unknown, is usable.

@@ -103,3 +103,22 @@ async fn restore_is_advised_if_the_upgraded_member_of_two_loses_its_data() {
     )
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn deleted_ca_that_kept_members_record_is_no_pending_change() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.desired.authorities.push(AUTHORITIES[1]);
+            run.converge().await?;
+            run.desired.keep_existing_config = run.desired.members.keys().cloned().collect();
+            run.desired.authorities.truncate(1);
+            let dropped = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(dropped.status, ApplyStatus::Complete, "{}", text(&dropped.diagnostics));
+            run.desired.keep_existing_config.clear();
+            let result = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            Ok(())
+        })
+    })
+    .await;
+}
