@@ -7,7 +7,7 @@ use crate::evaluation::{Configured, InstanceAt, visible};
 use crate::plan::{Change, Drift, PlannedObject};
 use crate::resource::{Planned, Resource, Seen};
 use crate::schema::Schema;
-use crate::state::Stored;
+use crate::state::{Status, Stored};
 use crate::value::Value;
 
 impl Planner<'_> {
@@ -20,6 +20,10 @@ impl Planner<'_> {
     ) -> Value {
         let stored = self.state.objects.get(addr);
         let value = stored.and_then(|stored| {
+            // An interrupted creation has recorded its unknown values as null.
+            if stored.status == Status::Creating {
+                return Some(configured.typed.clone());
+            }
             stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
         });
         visible(&value.unwrap_or_else(|| Value::unknown(resource.schema().ty().clone())), addr)

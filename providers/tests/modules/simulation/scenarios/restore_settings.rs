@@ -122,3 +122,23 @@ async fn deleted_ca_that_kept_members_record_is_no_pending_change() {
     })
     .await;
 }
+
+/// The state has no installed version of m1's package, which the plan for m0 does not cover.
+#[tokio::test(start_paused = true)]
+async fn interrupted_installation_on_another_host_does_not_block_a_restore() {
+    let edit = |desired: &mut Desired| {
+        (desired.is_systemd, desired.layout) = (true, Layout::Package);
+    };
+    scenario_from(1, edit, |run| {
+        Box::pin(async move {
+            run.desired.members.insert("m1".to_owned(), placement(1));
+            run.hosts[1].fault(0, HostFault::Drop);
+            let package = target(r#"module.etcd.host_package.etcd["m1"]"#);
+            assert_eq!(run.apply(package, FOREVER).await?.status, ApplyStatus::Partial);
+            let result = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            Ok(())
+        })
+    })
+    .await;
+}
