@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Job, ScheduledObject};
+use quorate_engine::quorum::ProbeResult;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
@@ -139,8 +140,12 @@ pub(super) fn check_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
     let mut removed = lost.map(|known| removed_endpoints(model, &known));
     // An endpoint that an earlier run or a restore removed is not this plan's loss.
     let is_listed = |of: &&Affected<'_>| {
-        let own = model.observed.running().and(model.observed.members.get(of.object.addr));
-        own.is_none_or(|own| own.listed.is_some())
+        model.observed.members.get(of.object.addr).is_none_or(|own| {
+            match model.observed.running() {
+                Some(_) => own.listed.is_some(),
+                None => own.probe != Some(ProbeResult::NoData),
+            }
+        })
     };
     let current = model
         .members()

@@ -187,3 +187,18 @@ async fn restore_includes_a_member_with_existing_config_while_a_host_is_lost() {
     })
     .await;
 }
+
+/// The previous member has no data left, so its removal takes no endpoint from the clients.
+#[tokio::test(start_paused = true)]
+async fn unfinished_restore_starts_over_on_a_replacement_host() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            restore_without_finishing(run, 0).await?;
+            run.desired.members = [("m5".to_owned(), placement(5))].into();
+            run.converge().await?;
+            assert_eq!(run.simulation.voters(), ["m5"]);
+            Ok(())
+        })
+    })
+    .await;
+}
