@@ -1,4 +1,4 @@
-//! Migrates a live Kubernetes cluster from kubeadm's stacked etcd to external etcd hosts.
+//! Stacked etcd beside kubeadm, and the helpers for its documented migration to external hosts.
 
 use std::path::Path;
 use std::process::{Child, Command};
@@ -6,13 +6,9 @@ use std::time::Duration;
 
 use crate::cluster::host_fingerprints;
 use crate::guides::{APPLY, PLAN};
-use crate::kubernetes::{until, upgrade};
+use crate::kubernetes::upgrade;
 use crate::lab;
-use crate::workspace::{Workspace, signal};
-
-/// The address of the API server load balancer, on the operator's side of the network.
-const ENDPOINT: &str = "10.77.0.1:6443";
-const KUBECTL: &str = "kubectl --kubeconfig=/etc/kubernetes/admin.conf";
+use crate::workspace::Workspace;
 
 /// Runs a lab script and asserts that it succeeds.
 fn script(name: &str, args: &[&str]) {
@@ -43,12 +39,6 @@ fn address(host: &str) -> String {
     format!("10.77.0.1{}", host.trim_start_matches('h'))
 }
 
-/// `h3 = "10.77.0.13"`, one line for each.
-fn members(hosts: &[&str]) -> String {
-    let lines = hosts.iter().map(|host| format!("    {host:?} = {:?}\n", address(host)));
-    format!("  members = {{\n{}  }}\n", lines.collect::<String>())
-}
-
 /// Creates objects through the load balancer, retrying each until it succeeds, and prints the
 /// latency.
 const WRITER: &str = "rm -f /tmp/enough; n=0
@@ -57,20 +47,21 @@ const WRITER: &str = "rm -f /tmp/enough; n=0
         until kubectl --request-timeout=5s create configmap writer-$n >/dev/null 2>/tmp/why || grep -q exists /tmp/why; do
             tries=$((tries + 1)); sleep 0.5
         done
-        echo $n $(( ($(date +%s%N) - begun) / 1000000 )) $tries; sleep 0.5
+        echo $n $(( ($(date +%s%N) - begun) / 1000000 )) $tries; sleep 2
     done";
 
-struct Writer(Child, &'static str);
+/// A Kubernetes client that runs [`WRITER`] on a host.
+pub struct Writer(Child, &'static str);
 
 impl Writer {
-    fn begin(host: &'static str) -> Writer {
+    pub fn begin(host: &'static str) -> Writer {
         let config = lab::on("h1", "cat /etc/kubernetes/admin.conf");
         lab::on(host, &format!("mkdir -p /root/.kube; cat > /root/.kube/config <<'X'\n{config}X"));
         Writer(lab::begin(host, &format!("export HOME=/root; {WRITER}")), host)
     }
 
     /// Asserts that all objects exist, and returns the highest latency.
-    fn end(self) -> Duration {
+    pub fn end(self) -> Duration {
         lab::on(self.1, "sleep 1; touch /tmp/enough");
         let printed = String::from_utf8(self.0.wait_with_output().unwrap().stdout).unwrap();
         let rows: Vec<Vec<u64>> = printed
@@ -91,30 +82,9 @@ impl Writer {
     }
 }
 
-/// The configuration of the whole cluster, as kubeadm reads it.
-fn kubeadm_config(host: &str) -> String {
-    let path = "jsonpath={.data.ClusterConfiguration}";
-    lab::on(host, &format!("{KUBECTL} -n kube-system get configmap kubeadm-config -o {path}"))
-}
-
-/// Joins an additional control plane with kubeadm.
-fn join(via: &str, host: &'static str) {
-    lab::lab(&["kubernetes", host]);
-    let key = lab::on(via, &format!(
-        "{KUBECTL} -n kube-system get configmap kubeadm-config -o 'jsonpath={{.data.ClusterConfiguration}}' > /root/cluster.yaml
-         kubeadm init phase upload-certs --upload-certs --config /root/cluster.yaml | tail -n 1"
-    ));
-    let command = lab::on(via, "kubeadm token create --print-join-command 2>/dev/null");
-    let options = "--ignore-preflight-errors=ImagePull";
-    lab::on(
-        host,
-        &format!("{} --control-plane --certificate-key {} {options}", command.trim(), key.trim()),
-    );
-}
-
 /// Reissues the kubelet client certificate without an organization, as kubeadm has done since May
 /// 2026 (kubernetes/kubernetes PR 138957). It then has no right to read kubeadm's ConfigMap.
-const RESTRICT_KUBELET_CLIENT: &str = "cd /etc/kubernetes/pki
+pub const RESTRICT_KUBELET_CLIENT: &str = "cd /etc/kubernetes/pki
     openssl req -new -key apiserver-kubelet-client.key -subj /CN=kube-apiserver-kubelet-client \\
         -CA ca.crt -CAkey ca.key -days 365 -addext basicConstraints=critical,CA:FALSE \\
         -addext extendedKeyUsage=clientAuth -out apiserver-kubelet-client.crt";
@@ -136,89 +106,8 @@ fn adopt() -> Workspace {
     workspace
 }
 
-fn migrate(control_planes: &[&'static str]) {
-    let all = ["h1", "h2", "h3", "h4", "h5", "h6"];
-    let used = &all[..control_planes.len() + 4];
-    let (outside, last) = (&used[control_planes.len()..used.len() - 1], used[used.len() - 1]);
-    lab::lab(&["up", &used.len().to_string()]);
-    lab::lab(&[&["reset"], used].concat());
-    let balancer = Balancer::before(control_planes);
-    script("layout", &["stacked", &control_planes.len().to_string(), ENDPOINT]);
-    lab::lab(&["kubernetes", last]);
-    let writer = Writer::begin(last);
-
-    control_planes.iter().for_each(|host| drop(lab::on(host, RESTRICT_KUBELET_CLIENT)));
-    let workspace = adopt();
-
-    let stacked = kubeadm_config("h1");
-    let both = [control_planes, outside].concat();
-    workspace.edit(&members(control_planes), &members(&both));
-    lab::on("h1", "mv /etc/kubernetes/admin.conf /root");
-    let refused = workspace.run(&PLAN).expect_exit(3).errors();
-    assert!(refused.contains("admin.conf does not exist"), "{refused}");
-    lab::on("h1", "mv /root/admin.conf /etc/kubernetes");
-    println!("{}", workspace.run(&PLAN).expect_exit(2).out);
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-    workspace.edit(&members(&both), &members(control_planes));
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-    assert_eq!(kubeadm_config("h1"), stacked);
-    workspace.edit(&members(control_planes), &members(&both));
-    let names: String = control_planes.iter().map(|host| format!("    {host:?},\n")).collect();
-    workspace.edit(&format!("keep_existing_config = [\n{names}  ]"), "keep_existing_config = []");
-    workspace.edit(&members(&both), &members(outside));
-    println!("{}", workspace.run(&PLAN).expect_exit(2).out);
-    workspace.run_until(&APPLY, Some("kubeadm_external_etcd.this[\"kubeadm\"]: Modif"), |pid| {
-        std::thread::sleep(Duration::from_secs(2));
-        signal("-KILL", pid);
-    });
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-    let longest = writer.end();
-    assert!(longest < Duration::from_secs(5), "{longest:?}");
-
-    let config = kubeadm_config("h1");
-    assert!(config.contains("external:") && config.contains("https://10.77.0.1"), "{config}");
-    for host in control_planes {
-        assert!(!lab::succeeds_on(host, "test -e /etc/kubernetes/manifests/etcd.yaml"));
-        lab::on(host, "kubeadm certs renew all");
-    }
-    check_further_control_plane(&workspace, used, control_planes.len() + 1);
-    drop(balancer);
-    // The next test reuses this lab and resets only the hosts that it needs.
-    lab::lab(&[&["reset"], used].concat());
-}
-
-/// Joins the last of the `used` hosts as documented, and power-cycles all of them.
-fn check_further_control_plane(workspace: &Workspace, used: &[&'static str], nodes: usize) {
-    let last = used[used.len() - 1];
-    join("h1", last);
-    lab::power_cycle(used);
-    until("all nodes are ready", || {
-        let nodes_there = lab::on("h1", &format!("{KUBECTL} get nodes 2>&1 || true"));
-        nodes_there.matches(" Ready ").count() == nodes
-    });
-    workspace.run(&PLAN).expect_exit(0);
-    // The new API server's etcd endpoints are managed too.
-    let first = "  control_planes = {\n";
-    workspace.edit(first, &format!("{first}    {last:?} = {:?}\n", address(last)));
-    let docs = include_str!("../../docs/kubernetes.md");
-    let import = docs.split("```hcl").last().unwrap().split("```").next().unwrap();
-    std::fs::write(workspace.work().join("import.hcl"), import.replace("master2", last)).unwrap();
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-}
-
 mod slow {
     use super::*;
-
-    /// Two control planes serve writes throughout. The migration is reverted once, and killed once.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn stacked_etcd_migrates_to_external_hosts() {
-        migrate(&["h1", "h2"]);
-    }
 
     /// kubeadm upgrades etcd and renews its certificates. After a CA rotation, it can still sign.
     #[test]

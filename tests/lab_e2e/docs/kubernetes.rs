@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::everyday::THREE;
 use super::reader::{Hosts, Reader, assert_contains, script};
-use crate::external_etcd::Balancer;
+use crate::external_etcd::{Balancer, RESTRICT_KUBELET_CLIENT, Writer};
 use crate::kubernetes::until;
 use crate::lab;
 
@@ -62,21 +62,35 @@ mod slow {
         }
         let _balancer = Balancer::before(&["h1", "h2"]);
         script("layout", &["stacked", "2", "10.77.0.1:6443"]);
+        ["h1", "h2"].iter().for_each(|host| drop(lab::on(host, RESTRICT_KUBELET_CLIENT)));
+        lab::lab(&["kubernetes", "h6"]);
         reader.forbid_root_login();
         reader.follow("kubernetes.md#1-adopt-the-stacked-cluster");
         reader.run("quorate etcdctl put first written");
         reader.continue_in_fresh_clone();
-        reader.follow_and_apply("kubernetes.md#2-add-the-new-members");
+        let writer = Writer::begin("h6");
+        reader.follow("kubernetes.md#2-add-the-new-members");
+        lab::on("h1", "mv /etc/kubernetes/admin.conf /root");
+        assert_contains(&reader.run_expecting("quorate plan", 3), "admin.conf");
+        lab::on("h1", "mv /root/admin.conf /etc/kubernetes");
+        reader.run("quorate apply");
         reader.assert_converged(&["etcd1", "etcd2", "etcd3", "master0", "master1"]);
         reader.follow_and_apply("kubernetes.md#3-remove-the-stacked-members");
         reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
+        let longest = writer.end();
+        assert!(longest.as_secs() < 5, "{longest:?}");
+        for host in ["h1", "h2"] {
+            lab::on(
+                host,
+                "test ! -e /etc/kubernetes/manifests/etcd.yaml && kubeadm certs renew all",
+            );
+        }
 
         let section = "kubernetes.md#add-a-control-plane-node-after-the-migration";
         let printed = reader.step(section);
         let join = printed.lines().find(|line| line.starts_with("kubeadm join")).unwrap();
         let key = printed.lines().skip_while(|line| !line.contains("certificate key")).nth(1);
         let flags = "--ignore-preflight-errors=ImagePull --control-plane --certificate-key";
-        lab::lab(&["kubernetes", "h6"]);
         lab::on("h6", &format!("{join} {flags} {}", key.unwrap()));
         reader.follow_and_apply(section);
         reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
