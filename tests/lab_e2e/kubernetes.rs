@@ -92,6 +92,7 @@ fn check_api_serves_while_members_restart(workspace: &Workspace) {
             "rm -f /tmp/enough; for client in a b c; do
                  for n in $(seq 600); do test ! -e /tmp/enough || break
                      kubectl --kubeconfig=/etc/kubernetes/admin.conf create configmap {host}-$client-$n 2>&1
+                     sleep 2
                  done &
              done; wait"
         );

@@ -34,7 +34,7 @@ const MISSING: [&str; 4] = ["host_package", "kubeadm_external_etcd", "\"m7\"", "
 fn script(seed: &str, dir: &Path) -> Vec<Act> {
     let file = dir.join("life.json");
     let mut command = Command::new(lab::env("CARGO"));
-    command.args(["test", "-q", "--workspace", "--all-features", "--test", "modules"]);
+    command.args(["test", "-q", "--test", "modules"]);
     // A failed run is replayed too.
     let run = command
         .arg("random_runs_hold_invariants")

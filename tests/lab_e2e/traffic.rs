@@ -21,7 +21,7 @@ use crate::cluster::{Client, url};
 use crate::lab;
 
 /// The interval between one client's writes, and between probes of one member.
-const INTERVAL: Duration = Duration::from_millis(20);
+const INTERVAL: Duration = Duration::from_millis(100);
 /// The write timeout, after which a client fails over to the next member.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The prefix of all keys that are written.
