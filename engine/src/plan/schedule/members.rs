@@ -3,7 +3,9 @@
 use super::{Job, Scheduler};
 use crate::diag::Diagnostic;
 use crate::graph::Cycle;
-use crate::quorum::{ChangePhase, ChangeRef, MemberChange, MemberChangeKind, Stage};
+use crate::quorum::{
+    ChangePhase, ChangeRef, ClusterCondition, MemberChange, MemberChangeKind, Stage,
+};
 
 impl Scheduler<'_> {
     /// Makes the members of a running cluster change one at a time, in rollout order. A failure
@@ -26,21 +28,32 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Stops all members that are recreated for a bootstrap before any initial member starts. Old
-    /// and new members could otherwise form a quorum, which the next removal would destroy.
+    /// Stops all members that are recreated or dropped before any initial member starts. They could
+    /// otherwise form a second cluster, or a quorum that the next removal would destroy.
     pub(super) fn stop_before_bootstrap(&mut self) {
         for cluster in self.planning.clusters.iter().filter(|cluster| cluster.is_new()) {
-            let objects = self.planning.plan.objects.iter().enumerate();
-            let members = objects.filter(|(_, of)| cluster.members.contains_key(&of.addr));
-            let members = members.filter(|(_, of)| of.change.after().is_some());
-            let members: Vec<usize> = members.map(|(index, _)| index).collect();
-            let removals = members.iter().filter(|index| !self.creates_before_destroy(**index));
-            for removal in Vec::from_iter(removals.filter_map(|index| self.removals.get(index))) {
+            let objects = &self.planning.plan.objects;
+            let all =
+                (0..objects.len()).filter(|at| cluster.members.contains_key(&objects[*at].addr));
+            let members =
+                Vec::from_iter(all.clone().filter(|at| objects[*at].change.after().is_some()));
+            let dropped = all.filter(|at| self.leaves_bootstrap(*at)).map(|at| &self.objects[at]);
+            let recreated = members.iter().filter(|index| !self.creates_before_destroy(**index));
+            let removals = recreated.filter_map(|index| self.removals.get(index)).chain(dropped);
+            for removal in Vec::from_iter(removals.copied()) {
                 for index in &members {
-                    self.graph.add_dependency(self.objects[*index], *removal);
+                    self.graph.add_dependency(self.objects[*index], removal);
                 }
             }
         }
+    }
+
+    /// Returns true if an object is removed from a cluster that waits for its initial members.
+    pub(super) fn leaves_bootstrap(&self, index: usize) -> bool {
+        let object = &self.planning.plan.objects[index];
+        let own = self.planning.clusters.iter().find(|of| of.members.contains_key(&object.addr));
+        object.change.after().is_none()
+            && own.is_some_and(|own| matches!(own.condition, ClusterCondition::Bootstrapping(_)))
     }
 
     /// Makes the permanent learner of a new cluster wait for the members that form it.

@@ -56,7 +56,7 @@ impl Scheduler<'_> {
     fn removal_after_users(&self, index: usize) -> Option<usize> {
         if self.is_removed(index) {
             let mut early = self.planning.removed_before.iter();
-            let is_early = early.any(|(displaced, _)| *displaced == index);
+            let is_early = early.any(|(old, _)| *old == index) || self.leaves_bootstrap(index);
             let waits = !is_early && !self.is_leaving_without_clients(index);
             return waits.then(|| self.objects[index]);
         }

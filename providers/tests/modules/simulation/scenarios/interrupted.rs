@@ -387,3 +387,21 @@ async fn renewal_replaces_the_certificate_of_an_interrupted_rename() {
         assert!(!warnings.contains("does not match the certificate"), "{seconds} {warnings}");
     }
 }
+
+/// The two dropped members are a majority of the first bootstrap.
+#[tokio::test(start_paused = true)]
+async fn members_dropped_during_a_blocked_bootstrap_form_no_cluster() {
+    for is_systemd in [false, true] {
+        scenario_on_empty_hosts(3, is_systemd, |run| {
+            Box::pin(async move {
+                let blocked = super::super::outages::Outage::PeerPortBlocked;
+                (0..3).for_each(|host| run.begin_outage(host, blocked));
+                run.apply(PlanOptions::default(), FOREVER).await?;
+                run.desired.members = [1, 4].map(|n| (format!("m{n}"), placement(n))).into();
+                run.apply(PlanOptions::default(), FOREVER).await?;
+                run.converge().await
+            })
+        })
+        .await;
+    }
+}
