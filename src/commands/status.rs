@@ -48,8 +48,8 @@ pub struct StatusArgs {
 
 /// Shows the status of each cluster's members.
 pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
-    let (hosts, recorded, restores) = match &args.host {
-        Some(name) => (vec![MemberHost::unknown(ssh_host(name))], Vec::new(), Vec::new()),
+    let (hosts, state) = match &args.host {
+        Some(name) => (vec![MemberHost::unknown(ssh_host(name))], State::default()),
         None => {
             let state = trust::peek(context)?;
             for error in unfinished_restores(&state) {
@@ -57,16 +57,14 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
                 let severity = Severity::Warning;
                 context.diagnostics.push(Diagnostic { severity, ..error });
             }
-            (
-                member_hosts(&state)?,
-                recorded_clusters(&state),
-                state.restores.into_values().collect(),
-            )
+            (member_hosts(&state)?, state)
         }
     };
     let now = now();
     let (period, hashkv) = (args.between, args.hashkv);
-    let request = Request { hosts, recorded, restores, period, hashkv, now };
+    let (recorded, certificates) = (recorded_clusters(&state), objects(&state, "pki_certificate"));
+    let restores = state.restores.into_values().collect();
+    let request = Request { hosts, recorded, certificates, restores, period, hashkv, now };
     let Report { clusters: found, failed, findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     failed.iter().for_each(|error| {
@@ -110,9 +108,13 @@ pub fn members(state: &State) -> Vec<Value> {
 
 /// Returns the `etcd_cluster` objects in the state.
 pub fn recorded_clusters(state: &State) -> Vec<Value> {
+    objects(state, "etcd_cluster")
+}
+
+fn objects(state: &State, kind: &str) -> Vec<Value> {
     let registry = registry();
-    let clusters = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
-    clusters.filter_map(|(addr, stored)| stored.value(addr, &registry)).collect()
+    let own = state.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
+    own.filter_map(|(addr, stored)| stored.value(addr, &registry)).collect()
 }
 
 /// Returns the hosts of all members in the state.

@@ -254,8 +254,9 @@ pub const CHECKS: &[Check] = &[
         name: "certificate_expiring",
         severity: Warning,
         in_plan: false,
-        meaning: "A [certificate](certificates.md) expires within 14 days.",
-        run: host::certificate_expiring,
+        meaning: "A member's or API server's [certificate](certificates.md) expires \
+                  within 14 days.",
+        run: super::certificates::expiring,
     },
     Check {
         name: "clock_skew",

@@ -2,9 +2,9 @@
 
 use quorate_engine::world::Disk;
 
-use super::diagnosis::{DAY, age, size};
+use super::diagnosis::size;
 use super::problem::Problem;
-use super::status::{Expiry, MemberHost};
+use super::status::MemberHost;
 use super::view::View;
 use crate::advice::rebuild_command;
 use crate::etcd::plan::preflight::MIN_FREE_BYTES;
@@ -17,8 +17,6 @@ use crate::transport::sh;
 /// (`wal.SegmentSizeBytes`).
 const WAL_FILE_BYTES: u64 = 64_000_000;
 const MIN_FREE_INODES: u64 = 1000;
-/// The expiry warning threshold. `apply` renews certificates long before this.
-const DAYS_LEFT: i64 = 14;
 const FREE_SPACE: &str = "Enlarge the disk, or delete other files on it, such as old snapshots. \
                           Do not delete anything in `member` or in the WAL directory.";
 
@@ -123,15 +121,4 @@ pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
                 removed from that list first.";
     (own.lacks_bootstrap_guard && !own.lacks_data && !own.member.is_changing)
         .then(|| Problem::new("No bootstrap guard", detail, help))
-}
-
-pub(super) fn certificate_expiring(view: &View<'_>) -> Vec<Problem> {
-    view.each_host(|own| {
-        let Expiry { path, not_after } = own.certificates.iter().min_by_key(|of| of.not_after)?;
-        let left = Some(not_after - view.now).filter(|left| (0..DAYS_LEFT * DAY).contains(left))?;
-        let (name, left) = (&own.member.name, age(left));
-        let detail = format!("{path} of {name} expires in {left}. Connections will then fail.");
-        let help = "Run `quorate apply` to renew it. Schedule a weekly apply to automate renewal.";
-        Some(Problem::new("Certificate expires soon", detail, help))
-    })
 }

@@ -1,5 +1,6 @@
 //! The health of running clusters: one view of them, and the checks that `plan` and `status` share.
 
+mod certificates;
 pub mod checks;
 mod cluster_checks;
 mod deadline;

@@ -28,6 +28,8 @@ pub struct Request {
     pub hosts: Vec<MemberHost>,
     /// The `etcd_cluster` objects in the state.
     pub recorded: Vec<Value>,
+    /// The `pki_certificate` objects in the state.
+    pub certificates: Vec<Value>,
     /// The state's records of the last restores.
     pub restores: Vec<RestoreRecord>,
     /// The period to measure metrics over. By default, they cover each member's uptime.
@@ -66,9 +68,10 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     // Hashing a large database takes minutes.
     let hashes =
         if request.hashkv { compare_data(patient, hosts, &clusters).await } else { Vec::new() };
-    let (metrics, clocks) = tokio::join!(
+    let (metrics, clocks, api_servers) = tokio::join!(
         measure(look, hosts, &clusters, *now, request.period),
-        Clocks::read(look, hosts)
+        Clocks::read(look, hosts),
+        super::certificates::of_api_servers(look, &request.certificates)
     );
     let view = View {
         hosts,
@@ -78,6 +81,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         clusters: &clusters,
         restores,
         metrics,
+        api_servers,
         clocks,
         hashes,
     };

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::value::Value;
+use quorate_engine::world::Host;
 
 use super::diagnosis::{Clocks, ClusterMetrics};
 use super::hashkv::Comparison;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
 use crate::etcd::api::Status;
-use crate::etcd::topology::observation::Observation;
+use crate::etcd::topology::observation::{Expiry, Observation};
 
 /// The members and their hosts. A plan leaves the fields after `now` empty: they take further
 /// round trips.
@@ -28,6 +29,8 @@ pub(super) struct View<'a> {
     pub clusters: &'a [ClusterStatus],
     pub restores: &'a [RestoreRecord],
     pub metrics: Vec<ClusterMetrics<'a>>,
+    /// The etcd client certificates of the API servers.
+    pub api_servers: Vec<(Host, Expiry)>,
     pub clocks: Clocks,
     pub hashes: Vec<Result<Comparison, String>>,
 }
