@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 pub use quorate_engine::readable::{clean, natural_sort_key};
+pub use quorate_engine::state::rfc3339;
 use unicode_width::UnicodeWidthStr;
 
 /// Wraps text at `width` columns. Indented lines are code or commands and are not wrapped. A word
@@ -96,13 +97,6 @@ pub fn seconds(took: Duration) -> String {
         (0, m, s) => format!("{m}m{s}s"),
         (h, m, s) => format!("{h}h{m}m{s}s"),
     }
-}
-
-/// Formats a Unix time as RFC 3339.
-pub fn rfc3339(seconds: i64) -> String {
-    let format = &time::format_description::well_known::Rfc3339;
-    let time = time::OffsetDateTime::from_unix_timestamp(seconds);
-    time.ok().and_then(|time| time.format(format).ok()).unwrap_or_default()
 }
 
 /// Formats a Unix time for a file name: `20261220T020000Z`.

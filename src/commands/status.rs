@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
-use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::{Diagnostic, Severity};
-use quorate_engine::state::{State, Stored};
+use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
@@ -62,7 +61,8 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     };
     let now = now();
     let (period, hashkv) = (args.between, args.hashkv);
-    let (recorded, certificates) = (recorded_clusters(&state), objects(&state, "pki_certificate"));
+    let recorded = recorded_clusters(&state);
+    let certificates = state.values_of("pki_certificate", &registry());
     let restores = state.restores.into_values().collect();
     let request = Request { hosts, recorded, certificates, restores, period, hashkv, now };
     let Report { clusters: found, failed, findings, recommendations } =
@@ -99,22 +99,13 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
 /// Returns the etcd members in the state.
 pub fn members(state: &State) -> Vec<Value> {
     let registry = registry();
-    let member = |(addr, stored): (&InstanceAddr, &Stored)| {
-        registry.find_resource(&addr.block.kind)?.membership()?;
-        stored.value(addr, &registry)
-    };
-    state.objects.iter().filter_map(member).collect()
+    let objects = state.cluster_objects(&registry).into_iter();
+    objects.filter(|of| registry.membership(&of.addr).is_some()).map(|of| of.attrs).collect()
 }
 
 /// Returns the `etcd_cluster` objects in the state.
 pub fn recorded_clusters(state: &State) -> Vec<Value> {
-    objects(state, "etcd_cluster")
-}
-
-fn objects(state: &State, kind: &str) -> Vec<Value> {
-    let registry = registry();
-    let own = state.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
-    own.filter_map(|(addr, stored)| stored.value(addr, &registry)).collect()
+    state.values_of("etcd_cluster", &registry())
 }
 
 /// Returns the hosts of all members in the state.

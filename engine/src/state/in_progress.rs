@@ -97,9 +97,9 @@ impl fmt::Display for StepRecord {
 
 /// Formats a Unix timestamp as the state records it.
 pub fn rfc3339(now: i64) -> String {
+    let format = &time::format_description::well_known::Rfc3339;
     let time = time::OffsetDateTime::from_unix_timestamp(now);
-    let time = time.unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
-    time.format(&time::format_description::well_known::Rfc3339).unwrap_or_default()
+    time.ok().and_then(|time| time.format(format).ok()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -247,6 +247,12 @@ impl State {
         self.objects.iter().filter_map(object).collect()
     }
 
+    /// Returns the attributes of the objects of one resource type, without secrets.
+    pub fn values_of(&self, kind: &str, registry: &Registry) -> Vec<Value> {
+        let own = self.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
+        own.filter_map(|(addr, stored)| stored.value(addr, registry)).collect()
+    }
+
     /// Applies a journal entry. Used both when recording and when replaying.
     pub fn apply(&mut self, entry: &Entry) {
         match entry {

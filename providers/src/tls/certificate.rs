@@ -172,18 +172,14 @@ impl Certificate {
         })
     }
 
-    /// Verifies that `ca` issued this certificate, by issuer name, name constraints and signature.
+    /// Verifies that `root` issued this certificate, directly or through the intermediate
+    /// certificates in `chain`, by issuer name, name constraints and signature.
     ///
     /// Dates are ignored, so an expired issuer still matches.
     ///
     /// # Errors
     /// Returns webpki's error if verification fails or the signature algorithm is unsupported.
-    pub fn verify_issued_by(&self, ca: &Self) -> Result<(), webpki::Error> {
-        self.verify_chain(&[], ca)
-    }
-
-    /// Like [`Self::verify_issued_by`], through any of the intermediate certificates in `chain`.
-    pub(super) fn verify_chain(&self, chain: &[Self], root: &Self) -> Result<(), webpki::Error> {
+    pub fn verify_chain(&self, chain: &[Self], root: &Self) -> Result<(), webpki::Error> {
         self.verify(chain, webpki::anchor_from_trusted_cert(&root.der)?)
     }
 

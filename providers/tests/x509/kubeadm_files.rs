@@ -38,7 +38,7 @@ fn check_leaf(file: &str, profile: Profile) {
     let ca = Authority::adopt(CA, CA_KEY, now).unwrap();
     let ours = ca.issue(&request, &PrivateKey::from_pem(SERVER_KEY).unwrap()).unwrap();
     assert_eq!(content(&ours), content(&golden));
-    golden.verify_issued_by(ca.certificate()).unwrap();
+    golden.verify_chain(&[], ca.certificate()).unwrap();
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn renewed_ca_can_replace_the_kubeadm_ca() {
     };
     let ca = Authority::create(&request, PrivateKey::from_pem(CA_KEY).unwrap()).unwrap();
     assert_eq!(content(ca.certificate()), content(&golden));
-    Certificate::from_pem(SERVER).unwrap().verify_issued_by(ca.certificate()).unwrap();
+    Certificate::from_pem(SERVER).unwrap().verify_chain(&[], ca.certificate()).unwrap();
 }
 
 #[test]

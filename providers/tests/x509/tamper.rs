@@ -33,7 +33,7 @@ fn a_ca_with_any_byte_altered_does_not_make_the_reader_panic() {
             der[index] = byte;
             if let Some(altered) = read(der) {
                 let _ = altered.info();
-                let _ = certificate.verify_issued_by(&altered);
+                let _ = certificate.verify_chain(&[], &altered);
             }
         }
     }
@@ -47,5 +47,5 @@ fn read(der: Vec<u8>) -> Option<Certificate> {
 fn passes(der: Vec<u8>, ca: &Certificate) -> bool {
     let Some(altered) = read(der) else { return false };
     let _ = altered.info();
-    altered.verify_issued_by(ca).is_ok()
+    altered.verify_chain(&[], ca).is_ok()
 }

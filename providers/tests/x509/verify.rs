@@ -77,8 +77,8 @@ fn openssl_refuses_a_client_as_a_server_and_a_foreign_ca() {
     let (certificate, _) = leaf(&ours, &asked, KeyAlgorithm::EcdsaP256);
     accepts(&ours, &certificate, "-purpose sslserver").unwrap_err();
     accepts(&other, &certificate, "").unwrap_err();
-    assert!(certificate.verify_issued_by(ours.certificate()).is_ok());
-    assert!(certificate.verify_issued_by(other.certificate()).is_err());
+    assert!(certificate.verify_chain(&[], ours.certificate()).is_ok());
+    assert!(certificate.verify_chain(&[], other.certificate()).is_err());
 }
 
 #[test]

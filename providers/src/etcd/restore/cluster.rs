@@ -157,8 +157,7 @@ impl Cluster {
 /// Returns the highest revision that a health check has recorded. That of another cluster may count
 /// too, which is harmless.
 pub(super) fn checked_revision(state: &State, registry: &Registry) -> u64 {
-    let clusters = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
-    let clusters = clusters.filter_map(|(addr, stored)| stored.value(addr, registry));
+    let clusters = state.values_of("etcd_cluster", registry).into_iter();
     let highest = clusters.filter_map(|cluster| resource::Cluster::of(&cluster).revision()).max();
     highest.and_then(|revision| revision.try_into().ok()).unwrap_or_default()
 }

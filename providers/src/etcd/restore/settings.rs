@@ -134,10 +134,7 @@ impl Pki {
     /// While the cluster `is_serving`, a CA without its key counts too: it can be rotated, and new
     /// certificates would cut a member off before the switch.
     pub fn of(inputs: &Inputs, state: &State, is_serving: bool) -> Pki {
-        let all = |kind: &'static str| {
-            let objects = state.objects.iter().filter(move |(addr, _)| *addr.block.kind == *kind);
-            objects.filter_map(|(addr, stored)| stored.value(addr, &inputs.registry))
-        };
+        let all = |kind| state.values_of(kind, &inputs.registry).into_iter();
         let usable = all("pki_ca").filter_map(|ca| {
             let has_key = attrs::text(&ca, "sealed_key").is_some();
             let pem = attrs::text(&ca, "certificate_pem").filter(|_| has_key || is_serving)?;

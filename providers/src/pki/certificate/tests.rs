@@ -99,7 +99,7 @@ fn certificate_is_issued_with_its_key() {
     let text = std::str::from_utf8(&crt).unwrap();
     let certificate = Certificate::from_pem(text).unwrap();
     let authority = config.attr("ca").and_then(|ca| attrs::text(ca, "certificate_pem")).unwrap();
-    certificate.verify_issued_by(&Certificate::from_pem(authority).unwrap()).unwrap();
+    certificate.verify_chain(&[], &Certificate::from_pem(authority).unwrap()).unwrap();
     let info = certificate.info().unwrap();
     assert_eq!(info.subject, "CN=infra0");
     assert!(info.alt_names.contains(&"IP:10.0.0.6".to_owned()));

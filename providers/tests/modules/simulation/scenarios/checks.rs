@@ -225,10 +225,10 @@ async fn members_that_a_restore_left_out_are_no_cluster_of_their_own() {
 #[tokio::test(start_paused = true)]
 async fn certificate_of_an_external_api_server_is_reported_until_it_is_renewed() {
     async fn about_api_server(run: &Run) -> Vec<&'static str> {
-        let (state, registry) = (run.bench.lock().state().clone(), crate::registry());
-        let objects = state.objects.iter().filter_map(|(addr, of)| of.value(addr, &registry));
+        let certificates =
+            run.bench.lock().state().values_of("pki_certificate", &crate::registry());
         let (hosts, now) = (member_hosts(&run.bench), run.bench.env.now);
-        let request = Request { hosts, certificates: objects.collect(), now, ..<_>::default() };
+        let request = Request { hosts, certificates, now, ..<_>::default() };
         let found = report(&*run.bench.hosts, request).await.findings.into_iter();
         let own = found.filter(|of| of.name == "certificate_expiring" && of.member.is_none());
         own.map(|of| of.diagnostic.summary).collect()
