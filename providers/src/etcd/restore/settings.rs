@@ -49,7 +49,7 @@ pub(super) fn pending(
 ) -> Vec<Diagnostic> {
     let recorded = Vec::from_iter(cluster.members.iter().filter(|_| cluster.is_recorded));
     let in_state = |member: &KnownMember| recorded.iter().find(|of| of.addr == member.addr);
-    // A new member may have flags and paths of its own, unless all members are new.
+    // A new member may have settings of its own. If all are new, only certificate paths may differ.
     let fallback = recorded.first().filter(|_| planned.iter().all(|of| in_state(of).is_none()));
     let mut errors = BTreeMap::new();
     for member in planned {
@@ -57,6 +57,8 @@ pub(super) fn pending(
         let runner = runner::of(&member.object);
         let all = runner.inputs().into_iter().chain([runner.version_attr(), CAS, PEER_CAS]);
         let schema = runner.schema();
+        let is_own_file = |name: &str| name.ends_with("cert_file") || name.ends_with("key_file");
+        let all = all.filter(|name| in_state(member).is_some() || !is_own_file(name));
         for name in all.filter(|name| !MAY_DIFFER.contains(name)) {
             let same = schema.attrs.iter().find(|attr| attr.name == name).map(|attr| attr.same);
             let has_it = |of: &&KnownMember| {

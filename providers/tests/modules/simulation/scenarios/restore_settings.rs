@@ -142,3 +142,19 @@ async fn interrupted_installation_on_another_host_does_not_block_a_restore() {
     })
     .await;
 }
+
+/// Kubespray names each member's certificate after its host.
+#[tokio::test(start_paused = true)]
+async fn new_members_have_certificate_paths_of_their_own() {
+    let edit = |desired: &mut Desired| {
+        (desired.is_systemd, desired.layout) = (true, Layout::Kubespray);
+    };
+    scenario_from(1, edit, |run| {
+        Box::pin(async move {
+            run.lose_data(0);
+            run.desired.members = [("m2".to_owned(), placement(2))].into();
+            run.converge().await
+        })
+    })
+    .await;
+}
