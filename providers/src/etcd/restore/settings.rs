@@ -57,9 +57,12 @@ pub(super) fn pending(
         let runner = runner::of(&member.object);
         let all = runner.inputs().into_iter().chain([runner.version_attr(), CAS, PEER_CAS]);
         let schema = runner.schema();
-        let is_own_file = |name: &str| name.ends_with("cert_file") || name.ends_with("key_file");
-        let all = all.filter(|name| in_state(member).is_some() || !is_own_file(name));
-        for name in all.filter(|name| !MAY_DIFFER.contains(name)) {
+        let is_own_path = |name: &str| {
+            in_state(member).is_none()
+                && (name.ends_with("cert_file") || name.ends_with("key_file"))
+                && attrs::is_empty(&before.object, name) == attrs::is_empty(&member.object, name)
+        };
+        for name in all.filter(|name| !MAY_DIFFER.contains(name) && !is_own_path(name)) {
             let same = schema.attrs.iter().find(|attr| attr.name == name).map(|attr| attr.same);
             let has_it = |of: &&KnownMember| {
                 let both = of.object.attr(name).zip(member.object.attr(name));
