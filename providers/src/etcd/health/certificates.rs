@@ -12,6 +12,7 @@ use crate::etcd::topology::observation::{Expiry, in_one_round_trip};
 
 /// The expiry warning threshold. `apply` renews certificates long before this.
 const DAYS_LEFT: i64 = 14;
+const RENEW: &str = "Run `quorate apply` to renew it. Schedule a weekly apply to automate renewal.";
 
 /// Reads the API servers' `pki_certificate` objects from their hosts, where kubeadm may have
 /// renewed them. Omits those that cannot be read.
@@ -26,30 +27,21 @@ pub(super) async fn of_api_servers(look: &dyn Look, objects: &[Value]) -> Vec<(H
     join_all(own.map(read)).await.into_iter().flatten().collect()
 }
 
-/// The table of members shows their expired certificates, but not those of other hosts.
 pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
+    let problem = |Expiry { path, not_after }: &Expiry, owner: &str| {
+        let left = age(Some(not_after - view.now).filter(|of| (0..DAYS_LEFT * DAY).contains(of))?);
+        let detail = format!("{path} of {owner} expires in {left}. Connections will then fail.");
+        Some(Problem::new("Certificate expires soon", detail, RENEW))
+    };
     let members = view.each_host(|own| {
-        let first = own.certificates.iter().min_by_key(|of| of.not_after)?;
-        problem(first, &own.member.name, view.now).filter(|_| first.not_after >= view.now)
+        problem(own.certificates.iter().min_by_key(|of| of.not_after)?, &own.member.name)
     });
-    let external = view.api_servers.iter().filter(|(host, expiry)| {
-        !view
-            .observations
-            .iter()
-            .any(|of| of.member.host == *host && of.certificates.contains(expiry))
-    });
-    let external = external.filter_map(|(host, expiry)| problem(expiry, &host.name, view.now));
-    members.into_iter().chain(external).collect()
+    let api_servers = view.api_servers.iter().filter_map(|(host, of)| problem(of, &host.name));
+    members.into_iter().chain(api_servers).collect()
 }
 
-fn problem(Expiry { path, not_after }: &Expiry, owner: &str, now: i64) -> Option<Problem> {
-    let (summary, when) = match Some(not_after - now).filter(|left| *left < DAYS_LEFT * DAY)? {
-        ..0 => ("Certificate has expired", "has expired. New connections fail".to_owned()),
-        left => (
-            "Certificate expires soon",
-            format!("expires in {}. Connections will then fail", age(left)),
-        ),
-    };
-    let help = "Run `quorate apply` to renew it. Schedule a weekly apply to automate renewal.";
-    Some(Problem::new(summary, format!("{path} of {owner} {when}."), help))
+pub(super) fn expired(view: &View<'_>) -> Vec<Problem> {
+    let all = view.api_servers.iter().filter(|(_, expiry)| expiry.not_after < view.now);
+    let details = all.map(|(host, Expiry { path, .. })| format!("{path} of {host} has expired."));
+    details.map(|detail| Problem::new("API server certificate expired", detail, RENEW)).collect()
 }

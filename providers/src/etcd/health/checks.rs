@@ -141,6 +141,13 @@ pub const CHECKS: &[Check] = &[
         run: cluster::snapshots_failing,
     },
     Check {
+        name: "api_server_certificate_expired",
+        severity: Failure,
+        in_plan: false,
+        meaning: "An external API server's etcd client certificate has expired.",
+        run: super::certificates::expired,
+    },
+    Check {
         name: "quorum_lost",
         severity: Warning,
         in_plan: true,

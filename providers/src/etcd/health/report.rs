@@ -68,11 +68,14 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     // Hashing a large database takes minutes.
     let hashes =
         if request.hashkv { compare_data(patient, hosts, &clusters).await } else { Vec::new() };
-    let (metrics, clocks, api_servers) = tokio::join!(
+    let (metrics, clocks, mut api_servers) = tokio::join!(
         measure(look, hosts, &clusters, *now, request.period),
         Clocks::read(look, hosts),
         super::certificates::of_api_servers(look, &request.certificates)
     );
+    api_servers.retain(|(host, expiry)| {
+        !observations.iter().any(|of| of.member.host == *host && of.certificates.contains(expiry))
+    });
     let view = View {
         hosts,
         observations: &observations,

@@ -159,7 +159,8 @@ pub fn pick_snapshot_source(
     let healthy = cluster.members.iter().filter(|member| member.is_healthy && member.votes);
     let member = healthy.min_by_key(|member| member.is_leader)?;
     let own = member_hosts.iter().find(|member_host| member_host.is_of(member));
-    Some(own.or_else(|| cluster.member_host(member_hosts))?.source(member))
+    let MemberHost { host, credentials, .. } = own.or(cluster.member_host(member_hosts))?.clone();
+    Some(Source { host, endpoint: member.client_url.clone(), credentials })
 }
 
 impl MemberHost {
@@ -210,12 +211,6 @@ impl MemberHost {
     ) -> Option<Reply> {
         let ask = self.credentials.ask(&self.host, call, &member.client_url);
         look.ask(&self.host, vec![ask.query]).await.ok()?.into_iter().next()
-    }
-
-    /// Returns the snapshot source for a member, reached from this host.
-    fn source(&self, member: &MemberStatus) -> Source {
-        let (host, credentials) = (self.host.clone(), self.credentials.clone());
-        Source { host, endpoint: member.client_url.clone(), credentials }
     }
 }
 

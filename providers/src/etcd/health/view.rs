@@ -29,7 +29,7 @@ pub(super) struct View<'a> {
     pub clusters: &'a [ClusterStatus],
     pub restores: &'a [RestoreRecord],
     pub metrics: Vec<ClusterMetrics<'a>>,
-    /// The etcd client certificates of the API servers.
+    /// The etcd client certificates of the API servers, except those in `observations`.
     pub api_servers: Vec<(Host, Expiry)>,
     pub clocks: Clocks,
     pub hashes: Vec<Result<Comparison, String>>,

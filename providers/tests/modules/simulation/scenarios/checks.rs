@@ -230,16 +230,16 @@ async fn certificate_of_an_external_api_server_is_reported_until_it_is_renewed()
         let (hosts, now) = (member_hosts(&run.bench), run.bench.env.now);
         let request = Request { hosts, certificates, now, ..<_>::default() };
         let found = report(&*run.bench.hosts, request).await.findings.into_iter();
-        let own = found.filter(|of| of.name == "certificate_expiring" && of.member.is_none());
-        own.map(|of| of.diagnostic.summary).collect()
+        let own = found.filter(|of| of.name.contains("certificate") && of.member.is_none());
+        own.map(|of| of.name).collect()
     }
     scenario(1, |run| {
         Box::pin(async move {
             run.add_control_planes(7..8).await?;
             run.advance_days(360).await;
-            assert_eq!(about_api_server(run).await, ["Certificate expires soon"]);
+            assert_eq!(about_api_server(run).await, ["certificate_expiring"]);
             run.advance_days(10).await;
-            assert_eq!(about_api_server(run).await, ["Certificate has expired"]);
+            assert_eq!(about_api_server(run).await, ["api_server_certificate_expired"]);
             run.converge().await?;
             assert_eq!(about_api_server(run).await, [""; 0]);
             Ok(())
