@@ -362,7 +362,7 @@ async fn run_probes(
             }
             continue;
         };
-        let probe = membership.probe_result(&attrs, &replies);
+        let (probe, findings) = membership.probe_result(&addr, &attrs, &replies);
         // Another member may still be running at this member's new location.
         let is_other =
             members.iter().any(|(of, member)| *of != addr && is_same_member(&member.probe, &probe));
@@ -376,7 +376,7 @@ async fn run_probes(
             }
             let redacted = |remark| Secrets::of(&attrs).redact_diagnostic(remark);
             let about = |remark| (addr.clone(), redacted(remark).about(addr.to_string()));
-            remarks.extend(membership.remarks(&addr, &attrs, &replies).into_iter().map(about));
+            remarks.extend(findings.into_iter().map(about));
         }
     }
     remarks

@@ -31,13 +31,14 @@ pub trait Membership: Send + Sync {
         None
     }
 
-    /// Interprets the replies to [`Membership::look`].
-    fn probe_result(&self, attrs: &Value, replies: &[Reply]) -> ProbeResult;
-
-    /// Returns findings from the replies, such as the last log lines of a stopped member.
-    fn remarks(&self, _: &InstanceAddr, _attrs: &Value, _replies: &[Reply]) -> Vec<Diagnostic> {
-        Vec::new()
-    }
+    /// Interprets the replies to [`Membership::look`]. Also returns findings, such as the last log
+    /// lines of a stopped member.
+    fn probe_result(
+        &self,
+        addr: &InstanceAddr,
+        attrs: &Value,
+        replies: &[Reply],
+    ) -> (ProbeResult, Vec<Diagnostic>);
 
     /// Returns true if the member is a real process, whose health can be checked.
     fn has_api(&self, _attrs: &Value) -> bool {

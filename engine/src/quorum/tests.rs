@@ -264,8 +264,13 @@ impl Membership for Names {
         Vec::new()
     }
 
-    fn probe_result(&self, _: &Value, _: &[Reply]) -> ProbeResult {
-        ProbeResult::NoData
+    fn probe_result(
+        &self,
+        _: &InstanceAddr,
+        _: &Value,
+        _: &[Reply],
+    ) -> (ProbeResult, Vec<crate::diag::Diagnostic>) {
+        (ProbeResult::NoData, Vec::new())
     }
 }
 

@@ -270,9 +270,14 @@ impl Membership for Toy {
         self.member_key(attrs).map_or(Vec::new(), |_| Resource::look(self, attrs))
     }
 
-    fn probe_result(&self, attrs: &Value, replies: &[Reply]) -> ProbeResult {
+    fn probe_result(
+        &self,
+        _: &quorate_engine::addr::InstanceAddr,
+        attrs: &Value,
+        replies: &[Reply],
+    ) -> (ProbeResult, Vec<Diagnostic>) {
         let (Some(key), Some(Reply::File(_))) = (self.member_key(attrs), replies.first()) else {
-            return ProbeResult::NoData;
+            return (ProbeResult::NoData, Vec::new());
         };
         // Named members have different lists while a graph changes, so only the first reports one.
         let is_named = attrs.attr("member").is_some_and(|name| !name.is_null());
@@ -284,7 +289,7 @@ impl Membership for Toy {
             client_url: name.clone(),
             is_voter: true,
         };
-        ProbeResult::Responding(MemberView {
+        let view = MemberView {
             cluster_id: "toys".into(),
             member_id: key.name,
             version: "1".into(),
@@ -294,7 +299,8 @@ impl Membership for Toy {
             revision: 0,
             db_size: 0,
             downgrade: None,
-        })
+        };
+        (ProbeResult::Responding(view), Vec::new())
     }
 }
 

@@ -486,9 +486,10 @@ fn service_status(replies: &[Reply]) -> ClusterCondition {
 }
 
 fn member_report(pair: &[Reply]) -> MemberReport {
-    let Ok(view) = view(pair.first(), pair.get(1)) else {
+    let Ok(status) = api::status(pair.first()) else {
         return MemberReport { identity: Default::default(), probe: Some(ProbeResult::Down) };
     };
+    let view = view(status, api::members(pair.get(1)).ok());
     let own = view.members.iter().find(|member| member.id == view.member_id);
     let name = own.map_or_else(|| view.member_id.clone(), |own| own.name.clone());
     let identity = MemberIdentity { name, ..Default::default() };
@@ -564,8 +565,7 @@ fn is_healthy(old: Option<&str>, replies: &[Reply]) -> Result<(), String> {
         Status { version, .. } if old == Some(&*version) => {
             Err(format!("etcd {version} is still running"))
         }
-        Status { leader: None, .. } => Err("etcd has no leader".to_owned()),
-        _ => api::health(replies.get(2)).map_err(|_| "etcd cannot serve a quorum read".to_owned()),
+        status => status.health(replies.get(2)).map_err(|why| format!("etcd {why}")),
     }
 }
 

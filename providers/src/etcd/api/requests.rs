@@ -15,6 +15,7 @@ use crate::transport::services::LIMIT;
 
 /// The timeout for hashing a database, which etcd recommends keeping below 8 GB.
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
+pub(crate) const NO_LEADER: &str = "has no leader";
 const DENIES_ACCESS: &str = "denies access";
 const NOT_ETCD: &str = "cannot be queried: the response is not from etcd";
 
@@ -133,6 +134,12 @@ pub struct ListedMember {
 }
 
 impl Status {
+    /// Checks that the member is healthy: it has a leader, and `read`, its reply to
+    /// [`Call::Health`], shows that it serves.
+    pub(crate) fn health(&self, read: Option<&Reply>) -> Result<(), String> {
+        self.leader.as_ref().map_or_else(|| Err(NO_LEADER.to_owned()), |_| health(read))
+    }
+
     /// Returns the target version of downgrade mode, such as `3.6.0`, if that mode is enabled.
     pub fn downgrade(&self) -> Option<&str> {
         Some(&*self.downgrade_info.target_version).filter(|target| !target.is_empty())

@@ -6,14 +6,9 @@ use quorate_engine::world::Reply;
 
 use super::requests;
 
-/// Returns one member's view of the cluster, from its responses to [`requests::Call::Status`] and
-/// [`requests::Call::LocalMembers`].
-///
-/// # Errors
-/// The status request failed. The error is worded to follow the member's name.
-pub(crate) fn view(status: Option<&Reply>, members: Option<&Reply>) -> Result<MemberView, String> {
-    let status = requests::status(status)?;
-    let members = requests::members(members).map_or_else(|_| Vec::new(), |list| list.members);
+/// Returns one member's view of the cluster. A learner returns no member list.
+pub(crate) fn view(status: requests::Status, list: Option<requests::MemberList>) -> MemberView {
+    let members = list.map_or_else(Vec::new, |list| list.members);
     let listed = members.into_iter().map(|member| ListedMember {
         peer_url: member.peer_url().into(),
         client_url: member.client_url().into(),
@@ -21,7 +16,7 @@ pub(crate) fn view(status: Option<&Reply>, members: Option<&Reply>) -> Result<Me
         name: member.name.into(),
         is_voter: !member.is_learner,
     });
-    Ok(MemberView {
+    MemberView {
         downgrade: status.downgrade().map(Text::from),
         cluster_id: status.header.cluster_id.into(),
         member_id: status.header.member_id.into(),
@@ -31,7 +26,7 @@ pub(crate) fn view(status: Option<&Reply>, members: Option<&Reply>) -> Result<Me
         members: listed.collect(),
         revision: status.header.revision,
         db_size: status.db_size,
-    })
+    }
 }
 
 impl<'a> From<&'a requests::ListedMember> for ListEntry<'a> {

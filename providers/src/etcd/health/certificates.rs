@@ -8,7 +8,8 @@ use super::diagnosis::{DAY, age};
 use super::problem::Problem;
 use super::view::View;
 use crate::attrs;
-use crate::etcd::topology::observation::{Expiry, in_one_round_trip};
+use crate::etcd::topology::exchange::in_one_round_trip;
+use crate::etcd::topology::observation::Expiry;
 
 /// The expiry warning threshold. `apply` renews certificates long before this.
 const DAYS_LEFT: i64 = 14;

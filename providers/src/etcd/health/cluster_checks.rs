@@ -34,9 +34,9 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
     let condition = |member: &MemberHost| {
         let condition = match view.observation(member) {
             None => "its host is unreachable",
-            Some(own) if own.status.is_ok() => "runs without quorum",
+            Some(own) if own.state.status.is_ok() => "runs without quorum",
             Some(own) if own.has_lost_data() => "has no data",
-            Some(own) if own.is_stopped && !member.is_changing => "is not running",
+            Some(own) if own.state.is_stopped && !member.is_changing => "is not running",
             Some(_) => return None,
         };
         Some(format!("\n  - {}: {condition}", member.name))
@@ -66,7 +66,8 @@ pub(super) fn permissions_missing(view: &View<'_>) -> Vec<Problem> {
 pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
     let problem = |object| {
         let own = view.observations.iter().filter(|of| cluster::has_member(object, &of.member));
-        let revisions = own.filter_map(|of| Some((of.following()?.header.revision, &of.member)));
+        let revisions =
+            own.filter_map(|of| Some((of.state.following()?.header.revision, &of.member)));
         let (now, witness) = revisions.max_by_key(|(revision, _)| *revision)?;
         let recorded = u64::try_from(Cluster::of(object).revision()?).ok()?;
         let detail = format!(
@@ -92,14 +93,14 @@ pub(super) fn member_never_started(own: &Observation, _: &Status) -> Vec<Problem
         let advice = Advice::NeverStarted(id.clone());
         Problem::new("Member was added but never started", detail, advice.to_string())
     };
-    let listed = own.list.iter().flat_map(|list| &list.members);
+    let listed = own.state.list.iter().flat_map(|list| &list.members);
     listed.filter(|of| of.name.is_empty() && of.client_urls.is_empty()).map(problem).collect()
 }
 
 /// Any member may report it, because those that already run etcd 3.5 cannot.
 pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
     view.each_cluster(|_, Status { header, .. }| {
-        let all = view.observations.iter().filter_map(Observation::following);
+        let all = view.observations.iter().filter_map(|of| of.state.following());
         let own = all.filter(|of| of.header.cluster_id == header.cluster_id);
         // The mode ends by itself soon after the last member runs the target version.
         let is_behind = |of: &&Status| of.downgrade().and_then(minor_of) < minor_of(&of.version);

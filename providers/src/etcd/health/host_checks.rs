@@ -43,7 +43,7 @@ pub(super) fn disk_full(own: &Observation) -> Option<Problem> {
 
 /// A defragmentation, a snapshot from the leader and a scheduled one each copy the database.
 pub(super) fn disk_nearly_full(own: &Observation) -> Option<Problem> {
-    let copy = own.status.as_ref().map_or(0, |status| status.db_size);
+    let copy = own.state.status.as_ref().map_or(0, |status| status.db_size);
     let mut disks = own.disks.iter().filter(|_| disk_full(own).is_none()).chain(&own.snapshot_disk);
     disks.find_map(|disk| {
         let is_wal = own.member.wal_dir.as_ref() == Some(&disk.0);
@@ -61,7 +61,7 @@ pub(super) fn wrong_owner(own: &Observation) -> Option<Problem> {
     let MemberHost { name, host, user, is_changing, data_dir, wal_dir, .. } = &own.member;
     let (path, owner) =
         own.other_owners.iter().find(|(_, owner)| !is_changing || owner == "root")?;
-    let user = user.as_ref().filter(|_| own.status.is_err())?;
+    let user = user.as_ref().filter(|_| own.state.status.is_err())?;
     let detail = format!("{name} runs as {user}, but its data in {path} belongs to {owner}.");
     // That user could turn any path within the data directory into a link.
     let wal_dir = wal_dir.as_deref().filter(|dir| below(dir, data_dir).is_none());
@@ -73,10 +73,10 @@ pub(super) fn wrong_owner(own: &Observation) -> Option<Problem> {
 
 /// A static pod starts on a bare mount point, and copies the data from the leader.
 pub(super) fn mount_missing(own: &Observation) -> Option<Problem> {
-    let (name, path) = (&own.member.name, own.missing_mount.as_ref()?);
+    let (name, path) = (&own.member.name, own.state.missing_mount.as_ref()?);
     let detail =
         format!("The member data belongs on {path}, which is not mounted on the host of {name}.");
-    let help = match own.lacks_data {
+    let help = match !own.state.has_data {
         true => "Mount the file system, then run `quorate apply` to start the member. Do not \
                  replace the member unless the disk is permanently lost."
             .to_owned(),
@@ -119,6 +119,6 @@ pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
     let detail = format!("{name} could form a new, empty cluster if it starts without its data.");
     let help = "Run `quorate apply` to add the guard. A member in `keep_existing_config` has to be \
                 removed from that list first.";
-    (own.lacks_bootstrap_guard && !own.lacks_data && !own.member.is_changing)
+    (own.lacks_bootstrap_guard && own.state.has_data && !own.member.is_changing)
         .then(|| Problem::new("No bootstrap guard", detail, help))
 }

@@ -15,17 +15,16 @@ use crate::etcd::activity;
 use crate::etcd::adopt::process::{self, Supervisor};
 use crate::etcd::api::alarm::Alarm;
 use crate::etcd::api::metrics::Metrics;
-use crate::etcd::api::{self, Call, ListedMember, MemberList};
+use crate::etcd::api::{self, Call, ListedMember, MemberList, NO_LEADER};
 use crate::etcd::backup::list::HostSnapshots;
 use crate::etcd::backup::save::Source;
 use crate::etcd::backup::snapshot_file::is_complete;
+use crate::etcd::topology::exchange::in_one_round_trip;
 pub use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
 pub use crate::etcd::topology::observation::Expiry;
-use crate::etcd::topology::observation::{Observation, in_one_round_trip, observe};
+use crate::etcd::topology::observation::{Observation, observe};
 use crate::kubelet::failure_log;
-
-const NO_LEADER: &str = "has no leader";
 
 /// A cluster as seen from one of its members.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -241,7 +240,7 @@ impl HostReport {
             name: self.own.member.name.clone(),
             client_url: self.own.member.endpoint.clone().unwrap_or_default(),
             location: Some(self.own.member.location()),
-            error: self.receiving().or_else(|| self.own.list.clone().err()),
+            error: self.receiving().or_else(|| self.own.state.list.clone().err()),
             certificates: self.own.certificates.clone(),
             exit_log: self.exit_log.clone(),
             ..MemberStatus::default()
@@ -305,7 +304,7 @@ pub(super) async fn survey(
     }
     let mut clusters: BTreeMap<String, ClusterStatus> = BTreeMap::new();
     for report in &reports {
-        let Ok(list) = &report.own.list else { continue };
+        let Ok(list) = &report.own.state.list else { continue };
         let id = &list.header.cluster_id;
         clusters.entry(id.clone()).or_insert_with(|| report.cluster(list, &member_hosts, &reports));
     }
@@ -325,8 +324,10 @@ pub(super) async fn survey(
         let mut listed = clusters.values().flat_map(|cluster| &cluster.members);
         listed.any(|listed| listed.location == member.location)
     };
-    let unreachable =
-        reports.iter().filter(|report| report.own.list.is_err()).map(HostReport::fallback_status);
+    let unreachable = reports
+        .iter()
+        .filter(|report| report.own.state.list.is_err())
+        .map(HostReport::fallback_status);
     let members: Vec<MemberStatus> = unreachable.filter(|member| !is_listed(member)).collect();
     let unknown = ClusterStatus { members, ..ClusterStatus::default() };
     let unknown = Some(unknown).filter(|cluster| !cluster.members.is_empty());
@@ -340,7 +341,7 @@ async fn query_host(
     member_host: &mut MemberHost,
 ) -> Result<HostReport, WorldError> {
     let own = observe(look, member_host).await?;
-    let Ok(list) = &own.list else { return query_silent(look, own).await };
+    let Ok(list) = &own.state.list else { return query_silent(look, own).await };
     if member_host.peers.is_empty() {
         let (cluster_id, member_id) = (&*list.header.cluster_id, &*list.header.member_id);
         member_host.identity.id =
@@ -416,8 +417,7 @@ fn member(
         }
         Ok(status) => status,
     };
-    let has_leader = status.leader.as_ref().map(|_| ()).ok_or_else(|| NO_LEADER.to_owned());
-    let health = has_leader.and_then(|()| api::health(health));
+    let health = status.health(health);
     MemberStatus {
         is_leader: status.leader.as_ref() == Some(&status.header.member_id),
         is_healthy: health.is_ok(),

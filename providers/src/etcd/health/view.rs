@@ -48,9 +48,10 @@ impl View<'_> {
         check: impl Fn(&Observation, &Status) -> P,
     ) -> Vec<Problem> {
         let all = self.observations.iter();
-        let mut all = Vec::from_iter(all.filter_map(|of| Some((of, of.status.as_ref().ok()?))));
+        let mut all =
+            Vec::from_iter(all.filter_map(|of| Some((of, of.state.status.as_ref().ok()?))));
         all.sort_by_key(|(of, status)| {
-            (of.list.is_ok(), status.leader.is_some(), status.header.revision)
+            (of.state.list.is_ok(), status.leader.is_some(), status.header.revision)
         });
         let newest = BTreeMap::from_iter(all.into_iter().map(|of| (&of.1.header.cluster_id, of)));
         let problems = newest.into_values().flat_map(|(of, status)| {
@@ -71,7 +72,7 @@ impl View<'_> {
     pub fn is_serving(&self, member: &MemberHost) -> bool {
         let listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
         let reads = listed.filter(|listed| member.is_of(listed)).map(|listed| listed.is_healthy);
-        let follows = |own: &Observation| own.following().is_some() && own.list.is_ok();
+        let follows = |own: &Observation| own.state.following().is_some() && own.state.list.is_ok();
         reads.max().unwrap_or_else(|| self.observation(member).is_some_and(follows))
     }
 

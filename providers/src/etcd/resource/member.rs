@@ -19,7 +19,7 @@ use crate::etcd::plan::{bootstrap_disk, membership, preflight};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
-use crate::etcd::topology::{probe, routes};
+use crate::etcd::topology::{exchange, probe, routes};
 use crate::etcd::{activity, plan, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
@@ -292,30 +292,38 @@ impl<R: Runner> Membership for MemberType<R> {
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(host) = attrs::host(attrs) else { return Vec::new() };
-        let mut asks = probe::look(&with_health_url(&self.runner, attrs));
-        if !files::is_simulated(attrs) {
-            let log = self.runner.log(attrs).map(probe::recent);
-            let lock = member::data_dir(attrs).map(|data_dir| data_dir::lock(&data_dir));
-            let last = routes::queries(attrs).into_iter().chain([lock, log].into_iter().flatten());
-            asks.extend(last.map(|query| Ask { host: host.clone(), query }));
+        exchange::asks(&host, |ask| self.probe(None, attrs, ask))
+    }
+
+    fn probe_result(
+        &self,
+        addr: &InstanceAddr,
+        attrs: &Value,
+        replies: &[Reply],
+    ) -> (ProbeResult, Vec<Diagnostic>) {
+        exchange::answer(replies, |ask| self.probe(Some(addr), attrs, ask))
+    }
+}
+
+impl<R: Runner> MemberType<R> {
+    fn probe(
+        &self,
+        addr: Option<&InstanceAddr>,
+        attrs: &Value,
+        ask: &mut exchange::Ask<'_>,
+    ) -> (ProbeResult, Vec<Diagnostic>) {
+        let Some(at) = probe::location(attrs) else { return (ProbeResult::NoData, Vec::new()) };
+        let size = runner::initial_size(&self.runner, attrs);
+        let (result, state) = probe::read(&with_health_url(&self.runner, attrs), &at, size, ask);
+        if files::is_simulated(attrs) {
+            return (result, Vec::new());
         }
-        asks
-    }
-
-    fn probe_result(&self, attrs: &Value, replies: &[Reply]) -> ProbeResult {
-        probe::probe_result(attrs, runner::initial_size(&self.runner, attrs), replies)
-    }
-
-    /// Reports logs only if the process has exited. A running process may still be starting.
-    fn remarks(&self, addr: &InstanceAddr, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
-        let [earlier @ .., lock, log] = replies else { return Vec::new() };
-        let has_exited = *lock == Reply::Processes(Vec::new())
-            && self.probe_result(attrs, replies) == ProbeResult::Down;
-        let asked = Membership::look(self, attrs).pop().filter(|_| has_exited);
-        let last_log = asked.and_then(|ask| failure_log::last_fatal_message(&ask.query, log));
+        let log = self.runner.log(attrs).ok().map(probe::recent).map(|of| (of.clone(), ask(of)));
+        // A running process may still be starting.
+        let log = log.filter(|_| state.is_stopped && result == ProbeResult::Down);
+        let fatal = log.and_then(|(query, reply)| failure_log::last_fatal_message(&query, &reply));
         let name = Inputs::of(attrs).name().unwrap_or_default();
-        let exited = last_log
-            .map(|(last_log, advice)| probe::exited(&name, Some(addr), &last_log, advice.as_ref()));
-        exited.into_iter().chain(routes::warning(attrs, earlier)).collect()
+        let exited = fatal.map(|(text, advice)| probe::exited(&name, addr, &text, advice.as_ref()));
+        (result, exited.into_iter().chain(routes::warning(attrs, ask)).collect())
     }
 }

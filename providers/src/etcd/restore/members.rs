@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::{MemberIdentity, RestoreRecord, host_address};
 use quorate_engine::value::{Text, Value};
@@ -12,12 +11,14 @@ use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError};
 
 use super::restored_data::{STAGING_DIR, remove, restore_dir};
 use crate::attrs;
-use crate::etcd::api::{self, Call, Credentials, Rejection};
+use crate::etcd::api::{Call, Credentials, Header, Rejection};
 use crate::etcd::backup::save::Source;
 use crate::etcd::plan::upgrade;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::version::EtcdRelease;
 use crate::etcd::spec::{data_dir, member};
+use crate::etcd::topology::exchange::{Ask, in_one_round_trip};
+use crate::etcd::topology::member_state::{Location, MemberState};
 use crate::etcd::topology::probe;
 use crate::host::steps;
 use crate::transport::path::parent;
@@ -77,49 +78,45 @@ impl KnownMember {
         Source { host, endpoint, credentials: self.credentials.clone() }
     }
 
-    async fn ask(&self, look: &dyn Look) -> Result<ObservedMember, WorldError> {
-        let data = format!("{}/member", self.data_dir);
-        let listings =
-            [&self.wal_dir, &format!("{data}/snap"), &self.data_dir, parent(STAGING_DIR)];
-        let queries = [Call::Status, Call::LocalMembers].map(|call| self.query(call)).into_iter();
-        let queries = queries
-            .chain(listings.map(|path| Query::Listing { path: path.to_owned() }))
-            .chain([data, restore_dir(&self.data_dir)].map(|path| Query::Directory { path }))
-            .chain(probe::ask_for_mounts(&self.object, &self.data_dir));
-        let mut replies = look.ask(&self.host, queries.collect()).await?.into_iter();
-        let [status, list, wal, snap, disk, staging, data, restore] =
-            [(); 8].map(|()| replies.next());
-        // Without a leader, the health check would block for seconds.
-        let health = match api::status(status.as_ref()).is_ok_and(|of| of.leader.is_some()) {
-            true => look.ask(&self.host, vec![self.query(Call::Health)]).await?,
-            false => Vec::new(),
-        };
-        let [free_for_data, free_for_staging] = [disk, staging].map(|listing| match listing {
-            Some(Reply::Listing { free, .. }) => Some(free),
+    async fn observe(&self, look: &dyn Look) -> Result<ObservedMember, WorldError> {
+        let KnownMember { host, client_url, credentials, data_dir, wal_dir, .. } = self.clone();
+        let (endpoints, wal_dir) = (vec![client_url], Some(wal_dir));
+        let at = Location { host, endpoints, credentials, data_dir, wal_dir };
+        let mut own = in_one_round_trip(look, &at.host, |ask| self.read(&at, ask)).await?;
+        // Without a leader, the read would block for seconds.
+        if let Some(status) = own.state.following() {
+            let read = in_one_round_trip(look, &at.host, |ask| at.call(Call::Health, ask)).await?;
+            // A learner keeps reporting its last leader after quorum is lost.
+            own.has_quorum = status.health(Some(&read)).is_ok()
+                && Rejection::of(&read) != Some(Rejection::Learner);
+        }
+        Ok(own)
+    }
+
+    fn read(&self, at: &Location, ask: &mut Ask<'_>) -> ObservedMember {
+        let mut list = |path: &str| match ask(Query::Listing { path: path.to_owned() }) {
+            Reply::Listing { files, free } => {
+                Some((files.iter().map(|of| of.modified).max(), free))
+            }
             _ => None,
-        });
-        Ok(ObservedMember {
+        };
+        let written = [&self.wal_dir, &format!("{}/member/snap", self.data_dir)];
+        let restored = Query::Directory { path: restore_dir(&self.data_dir) };
+        ObservedMember {
             known: self.clone(),
-            has_data: data != Some(Reply::Absent),
-            endpoint_status: EndpointStatus::of(status.as_ref(), health.first()),
-            list: api::members(list.as_ref()).ok(),
-            denial: api::Denial::finding(status.as_ref()),
-            unmounted: probe::missing_mount(replies.as_slice()).map(str::to_owned),
-            has_foreign_restore_dir: matches!(restore,
-                Some(Reply::Directory { owner, .. }) if !owner.matches(&self.owner())),
-            free_for_data,
-            free_for_staging,
-            modified: [wal, snap].map(|listing| last_modified(listing.as_ref())),
-        })
+            has_quorum: false,
+            free_for_data: list(&self.data_dir).map(|(_, free)| free),
+            free_for_staging: list(parent(STAGING_DIR)).map(|(_, free)| free),
+            modified: written.map(|path| list(path).and_then(|(modified, _)| modified)),
+            has_foreign_restore_dir: matches!(ask(restored),
+                Reply::Directory { owner, .. } if !owner.matches(&self.owner())),
+            state: MemberState::read(at, ask),
+        }
     }
 
     /// Returns the user that owns the member's data.
     pub(super) fn owner(&self) -> String {
         systemd::user_of(&self.object).unwrap_or("root".to_owned())
-    }
-
-    fn query(&self, call: Call) -> Query {
-        self.credentials.ask(&self.host, call, &self.client_url).query
     }
 
     /// Returns the steps that stop the member and remove its startup files. A unit is killed,
@@ -149,75 +146,45 @@ impl KnownMember {
     }
 }
 
-/// Returns the latest modification time of the files in a listing.
-fn last_modified(listing: Option<&Reply>) -> Option<i64> {
-    let Some(Reply::Listing { files, .. }) = listing else { return None };
-    files.iter().map(|file| file.modified).max()
-}
-
 /// The state of a member before a restore, as reported by its host.
 #[derive(Clone, Debug)]
 pub struct ObservedMember {
     /// The member.
     pub known: KnownMember,
-    /// False if the host is known to have no member data.
-    pub(super) has_data: bool,
-    /// The finding if the member denies access to its status.
-    pub(super) denial: Option<Diagnostic>,
-    /// The member list, if the member reports it.
-    pub(super) list: Option<api::MemberList>,
-    /// The mount point of the member's data, if nothing is mounted there.
-    pub(super) unmounted: Option<String>,
+    pub(super) state: MemberState,
     /// True if another user owns the directory for a restore's data, as during a change of user.
     pub(super) has_foreign_restore_dir: bool,
     /// The free bytes in the data directory, if it exists.
     pub(super) free_for_data: Option<u64>,
     /// The free bytes for an upload.
     pub(super) free_for_staging: Option<u64>,
-    /// The status that the member reports, or `None` if it does not respond.
-    endpoint_status: Option<EndpointStatus>,
+    /// True if the member is a healthy voter.
+    has_quorum: bool,
     /// When the write-ahead log and the database were last modified, in Unix seconds.
     modified: [Option<i64>; 2],
 }
 
-/// The status that a member reports about itself.
-#[derive(Clone, Debug)]
-struct EndpointStatus {
-    cluster: Text,
-    revision: u64,
-    /// True if the cluster serves linearizable reads.
-    has_quorum: bool,
-}
-
-impl EndpointStatus {
-    fn of(status: Option<&Reply>, health: Option<&Reply>) -> Option<EndpointStatus> {
-        let header = api::status(status).ok()?.header;
-        // A learner keeps reporting its last leader after quorum is lost.
-        let has_quorum = health.is_some_and(|reply| {
-            api::health(Some(reply)).is_ok() && Rejection::of(reply) != Some(Rejection::Learner)
-        });
-        let (cluster, revision) = (header.cluster_id.into(), header.revision);
-        Some(EndpointStatus { cluster, revision, has_quorum })
-    }
-}
-
 impl ObservedMember {
+    fn header(&self) -> Option<&Header> {
+        self.state.status.as_ref().ok().map(|status| &status.header)
+    }
+
     /// Describes the member's cluster and revision.
     pub fn status(&self) -> String {
-        match &self.endpoint_status {
-            Some(status) => format!("cluster {} at revision {}", status.cluster, status.revision),
+        match self.header() {
+            Some(own) => format!("cluster {} at revision {}", own.cluster_id, own.revision),
             None => "not responding".to_owned(),
         }
     }
 
     /// Returns the revision that the member reports.
     pub(super) fn revision(&self) -> Option<u64> {
-        self.endpoint_status.as_ref().map(|status| status.revision)
+        self.header().map(|header| header.revision)
     }
 
     /// Returns true if the member reports a cluster other than the restored one.
     pub fn is_foreign(&self, record: &RestoreRecord) -> bool {
-        self.endpoint_status.as_ref().is_some_and(|status| status.cluster != record.cluster_id)
+        self.header().is_some_and(|header| *header.cluster_id != *record.cluster_id)
     }
 }
 
@@ -232,28 +199,26 @@ pub struct ObservedCluster {
 
 impl ObservedCluster {
     /// Returns the IDs of the clusters that serve reads and writes.
-    pub fn serving(&self) -> BTreeSet<&Text> {
-        self.statuses().filter(|status| status.has_quorum).map(|status| &status.cluster).collect()
-    }
-
-    fn statuses(&self) -> impl Iterator<Item = &EndpointStatus> {
-        self.members.iter().filter_map(|member| member.endpoint_status.as_ref())
+    pub fn serving(&self) -> BTreeSet<&str> {
+        let healthy = self.members.iter().filter(|member| member.has_quorum);
+        healthy.filter_map(|member| Some(&*member.header()?.cluster_id)).collect()
     }
 
     /// Returns true if members report different cluster IDs, with or without quorum.
     pub fn is_split(&self) -> bool {
-        self.statuses().map(|status| &status.cluster).collect::<BTreeSet<_>>().len() > 1
+        let ids = self.members.iter().filter_map(|member| Some(&member.header()?.cluster_id));
+        BTreeSet::from_iter(ids).len() > 1
     }
 
     /// Returns the highest revision that a member reports, or `None` if none is reachable.
     pub fn revision(&self) -> Option<u64> {
-        self.statuses().map(|status| status.revision).max()
+        self.members.iter().filter_map(ObservedMember::revision).max()
     }
 
     /// Returns true if a member may have accepted writes since an earlier observation.
     pub(super) fn has_written_since(&self, earlier: &ObservedCluster) -> bool {
         let pairs = earlier.members.iter().zip(&self.members);
-        let mut silent = pairs.filter(|(_, now)| now.endpoint_status.is_none());
+        let mut silent = pairs.filter(|(_, now)| now.state.status.is_err());
         self.revision() > earlier.revision()
             || silent.any(|(before, now)| has_run(before.modified, now.modified))
     }
@@ -268,7 +233,7 @@ fn has_run(before: [Option<i64>; 2], now: [Option<i64>; 2]) -> bool {
 /// Queries all members.
 pub(super) async fn observe_members(look: &dyn Look, members: &[KnownMember]) -> ObservedCluster {
     let mut observed = ObservedCluster::default();
-    let answers = join_all(members.iter().map(|member| member.ask(look))).await;
+    let answers = join_all(members.iter().map(|member| member.observe(look))).await;
     for (member, answer) in members.iter().zip(answers) {
         match answer {
             Ok(response) => observed.members.push(response),

@@ -10,7 +10,7 @@ use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
 use super::{Cluster, KnownMember, ObservedCluster, ObservedMember, Request, Survey};
-use crate::etcd::api::{self, Call, is_certificate_error};
+use crate::etcd::api::{self, Call};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::plan::{quota, upgrade};
 use crate::etcd::runner;
@@ -33,7 +33,7 @@ pub(super) fn check_hosts_are_real(cluster: &Cluster) -> Result<(), Diagnostic> 
 
 /// Fails if a member denies access to its status, because it would appear to be down.
 pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic> {
-    let denial = observed.members.iter().find_map(|member| member.denial.clone());
+    let denial = api::Denial::finding(observed.members.iter().map(|of| &of.state.status_reply));
     denial.map_or(Ok(()), |finding| Err(Diagnostic { severity: Severity::Error, ..finding }))
 }
 
@@ -62,7 +62,8 @@ pub(super) fn check_names(
 
 /// Fails if a cluster that is not in the state may exist on the hosts.
 pub(super) fn check_hosts_are_empty(found: &ObservedCluster) -> Result<(), Diagnostic> {
-    let used = found.members.iter().find(|member| member.has_data || member.revision().is_some());
+    let used =
+        found.members.iter().find(|member| member.state.has_data || member.revision().is_some());
     let Some(KnownMember { host, address, .. }) = used.map(|of| &of.known) else { return Ok(()) };
     let detail = format!(
         "{host} has etcd data or a running member, but the state has no cluster. That data may be \
@@ -96,7 +97,7 @@ pub(super) async fn check_no_split(
 ) -> Result<(), Diagnostic> {
     let observed = &found.members;
     let from = Vec::from_iter(observed.members.iter().map(|member| &member.known).chain(new));
-    let lists = observed.members.iter().filter_map(|member| member.list.as_ref());
+    let lists = observed.members.iter().filter_map(|member| member.state.list.as_ref().ok());
     let unmanaged = lists.clone().flat_map(|list| cluster.unmanaged(list));
     let unmanaged = unmanaged.filter_map(|of| Some((&*of.name, of.client_urls.first()?)));
     let unreached = cluster.unreached(observed).filter(|member| !member.is_learner);
@@ -156,8 +157,8 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     };
     let replies = join_all(from.iter().map(ask)).await.into_iter().flatten();
     let running = replies.filter(|reply| match reply {
-        Reply::Failed(why) => is_certificate_error(why) || why.contains("the server's certificate"),
-        other => matches!(other, Reply::Message(_) | Reply::Rejected { .. }),
+        Reply::Failed(why) if why.contains("the server's certificate") => true,
+        other => probe::is_from_server(other),
     });
     running.max_by_key(|reply| api::members(Some(reply)).is_ok())
 }
@@ -170,21 +171,21 @@ pub(super) fn choose<'p>(
     (planned, found): (&'p ObservedCluster, &ObservedCluster),
     snapshot: &Snapshot,
 ) -> Result<(&'p KnownMember, &'p ObservedMember), Diagnostic> {
-    let can_start = |ObservedMember { known: new, has_data, .. }: &&ObservedMember| {
+    let can_start = |ObservedMember { known: new, state, .. }: &&ObservedMember| {
         let is_own = cluster.members.iter().any(|old| old.address == new.address)
             || records.iter().any(|record| record.peer_urls.contains(&new.peer_url));
         // Moving a member removes its files from its previous host, where they may be in use.
         let leaves_data = found.members.iter().any(|old| {
-            old.has_data && old.known.addr == new.addr && old.known.address != new.address
+            old.state.has_data && old.known.addr == new.addr && old.known.address != new.address
         });
-        !new.is_learner && (is_own || !has_data) && !leaves_data
+        !new.is_learner && (is_own || !state.has_data) && !leaves_data
     };
-    let rank = |ObservedMember { known: new, has_data, .. }: &&ObservedMember| {
+    let rank = |ObservedMember { known: new, state, .. }: &&ObservedMember| {
         let place = |of: &KnownMember| {
             (of.addr.clone(), of.peer_url.clone(), of.data_dir.clone(), of.owner())
         };
         let has_snapshot = snapshot.host.iter().any(|host| host.connection == new.host.connection);
-        (!has_snapshot, cluster.members.iter().all(|old| place(old) != place(new)), !has_data)
+        (!has_snapshot, cluster.members.iter().all(|old| place(old) != place(new)), !state.has_data)
     };
     let chosen = planned.members.iter().filter(can_start).min_by_key(rank);
     chosen.map(|member| (&member.known, member)).ok_or_else(|| {
@@ -220,7 +221,7 @@ pub(super) fn check_snapshot(
     for member @ ObservedMember { known: KnownMember { name, host, object, .. }, .. } in
         &planned.members
     {
-        if let Some(path) = &member.unmounted {
+        if let Some(path) = &member.state.missing_mount {
             return Err(probe::missing_data_mount(name, path, host));
         }
         quota::check_snapshot(name, &runner::flags_of(object), size)?;

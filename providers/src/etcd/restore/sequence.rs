@@ -93,7 +93,7 @@ impl<O: Operator> Restoring<'_, O> {
                 restored
             }
             (None, Some(last))
-                if serving.contains(&last.cluster_id) && found.members.is_split() =>
+                if serving.contains(&*last.cluster_id) && found.members.is_split() =>
             {
                 self.rejoin(last, found).await?
             }
@@ -289,7 +289,7 @@ impl<O: Operator> Restoring<'_, O> {
             let progress = data.progress(&*self.run.world).await.map_err(Halt::World)?;
             resumable = Some((member, data, progress.ok_or_else(|| unavailable(&own))?));
         }
-        let is_replaced = found.members.serving().iter().all(|id| **id == record.cluster_id);
+        let is_replaced = found.members.serving().iter().all(|id| **id == *record.cluster_id);
         let (member, swap): (_, Vec<Step>) = match resumable {
             // The member may have accepted writes.
             Some((member, _, progress)) if progress.is_swapped => (member, Vec::new()),
@@ -342,12 +342,12 @@ impl<O: Operator> Restoring<'_, O> {
         let (now, before) = (&survey.members, &found.members);
         // The member of an interrupted restore may finish starting at any time.
         let starting = self.records().pop().filter(|last| last.unfinished.is_some());
-        let is_expected = |id| starting.as_ref().is_some_and(|last| last.cluster_id == id);
+        let is_expected = |id: &str| starting.as_ref().is_some_and(|last| *last.cluster_id == *id);
         let change = if now.unreached != before.unreached {
             "Hosts became reachable or unreachable"
         } else if self.request.snapshot.is_some() {
             return Ok(survey);
-        } else if !(&now.serving() ^ &before.serving()).into_iter().cloned().all(is_expected) {
+        } else if !(&now.serving() ^ &before.serving()).into_iter().all(is_expected) {
             "The cluster gained or lost quorum"
         } else if starting.is_none() && now.serving().is_empty() && now.has_written_since(before) {
             "The surviving members may have accepted writes"

@@ -53,13 +53,14 @@ impl<O: Operator> Restoring<'_, O> {
             return Err(unreadable(&member.name, "Its host is unreachable.", ""));
         }
         let reached = found.members.members.iter().filter(|member| counts(&member.known));
-        if let Some((of, path)) = reached.clone().find_map(|of| Some((of, of.unmounted.as_ref()?)))
+        if let Some((of, path)) =
+            reached.clone().find_map(|of| Some((of, of.state.missing_mount.as_ref()?)))
         {
             return Err(unreadable(&of.known.name, &format!("{path} is not mounted."), ""));
         }
         // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
         let voters = reached.filter(|member| !member.known.is_learner);
-        let survivors = Vec::from_iter(voters.filter(|of| of.has_data).map(|of| &of.known));
+        let survivors = Vec::from_iter(voters.filter(|of| of.state.has_data).map(|of| &of.known));
         let detail = "No voting member that is reachable and not excluded has data.";
         let help = "Bring a host with member data back online. If all are lost, restore from a \
                     snapshot: quorate restore SNAPSHOT";
@@ -69,7 +70,8 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Fails if a permanent learner may have a higher revision than the newest voter.
     fn check_learners(&self, found: &Survey, newest: u64) -> Result<(), Diagnostic> {
-        let learners = found.members.members.iter().filter(|of| of.known.is_learner && of.has_data);
+        let learners =
+            found.members.members.iter().filter(|of| of.known.is_learner && of.state.has_data);
         let mut newer = learners.filter(|of| of.revision().is_none_or(|own| own > newest));
         let learner = newer.find(|of| !self.request.excluded_survivors.contains(&*of.known.name));
         let Some(KnownMember { name, host, data_dir, .. }) = learner.map(|of| &of.known) else {

@@ -46,7 +46,7 @@ pub(super) async fn probe_members(look: &dyn Look, state: &State, registry: &Reg
         let (membership, object) = (registry.membership(addr)?, stored.value(addr, registry)?);
         let queries = membership.look(&object).into_iter().map(|ask| ask.query).collect();
         let replies = look.ask(&attrs::host(&object).ok()?, queries).await;
-        let probe = replies.ok().map(|replies| membership.probe_result(&object, &replies));
+        let probe = replies.ok().map(|replies| membership.probe_result(addr, &object, &replies).0);
         let (id, stored, desired) = (stored.member.clone(), Some(object.clone()), Some(object));
         Some((addr.clone(), ObservedMember { stored, desired, probe, id, ..<_>::default() }))
     });

@@ -1,7 +1,9 @@
 //! Finds what identifies a member and its clients. The engine's `quorum::topology` matches them.
 
 pub(super) mod clients;
+pub(super) mod exchange;
 pub(super) mod member_host;
+pub(super) mod member_state;
 pub(super) mod observation;
 pub(super) mod probe;
 pub(crate) mod routes;

@@ -2,33 +2,24 @@
 
 use quorate_engine::world::{Disk, Host, Look, Query, Reply, WantContent, WorldError};
 
+use super::exchange::{Ask, in_one_round_trip};
 use super::member_host::MemberHost;
-use super::probe;
+use super::member_state::{Location, MemberState};
 use crate::attrs;
-use crate::etcd::api::{self, Call, Denial, MemberList, Status};
+use crate::etcd::api::{Call, Denial};
 use crate::etcd::runner::bootstrap_guard;
-use crate::etcd::spec::data_dir;
 use crate::etcd::spec::flags::{Ports, https};
 use crate::tls::bundle;
 
-/// A member and its host. Whatever the host could not tell is absent, or is an error that is worded
-/// to follow the member's name.
+/// A member and its host. Whatever the host could not tell is absent.
 #[derive(Clone, Debug)]
 pub(crate) struct Observation {
     pub member: MemberHost,
-    pub status: Result<Status, String>,
-    /// The member's own copy of the member list.
-    pub list: Result<MemberList, String>,
+    pub state: MemberState,
     /// The replies in which etcd denied access.
     pub denials: Vec<Reply>,
-    /// True if no process has locked the database.
-    pub is_stopped: bool,
-    /// True if the data directory has no `member` directory.
-    pub lacks_data: bool,
     /// True if the member could bootstrap again after losing its data.
     pub lacks_bootstrap_guard: bool,
-    /// The mount point of the data or the WAL, if nothing is mounted there.
-    pub missing_mount: Option<String>,
     /// The file systems of the data directory and the WAL directory, by directory.
     pub disks: Vec<(String, Disk)>,
     /// The directory of the scheduled snapshots, and its file system.
@@ -57,28 +48,6 @@ impl Expiry {
     }
 }
 
-/// Returns the reply to a query.
-type Ask<'a> = dyn FnMut(Query) -> Reply + 'a;
-
-/// Runs `read` once to collect its queries, and again with their replies. Its queries must not
-/// depend on its replies.
-pub(crate) async fn in_one_round_trip<T>(
-    look: &dyn Look,
-    host: &Host,
-    read: impl Fn(&mut Ask<'_>) -> T,
-) -> Result<T, WorldError> {
-    let mut queries = Vec::new();
-    read(&mut |query| {
-        queries.push(query);
-        Reply::Absent
-    });
-    let replies = look.ask(host, queries.clone()).await?;
-    Ok(read(&mut |query| match queries.iter().zip(&replies).find(|(sent, _)| **sent == query) {
-        Some((_, reply)) => reply.clone(),
-        None => Reply::Failed("the host did not reply".to_owned()),
-    }))
-}
-
 /// Queries a member and its host.
 ///
 /// # Errors
@@ -96,37 +65,22 @@ pub(crate) async fn observe(
 
 impl Observation {
     fn read(member: &MemberHost, endpoints: &[String], ask: &mut Ask<'_>) -> Observation {
-        let calls = [Call::Status, Call::LocalMembers, Call::Permissions];
-        let [status, list, permissions] = calls.map(|call| {
-            let queries = endpoints.iter().map(|at| member.credentials.ask(&member.host, call, at));
-            // A failed request is more informative than a closed port.
-            let rank =
-                |reply: &Reply| (matches!(reply, Reply::Message(_)), *reply != Reply::Absent);
-            queries.map(|of| ask(of.query)).max_by_key(rank)
-        });
-        let storage = || [&member.data_dir].into_iter().chain(&member.wal_dir);
-        let mounts =
-            Vec::from_iter(storage().map(|of| ask(Query::MissingMount { path: of.clone() })));
+        let MemberHost { host, credentials, data_dir, wal_dir, .. } = member.clone();
+        let at = Location { host, endpoints: endpoints.to_vec(), credentials, data_dir, wal_dir };
+        let state = MemberState::read(&at, ask);
+        // A learner serves only its status, which some releases deny too.
+        let replies = [state.status_reply.clone(), at.call(Call::Permissions, ask)];
         let data = format!("{}/member", member.data_dir);
         let owned =
             [data.clone(), format!("{data}/snap")].into_iter().chain(member.wal_dir.clone());
         let guard = member.guard_drop_in.clone().map(&mut *ask);
         Observation {
             member: member.clone(),
-            status: api::status(status.as_ref()),
-            list: api::members(list.as_ref()),
-            // A learner serves only its status, which some releases deny too.
-            denials: status
-                .into_iter()
-                .chain(permissions)
-                .filter(|of| Denial::of(of).is_some())
-                .collect(),
-            is_stopped: ask(data_dir::lock(&member.data_dir)) == Reply::Processes(Vec::new()),
-            lacks_data: ask(Query::Directory { path: data }) == Reply::Absent,
+            state,
+            denials: replies.into_iter().filter(|of| Denial::of(of).is_some()).collect(),
             lacks_bootstrap_guard: member.lacks_bootstrap_guard
                 || guard.is_some_and(|reply| !bootstrap_guard::is_effective(&reply)),
-            missing_mount: probe::missing_mount(&mounts).map(str::to_owned),
-            disks: storage().filter_map(|path| disk(path, ask)).collect(),
+            disks: at.storage().filter_map(|path| disk(path, ask)).collect(),
             snapshot_disk: member.snapshot_dir.as_ref().and_then(|path| disk(path, ask)),
             other_owners: owned
                 .filter_map(|path| other_owner(path, member.user.clone()?, ask))
@@ -139,15 +93,13 @@ impl Observation {
         }
     }
 
-    /// Returns the member's status if it has a leader, and so knows the cluster's current state.
-    pub fn following(&self) -> Option<&Status> {
-        self.status.as_ref().ok().filter(|status| status.leader.is_some())
-    }
-
     /// Returns true if the member has served, and its mounted disk no longer has its data.
     pub fn has_lost_data(&self) -> bool {
         let is_expected = self.member.cluster_id().is_some() && !self.member.is_changing;
-        is_expected && self.lacks_data && self.missing_mount.is_none() && self.status.is_err()
+        is_expected
+            && !self.state.has_data
+            && self.state.missing_mount.is_none()
+            && self.state.status.is_err()
     }
 }
 

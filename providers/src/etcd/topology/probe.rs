@@ -8,11 +8,13 @@ use quorate_engine::quorum::{MemberIdentity, MemberKey, MemberView, ProbeResult}
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
 
+use super::exchange;
+use super::member_state::{Location, MemberState};
 use crate::advice::{Advice, rebuild_command};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::api::view::{cluster_version, metric, view};
-use crate::etcd::api::{Call, Credentials, is_certificate_error};
+use crate::etcd::api::{Credentials, is_certificate_error};
 use crate::etcd::runner;
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::data_dir::{self, is_empty};
@@ -42,23 +44,15 @@ pub(crate) fn identity(object: &Value) -> MemberIdentity {
     })
 }
 
-/// Queries the member's data directory and its API.
-pub(crate) fn look(object: &Value) -> Vec<Ask> {
-    let (Ok(host), Ok(data_dir)) = (attrs::host(object), member::data_dir(object)) else {
-        return Vec::new();
-    };
-    let dir = |path: String| Ask { host: host.clone(), query: Query::Directory { path } };
-    let storage = ask_for_storage(object, &data_dir).map(|query| Ask { host: host.clone(), query });
-    let data = storage.into_iter().chain([dir(format!("{data_dir}/member"))]);
-    let Some(url) = client_url(object).filter(|_| !files::is_simulated(object)) else {
-        return data.collect();
-    };
-    let credentials = credentials(object);
-    let calls = [Call::Status, Call::LocalMembers].map(|call| credentials.ask(&host, call, &url));
-    let trusted = Query::File { path: credentials.ca_file, content: WantContent::Always };
-    let trusted = Ask { host: host.clone(), query: trusted };
-    let asks = data.chain(calls).chain([trusted]);
-    asks.chain(ask_for_metrics(object)).collect()
+/// Returns where a member runs, or `None` if that is unknown.
+pub(crate) fn location(object: &Value) -> Option<Location> {
+    Some(Location {
+        host: attrs::host(object).ok()?,
+        endpoints: Vec::from_iter(client_url(object).filter(|_| !files::is_simulated(object))),
+        credentials: credentials(object),
+        data_dir: member::data_dir(object).ok()?,
+        wal_dir: runner::wal_path(object).ok(),
+    })
 }
 
 /// Queries a member's metrics from its own host.
@@ -68,64 +62,57 @@ pub(crate) fn ask_for_metrics(object: &Value) -> Option<Ask> {
     Some(Ask { host: attrs::host(object).ok()?, query: Query::Http { url } })
 }
 
-/// Interprets the replies to [`look`] and then to [`data_dir::lock`]. `initial_size` is the number
-/// of initial members the member was bootstrapped with, including itself, if known.
-pub(crate) fn probe_result(
+/// Reads a member's condition. `initial_size` is the number of initial members that it was
+/// bootstrapped with, including itself, if known.
+pub(crate) fn read(
     object: &Value,
+    at: &Location,
     initial_size: Option<usize>,
-    replies: &[Reply],
-) -> ProbeResult {
-    let [data_mount, wal_mount, log, snap, replies @ ..] = replies else {
-        return ProbeResult::NoData;
-    };
-    let has_data = matches!(replies.first(), Some(Reply::Directory { .. }));
-    // Any local user can listen on the ports of a stopped member, but cannot lock its database.
-    let is_stopped = replies.contains(&Reply::Processes(Vec::new()));
-    let metrics = replies.get(4).filter(|_| !is_stopped);
+    ask: &mut exchange::Ask<'_>,
+) -> (ProbeResult, MemberState) {
+    let own = MemberState::read(at, ask);
+    let content = data_dir::ask_for_content(&at.data_dir, at.wal_dir.clone().unwrap_or_default());
+    let [log, snap] = content.map(&mut *ask);
+    let cas = Query::File { path: at.credentials.ca_file.clone(), content: WantContent::Always };
+    let [cas, metrics] = [Some(cas), ask_for_metrics(object).map(|of| of.query)]
+        .map(|query| query.filter(|_| !at.endpoints.is_empty()).map(&mut *ask));
+    let metrics = metrics.as_ref().filter(|_| !own.is_stopped);
     let follows = metric(metrics, "etcd_server_has_leader").map(|has_leader| has_leader == 1.0);
-    let why = match view(replies.get(1), replies.get(2)) {
-        Ok(view) => {
-            let cluster_version = cluster_version(metrics).unwrap_or_default();
-            return ProbeResult::Responding(MemberView { cluster_version, ..view });
-        }
-        Err(why) => why.into(),
+    let failed = |why: &str, has_leader| {
+        let trusted_until = trusted_until(metrics.and(cas.as_ref()));
+        ProbeResult::QueryFailed { why: why.into(), trusted_until, has_leader }
     };
-    if let (Reply::Value(path), _) | (_, Reply::Value(path)) = (data_mount, wal_mount) {
-        ProbeResult::Unmounted(path.as_str().unwrap_or_default().into())
-    } else if !has_data {
-        ProbeResult::NoData
-    } else if files::is_simulated(object) {
-        ProbeResult::Simulated
-    } else if replies.get(1) == Some(&Reply::Absent) && follows != Some(true) && is_empty(log, snap)
-    {
-        ProbeResult::NoData
-    } else if is_stopped {
-        ProbeResult::Down
-    } else if initial_size.is_some_and(|count| never_had_a_quorum(count, metrics)) {
-        ProbeResult::WaitingForPeers
-    } else if follows == Some(true) || rejects_queries(replies.get(1)) {
-        // Without metrics the member's state is unknown, so assume that it votes.
-        let until = if metrics.is_some() { trusted_until(replies.get(3)) } else { i64::MAX };
-        ProbeResult::QueryFailed { why, trusted_until: until, has_leader: follows != Some(false) }
-    } else if matches!(metrics, Some(Reply::Failed(_))) {
-        // A stopped member refuses connections, whereas a slow member still votes.
-        ProbeResult::QueryFailed {
-            why,
-            trusted_until: trusted_until(replies.get(3)),
-            has_leader: false,
+    let is_silent = own.status_reply == Reply::Absent && follows != Some(true);
+    let result = match (&own.status, &own.missing_mount) {
+        (Ok(status), _) => ProbeResult::Responding(MemberView {
+            cluster_version: cluster_version(metrics).unwrap_or_default(),
+            ..view(status.clone(), own.list.clone().ok())
+        }),
+        (_, Some(path)) => ProbeResult::Unmounted(path.as_str().into()),
+        _ if !own.has_data => ProbeResult::NoData,
+        _ if files::is_simulated(object) => ProbeResult::Simulated,
+        _ if is_silent && is_empty(&log, &snap) => ProbeResult::NoData,
+        _ if own.is_stopped => ProbeResult::Down,
+        _ if initial_size.is_some_and(|count| never_had_a_quorum(count, metrics)) => {
+            ProbeResult::WaitingForPeers
         }
-    } else {
-        ProbeResult::Down
-    }
+        // Without metrics the member's state is unknown, so assume that it votes.
+        (Err(why), _) if follows == Some(true) || is_from_server(&own.status_reply) => {
+            failed(why, follows != Some(false))
+        }
+        // A stopped member refuses connections, whereas a slow member still votes.
+        (Err(why), _) if matches!(metrics, Some(Reply::Failed(_))) => failed(why, false),
+        _ => ProbeResult::Down,
+    };
+    (result, own)
 }
 
-/// Returns true if a running member rejects queries: with a gRPC error, a TLS alert or an expired
-/// certificate. A member that is waiting for quorum after startup does none of these.
-fn rejects_queries(status: Option<&Reply>) -> bool {
-    match status {
-        Some(Reply::Rejected { .. }) => true,
-        Some(Reply::Failed(why)) => is_certificate_error(why),
-        _ => false,
+/// Returns true if a reply shows that a member runs: a response, a gRPC error, a TLS alert or an
+/// expired certificate. A member that is waiting for quorum after startup sends none of these.
+pub(crate) fn is_from_server(reply: &Reply) -> bool {
+    match reply {
+        Reply::Failed(why) => is_certificate_error(why),
+        other => matches!(other, Reply::Message(_) | Reply::Rejected { .. }),
     }
 }
 
@@ -138,14 +125,6 @@ pub(crate) fn recent(log: Query) -> Query {
         Query::Log { unit, pod, .. } => Query::Log { unit, pod, within: Some(CRASH_LOG_WINDOW) },
         other => other,
     }
-}
-
-/// Queries the file systems and files that hold a member's data.
-fn ask_for_storage(object: &Value, data_dir: &str) -> [Query; 4] {
-    let wal = runner::wal_path(object).unwrap_or_default();
-    let [log, snap] = data_dir::ask_for_content(data_dir, wal);
-    let [data_mount, wal_mount] = ask_for_mounts(object, data_dir);
-    [data_mount, wal_mount, log, snap]
 }
 
 /// Returns true if the metrics show that a member has never seen a leader: it has applied only the
@@ -215,20 +194,6 @@ pub(crate) fn missing_data_mount(name: &str, path: &str, host: &Host) -> Diagnos
     Diagnostic::error("Data mount is missing", detail).help(help)
 }
 
-/// Queries whether the file systems of a member's data and WAL directories are mounted.
-pub(crate) fn ask_for_mounts(object: &Value, data_dir: &str) -> [Query; 2] {
-    let wal = runner::wal_path(object).unwrap_or_default();
-    [data_dir.to_owned(), wal].map(|path| Query::MissingMount { path })
-}
-
-/// Returns the first mount point that the replies to [`Query::MissingMount`] report.
-pub(crate) fn missing_mount(replies: &[Reply]) -> Option<&str> {
-    replies.iter().find_map(|reply| match reply {
-        Reply::Value(path) => path.as_str(),
-        _ => None,
-    })
-}
-
 /// Returns the finding for a member that has exited, with its last log message.
 pub(crate) fn exited(
     name: &str,
@@ -252,17 +217,19 @@ mod tests {
                 "etcd_server_has_leader {has_leader}\netcd_server_leader_changes_seen_total 0\n\
                  etcd_server_proposals_applied_total 3\netcd_debugging_mvcc_keys_total 0\n"
             );
-            let mut replies = vec![Reply::Absent; 10];
-            replies[2] = Reply::Done;
-            replies[4] = Reply::Directory {
-                mode: 0o700,
-                owner: "etcd".into(),
-                group: "etcd".into(),
-                entries: 2,
+            let object = Value::object([
+                ("host", crate::testing::host_value("a")),
+                ("data_dir", "/data".into()),
+                ("client_url", "https://a:2379".into()),
+                ("health_url", "http://a:2381/health".into()),
+            ]);
+            let mut ask = |query| match query {
+                Query::RaftLog { .. } | Query::Directory { .. } => Reply::Done,
+                Query::Http { .. } => Reply::Http { status: 200, body: text.as_bytes().into() },
+                Query::Locked { .. } => Reply::Processes(holders.to_vec()),
+                _ => Reply::Absent,
             };
-            replies[8] = Reply::Http { status: 200, body: text.into_bytes().into() };
-            replies[9] = Reply::Processes(holders.to_vec());
-            probe_result(&Value::NULL, Some(3), &replies)
+            read(&object, &location(&object).unwrap(), Some(3), &mut ask).0
         };
         assert_eq!(probe(&[7], 0), ProbeResult::WaitingForPeers);
         assert!(probe(&[7], 1).has_leader());

@@ -11,11 +11,12 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Query, Reply};
 
+use super::exchange::Ask;
 use crate::attrs;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 
 /// Returns the queries for the other members and the member's own names, if the member is new.
-pub(crate) fn queries(object: &Value) -> Vec<Query> {
+fn queries(object: &Value) -> Vec<Query> {
     let (inputs, is_new) = (Inputs::of(object), Lifecycle::of(object).client_url().is_none());
     let others = inputs.cluster().into_iter().flatten();
     let others = others.filter(|(name, _)| Some(name) != inputs.name().as_ref()).map(|(_, at)| at);
@@ -29,8 +30,9 @@ pub(crate) fn source(reply: &Reply) -> Option<Option<IpAddr>> {
     Some(source.as_str()?.trim().parse().ok())
 }
 
-/// Returns a warning for the first problem. `replies` ends with the replies to [`queries`].
-pub(crate) fn warning(object: &Value, replies: &[Reply]) -> Option<Diagnostic> {
+/// Returns a warning for the first problem.
+pub(crate) fn warning(object: &Value, ask: &mut Ask<'_>) -> Option<Diagnostic> {
+    let routes = Vec::from_iter(queries(object).into_iter().map(|of| (of.clone(), ask(of))));
     let (name, (address, network)) = (member::name(object).ok()?, member::network(object).ok()?);
     let skips = |flag: &String| flag.ends_with("peer-skip-client-san-verification");
     let is_checked = !attrs::text_map(object, "extra_args").keys().any(skips);
@@ -40,9 +42,9 @@ pub(crate) fn warning(object: &Value, replies: &[Reply]) -> Option<Diagnostic> {
             && source != address
             && sans.as_ref().is_some_and(|sans| sans.iter().all(|san| san.parse() != Ok(source)))
     };
-    queries(object).into_iter().rev().zip(replies.iter().rev()).find_map(|(query, reply)| {
+    routes.into_iter().rev().find_map(|(query, reply)| {
         let Query::SourceAddress { to } = query else { return None };
-        let Some(source) = source(reply)?.filter(|source| !source.is_loopback()) else {
+        let Some(source) = source(&reply)?.filter(|source| !source.is_loopback()) else {
             let detail = format!("On the host of {name}, {to} is unknown or a loopback address.");
             let help = "Make the name resolve to its member's address, in DNS or /etc/hosts.";
             return Some(Diagnostic::warning("Member name does not resolve", detail).help(help));

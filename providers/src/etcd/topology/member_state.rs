@@ -1,0 +1,75 @@
+//! A member's process and data, as plans, the checks, `restart` and `restore` all read them.
+
+use quorate_engine::world::{Host, Query, Reply};
+
+use super::exchange::Ask;
+use crate::etcd::api::{self, Call, Credentials, MemberList, Status};
+use crate::etcd::spec::data_dir;
+
+/// Where a member runs.
+#[derive(Clone, Debug)]
+pub(crate) struct Location {
+    pub host: Host,
+    /// The client URLs that the member might have. A simulated host has none.
+    pub endpoints: Vec<String>,
+    pub credentials: Credentials,
+    pub data_dir: String,
+    /// The directory of the write-ahead log, if it is known.
+    pub wal_dir: Option<String>,
+}
+
+impl Location {
+    /// Sends a request to the member. A failed request is more informative than a closed port.
+    pub fn call(&self, call: Call, ask: &mut Ask<'_>) -> Reply {
+        let queries = self.endpoints.iter().map(|at| self.credentials.ask(&self.host, call, at));
+        let rank = |reply: &Reply| (matches!(reply, Reply::Message(_)), *reply != Reply::Absent);
+        queries.map(|of| ask(of.query)).max_by_key(rank).unwrap_or(Reply::Absent)
+    }
+
+    /// Returns the data directory and the WAL directory.
+    pub fn storage(&self) -> impl Iterator<Item = &String> {
+        [&self.data_dir].into_iter().chain(&self.wal_dir)
+    }
+}
+
+/// What a host reports about its member. An error is worded to follow the member's name.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberState {
+    pub status: Result<Status, String>,
+    /// The reply that `status` was read from, which tells a closed port from a rejection.
+    pub status_reply: Reply,
+    /// The member's own copy of the member list.
+    pub list: Result<MemberList, String>,
+    /// True if no process has locked the database. Any local user can listen on the ports of a
+    /// stopped member, but cannot lock its database.
+    pub is_stopped: bool,
+    /// False if the data directory is known to have no `member` directory.
+    pub has_data: bool,
+    /// The mount point of the data or the WAL, if nothing is mounted there.
+    pub missing_mount: Option<String>,
+}
+
+impl MemberState {
+    pub fn read(at: &Location, ask: &mut Ask<'_>) -> MemberState {
+        let status_reply = at.call(Call::Status, ask);
+        let mount = |path: &String| match ask(Query::MissingMount { path: path.clone() }) {
+            Reply::Value(mount) => mount.as_str().map(str::to_owned),
+            _ => None,
+        };
+        let data = Query::Directory { path: format!("{}/member", at.data_dir) };
+        MemberState {
+            missing_mount: at.storage().map(mount).fold(None, Option::or),
+            status: api::status(Some(&status_reply)),
+            status_reply,
+            list: api::members(Some(&at.call(Call::LocalMembers, ask))),
+            is_stopped: !at.endpoints.is_empty()
+                && ask(data_dir::lock(&at.data_dir)) == Reply::Processes(Vec::new()),
+            has_data: ask(data) != Reply::Absent,
+        }
+    }
+
+    /// Returns the member's status if it has a leader, and so knows the cluster's current state.
+    pub fn following(&self) -> Option<&Status> {
+        self.status.as_ref().ok().filter(|status| status.leader.is_some())
+    }
+}
