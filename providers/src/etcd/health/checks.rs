@@ -155,6 +155,14 @@ pub const CHECKS: &[Check] = &[
         run: cluster::quorum_lost,
     },
     Check {
+        name: "members_unhealthy",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A voter does not respond, has no leader, is still a learner or is in another \
+                  cluster. `status` shows this in its table instead.",
+        run: cluster::members_unhealthy,
+    },
+    Check {
         name: "data_missing",
         severity: Warning,
         in_plan: true,

@@ -9,7 +9,7 @@ use super::status::{ClusterStatus, MemberHost};
 use super::view::View;
 use crate::advice::Advice;
 use crate::etcd::api::alarm::Alarm;
-use crate::etcd::api::{Denial, ListedMember, Status};
+use crate::etcd::api::{Denial, ListedMember, NO_LEADER, Status};
 use crate::etcd::plan::upgrade::minor_of;
 use crate::etcd::resource::cluster::{self, Cluster};
 use crate::etcd::topology::observation::Observation;
@@ -49,6 +49,35 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
     let help = if empty.count() >= witness.peers.len() { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
     let detail = format!("None of these members is known to accept writes:{}", rows.concat());
     Some(Problem::new("No reachable member has quorum", detail, help).seen_by(witness))
+}
+
+/// Only a plan reports this, because `status` has the same facts in its table of members.
+pub(super) fn members_unhealthy(view: &View<'_>) -> Vec<Problem> {
+    let problem = |object| {
+        let own = view.observations.iter().filter(|of| cluster::has_member(object, &of.member));
+        let first = own.clone().find_map(|of| of.state.status.as_ref().ok());
+        let is_learner = |status: &Status| {
+            let mut listed = own.clone().flat_map(|of| &of.state.list).flat_map(|of| &of.members);
+            listed.any(|entry| entry.is_learner && entry.id == status.header.member_id)
+        };
+        let rows = own.clone().filter(|of| of.denials.is_empty()).filter_map(|of| {
+            let why = match &of.state.status {
+                Err(why) => why,
+                Ok(own) if own.header.cluster_id != first?.header.cluster_id => {
+                    "reports another cluster ID than its peers"
+                }
+                Ok(own) if own.leader.is_none() => NO_LEADER,
+                Ok(own) if is_learner(own) => "has joined as a learner, and does not vote yet",
+                Ok(_) => return None,
+            };
+            Some((&of.member, format!("{} {why}.", of.member.name)))
+        });
+        let (members, rows): (Vec<_>, Vec<_>) = rows.unzip();
+        let help =
+            "Run `quorate status` for details. A member that just started needs a few seconds.";
+        Some(Problem::new("Unhealthy members", rows.join("\n"), help).seen_by(members.first()?))
+    };
+    view.recorded.iter().filter(|_| view.clusters.is_empty()).filter_map(problem).collect()
 }
 
 pub(super) fn alarm(view: &View<'_>, alarm: Alarm) -> Vec<Problem> {

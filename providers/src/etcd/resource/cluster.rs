@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_engine::activity::Activity;
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{ObservedCluster, ProbeResult};
 use quorate_engine::resource::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
@@ -26,7 +25,7 @@ use serde::Deserialize as _;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::etcd::activity;
-use crate::etcd::api::{self, Call, Credentials, ListedMember, MemberList, Request, Status};
+use crate::etcd::api::{self, Call, Credentials, MemberList, Request, Status};
 use crate::etcd::spec::flags::POD_NAME;
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::topology::member_host::MemberHost;
@@ -41,7 +40,6 @@ use crate::transport::connection::connection_type;
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout for an existing cluster, whose members have each been waited for already.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(60);
-pub(crate) const HEALTHY: &str = "healthy";
 /// The attribute that holds the member objects.
 const MEMBERS: &str = "members";
 
@@ -90,8 +88,8 @@ attributes! {
         computed version: Option<String>,
         /// The highest revision that an apply or import has seen. A lower one means lost data.
         computed revision: Option<i64> [bookkeeping()],
-        /// The health that each member reports.
-        computed health: Option<BTreeMap<String, String>> [volatile()],
+        /// The members that answer requests, even if they reject them.
+        computed responding: Option<Vec<String>> [volatile()],
     }
 }
 
@@ -151,40 +149,21 @@ impl Resource for EtcdCluster {
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        let members: Vec<Member> =
-            members(attrs).into_iter().filter(Member::is_queryable).collect();
-        let list = members.first().map(|member| (Call::LocalMembers, member));
-        let to_each = |call| members.iter().map(move |member| (call, member));
-        let calls = to_each(Call::Status).chain(list);
-        let asks: Vec<Ask> = credentials(attrs).map_or_else(
-            |_| Vec::new(),
-            |files| calls.map(|(call, m)| files.of(m).ask(&m.host, call, &m.client_url)).collect(),
-        );
-        members.into_iter().filter_map(Member::health).chain(asks).collect()
-    }
-
-    /// Returns the warnings about members that a plan can repair.
-    fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
-        let listed = api::members(replies.last()).map_or_else(|_| Vec::new(), |list| list.members);
-        unhealthy(attrs, replies).into_iter().chain(unpromoted(attrs, &listed)).collect()
+        let Ok(files) = credentials(attrs) else { return Vec::new() };
+        let status = |of: &Member| files.of(of).ask(&of.host, Call::Status, &of.client_url);
+        queried(attrs).iter().map(status).collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         if Cluster::of(attrs).endpoints().is_none() {
             return Seen::Absent;
         }
-        let members = members(attrs);
-        let reported = health_checked(&members).zip(replies);
-        let reported = reported.map(|(member, reply)| (member, parse_health(reply)));
-        let version = unverified_id(attrs).and_then(|id| common_version(&id, &members, replies));
-        // An import changes no host, so no health check would record the revision.
-        let imported = version.into_iter().flat_map(|version| {
-            let revisions = statuses(&members, replies).map(|(_, status)| status.header.revision);
-            let revision = revisions.min().filter(|revision| *revision > 0);
-            let revision = revision.and_then(|revision| i64::try_from(revision).ok());
-            [Cluster::version(version), Cluster::revision(revision)]
-        });
-        Seen::Present(attrs::with(attrs, [health(reported)].into_iter().chain(imported)))
+        let answered = queried(attrs).into_iter().zip(replies);
+        let answered = answered.filter(|(_, reply)| probe::is_from_server(reply));
+        let names = Vec::from_iter(answered.map(|(member, _)| member.name.to_string()));
+        let imported = unverified_id(attrs).and_then(|id| verify_import(&id, replies));
+        let all = [Cluster::responding(names)].into_iter().chain(imported.into_iter().flatten());
+        Seen::Present(attrs::with(attrs, all))
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -195,9 +174,10 @@ impl Resource for EtcdCluster {
         let queried: Vec<_> = members.iter().filter(|member| member.is_queryable()).collect();
         let revision = Cluster::revision(Cluster::of(request.proposed).revision());
         let after = attrs::with(request.proposed, [endpoints(&members), revision]);
-        let healthy = health(health_checked(&members).map(|member| (member, Ok(()))));
+        let names =
+            Cluster::responding(Vec::from_iter(queried.iter().map(|of| of.name.to_string())));
         if queried.is_empty() {
-            let none = [Cluster::cluster_id(None), Cluster::version(None), healthy];
+            let none = [Cluster::cluster_id(None), Cluster::version(None), names];
             return Ok(Planned::new(attrs::with(&after, none), Vec::new()));
         }
         if request.prior.is_some_and(|prior| attrs::same(prior, &after, &OF_MEMBERS))
@@ -208,7 +188,7 @@ impl Resource for EtcdCluster {
         }
         let known = request.prior.and_then(unverified_id).map(Cluster::cluster_id);
         let after = attrs::with_unknown(&after, &self.schema, &IDENTITY);
-        let after = attrs::with(&after, known.into_iter().chain([healthy]));
+        let after = attrs::with(&after, known.into_iter().chain([names]));
         let limit = match request.prior.filter(|_| !request.in_flight) {
             Some(_) => AGREEMENT_TIMEOUT,
             None => BOOTSTRAP_TIMEOUT,
@@ -287,24 +267,14 @@ fn unverified_id(prior: &Value) -> Option<String> {
     prior.cluster_id().filter(|_| prior.version().is_none())
 }
 
-/// Returns the members that reported their status during refresh.
-fn statuses<'m>(
-    members: &'m [Member],
-    replies: &[Reply],
-) -> impl Iterator<Item = (&'m Member, Status)> {
-    let replies = replies.iter().skip(health_checked(members).count());
-    let queried = members.iter().filter(|member| member.is_queryable()).zip(replies);
-    queried.filter_map(|(member, reply)| Some((member, api::status(Some(reply)).ok()?)))
-}
-
-/// Returns the lowest version among the members, if all of them report this cluster ID.
-fn common_version(id: &str, members: &[Member], replies: &[Reply]) -> Option<String> {
-    let queried = members.iter().filter(|member| member.is_queryable()).count();
-    let statuses: Vec<Status> = statuses(members, replies).map(|(_, status)| status).collect();
-    let is_complete = queried > 0 && statuses.len() == queried;
-    let agree = is_complete && statuses.iter().all(|status| status.header.cluster_id == id);
-    let versions = statuses.into_iter().map(|status| status.version).filter(|_| agree);
-    versions.min_by_key(|version| numbers(version))
+/// Returns the lowest version and revision, if every member's status has this cluster ID. An import
+/// changes no host, so no health check would record the revision.
+fn verify_import(id: &str, replies: &[Reply]) -> Option<[(&'static str, Value); 2]> {
+    let own = |reply| api::status(Some(reply)).ok().filter(|of| of.header.cluster_id == id);
+    let all: Vec<Status> = replies.iter().map(own).collect::<Option<_>>()?;
+    let version = all.iter().map(|of| of.version.clone()).min_by_key(|of| numbers(of))?;
+    let revision = i64::try_from(all.iter().map(|of| of.header.revision).min()?).ok();
+    Some([Cluster::version(version), Cluster::revision(revision.filter(|of| *of > 0))])
 }
 
 /// A member, as given in the `members` attribute.
@@ -331,10 +301,6 @@ impl Member {
     pub(crate) fn is_queryable(&self) -> bool {
         !self.is_simulated
     }
-
-    fn health(self) -> Option<Ask> {
-        Some(Ask { host: self.host, query: Query::Http { url: self.health_url? } })
-    }
 }
 
 /// The members, sorted by name.
@@ -349,11 +315,6 @@ pub(crate) fn has_member(object: &Value, member: &MemberHost) -> bool {
         of.host.name == member.host.name && member.endpoint.as_ref() == Some(&of.client_url)
     };
     members(object).iter().any(is_it)
-}
-
-/// Returns the members whose health is checked, in request order.
-fn health_checked(members: &[Member]) -> impl Iterator<Item = &Member> {
-    members.iter().filter(|member| member.is_queryable() && member.health_url.is_some())
 }
 
 fn queried(object: &Value) -> Vec<Member> {
@@ -507,62 +468,6 @@ fn agreement(members: &[Member], replies: &[Reply]) -> Result<Agreement, String>
 
 fn numbers(version: &str) -> Vec<u32> {
     version.split('.').filter_map(|part| part.parse().ok()).collect()
-}
-
-fn health<'m>(
-    reported: impl Iterator<Item = (&'m Member, Result<(), String>)>,
-) -> (&'static str, Value) {
-    let words = |reported: Result<(), String>| reported.err().unwrap_or_else(|| HEALTHY.to_owned());
-    let reported = reported.map(|(member, reported)| (member.name.to_string(), words(reported)));
-    Cluster::health(reported.collect::<BTreeMap<_, _>>())
-}
-
-/// Parses a `/health` response. The error is worded to follow the member's name.
-fn parse_health(reply: &Reply) -> Result<(), String> {
-    match reply {
-        Reply::Http { status, body } => {
-            let reported: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
-            match reported["health"].as_str() {
-                Some("true") if *status == 200 => Ok(()),
-                _ => Err("reports that it is unhealthy".to_owned()),
-            }
-        }
-        Reply::Failed(why) => Err(format!("cannot be queried: {why}")),
-        _ => Err("is unreachable".to_owned()),
-    }
-}
-
-/// Warns about the members that are currently unhealthy, with the reason for each.
-fn unhealthy(attrs: &Value, replies: &[Reply]) -> Option<Diagnostic> {
-    let problem = |(member, reply): (&Member, &Reply)| {
-        parse_health(reply).err().map(|why| format!("{} {why}.", member.name))
-    };
-    let members = members(attrs);
-    let problems = health_checked(&members).zip(replies).filter_map(problem);
-    let problems: Vec<String> = problems.chain(cluster_id_mismatches(&members, replies)).collect();
-    let help = "Run `quorate status` for details. A member that just started needs a few seconds.";
-    let warning = || Diagnostic::warning("Unhealthy members", problems.join("\n"));
-    (!problems.is_empty()).then(|| warning().help(help))
-}
-
-/// Reports members whose cluster ID differs from that of the first responding member. They can all
-/// be healthy, for example when the old majority comes back after a restore.
-fn cluster_id_mismatches(members: &[Member], replies: &[Reply]) -> Vec<String> {
-    let mut reported =
-        statuses(members, replies).map(|(member, status)| (&member.name, status.header.cluster_id));
-    let Some((first, cluster)) = reported.next() else { return Vec::new() };
-    let others = reported.filter(|(_, own)| *own != cluster);
-    others.map(|(name, _)| format!("{name} is in a different cluster than {first}.")).collect()
-}
-
-/// Warns about voting members that the cluster lists as learners. The plan then promotes them.
-fn unpromoted(attrs: &Value, listed: &[ListedMember]) -> Option<Diagnostic> {
-    let is_learner = |own: &Member| {
-        listed.iter().any(|entry| entry.is_learner && entry.client_url() == own.client_url)
-    };
-    let name = members(attrs).into_iter().find(is_learner)?.name;
-    let detail = format!("{name} has joined as a learner, and does not vote yet.");
-    Some(Diagnostic::warning("Member was not promoted", detail).help("Run `quorate apply`."))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use super::model::{Affected, CLUSTER, EXTERNAL_ETCD, Model};
 use super::process::Setup;
 use super::refusals;
 use crate::attrs;
-use crate::etcd::resource::cluster::{self, Cluster, HEALTHY};
+use crate::etcd::resource::cluster::{self, Cluster};
 use crate::etcd::spec::member::{Lifecycle, is_learner};
 use crate::etcd::topology::clients::{has_literal_members, is_member};
 use crate::etcd::topology::probe;
@@ -77,7 +77,7 @@ fn is_on(object: Option<&Value>, host: &Host) -> bool {
 fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<Diagnostic> {
     let before =
         client.before.filter(|_| client.kind() == CLUSTER && !has_literal_members(client))?;
-    let health = Cluster::of(before).health()?;
+    let responding = Cluster::of(before).responding()?;
     cluster::members(before).into_iter().find_map(|member| {
         // The host may also run a member of another cluster.
         let listed = model.on(&member.host).iter().copied();
@@ -89,7 +89,7 @@ fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<D
             is_on(Some(object), &member.host)
                 || probe::client_url(object).as_ref() == Some(&member.client_url)
         };
-        let is_untracked = health.get(&*member.name).is_some_and(|health| health == HEALTHY)
+        let is_untracked = responding.iter().any(|name| **name == *member.name)
             && !tracked.flat_map(|of| [of.before, of.after]).flatten().any(is_own);
         let removed = model.on(&member.host).iter().filter(|object| {
             object.after.is_none() && object.destroy.is_some() && is_on(object.before, &member.host)

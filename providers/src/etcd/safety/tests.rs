@@ -176,20 +176,17 @@ fn file_is_removed_only_after_its_member_has_stopped() {
 
 #[test]
 fn member_that_left_the_state_keeps_its_files() {
-    let cluster = |health: &str| {
+    let cluster = |name: &str| {
         let members = Value::object([("a", member("a").before.unwrap())]);
-        let health = Value::map(Type::String, [("a", health.into())]);
-        unchanged("etcd_cluster.x", Value::object([("members", members), ("health", health)]))
+        let names = crate::testing::list([name]);
+        unchanged("etcd_cluster.x", Value::object([("members", members), ("responding", names)]))
     };
     let in_use = ["Cannot remove what a running member depends on"];
-    assert_eq!(verify(&[cluster("healthy"), removed_certificate("a")], true), in_use, "state rm");
+    assert_eq!(verify(&[cluster("a"), removed_certificate("a")], true), in_use, "state rm");
     let forgotten = removed(member("a"), Vec::new());
-    assert_eq!(verify(&[cluster("healthy"), forgotten, removed_certificate("a")], true), in_use);
-    assert_eq!(
-        verify(&[cluster("healthy"), leaving("a"), removed_certificate("a")], true),
-        [""; 0]
-    );
-    assert_eq!(verify(&[cluster("is unreachable"), removed_certificate("a")], true), [""; 0]);
+    assert_eq!(verify(&[cluster("a"), forgotten, removed_certificate("a")], true), in_use);
+    assert_eq!(verify(&[cluster("a"), leaving("a"), removed_certificate("a")], true), [""; 0]);
+    assert_eq!(verify(&[cluster("other"), removed_certificate("a")], true), [""; 0]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use super::*;
-use crate::etcd::api::Header;
+use crate::etcd::api::{Header, ListedMember};
 use crate::testing::{directory_host_value, host_value, lines, make, plan};
 
 fn config(host: fn(&str) -> Value) -> Value {
@@ -98,25 +98,14 @@ fn firewall_between_members_is_reported() {
 }
 
 #[test]
-fn unhealthy_member_warns_without_planning_a_change() {
-    let made = finished();
-    let cluster = EtcdCluster::default();
-    // Health and status of both members, and the member list.
-    assert_eq!(cluster.look(&made).len(), 5);
-    let http = |body: &str| Reply::Http { status: 200, body: body.as_bytes().into() };
-    let healthy = || http(r#"{"health":"true","reason":""}"#);
+fn silent_member_plans_no_change() {
+    let (made, cluster) = (finished(), EtcdCluster::default());
+    let healthy = || status("c", "a0", "3.5.9");
     assert_eq!(cluster.seen(&made, &[healthy(), healthy()]), Seen::Present(made.clone()));
-    assert_eq!(cluster.remarks(&made, &[healthy(), healthy()]), []);
-    let late = "no answer within 10 seconds";
-    for (reply, words) in [
-        (Reply::Absent, "is unreachable".to_owned()),
-        (Reply::Failed(late.to_owned()), format!("cannot be queried: {late}")),
-        (http(r#"{"health":"false"}"#), "reports that it is unhealthy".to_owned()),
-    ] {
+    for reply in [Reply::Absent, Reply::Failed("no answer within 10 seconds".to_owned())] {
         let replies = [healthy(), reply];
-        let remarks = cluster.remarks(&made, &replies);
-        assert_eq!(remarks[0].detail, format!("infra1 {words}."));
         let Seen::Present(seen) = cluster.seen(&made, &replies) else { panic!("there") };
+        assert_eq!(attrs::texts(&seen, "responding"), ["infra0"]);
         assert!(cluster.schema().is_same(&made, &seen));
         let planned = plan(&cluster, &config(host_value), Some(&seen)).unwrap();
         assert_eq!((planned.after, planned.steps), (seen, vec![]));
