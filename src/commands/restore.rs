@@ -11,7 +11,6 @@ use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{PlanOptions, Planning, Target, configured_values};
-use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::State;
 use quorate_engine::world::{Host, LocalFile};
 use quorate_providers::etcd::backup::save;
@@ -242,14 +241,14 @@ impl Operator for Terminal<'_> {
         Ok(self.context.ui.page().flush()?)
     }
 
-    fn restored(&mut self, record: &RestoreRecord) -> Result<(), Stop> {
+    fn restored(&mut self, cluster_id: &str) -> Result<(), Stop> {
         self.is_restored = true;
         let mut page = self.context.ui.page();
         page.gap()?;
         page.prose(&format!(
             "Restore complete! {} serves as cluster {}. Any other members join it now. If that is \
              interrupted, run `quorate apply`.",
-            self.cluster.name, record.cluster_id
+            self.cluster.name, cluster_id
         ))?;
         page.gap()?;
         Ok(page.flush()?)

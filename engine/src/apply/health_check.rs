@@ -16,7 +16,7 @@ use crate::plan::Goal;
 use crate::quorum::{
     ClusterCondition, MemberId, ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
 };
-use crate::state::{Entry, Record, Stored};
+use crate::state::{Entry, Record, State, Stored};
 
 /// How long a cluster may take to become healthy after the last change.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -120,14 +120,17 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Stores the IDs of each member that reports the ID of its own entry in the member list.
+    /// Stores the IDs of each member that reports the ID of its own entry in the member list. Only
+    /// a restore changes a recorded cluster ID.
     fn record_member_ids(&mut self, clusters: &[ObservedCluster]) {
-        let objects = &self.state.state().objects;
+        let State { objects, restores, .. } = self.state.state();
         let entries = clusters.iter().flat_map(|all| &all.members).filter_map(|(addr, member)| {
             let (view, listed) = member.view().zip(member.listed.as_ref())?;
             let id = MemberId { cluster_id: view.cluster_id.clone(), member_id: listed.id.clone() };
             let is_new = view.member_id == listed.id && member.id.as_ref() != Some(&id);
-            let stored = objects.get(addr).filter(|_| is_new)?;
+            let is_expected = member.id.iter().all(|old| old.cluster_id == id.cluster_id)
+                || restores.contains_key(&id.cluster_id);
+            let stored = objects.get(addr).filter(|_| is_new && is_expected)?;
             let object = Box::new(Stored { member: Some(id), ..stored.clone() });
             Some(Entry::Became { addr: addr.clone(), object })
         });

@@ -11,7 +11,6 @@ use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{PlanOptions, Planning};
 use quorate_engine::prepare::prepare;
-use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::state::State;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
@@ -106,7 +105,7 @@ impl Operator for Scripted<'_> {
         Ok(())
     }
 
-    fn restored(&mut self, _: &RestoreRecord) -> Result<(), Failure> {
+    fn restored(&mut self, _: &str) -> Result<(), Failure> {
         self.session.is_restored = true;
         for (host, fault) in self.session.faults.drain(..) {
             self.session.hosts[host].world().fault = Some(fault);

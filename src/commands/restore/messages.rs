@@ -4,7 +4,6 @@
 use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, PlannedObject};
-use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::SnapshotSource;
@@ -47,9 +46,9 @@ impl Terminal<'_> {
                 summary.paragraphs.splice(0..0, effects.into_iter().flatten());
                 summary
             }
-            Proposal::Rejoin { record, preview } => {
+            Proposal::Rejoin { cluster_id, preview } => {
                 self.print_other_changes(preview)?;
-                rejoin(name, record, found)
+                rejoin(name, cluster_id, found)
             }
             Proposal::Abandon => abandon(name),
         };
@@ -226,14 +225,14 @@ fn inspection(cluster: &str, space: &[(Host, u64, u64)]) -> Summary {
     Summary { title, rows: space.iter().map(row).collect(), paragraphs: vec![how.to_owned()] }
 }
 
-fn rejoin(cluster: &str, record: &RestoreRecord, found: &Survey) -> Summary {
+fn rejoin(cluster: &str, id: &str, found: &Survey) -> Summary {
     let rows = found.members.members.iter().map(|of| {
-        let what = if of.is_foreign(record) { "  rejoins without its data" } else { "" };
+        let what = if of.is_foreign(id) { "  is stopped, and its data is renamed" } else { "" };
         format!("{}  {}{what}", of.known.name, of.status())
     });
-    let backup = "A snapshot of the rejoining members is saved locally first. To keep their data \
-                  instead, restore that snapshot afterward.";
-    let title = format!("Rejoin members to {cluster}, which was restored at {}", record.since);
+    let backup = "The stopped members rejoin if they are configured. A snapshot of their data is \
+                  saved locally first. To keep that data instead, restore the snapshot afterward.";
+    let title = format!("Keep cluster {id}, which the state records for {cluster}");
     Summary { title, rows: rows.collect(), paragraphs: vec![backup.to_owned()] }
 }
 

@@ -179,8 +179,7 @@ pub(super) fn split_brain(clusters: &[ClusterStatus]) -> Option<Problem> {
     })?;
     let id = |cluster: &ClusterStatus| cluster.id.clone().unwrap_or_default();
     let detail = format!(
-        "Clusters {} and {} list the same client URLs: one was restored from a snapshot while \
-         members of the other were down. Clients may be writing to both.",
+        "Clusters {} and {} list the same client URLs. Clients may be writing to both.",
         id(one),
         id(other)
     );

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{MemberIdentity, RestoreRecord, host_address};
+use quorate_engine::quorum::{MemberIdentity, host_address};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError};
 
@@ -182,9 +182,9 @@ impl ObservedMember {
         self.header().map(|header| header.revision)
     }
 
-    /// Returns true if the member reports a cluster other than the restored one.
-    pub fn is_foreign(&self, record: &RestoreRecord) -> bool {
-        self.header().is_some_and(|header| *header.cluster_id != *record.cluster_id)
+    /// Returns true if the member reports a cluster with another ID.
+    pub fn is_foreign(&self, cluster_id: &str) -> bool {
+        self.header().is_some_and(|header| header.cluster_id != cluster_id)
     }
 }
 

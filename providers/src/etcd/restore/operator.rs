@@ -45,8 +45,8 @@ pub enum Proposal<'a> {
     ReadSurvivors { survivors: &'a [&'a KnownMember], space: &'a [(Host, u64, u64)] },
     /// Restores `member` with `steps`, and joins the other members to it.
     Replace { origin: Origin<'a>, member: &'a KnownMember, steps: &'a [Step], preview: &'a Preview },
-    /// Joins the members of another cluster to the restored one, without their data.
-    Rejoin { record: &'a RestoreRecord, preview: &'a Preview },
+    /// Joins the members of another cluster to the one in the state, without their data.
+    Rejoin { cluster_id: &'a str, preview: &'a Preview },
     /// Keeps the cluster as it is, and starts the API servers that an earlier run stopped.
     Abandon,
 }
@@ -75,7 +75,7 @@ pub trait Operator {
     ) -> Result<(), Self::Error>;
 
     /// Announces that the restored cluster serves. What remains is an ordinary apply.
-    fn restored(&mut self, record: &RestoreRecord) -> Result<(), Self::Error>;
+    fn restored(&mut self, cluster_id: &str) -> Result<(), Self::Error>;
 
     /// Awaits `work`, which consists of `jobs` changes, and reports its progress.
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T;

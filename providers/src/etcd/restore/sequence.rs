@@ -12,6 +12,7 @@ use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
 use quorate_engine::plan::{PlannedObject, Target};
 use quorate_engine::quorum::{RestoreRecord, RestoredMember};
 use quorate_engine::state::{LockedState, rfc3339};
+use quorate_engine::value::Text;
 use quorate_engine::world::{Host, LocalFile, Step};
 
 use super::operator::{Operator, Origin, Preview, Proposal};
@@ -82,6 +83,11 @@ impl<O: Operator> Restoring<'_, O> {
         if !self.cluster.is_recorded && last.is_none() {
             preflight::check_hosts_are_empty(&found.members)?;
         }
+        if let Some(id) = self.cluster_to_keep(&found).filter(|_| found.members.is_split()) {
+            self.rejoin(&id, found).await?;
+            self.operator.restored(&id)?;
+            return self.join().await.map(Some);
+        }
         let serving = found.members.serving();
         let restored = match (self.request.snapshot.clone(), last) {
             (Some(snapshot), _) => {
@@ -92,11 +98,6 @@ impl<O: Operator> Restoring<'_, O> {
                 let Some(restored) = self.resume(last, found).await? else { return Ok(None) };
                 restored
             }
-            (None, Some(last))
-                if serving.contains(&*last.cluster_id) && found.members.is_split() =>
-            {
-                self.rejoin(last, found).await?
-            }
             (None, _) if serving.is_empty() => {
                 let (preview, found) = self.preview(found).await?;
                 self.recover(&preview, &found).await?
@@ -106,8 +107,20 @@ impl<O: Operator> Restoring<'_, O> {
             }
             (None, _) => return Err(preflight::recovery_refused(&found.members).into()),
         };
-        self.operator.restored(&restored)?;
+        self.operator.restored(&restored.cluster_id)?;
         self.join().await.map(Some)
+    }
+
+    /// Returns the ID of the cluster that the state records, if it serves and is to stay.
+    fn cluster_to_keep(&self, found: &Survey) -> Option<Text> {
+        let recorded = self.cluster.members.iter().filter_map(|of| of.identity.id.as_ref());
+        let mut ids = recorded.map(|id| &id.cluster_id);
+        let id = match &found.last {
+            Some(last) => Some(&last.cluster_id).filter(|_| last.unfinished.is_none()),
+            None => ids.next().filter(|first| ids.all(|id| id == *first)),
+        }?;
+        (self.request.snapshot.is_none() && found.members.serving().contains(&**id))
+            .then(|| id.clone())
     }
 
     async fn survey(&self) -> Survey {

@@ -81,17 +81,13 @@ impl<O: Operator> Restoring<'_, O> {
         if *id == record.cluster_id { Ok(()) } else { Err(error.help(help).into()) }
     }
 
-    /// Stops the members that returned with the data of another cluster, and sets that data aside.
-    pub(super) async fn rejoin(
-        &mut self,
-        record: RestoreRecord,
-        found: Survey,
-    ) -> Result<RestoreRecord, O::Error> {
+    /// Stops the members that have the data of another cluster, and sets that data aside.
+    pub(super) async fn rejoin(&mut self, cluster_id: &str, found: Survey) -> Result<(), O::Error> {
         let (preview, found) = self.preview(found).await?;
         self.check_settings(&preview, &found, None)?;
-        self.approve(&Proposal::Rejoin { record: &record, preview: &preview }, &found).await?;
+        self.approve(&Proposal::Rejoin { cluster_id, preview: &preview }, &found).await?;
         let now = self.survey_again(&found).await?;
-        let foreign = now.members.members.iter().filter(|member| member.is_foreign(&record));
+        let foreign = now.members.members.iter().filter(|member| member.is_foreign(cluster_id));
         // Back up the other cluster first, because clients may have written to it.
         if let Some(newest) = foreign.clone().max_by_key(|member| member.revision()) {
             self.operator.back_up(&newest.known).await?;
@@ -102,8 +98,8 @@ impl<O: Operator> Restoring<'_, O> {
         self.stop_servers(servers).await?;
         self.on_all_hosts(foreign.iter().flat_map(|member| member.stop()).collect()).await?;
         self.start_servers().await?;
-        let record = self.finish(record, foreign).await?;
-        self.clean_up(Vec::new()).await.map(|()| record)
+        self.on_all_hosts(foreign.iter().flat_map(|member| member.set_aside()).collect()).await?;
+        self.clean_up(Vec::new()).await
     }
 
     /// Sets aside the data of the `stopped` members, and records the restored cluster. A host that

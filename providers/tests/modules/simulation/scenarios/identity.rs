@@ -118,3 +118,27 @@ async fn member_moves_from_a_lost_host_under_its_name() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn member_that_was_bootstrapped_alone_rejoins_without_a_restore_of_its_peers() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.simulation.kill("h1");
+            run.hosts[1].world().files.remove("/var/lib/etcd/member/revision");
+            let alone = b"restored by-hand m1=https://10.0.0.11:2380".to_vec();
+            run.hosts[1].world().files.get_mut("/var/lib/etcd/member/id").unwrap().content = alone;
+            run.recover_host(1);
+            run.wait();
+            run.clusters += 1;
+            let before = run.simulation.running();
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.next(), Some(&NextStep::Restore));
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            let after = run.simulation.running();
+            assert!(["h0", "h2"].iter().all(|host| before[*host] == after[*host]));
+            assert!(run.hosts[1].world().files.contains_key("/var/lib/etcd/member-TIME/id"));
+            run.converge().await
+        })
+    })
+    .await;
+}
