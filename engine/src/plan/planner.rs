@@ -218,6 +218,7 @@ impl<'a> Planner<'a> {
         let mut evaluator = Evaluator::new(self.inputs, self.config_graph, EvalMode::Strict);
         evaluator.errors_ignored = self.targeting.out_of_scope();
         if self.options.goal != Goal::Destroy {
+            self.check_peer_urls().map_or(Ok(()), |error| Err(diagnostics.error(error)))?;
             evaluator.run(self, diagnostics);
             self.explain_obstacles(diagnostics);
             diagnostics.reported()?;

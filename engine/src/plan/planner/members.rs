@@ -195,6 +195,21 @@ impl Planner<'_> {
         diagnostics.push(refused.help("Apply its dependencies first, using -target."));
     }
 
+    /// Refuses modules whose members share a peer URL, which would be taken for one cluster.
+    pub(super) fn check_peer_urls(&self) -> Option<Diagnostic> {
+        let mut owners = BTreeMap::new();
+        self.observed.members.iter().flatten().find_map(|(addr, member)| {
+            let (kind, attrs) =
+                self.inputs.registry.membership(addr).zip(member.desired.as_ref())?;
+            let url = kind.member_key(attrs).filter(|_| kind.has_api(attrs))?.peer_url;
+            let other = owners.insert(url.clone(), addr).filter(|of| of.module != addr.module)?;
+            let detail = format!("{other} and {addr} both have {url}. Nothing was changed.");
+            let help = "Correct the address. If these are separate networks, give each cluster its \
+                        own directory and state.";
+            Some(Diagnostic::error("Duplicate peer URL", detail).help(help))
+        })
+    }
+
     /// Orders the member changes of each running cluster, and checks that they preserve quorum.
     pub(super) fn plan_rollouts(&mut self, diagnostics: &mut Diagnostics) {
         let mut services: Vec<(Arc<ObservedCluster>, MemberChanges)> = Vec::new();
