@@ -21,7 +21,7 @@ use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Refresh, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
-use crate::refactor::{Prior, Removals, renamed};
+use crate::refactor::{Prior, Removals, reinstated, renamed};
 use crate::resource::{Env, Seen};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
@@ -85,13 +85,15 @@ pub async fn observe(
         let (reached, _) = reconnected(&prior.state, &machines);
         let state = &*reached;
         let mut desired = Desired::find(inputs, config_graph, state, &observed, options);
-        let renamed = renamed(state, &desired.objects, &removals, &inputs.registry);
+        let mut renamed = renamed(state, &desired.objects, &removals, &inputs.registry);
+        let reverted = reinstated(state, &desired.objects, &inputs.registry).into_iter();
+        renamed.extend(reverted.filter(|(to, _)| !prior.moved_from.contains_key(to)));
         if !renamed.is_empty() {
             drop(reached);
             prior = prior.readdressed(&renamed);
             // These objects were observed as new before the rename was detected. Discard those
             // results, so that the next wave refreshes the objects from their prior state.
-            renamed.keys().for_each(|to| drop(observed.objects.remove(to)));
+            renamed.keys().chain(renamed.values()).for_each(|of| drop(observed.objects.remove(of)));
             observed.renamed.extend(renamed);
             continue;
         }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 pub use moves::in_order;
 pub use removal::Removals;
-pub(crate) use renamed::renamed;
+pub(crate) use renamed::{reinstated, renamed};
 pub use statement::{Statement, statements};
 
 use crate::addr::{ConfigAddr, InstanceAddr};
@@ -129,7 +129,8 @@ fn relocated(state: &State, moved_from: &BTreeMap<InstanceAddr, InstanceAddr>) -
     }
     let mut next = State { objects: BTreeMap::new(), ..state.clone() };
     for (addr, stored) in &state.objects {
-        let addr = moved_to.get(addr).copied().unwrap_or(addr);
+        let swapped = moved_from.get(addr).filter(|from| from.instance() == *addr);
+        let addr = moved_to.get(addr).copied().or(swapped).unwrap_or(addr);
         let mut stored = stored.clone();
         let on = stored.depends_on.iter().filter_map(|on| blocks.get(on)).flatten();
         let on: Vec<ConfigAddr> = on.cloned().collect();

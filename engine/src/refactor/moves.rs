@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::statement::Statement;
-use crate::addr::{InstanceAddr, Key};
+use crate::addr::{DeposedKey, InstanceAddr, Key};
 use crate::config::{Config, MoveEndpoint, Repetition};
 use crate::diag::Diagnostic;
 use crate::graph::Graph;
@@ -132,7 +132,8 @@ pub(super) fn follow(
     (origins, blocked)
 }
 
-/// Sorts moves so that none of them overwrites an object that has not moved yet.
+/// Sorts moves so that none of them overwrites an object that has not moved yet. A deposed object
+/// that moves to its own instance changes places with the object there.
 pub fn in_order(moves: Vec<(InstanceAddr, InstanceAddr)>) -> Vec<(InstanceAddr, InstanceAddr)> {
     let mut left: BTreeMap<InstanceAddr, InstanceAddr> = moves.into_iter().collect();
     let mut done = Vec::with_capacity(left.len());
@@ -146,9 +147,12 @@ pub fn in_order(moves: Vec<(InstanceAddr, InstanceAddr)>) -> Vec<(InstanceAddr, 
             chain.push(to.clone());
         }
         for from in chain.into_iter().rev() {
-            if let Some(to) = left.remove(&from) {
-                done.push((from, to));
-            }
+            let Some(to) = left.remove(&from) else { continue };
+            let key = from.deposed.filter(|_| from.instance() == to);
+            let spare = key.map(|key| to.with_deposed(DeposedKey(!key.0)));
+            done.extend(spare.clone().map(|spare| (to.clone(), spare)));
+            done.push((from.clone(), to));
+            done.extend(spare.map(|spare| (spare, from)));
         }
     }
     done

@@ -56,6 +56,23 @@ pub(crate) fn renamed(
     found
 }
 
+/// Returns the deposed objects that are configured again, by their instance. Each changes places
+/// with its successor, because destroying it would delete files that are still in use.
+pub(crate) fn reinstated(
+    state: &State,
+    wanted: &BTreeMap<InstanceAddr, Value>,
+    registry: &Registry,
+) -> BTreeMap<InstanceAddr, InstanceAddr> {
+    let deposed = state.objects.keys().filter(|addr| addr.deposed.is_some());
+    let pairs = deposed.filter_map(|from| {
+        let to = from.instance();
+        let configured = footprint(&to, wanted.get(&to)?, registry)?;
+        let [old, new] = [from, &to].map(|addr| stored_footprint(state, registry, addr));
+        (old? == configured && new? != configured).then(|| (to, from.clone()))
+    });
+    pairs.collect()
+}
+
 /// Returns the new address of each module from which an object has moved to another module.
 fn renamed_modules(
     found: &BTreeMap<InstanceAddr, InstanceAddr>,

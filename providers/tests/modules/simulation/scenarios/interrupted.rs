@@ -405,3 +405,26 @@ async fn members_dropped_during_a_blocked_bootstrap_form_no_cluster() {
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn move_to_a_host_that_is_cut_off_can_be_reverted() {
+    for is_systemd in [true, false] {
+        for steps in (1..).step_by(5) {
+            let mut run = Run::new(3, is_systemd, 0, SharedTrace::default());
+            run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+            run.desired.members.insert("m1".to_owned(), placement(4));
+            run.hosts[4].fault(steps, HostFault::Drop);
+            let moved = run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+            if moved.status == ApplyStatus::Complete {
+                assert!(steps > 10);
+                break;
+            }
+            run.kill_host(4);
+            run.desired.members.insert("m1".to_owned(), placement(1));
+            let reverted = run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+            assert_eq!(reverted.status, ApplyStatus::Complete, "after {steps} steps");
+            assert_eq!(run.simulation.fault_tolerance(), Some(1));
+            assert_eq!(run.bench.plan(&run.hcl()).await.changes, [""; 0]);
+        }
+    }
+}
