@@ -152,6 +152,7 @@ pub async fn apply(
         state,
     };
     coordinator.move_objects();
+    coordinator.add_tombstones();
     coordinator.drive().await;
     coordinator.check_health().await;
     coordinator.finish();

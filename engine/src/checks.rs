@@ -30,6 +30,7 @@ pub trait Checks: Send + Sync {
         &self,
         look: &dyn Look,
         objects: &[ClusterObject],
+        tombstones: &[(InstanceAddr, Value)],
         failed: &BTreeMap<Host, WorldError>,
         now: i64,
     ) -> Vec<(InstanceAddr, Diagnostic)>;

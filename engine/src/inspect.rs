@@ -1,10 +1,15 @@
 //! Runs a provider's checks on the objects in the state, for a plan and after an apply.
 
+use futures_util::future::join_all;
+
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
+use crate::plan::{Goal, PlanOptions, Refresh};
+use crate::resource::Seen;
 use crate::state::State;
+use crate::tombstone::has_returned;
 use crate::world::{Host, Look};
 
 /// Checks the objects that a plan has refreshed, or could not because their hosts are unreachable.
@@ -23,5 +28,26 @@ pub(crate) async fn inspect(
         }
         None => true,
     });
-    checks.run(look, &objects, &observed.failed, *now).await
+    let mut tombstones = state.tombstones(registry);
+    tombstones.retain(|(addr, _)| observed.objects.contains_key(addr));
+    checks.run(look, &objects, &tombstones, &observed.failed, *now).await
+}
+
+/// Observes the tombstones whose hosts have returned. An unreachable host is not an error.
+pub(crate) async fn probe_tombstones(
+    Inputs { registry, .. }: &Inputs,
+    state: &State,
+    options: &PlanOptions,
+    look: &dyn Look,
+) -> Vec<(InstanceAddr, Seen)> {
+    let is_wanted = options.goal == Goal::Converge && options.refresh != Refresh::Disabled;
+    let probes = state.tombstones(registry).into_iter().map(|(addr, attrs)| async move {
+        let resource = registry.find_resource(&addr.block.kind).filter(|_| is_wanted)?;
+        let asks = resource.look(&attrs);
+        let host = asks.first()?.host.clone();
+        has_returned(look, &host).await.then_some(())?;
+        let replies = look.ask(&host, asks.into_iter().map(|ask| ask.query).collect()).await;
+        Some((addr, resource.seen(&attrs, &replies.ok()?)))
+    });
+    join_all(probes).await.into_iter().flatten().collect()
 }

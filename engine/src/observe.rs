@@ -16,13 +16,13 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
-use crate::inspect::inspect;
+use crate::inspect::{inspect, probe_tombstones};
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Refresh, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, Removals, reinstated, renamed};
-use crate::resource::{Env, Seen};
+use crate::resource::{Env, Seen, is_tombstone};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
 use crate::state::{State, Status, Stored, reconnected};
@@ -131,6 +131,7 @@ pub async fn observe(
         observed.members = Some(listed.await.0);
     } else if options.goal != Goal::Destroy {
         let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
+        observed.objects.extend(probe_tombstones(inputs, &state, options, look).await);
         let findings = inspect(inputs, &state, &observed, look).await;
         observed.remarks.extend(findings);
     }
@@ -479,6 +480,7 @@ fn lookups(
     let stored = state.objects.keys().filter(|addr| {
         !desired.objects.contains_key(*addr)
             && !removals.forgets(addr)
+            && !is_tombstone(addr)
             && targeting.covers_stored(addr)
     });
     for addr in stored.chain(desired.objects.keys()) {

@@ -389,6 +389,14 @@ pub trait DataSource: Send + Sync {
     ) -> Result<Value, Refusal>;
 }
 
+/// The resource type of [tombstones](crate::tombstone), which no configuration can declare.
+pub(crate) const TOMBSTONE: &str = "tombstone";
+
+/// Returns true if an object is a [tombstone](crate::tombstone).
+pub fn is_tombstone(addr: &InstanceAddr) -> bool {
+    *addr.block.kind == *TOMBSTONE
+}
+
 /// All types that configurations can use.
 #[derive(Clone, Default)]
 pub struct Registry {
@@ -438,9 +446,10 @@ impl Registry {
         self.resources.values().filter_map(|kind| Some(kind.membership()?.executable())).collect()
     }
 
-    /// Returns the queries that observe an object with these attributes.
+    /// Returns the queries that observe an object with these attributes. A tombstone owns nothing.
     pub(crate) fn look(&self, addr: &InstanceAddr, attrs: &Value) -> Vec<Ask> {
-        self.find_resource(&addr.block.kind).map_or_else(Vec::new, |resource| resource.look(attrs))
+        let resource = self.find_resource(&addr.block.kind).filter(|_| !is_tombstone(addr));
+        resource.map_or_else(Vec::new, |resource| resource.look(attrs))
     }
 
     /// Finds a data source type by name.
@@ -467,7 +476,7 @@ impl Registry {
 
     /// The names of all resource types, sorted.
     pub fn resource_kinds(&self) -> impl Iterator<Item = &'static str> {
-        self.resources.keys().copied()
+        self.resources.keys().copied().filter(|kind| *kind != TOMBSTONE)
     }
 
     /// The names of all data source types, sorted.

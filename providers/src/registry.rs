@@ -6,7 +6,7 @@ use quorate_engine::resource::Registry;
 
 use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
-use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, verify};
+use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, verify};
 use crate::host;
 use crate::kubeadm::{KubeadmConfig, KubeadmExternalEtcd, KubeadmInit, KubeadmJoin};
 use crate::kubelet::KubeletDropin;
@@ -24,6 +24,7 @@ pub fn registry() -> Registry {
         .resource(Arc::new(EtcdStaticPod::default()))
         .resource(Arc::new(EtcdService::default()))
         .resource(Arc::new(EtcdCluster::default()))
+        .resource(Arc::new(Tombstone(quorate_engine::tombstone::schema())))
         .resource(Arc::new(KubeadmConfig))
         .resource(Arc::new(KubeadmExternalEtcd))
         .resource(Arc::new(KubeadmInit))

@@ -294,7 +294,7 @@ impl Fake {
                 };
                 Ok(Reply::Listing { files: names.map(file).collect(), free: u64::MAX })
             }
-            Query::Listing { .. } => Ok(Reply::Absent),
+            Query::Listing { path } => Ok(list_wal(&world, path).unwrap_or(Reply::Absent)),
             Query::Disk { path } => {
                 let disk =
                     world.disks.iter().rfind(|(mount, _)| path::below(path, mount).is_some());
@@ -441,6 +441,20 @@ impl Fake {
 enum StepError {
     Conflict(String),
     Failed(String),
+}
+
+/// Lists a WAL directory. Its file has only the IDs that a member in memory keeps in `member/id`.
+fn list_wal(world: &World, path: &str) -> Option<Reply> {
+    use prost::encoding::{bytes, uint64};
+    let ids = world.text(&format!("{}/id", path.strip_suffix("/wal")?))?.split_once(' ')?;
+    let (mut metadata, mut head) = (Vec::new(), vec![0; 24]);
+    for (tag, id) in [(1, ids.1), (2, ids.0)] {
+        uint64::encode(tag, &u64::from_str_radix(id, 16).ok()?, &mut metadata);
+    }
+    bytes::encode(3, &metadata, &mut head);
+    head[16] = u8::try_from(head.len() - 24).ok()?;
+    let file = ListedFile { name: "0.wal".into(), size: 1, modified: 0, head };
+    Some(Reply::Listing { files: vec![file], free: u64::MAX })
 }
 
 impl World {

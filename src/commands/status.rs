@@ -63,8 +63,10 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let (period, hashkv) = (args.between, args.hashkv);
     let recorded = recorded_clusters(&state);
     let certificates = state.values_of("pki_certificate", &registry());
+    let tombstones = state.tombstones(&registry());
     let restores = state.restores.into_values().collect();
-    let request = Request { hosts, recorded, certificates, restores, period, hashkv, now };
+    let request =
+        Request { hosts, recorded, certificates, tombstones, restores, period, hashkv, now };
     let Report { clusters: found, failed, findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     failed.iter().for_each(|error| {

@@ -10,6 +10,7 @@ use crate::addr::ModulePath;
 use crate::config_graph::Node;
 use crate::plan::{Action, Goal, Job};
 use crate::quorum::{RestoreRecord, host_address};
+use crate::resource::is_tombstone;
 use crate::state::{Entry, Record, Stored, StoredOutput};
 use crate::value::{Text, Type};
 
@@ -26,6 +27,7 @@ impl Coordinator<'_> {
         self.refresh_dependencies();
         self.record_machines();
         self.prune_restore_records();
+        self.prune_tombstones();
         self.record_outputs();
         let saved = match self.flush() {
             true => self.state.fold(),
@@ -68,6 +70,15 @@ impl Coordinator<'_> {
         }
         let gone: Vec<Text> = restores.keys().filter(is_gone).cloned().collect();
         self.entries.extend(gone.into_iter().map(|of| Entry::Restore { of, record: None }));
+    }
+
+    /// Removes the tombstones of hosts that have a member and all its files again.
+    fn prune_tombstones(&mut self) {
+        let is_done = self.outcome.is_complete() && self.plan.options.goal == Goal::Converge;
+        let planned = self.plan.objects.iter().map(|of| &of.addr).filter(|of| is_tombstone(of));
+        let (state, registry) = (self.state.state(), &self.run.inputs.registry);
+        let reused = planned.filter(|addr| is_done && state.has_member_at(addr, registry));
+        self.entries.extend(reused.map(|addr| Entry::Gone { addr: addr.clone() }));
     }
 
     /// Updates the recorded dependencies of unchanged objects, whose expressions may now refer to

@@ -5,6 +5,7 @@ use super::replacement::Previous;
 use super::task::{Intent, Task};
 use crate::refactor::in_order;
 use crate::state::Entry;
+use crate::tombstone;
 
 impl Coordinator<'_> {
     /// Records the new addresses of moved objects before any change starts.
@@ -16,6 +17,15 @@ impl Coordinator<'_> {
         self.entries.extend(moves.map(|(from, to)| Entry::Moved { from, to }));
         // A flush error is stored in the outcome and prevents all jobs from starting.
         self.flush();
+    }
+
+    /// Adds the tombstones before any change can take their members out of the state.
+    pub(super) fn add_tombstones(&mut self) {
+        let lost = self.plan.objects.iter().zip(&self.sources).filter(|of| of.1.needs_tombstone);
+        self.entries.extend(lost.filter_map(|(object, _)| {
+            let stored = self.state.state().objects.get(&object.addr)?;
+            tombstone::entry(&object.addr, stored, &*self.run.env)
+        }));
     }
 
     /// Writes pending entries to the journal and wakes the tasks waiting for them. Returns false if

@@ -13,6 +13,7 @@ mod refresh;
 mod renewal;
 mod request;
 mod safety;
+mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use crate::evaluation::{
 use crate::observed::Observed;
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::refactor::{Prior, Removals};
+use crate::resource::is_tombstone;
 use crate::state::{State, Stored, StoredOutput, known, reconnected};
 use crate::value::{Type, Value};
 use crate::world::{Host, WorldError};
@@ -76,6 +78,8 @@ pub struct Source {
     pub recorded: Option<Configured>,
     /// The existing member that reads what the change writes or removes.
     pub reader: Option<Reader>,
+    /// True for a member whose host is treated as permanently lost.
+    pub needs_tombstone: bool,
 }
 
 /// Creates a plan. The same inputs always produce the same plan.
@@ -144,6 +148,7 @@ struct Planner<'a> {
     state: &'a State,
     /// An index of the objects in the state, for faster lookup.
     stored: HashMap<&'a InstanceAddr, &'a Stored>,
+    tombstones: Vec<&'a InstanceAddr>,
     observed: &'a Observed,
     clusters: ClustersByMember,
     turns: Turns,
@@ -188,8 +193,9 @@ impl<'a> Planner<'a> {
             config_graph,
             state,
             stored: state.objects.iter().collect(),
+            tombstones: state.objects.keys().filter(|addr| is_tombstone(addr)).collect(),
             observed,
-            clusters: members::observed_clusters(observed, state, &inputs.registry, options),
+            clusters: members::observed_clusters(observed, &inputs.registry, options),
             turns: Turns::default(),
             options,
             targeting,
@@ -225,7 +231,7 @@ impl<'a> Planner<'a> {
         }
         self.orphans(diagnostics);
         self.record_new_connections(&prior.state, reconnected);
-        self.warn_about_lost_hosts();
+        self.abandon_lost_hosts();
         self.outputs(&evaluator.tables);
         self.check_moves(prior, diagnostics);
         self.check_cli_addresses(prior, diagnostics);

@@ -200,7 +200,7 @@ pub struct ObservedMember {
     /// The object's entry in the member list. Set once the objects are grouped into clusters.
     #[serde(skip)]
     pub listed: Option<Member>,
-    /// True for a new member whose host still has a member that a restore left out.
+    /// True if the configured host still has the member of a [tombstone](crate::tombstone).
     #[serde(skip)]
     pub is_returning: bool,
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Removals;
 use crate::addr::{InstanceAddr, ModuleInstance};
-use crate::resource::Registry;
+use crate::resource::{Registry, is_tombstone};
 use crate::state::State;
 use crate::value::{Text, Value};
 use crate::world::{Ask, Host, Query};
@@ -48,7 +48,8 @@ pub(crate) fn renamed(
     for from in state.objects.keys().filter(is_gone).filter(|addr| !has_files(addr)) {
         let Some(module) = modules.get(&from.module) else { continue };
         let to = InstanceAddr { module: module.clone(), ..from.clone() };
-        let is_free = wanted.contains_key(&to) && !state.objects.contains_key(&to);
+        let is_free =
+            (wanted.contains_key(&to) || is_tombstone(&to)) && !state.objects.contains_key(&to);
         if is_free && !found.values().any(|known| known == from) {
             found.entry(to).or_insert_with(|| from.clone());
         }
@@ -68,7 +69,7 @@ pub(crate) fn reinstated(
         let to = from.instance();
         let configured = footprint(&to, wanted.get(&to)?, registry)?;
         let [old, new] = [from, &to].map(|addr| stored_footprint(state, registry, addr));
-        (old? == configured && new? != configured).then(|| (to, from.clone()))
+        (old? == configured && new != Some(configured)).then(|| (to, from.clone()))
     });
     pairs.collect()
 }

@@ -44,7 +44,7 @@ pub(crate) use machines::reconnected;
 pub use machines::{Machine, known};
 pub use record::{Open, OpenError, Record, RecordError};
 pub use reseal::{Reseal, Resealed, reseal, sealed_texts};
-pub(crate) use restores::{excluded_by, replaced_by};
+pub(crate) use restores::replaced_by;
 pub use signing::Signing;
 pub use store::FileStore;
 

@@ -6,23 +6,6 @@ use crate::quorum::{ObservedCluster, ProbeResult, RestoreRecord, host_address};
 use crate::resource::Registry;
 use crate::value::Value;
 
-/// Returns the restore that excluded a new object's host, provided that the state no longer has a
-/// member on that host. Files found there are then leftovers of the pre-restore cluster.
-pub(crate) fn excluded_by<'s>(
-    state: &'s State,
-    registry: &Registry,
-    addr: &InstanceAddr,
-    attrs: &Value,
-) -> Option<&'s RestoreRecord> {
-    let record = state.restores.values().find(|record| {
-        host_address(attrs).is_some_and(|address| record.excluded.contains(&address))
-            && record.members(state, registry).any(|of| addr.module.0.starts_with(&of.module.0))
-    })?;
-    let members = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-    let mut members = members.filter_map(|(addr, stored)| stored.value(addr, registry));
-    members.all(|member| host_address(&member) != host_address(attrs)).then_some(record)
-}
-
 /// Returns the restore that replaced a running cluster: the cluster has another ID, and all members
 /// that respond are on hosts that the restore left out.
 pub(crate) fn replaced_by<'s>(

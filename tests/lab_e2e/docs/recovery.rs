@@ -4,9 +4,18 @@ use super::everyday::{THREE, invocations};
 use super::reader::{Hosts, MEMBERS, Reader, assert_contains};
 use crate::lab;
 
+fn boot_into_split_brain(reader: &mut Reader) {
+    for host in ["h2", "h3"] {
+        lab::lab(&["boot", host]);
+    }
+    lab::lab(&["ready", "h2", "h3"]);
+    let reports = |_| reader.terminal.run("quorate status").1.contains("Split brain detected");
+    assert!((0..20).any(reports), "status does not report the split brain");
+}
+
 #[test]
 #[ignore = "needs the lab"]
-fn quorum_is_recovered_and_new_machines_join() {
+fn quorum_is_recovered_and_the_lost_hosts_return() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
     lab::lab(&["off", "h3"]);
     // An unreachable host does not keep a stopped member from starting.
@@ -18,7 +27,12 @@ fn quorum_is_recovered_and_new_machines_join() {
     reader.follow("disaster-recovery.md#recover-from-quorum-loss");
     reader.assert_converged(&["infra0"]);
     assert_eq!(reader.value("second"), "written");
-    reader.reinstall(&["h2", "h3"]);
+
+    boot_into_split_brain(&mut reader);
+    reader.follow("disaster-recovery.md#resolve-a-split-brain");
+    reader.run("quorate status && ls .quorate/*.db");
+    assert!(!lab::succeeds_on("h2", "pidof etcd || test -e /var/lib/etcd/member"));
+    reader.reinstall(&["h3"]);
     reader.run("git checkout -q main.hcl && quorate apply");
     reader.assert_converged(&THREE);
 }
@@ -34,13 +48,7 @@ fn split_brain_is_resolved() {
     // The status is that of the hosts that were left out.
     reader.run_expecting("quorate restore -powered-off=infra1,infra2", 3);
     reader.run("quorate etcdctl -member=infra0 put restored written");
-    for host in ["h2", "h3"] {
-        lab::lab(&["boot", host]);
-    }
-    lab::lab(&["ready", "h2", "h3"]);
-    let reports = |_| reader.terminal.run("quorate status").1.contains("Split brain detected");
-    assert!((0..20).any(reports), "status does not report the split brain");
-
+    boot_into_split_brain(&mut reader);
     reader.follow("disaster-recovery.md#resolve-a-split-brain");
     reader.assert_converged(&THREE);
     assert_eq!(reader.value("restored"), "written");

@@ -11,10 +11,10 @@ use crate::diag::Diagnostic;
 use crate::evaluation::{Configured, InstanceAt};
 use crate::plan::import::ImportedObject;
 use crate::plan::{Change, Drift, ReplaceOrder, ReplaceReason};
-use crate::quorum::ChangePhase;
+use crate::quorum::{ChangePhase, host_address};
 use crate::resource::{Planned, Resource, Seen};
 use crate::schema::{Attr, Schema};
-use crate::state::{Status, excluded_by};
+use crate::state::Status;
 use crate::value::{Text, Value};
 
 impl Planner<'_> {
@@ -55,12 +55,12 @@ impl Planner<'_> {
                 return self.replace_partial(at, configured, resource, partial, because);
             }
         }
-        // On a host that a restore excluded, overwrite leftover files as if resuming a change.
-        // Members are exempt: their probe results decide whether their data is stale.
-        let is_leftover = found.is_some()
-            && !self.clusters.contains_key(&at.addr)
-            && excluded_by(self.state, &self.inputs.registry, &at.addr, &configured.typed)
-                .is_some();
+        // Overwrite the files of a former member as if resuming a change. Members are exempt: their
+        // probe results decide whether their data is stale.
+        let moves = prior.iter().any(|old| host_address(old) != host_address(&configured.typed));
+        let is_leftover = (found.is_some() || moves)
+            && self.has_leftovers(&at.addr, &configured.typed)?
+            && !self.clusters.contains_key(&at.addr);
         let mut request = Request {
             prior,
             found,

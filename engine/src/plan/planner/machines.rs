@@ -9,6 +9,7 @@ use crate::plan::check::removes_file;
 use crate::plan::{Change, Goal};
 use crate::resource::{DestroyRequest, Planned, Resource};
 use crate::state::{Machine, Origin, State};
+use crate::tombstone;
 use crate::world::{Host, Op, Step};
 
 /// Adapts a removal step so that it stops an imported member without deleting files. The file that
@@ -103,17 +104,27 @@ impl Planner<'_> {
         is_imported && !is_requested
     }
 
-    /// Warns about the files left behind on permanently lost hosts.
-    pub(super) fn warn_about_lost_hosts(&mut self) {
+    /// Gives the members on permanently lost hosts a tombstone, and warns about the files there.
+    pub(super) fn abandon_lost_hosts(&mut self) {
         for host in self.observed.failed.keys().filter(|host| self.targeting.is_lost(host)) {
+            let mut help = format!("If {host} becomes available again, wipe it.");
+            for member in self.state.cluster_objects(&self.inputs.registry) {
+                let is_lost = member.attrs.attr("host").and_then(Host::from_value).as_ref()
+                    == Some(host)
+                    && self.options.goal == Goal::Converge;
+                let index = self.plan.objects.iter().position(|of| of.addr == member.addr);
+                let addr = tombstone::addr_of(&member.addr, &member.attrs).filter(|_| is_lost);
+                let Some((index, addr)) = index.zip(addr) else { continue };
+                self.sources[index].needs_tombstone = !self.removals.forgets(&member.addr);
+                help = format!(
+                    "`plan` and `status` keep watching for its member. If the machine is gone, run \
+                     this afterward:\n  quorate state rm {}",
+                    shell_quoted(addr)
+                );
+            }
             let detail = format!(
                 "{host} is unreachable and no longer in the configuration. Its objects will be \
                  removed from the state, but their files, including keys and data, stay there."
-            );
-            let help = format!(
-                "If {host} becomes available again, wipe it before reusing it: a removed member \
-                 cannot rejoin with its old data, and after a restore it could form a second \
-                 cluster."
             );
             let next = NextStep::Wipe { host: host.name.to_string() };
             let warning = Diagnostic::warning("Host treated as permanently lost", detail)

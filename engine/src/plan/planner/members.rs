@@ -12,12 +12,12 @@ use crate::evaluation::InstanceAt;
 use crate::observed::Observed;
 use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 use crate::quorum::{
-    ChangePhase, ChangeRef, Cluster, ClusterCondition, ListEntry, Member, MemberChange,
-    MemberChangeKind, MemberIdentity, ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn,
-    UnsafeChange, group_into_clusters,
+    ChangePhase, ChangeRef, Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind,
+    ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn, UnsafeChange, group_into_clusters,
 };
-use crate::resource::{Registry, Resource};
-use crate::state::{State, excluded_by, replaced_by};
+use crate::resource::{Registry, Resource, Seen};
+use crate::state::replaced_by;
+use crate::tombstone;
 use crate::value::Text;
 
 /// The cluster of each probed member.
@@ -32,18 +32,16 @@ pub(super) type Turns = HashMap<(InstanceAddr, ChangePhase), Arc<Turn>>;
 /// Groups the probed members into clusters.
 pub(super) fn observed_clusters(
     observed: &Observed,
-    state: &State,
     registry: &Registry,
     options: &PlanOptions,
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
     let mut by_executable: BTreeMap<&str, BTreeMap<InstanceAddr, ObservedMember>> = BTreeMap::new();
-    let returning = returning(observed, state, registry);
     for (addr, peer) in observed.members.iter().flatten() {
         let Some(membership) = membership(addr) else { continue };
         let mut peer = peer.clone();
-        peer.is_returning = returning.contains(addr);
-        if peer.is_returning {
+        peer.is_returning = is_returning(addr, &peer, observed);
+        if peer.is_returning && peer.stored.is_none() {
             peer.probe = Some(ProbeResult::NoData);
         }
         by_executable.entry(membership.executable()).or_default().insert(addr.clone(), peer);
@@ -61,26 +59,16 @@ pub(super) fn observed_clusters(
     all
 }
 
-/// Returns the new members whose hosts still hold a member of the pre-restore cluster.
-/// Skips hosts that run a member of the restored cluster or of an unrelated working cluster.
-fn returning(observed: &Observed, state: &State, registry: &Registry) -> BTreeSet<InstanceAddr> {
-    let all = || observed.members.iter().flatten();
-    let identity = |addr, member| MemberIdentity::of(member, registry.membership(addr)?);
-    let known: Vec<MemberIdentity> =
-        all().filter_map(|(addr, member)| identity(addr, member)).collect();
-    let members = all().filter_map(|(addr, peer)| {
-        let record = excluded_by(state, registry, addr, peer.desired.as_ref()?)?;
-        let is_previous = match peer.probe.as_ref()? {
-            ProbeResult::Responding(view) => {
-                let entries: Vec<ListEntry<'_>> = view.members.iter().map(Into::into).collect();
-                let is_related = known.iter().any(|own| own.is_in(&view.cluster_id, &entries));
-                view.cluster_id != record.cluster_id && (view.leader.is_none() || is_related)
-            }
-            other => matches!(other, ProbeResult::Down | ProbeResult::NoData),
-        };
-        is_previous.then(|| addr.clone())
-    });
-    members.collect()
+/// Returns true if a member is configured on a host that still has a former member without quorum.
+fn is_returning(addr: &InstanceAddr, own: &ObservedMember, observed: &Observed) -> bool {
+    let tombstone = own.desired.as_ref().and_then(|attrs| tombstone::addr_of(addr, attrs));
+    let is_idle = |probe: &ProbeResult| match probe {
+        ProbeResult::Unmounted(_) | ProbeResult::QueryFailed { .. } => false,
+        other => !other.has_leader(),
+    };
+    // A member that moves there was probed on its previous host.
+    matches!(tombstone.and_then(|of| observed.objects.get(&of)), Some(Seen::Present(_)))
+        && (own.stored.is_some() || own.probe.as_ref().is_some_and(is_idle))
 }
 
 impl Planner<'_> {

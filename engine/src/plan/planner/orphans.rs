@@ -9,7 +9,7 @@ use crate::diag::{Diagnostic, Diagnostics};
 use crate::plan::{Change, DeleteReason, Goal, PlannedObject};
 use crate::quorum::ChangePhase;
 use crate::quorum::{ObservedCluster, Turn};
-use crate::resource::{DestroyRequest, Seen};
+use crate::resource::{DestroyRequest, Seen, is_tombstone};
 use crate::state::{Status, Stored};
 use crate::value::Value;
 
@@ -24,6 +24,7 @@ impl Planner<'_> {
             .collect();
         for (addr, stored) in orphans {
             let orphan = match self.options.goal {
+                _ if is_tombstone(addr) => self.plan_tombstone(addr, stored).map(|()| None),
                 Goal::RefreshOnly => self.refreshed_orphan(addr, stored),
                 Goal::RenewOnly => {
                     self.renew(addr, stored).unwrap_or_else(|error| diagnostics.push(error));

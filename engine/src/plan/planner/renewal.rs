@@ -48,10 +48,22 @@ impl Planner<'_> {
             self.plan.warnings.push(skipped.about(addr.to_string()));
             None
         });
-        let Some(((typed, raw), seen)) = recorded else { return Ok(()) };
-        let places = Arc::new(Locations::none(addr.config()));
-        let recorded = Configured { raw, typed, places };
-        let request = Request { prior: Some(seen.clone()), in_flight, now, ..Request::default() };
+        let Some((config, seen)) = recorded else { return Ok(()) };
+        let request = Request { prior: Some(seen), in_flight, now, ..Request::default() };
+        self.update_from_state(addr, stored, config, request)
+    }
+
+    /// Plans an object with a configuration that comes from the state, if that takes any step.
+    pub(super) fn update_from_state(
+        &mut self,
+        addr: &InstanceAddr,
+        stored: &Stored,
+        (typed, raw): (Value, Value),
+        request: Request,
+    ) -> Result<(), Diagnostic> {
+        let resource = self.inputs.registry.find_resource(&addr.block.kind);
+        let Some((resource, seen)) = resource.zip(request.prior.clone()) else { return Ok(()) };
+        let recorded = Configured { raw, typed, places: Arc::new(Locations::none(addr.config())) };
         let planned = request.plan(&**resource, &recorded, Some(&seen), addr)?;
         self.plan.warnings.extend(planned.warnings.iter().cloned());
         if planned.steps.is_empty() {
@@ -59,8 +71,7 @@ impl Planner<'_> {
         }
         let change = Change::Update { before: seen, planned };
         let (depends_on, recorded) = (stored.depends_on.clone(), Some(recorded));
-        let source =
-            Source { instance: None, depends_on, request: Some(request), recorded, reader: None };
+        let source = Source { depends_on, request: Some(request), recorded, ..Source::default() };
         self.push(PlannedObject::new(addr.clone(), change), source);
         Ok(())
     }

@@ -51,8 +51,8 @@ impl Check {
     pub(super) fn findings(&self, view: &View<'_>) -> Vec<Finding> {
         let Check { name, severity, run, .. } = *self;
         let finding = |Problem { member, witness, diagnostic }| {
-            let Diagnostic { summary, detail, help, .. } = diagnostic;
-            let failure = Diagnostic::finding(summary, detail).maybe_help(help);
+            let Diagnostic { summary, detail, help, next, .. } = diagnostic;
+            let failure = Diagnostic { help, next, ..Diagnostic::finding(summary, detail) };
             let diagnostic = if severity == Failure { failure } else { failure.as_warning() };
             Finding { name, severity, member, diagnostic, witness }
         };
@@ -68,6 +68,14 @@ pub const CHECKS: &[Check] = &[
         in_plan: false,
         meaning: "The cluster has a [split brain](disaster-recovery.md#resolve-a-split-brain).",
         run: |view| Vec::from_iter(cluster::split_brain(view.clusters)),
+    },
+    Check {
+        name: "former_member_serving",
+        severity: Failure,
+        in_plan: true,
+        meaning: "A [removed member](disaster-recovery.md#when-a-lost-host-returns) serves a \
+                  second cluster.",
+        run: |view| view.returned.iter().filter_map(host::former_member_serving).collect(),
     },
     Check {
         name: "permissions_missing",
@@ -184,6 +192,13 @@ pub const CHECKS: &[Check] = &[
         meaning: "Members that the last restore left out still serve the previous data. See \
                   [split brain](disaster-recovery.md#resolve-a-split-brain).",
         run: cluster::predates_restore,
+    },
+    Check {
+        name: "former_member_returned",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A [lost host](disaster-recovery.md#when-a-lost-host-returns) has returned.",
+        run: |view| view.returned.iter().filter_map(host::former_member_returned).collect(),
     },
     Check {
         name: "downgrade_enabled",

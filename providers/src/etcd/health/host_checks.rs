@@ -1,5 +1,7 @@
 //! The checks of a member's own host: its disks, its data and its files.
 
+use quorate_engine::addr::shell_quoted;
+use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::world::Disk;
 
 use super::diagnosis::size;
@@ -8,6 +10,7 @@ use super::status::MemberHost;
 use super::view::View;
 use crate::advice::rebuild_command;
 use crate::etcd::plan::preflight::MIN_FREE_BYTES;
+use crate::etcd::topology::former_member::{Remains, Returned};
 use crate::etcd::topology::observation::Observation;
 use crate::etcd::topology::probe;
 use crate::transport::path::below;
@@ -121,4 +124,30 @@ pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
                 removed from that list first.";
     (own.lacks_bootstrap_guard && own.state.has_data && !own.member.is_changing)
         .then(|| Problem::new("No bootstrap guard", detail, help))
+}
+
+pub(super) fn former_member_serving((addr, own, remains): &Returned<'_>) -> Option<Problem> {
+    let (host, url) = (&own.at.host, own.at.endpoints.first()?);
+    let detail = format!("The member on {host} was removed, but serves a second cluster at {url}.");
+    let help = "Run `quorate restore` while the configured members serve. It saves a snapshot of the \
+                second cluster and, once you approve, stops it. Otherwise, power that host off.";
+    let found =
+        Diagnostic::warning("Split brain detected", detail).help(help).next(NextStep::Restore);
+    (*remains == Remains::Serving)
+        .then(|| Problem { witness: Some((*addr).clone()), ..found.into() })
+}
+
+pub(super) fn former_member_returned((addr, own, remains): &Returned<'_>) -> Option<Problem> {
+    let help = match remains {
+        Remains::Idle => "Run `quorate apply` to stop that member and rename its data.".to_owned(),
+        Remains::Unknown => format!(
+            "Quorate cannot confirm the identity and condition of its etcd, and leaves it alone. \
+             Add the host to `members` again, or wipe it. To forget it:\n  quorate state rm {}",
+            shell_quoted(addr)
+        ),
+        Remains::Nothing | Remains::Serving => return None,
+    };
+    let detail = format!("{} was unreachable when its member was removed.", own.at.host);
+    let found = Problem::new("A lost host has returned", detail, help);
+    Some(Problem { witness: Some((*addr).clone()), ..found })
 }

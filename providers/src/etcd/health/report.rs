@@ -19,6 +19,7 @@ use super::status::{ClusterStatus, MemberHost, detect_members, survey};
 use super::view::View;
 use crate::etcd::backup::list::SnapshotLocation;
 use crate::etcd::resource::cluster::{Cluster, has_member};
+use crate::etcd::topology::former_member::returned;
 use crate::etcd::topology::observation::observe;
 
 /// What to report on.
@@ -30,6 +31,8 @@ pub struct Request {
     pub recorded: Vec<Value>,
     /// The `pki_certificate` objects in the state.
     pub certificates: Vec<Value>,
+    /// The tombstones in the state.
+    pub tombstones: Vec<(InstanceAddr, Value)>,
     /// The state's records of the last restores.
     pub restores: Vec<RestoreRecord>,
     /// The period to measure metrics over. By default, they cover each member's uptime.
@@ -58,7 +61,8 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let look = &WithDeadline::new(patient);
     let Request { recorded, restores, now, .. } = &request;
     let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
-    let (mut clusters, observations, failed) = survey(look, hosts.clone()).await;
+    let ((mut clusters, observations, failed), returned) =
+        tokio::join!(survey(look, hosts.clone()), returned(look, &request.tombstones));
     for location in request.recorded.iter().filter_map(SnapshotLocation::of) {
         let id = Some(&location.cluster_id);
         if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.id.as_ref() == id) {
@@ -80,6 +84,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         hosts,
         observations: &observations,
         recorded,
+        returned,
         now: *now,
         clusters: &clusters,
         restores,
@@ -111,6 +116,7 @@ impl Checks for PlanChecks {
         &self,
         look: &dyn Look,
         objects: &[ClusterObject],
+        tombstones: &[(InstanceAddr, Value)],
         failed: &BTreeMap<Host, WorldError>,
         now: i64,
     ) -> Vec<(InstanceAddr, Diagnostic)> {
@@ -121,7 +127,8 @@ impl Checks for PlanChecks {
         let reached = hosts.iter().filter(|of| !failed.contains_key(&of.host));
         let queries = Vec::from_iter(reached.map(|member| observe(look, member)));
         let observations = &Vec::from_iter(join_all(queries).await.into_iter().flatten());
-        let view = View { hosts, observations, recorded, now, ..View::default() };
+        let returned = returned(look, tombstones).await;
+        let view = View { hosts, observations, recorded, returned, now, ..View::default() };
         let findings =
             CHECKS.iter().filter(|check| check.in_plan).flat_map(|of| of.findings(&view));
         findings.filter_map(|finding| Some((finding.witness?, finding.diagnostic))).collect()

@@ -11,6 +11,7 @@ use super::hashkv::Comparison;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
 use crate::etcd::api::Status;
+use crate::etcd::topology::former_member::Returned;
 use crate::etcd::topology::observation::{Expiry, Observation};
 
 /// The members and their hosts. A plan leaves the fields after `now` empty: they take further
@@ -23,6 +24,8 @@ pub(super) struct View<'a> {
     pub observations: &'a [Observation],
     /// The `etcd_cluster` objects in the state.
     pub recorded: &'a [Value],
+    /// The tombstones whose hosts are reachable.
+    pub returned: Vec<Returned<'a>>,
     /// The current Unix time.
     pub now: i64,
     /// The clusters, as the members see each other.

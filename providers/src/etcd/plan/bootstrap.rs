@@ -116,7 +116,8 @@ pub(super) fn with_drop_in(
             && Lifecycle::of(prior).data() != Some(Data::Present)
     };
     let mut left_behind = left_behind.chain(request.prior.filter(is_empty_learner));
-    let is_stale = left_behind.any(bootstrap_guard::has_drop_in);
+    let is_stale = left_behind.any(bootstrap_guard::has_drop_in)
+        || request.member.is_some_and(|own| own.is_returning);
     let start = planned.steps.iter().position(|step| step.op == Op::DaemonReload);
     if let Some(start) = start.filter(|_| is_stale && planned.rollback.is_none()) {
         planned.steps.insert(start, remove.clone());

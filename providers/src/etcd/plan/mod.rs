@@ -276,7 +276,7 @@ impl MemberPlan<'_> {
         match self.facts_of_new().case() {
             Case::Restore => self.restore(),
             Case::Join if self.request.member.is_some_and(|own| own.is_returning) => {
-                self.join_after_restore()
+                self.reuse_host()
             }
             case => {
                 let lost = self.listed_before();

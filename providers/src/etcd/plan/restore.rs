@@ -1,4 +1,4 @@
-//! Plans the member that a restore starts, and a member on a host that a restore left out.
+//! Plans the member that a restore starts, and a member on the host of a former member.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::ClusterCondition;
@@ -21,20 +21,20 @@ pub(super) fn previous_member<'r>(request: &PlanRequest<'r>) -> Option<&'r Value
 }
 
 impl MemberPlan<'_> {
-    /// Stops the member that a restore left out, sets its data aside, and joins as a new member.
-    pub(super) fn join_after_restore(self) -> Result<Planned, Refusal> {
+    /// Stops the former member, sets its data aside, and joins as a new member.
+    pub(super) fn reuse_host(self) -> Result<Planned, Refusal> {
         let stop = self.runner.stop(self.wanted, self.host)?;
         let set_aside = self.set_aside_mounted_data();
         let detail = format!(
-            "{} was left out of a restore. Its member will be stopped, the data in {} will be \
-             renamed, and {} will join the restored cluster empty.",
+            "{} still has a former member. It will be stopped, the data in {} will be renamed, and \
+             {} will join the cluster empty.",
             self.host, self.member.data_dir, self.member.name
         );
         let request = PlanRequest { found: None, in_flight: true, ..*self.request };
         let mut planned =
             MemberPlan { request: &request, ..self }.bootstrap_or_join(Case::Join, None)?;
         planned.steps.splice(0..0, [stop, set_aside].concat());
-        planned.warnings.push(Diagnostic::warning("Data from before the restore found", detail));
+        planned.warnings.push(Diagnostic::warning("Data of a previous member found", detail));
         Ok(planned)
     }
 

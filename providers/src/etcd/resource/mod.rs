@@ -3,3 +3,4 @@
 pub(super) mod cluster;
 mod import;
 pub(super) mod member;
+pub(super) mod tombstone;

@@ -20,6 +20,7 @@ use super::restored_data::{Build, RestoredData};
 use super::{Cluster, KnownMember, ObservedCluster, cluster_id, observe_members};
 use super::{preflight, settings};
 use crate::etcd::backup::snapshot_file::Snapshot;
+use crate::etcd::topology::former_member::{Remains, returned};
 use crate::kubeadm::api_servers::{self, ApiServer};
 
 /// The amount added to the highest known revision, to cover writes that clients saw but no
@@ -75,7 +76,7 @@ impl<O: Operator> Restoring<'_, O> {
     /// Fails if the restore is unsafe or not approved, or if a step before that apply fails.
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
         preflight::check_hosts_are_real(&self.cluster)?;
-        let found = self.survey().await;
+        let mut found = self.survey().await;
         self.stopped = found.api_servers.iter().filter(|of| of.is_stopped).cloned().collect();
         let last = found.last.clone();
         preflight::check_access(&found.members)?;
@@ -83,7 +84,11 @@ impl<O: Operator> Restoring<'_, O> {
         if !self.cluster.is_recorded && last.is_none() {
             preflight::check_hosts_are_empty(&found.members)?;
         }
-        if let Some(id) = self.cluster_to_keep(&found).filter(|_| found.members.is_split()) {
+        let kept = self.cluster_to_keep(&found);
+        if kept.is_some() && self.add_former_members().await {
+            found = self.survey().await;
+        }
+        if let Some(id) = kept.filter(|_| found.members.is_split()) {
             self.rejoin(&id, found).await?;
             self.operator.restored(&id)?;
             return self.join().await.map(Some);
@@ -121,6 +126,17 @@ impl<O: Operator> Restoring<'_, O> {
         }?;
         (self.request.snapshot.is_none() && found.members.serving().contains(&**id))
             .then(|| id.clone())
+    }
+
+    /// Adds the former members that serve another cluster. Returns true if there are any.
+    async fn add_former_members(&mut self) -> bool {
+        let members = &mut self.cluster.members;
+        let mut tombstones = self.state.state().tombstones(&self.run.inputs.registry);
+        tombstones.retain(|(addr, _)| members.iter().any(|of| of.addr.module == addr.module));
+        let mut all = returned(&*self.run.world, &tombstones).await;
+        all.retain(|(.., remains)| *remains == Remains::Serving);
+        members.extend(all.iter().filter_map(|(addr, own, _)| KnownMember::of(addr, own.object)));
+        !all.is_empty()
     }
 
     async fn survey(&self) -> Survey {

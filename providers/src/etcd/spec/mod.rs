@@ -10,3 +10,4 @@ pub mod member;
 pub mod network;
 pub mod settings_file;
 pub mod version;
+pub(crate) mod wal;

@@ -2,6 +2,7 @@
 
 pub(super) mod clients;
 pub(super) mod exchange;
+pub(super) mod former_member;
 pub(super) mod member_host;
 pub(super) mod member_state;
 pub(super) mod observation;

@@ -55,7 +55,7 @@ listing() {
         printf 'f %s %s\n' "$1" "$(df -B 1 --output=avail -- "$2" | tail -n 1 | tr -d ' ')"
         printf 'e %s ' "$1"
         find -L "$2" -maxdepth 1 -type f -printf '%s %T@ =' \
-            \( \( -name '*.db' -o -name db \) -exec sh -c 'head -c 64 -- "$0" | base64 -w 0' {} \; -o -true \) -printf ' %f\0' |
+            \( \( -name '*.db' -o -name db -o -name '*.wal' \) -exec sh -c 'head -c 64 -- "$0" | base64 -w 0' {} \; -o -true \) -printf ' %f\0' |
             base64 -w 0
         printf '\n'
     fi

@@ -18,6 +18,7 @@ mod restores;
 mod rolling;
 mod stale_plans;
 mod time;
+mod tombstones;
 mod unfinished_restore;
 
 use std::pin::Pin;

@@ -1,0 +1,81 @@
+//! Finds out what is left of the member of a tombstone.
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::observe::join_all;
+use quorate_engine::quorum::ProbeResult;
+use quorate_engine::tombstone::has_returned;
+use quorate_engine::value::Value;
+use quorate_engine::world::{Look, Query, Reply, WantContent};
+
+use super::exchange::{Ask, in_one_round_trip};
+use super::member_state::Location;
+use super::probe;
+use crate::attrs;
+use crate::etcd::spec::wal;
+
+/// What a former member's host has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Remains {
+    /// The host was reinstalled, or has a member of another cluster.
+    Nothing,
+    /// The member cannot be identified, or its condition is unknown.
+    Unknown,
+    /// The member's files, with its data or none. It has no leader.
+    Idle,
+    /// The member has a leader, so clients can write to it.
+    Serving,
+}
+
+/// The member of a tombstone.
+pub(crate) struct FormerMember<'t> {
+    tombstone: &'t Value,
+    pub object: &'t Value,
+    pub at: Location,
+}
+
+impl FormerMember<'_> {
+    /// Returns `None` once the member has been retired.
+    pub fn of(tombstone: &Value) -> Option<FormerMember<'_>> {
+        tombstone.attr("retired").filter(|retired| **retired == false.into())?;
+        let object = tombstone.attr("member")?;
+        Some(FormerMember { tombstone, object, at: probe::location(object)? })
+    }
+
+    pub fn read(&self, ask: &mut Ask<'_>) -> Remains {
+        let (result, _) = probe::read(self.object, &self.at, None, ask);
+        let path = self.at.credentials.ca_file.clone();
+        let has_files = ask(Query::File { path, content: WantContent::Always }) != Reply::Absent;
+        let id = match ask(Query::Listing { path: self.at.wal_dir.clone().unwrap_or_default() }) {
+            Reply::Listing { files, .. } => files.iter().find_map(|of| wal::member_id(&of.head)),
+            _ => None,
+        };
+        let recorded = |name, found: &str| Some(attrs::text(self.tombstone, name)? == found);
+        let is_same = id.and_then(|id| {
+            recorded("cluster_id", &id.cluster_id).zip(recorded("member_id", &id.member_id))
+        });
+        match (&result, is_same) {
+            (ProbeResult::NoData, _) if has_files => Remains::Idle,
+            (ProbeResult::NoData, _) | (_, Some((false, _))) => Remains::Nothing,
+            (_, Some((true, true))) if result.has_leader() => Remains::Serving,
+            (ProbeResult::Down | ProbeResult::Responding(_), Some((true, true))) => Remains::Idle,
+            _ => Remains::Unknown,
+        }
+    }
+}
+
+/// A tombstone's address, its member, and what is left of that member.
+pub(crate) type Returned<'t> = (&'t InstanceAddr, FormerMember<'t>, Remains);
+
+/// Queries the tombstones' hosts briefly, and omits those that do not respond.
+pub(crate) async fn returned<'t>(
+    look: &dyn Look,
+    tombstones: &'t [(InstanceAddr, Value)],
+) -> Vec<Returned<'t>> {
+    let probes = Vec::from_iter(tombstones.iter().map(|(addr, tombstone)| async move {
+        let own = FormerMember::of(tombstone)?;
+        has_returned(look, &own.at.host).await.then_some(())?;
+        let remains = in_one_round_trip(look, &own.at.host, |ask| own.read(ask)).await.ok()?;
+        Some((addr, own, remains))
+    }));
+    join_all(probes).await.into_iter().flatten().collect()
+}

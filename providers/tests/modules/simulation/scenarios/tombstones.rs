@@ -1,0 +1,125 @@
+//! Hosts that return after their members were removed.
+
+use quorate_engine::resource::is_tombstone;
+
+use super::checks::assert_findings;
+use super::*;
+
+const DATA: &str = "/var/lib/etcd/member/id";
+const SET_ASIDE: &str = "/var/lib/etcd/member-TIME/id";
+
+fn tombstones(run: &Run) -> usize {
+    run.bench.lock().state().objects.keys().filter(|addr| is_tombstone(addr)).count()
+}
+
+async fn apply_once(run: &mut Run) -> Result<(), String> {
+    assert_eq!(run.apply(PlanOptions::default(), FOREVER).await?.status, ApplyStatus::Complete);
+    assert_eq!(run.bench.plan(&run.hcl()).await.changes, [""; 0]);
+    Ok(())
+}
+
+/// Removes the members from host `first` on while their hosts are off.
+async fn lose(run: &mut Run, first: usize) -> Result<(), String> {
+    (first..3).for_each(|host| run.kill_host(host));
+    run.desired.members.retain(|_, (host, _)| *host < first);
+    if first == 1 {
+        assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+    }
+    apply_once(run).await?;
+    assert_eq!(tombstones(run), 3 - first);
+    assert_findings(run, &[]).await;
+    run.abandoned.clear();
+    Ok(())
+}
+
+fn boot(run: &mut Run, host: usize) {
+    run.recover_host(host);
+    run.wait();
+}
+
+#[tokio::test(start_paused = true)]
+async fn returned_member_is_retired_and_its_host_can_be_reused_later() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            lose(run, 2).await?;
+            boot(run, 2);
+            assert_findings(run, &["former_member_returned"]).await;
+            apply_once(run).await?;
+            assert!(run.hosts[2].world().text(SET_ASIDE).is_some());
+            assert_findings(run, &[]).await;
+            run.desired.members.insert("other".to_owned(), placement(2));
+            apply_once(run).await?;
+            assert_eq!((run.simulation.fault_tolerance(), tombstones(run)), (Some(1), 0));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn returned_host_is_reused_by_a_new_or_a_moved_member() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            for name in ["m2", "m1"] {
+                lose(run, 2).await?;
+                boot(run, 2);
+                run.desired.members.insert(name.to_owned(), placement(2));
+                apply_once(run).await?;
+                assert!(run.hosts[2].world().text(SET_ASIDE).is_some());
+                assert!(run.simulation.running().contains_key("h2") && tombstones(run) == 0);
+            }
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_with_other_ids_is_left_alone() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            lose(run, 2).await?;
+            let steps = run.steps();
+            let cluster =
+                run.hosts[2].world().text(DATA).unwrap().split(' ').next().unwrap().to_owned();
+            for (cluster, remaining) in [(&*cluster, 1), ("abc", 0)] {
+                run.hosts[2].put(DATA, 0o600, format!("{cluster} def").as_bytes());
+                boot(run, 2);
+                apply_once(run).await?;
+                assert_eq!((run.steps(), tombstones(run)), (steps, remaining));
+            }
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_cluster_is_reported_and_only_a_restore_stops_it() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            // The usual latency exceeds the time that a former member has to respond.
+            run.bench.latency.pause = Duration::from_secs(1);
+            lose(run, 1).await?;
+            boot(run, 1);
+            // The plan finds no quorum, but there is one by the time that it is applied.
+            let plan = run.plan(PlanOptions::default()).await?;
+            boot(run, 2);
+            assert_eq!(run.apply_plan(plan, FOREVER).await?.status, ApplyStatus::Partial);
+            assert_findings(run, &["former_member_serving"; 2]).await;
+            let before = run.simulation.running();
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.desired.members.insert("m1".to_owned(), placement(1));
+            assert_refused(run, PlanOptions::default(), "serves another cluster").await?;
+            assert!(before.len() == 3 && run.simulation.running() == before);
+
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert!(run.simulation.running()["h0"] == before["h0"]);
+            assert!((1..3).all(|host| run.hosts[host].world().text(SET_ASIDE).is_some()));
+            assert_findings(run, &[]).await;
+            assert_eq!(run.simulation.voters(), ["m0", "m1"]);
+            Ok(())
+        })
+    })
+    .await;
+}
