@@ -6,6 +6,8 @@ locals {
   # Each cluster on a host has its own table. The prefix keeps the name from being an nft keyword.
   table = "inet ${startswith(local.name, "etcd") ? "" : "etcd-"}${local.name}"
 
+  firewall = var.clients == null ? null : { table = local.table, unit = "${local.name}-firewall.service" }
+
   # The members' ports, and any others that the listen-*-urls flags open.
   ports = { for kind, default in { client = tostring(coalesce(var.client_port, 2379)), peer = tostring(coalesce(var.peer_port, 2380)) } : kind => join(", ", distinct(flatten([default, [
     for args in concat([var.extra_args], values(var.member_extra_args)) : [for flag, urls in args : regexall(":([0-9]+)(?:,|$)", urls) if startswith(flag, "listen-${kind}-")]
@@ -22,11 +24,16 @@ resource "host_file" "firewall" {
     table ${local.table}
     delete table ${local.table}
     table ${local.table} {
+      # Members that are listed but not configured, or the reverse. A join adds them.
+      set listed_ip { type ipv4_addr; timeout 1h; }
+      set listed_ip6 { type ipv6_addr; timeout 1h; }
       chain input {
         type filter hook input priority filter; policy accept;
         # A member that is being removed keeps its connections, because it still votes.
         tcp dport { ${local.ports.peer} } tcp flags & syn == 0 accept
         ${join("\n    ", flatten([for kind, sources in local.sources : [for source in sources : "tcp dport { ${local.ports[kind]} } ${strcontains(source, ":") ? "ip6" : "ip"} saddr ${source} accept"]]))}
+        tcp dport { ${join(", ", values(local.ports))} } ip saddr @listed_ip accept
+        tcp dport { ${join(", ", values(local.ports))} } ip6 saddr @listed_ip6 accept
         tcp dport { ${join(", ", values(local.ports))} } drop
       }
     }
@@ -48,8 +55,8 @@ resource "host_file" "firewall_service" {
 
     [Service]
     ExecStartPre=/usr/sbin/nft -f ${host_file.firewall[each.key].path}
-    ExecStart=/bin/bash -c 'rules=$$(nft list table ${local.table}) && \
-      while [ "$$(nft list table ${local.table} 2>&1)" = "$$rules" ] || nft -f ${host_file.firewall[each.key].path}; do \
+    ExecStart=/bin/bash -c 'rules=$$(nft --terse list table ${local.table}) && \
+      while [ "$$(nft --terse list table ${local.table} 2>&1)" = "$$rules" ] || nft -f ${host_file.firewall[each.key].path}; do \
         read -rt 5 || [ $$? -gt 128 ] || break; \
       done < <(nft monitor | grep --line-buffered "${local.table}"); exit 1'
     ExecStopPost=-/bin/bash -c '[ "$$SERVICE_RESULT" != success ] || nft delete table ${local.table}'

@@ -166,6 +166,7 @@ resource "etcd_static_pod" "member" {
   pod_name             = var.name == "etcd" ? null : var.name
   manifests_dir        = var.manifests_dir
   wait_timeout         = var.wait_timeout
+  firewall             = local.firewall
   keep_data            = var.keep_data
   keep_existing_config = contains(var.keep_existing_config, each.key) ? true : null
 
@@ -175,6 +176,7 @@ resource "etcd_static_pod" "member" {
     pki_certificate.healthcheck_client,
     pki_certificate.peer,
     pki_certificate.server,
+    systemd_service.firewall,
   ]
 }
 

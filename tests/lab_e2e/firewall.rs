@@ -58,3 +58,29 @@ pub fn check_static_pod_firewall(workspace: &Workspace) {
     workspace.run(&APPLY).expect_exit(0);
     assert!(connects("h3", 2379));
 }
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn leader_is_replaced_behind_the_firewall() {
+        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+        for host in ["h1", "h2", "h3", "h4"] {
+            lab::on(host, "apt-get update && apt-get install -y nftables");
+        }
+        let workspace = Workspace::new();
+        workspace.with_inputs("clients = [\"10.77.0.1\"]");
+        workspace.run(&APPLY).expect_exit(0);
+        let status: serde_json::Value =
+            serde_json::from_str(&workspace.run(&["status", "-json"]).out).unwrap();
+        let mut members = status["clusters"][0]["members"].as_array().unwrap().iter();
+        let leader = members.position(|member| member["is_leader"] == true).unwrap();
+        workspace.edit(
+            &format!("infra{leader} = \"10.77.0.1{}\"", leader + 1),
+            "infra3 = \"10.77.0.14\"",
+        );
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
+    }
+}

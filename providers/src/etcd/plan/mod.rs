@@ -10,6 +10,7 @@ mod bootstrap;
 pub(super) mod bootstrap_disk;
 mod decision_table;
 mod facts;
+mod firewall;
 pub(super) mod inputs;
 mod keep_existing_config;
 mod learner;
@@ -49,8 +50,12 @@ const URLS: [&str; 3] =
     [Names::<Lifecycle>::client_url, Names::<Lifecycle>::peer_url, Names::<Lifecycle>::health_url];
 
 /// Attributes that follow the configuration even with `keep_existing_config`.
-const AS_CONFIGURED: [&str; 3] =
-    [Names::<Inputs>::cluster, Names::<Inputs>::wait_timeout, Names::<Lifecycle>::keep_data];
+const AS_CONFIGURED: [&str; 4] = [
+    Names::<Inputs>::cluster,
+    Names::<Inputs>::wait_timeout,
+    Names::<Lifecycle>::keep_data,
+    Names::<Lifecycle>::firewall,
+];
 
 /// Plans a new or existing member.
 pub(super) fn plan(
@@ -73,6 +78,9 @@ pub(super) fn plan(
     }?;
     let planned = before_start::add_steps(request, &host, planned)?;
     let mut planned = bootstrap::with_drop_in(runner, request, &host, planned)?;
+    for step in firewall::admit_listed(request, &planned) {
+        before_start::insert(&mut planned, 0, step);
+    }
     let rollback = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
     wait::set_timeouts(request.proposed, planned.steps.iter_mut().chain(rollback));
     Ok(planned)

@@ -14,7 +14,7 @@ use super::flags::{Arg, EtcdImage, EtcdMember, POD_NAME, Peer, Ports};
 use super::lint;
 use super::network::{Network, is_dns_name, url};
 use crate::attrs;
-use crate::attrs::typed::{self, Attribute as _, Given, Names, attributes};
+use crate::attrs::typed::{self, Attribute as _, Given, Names, attributes, record};
 use crate::host::facts::Facts;
 use crate::kube::kubelet::MANIFESTS_DIR;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
@@ -118,6 +118,14 @@ attributes! {
     }
 }
 
+record! {
+    /// The firewall on a member's host.
+    pub(crate) struct Firewall {
+        table: String,
+        unit: String,
+    }
+}
+
 attributes! {
     /// The lifecycle attributes of every member, regardless of its runner.
     pub(crate) struct Lifecycle {
@@ -127,6 +135,9 @@ attributes! {
         /// The additional subject alternative names of the peer certificate. If set, the plan warns
         /// about a new member whose connections leave from an address that the certificate lacks.
         optional peer_sans: Option<Vec<String>> [volatile()] = None,
+        /// The nftables table that filters the members' ports, and the unit that loads it. During a
+        /// join, members are admitted through its sets `listed_ip` and `listed_ip6`.
+        optional firewall: Option<Firewall> [bookkeeping()] = None,
         /// The client URL.
         computed client_url: Option<String>,
         /// The peer URL.

@@ -1,0 +1,42 @@
+//! Connects a joining member with the members that are listed but no longer configured. The
+//! firewall of each admits only the members that were configured when it was written.
+
+use std::time::Duration;
+
+use quorate_engine::quorum::{MemberChangeKind, ObservedMember};
+use quorate_engine::resource::{PlanRequest, Planned};
+use quorate_engine::value::Value;
+use quorate_engine::world::Step;
+
+use super::membership::peers;
+use crate::attrs;
+use crate::etcd::spec::member::{self, Lifecycle};
+use crate::host::steps;
+
+/// A stopped firewall has no table, and admits everyone.
+const ADMIT: &str =
+    r#"! nft list set "$0" "$1" >/dev/null 2>&1 || nft add element "$0" "$1" "{ $2 }""#;
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns the steps that must precede a planned join.
+pub(super) fn admit_listed(request: &PlanRequest<'_>, planned: &Planned) -> Vec<Step> {
+    let joins = planned.member_changes.iter().any(|of| of.kind == MemberChangeKind::Join);
+    let own = request.proposed;
+    let admit = |on: &Value, from: &Value| {
+        let (host, (address, network)) = (attrs::host(on).ok()?, member::network(from).ok()?);
+        let table = Lifecycle::of(on).firewall().filter(|_| joins)?.table;
+        Some([address].into_iter().chain(network.peer_address).map(move |source| {
+            let set = if source.is_ipv6() { "listed_ip6" } else { "listed_ip" };
+            steps::run(&host, &["sh", "-c", ADMIT, &table, set, &source.to_string()], TIMEOUT)
+        }))
+    };
+    let pairs = peers(request).filter_map(departing).flat_map(|old| [(own, old), (old, own)]);
+    pairs.filter_map(|(on, from)| admit(on, from)).flatten().collect()
+}
+
+/// Returns a listed, reachable member whose addresses are no longer configured.
+fn departing(peer: &ObservedMember) -> Option<&Value> {
+    let old = peer.stored.as_ref().filter(|_| peer.listed.is_some() && peer.probe.is_some())?;
+    let stays = peer.desired.iter().any(|new| attrs::same(old, new, &["address", "peer_address"]));
+    (!stays).then_some(old)
+}
