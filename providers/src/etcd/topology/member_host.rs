@@ -18,7 +18,7 @@ use crate::etcd::api::{Call, Credentials};
 use crate::etcd::runner::systemd::{self, Certificates};
 use crate::etcd::runner::{self, RunnerKind};
 use crate::etcd::spec::flags::{POD_NAME, host_of};
-use crate::etcd::spec::member::{self, Inputs};
+use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::host::files;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kubelet::failure_log;
@@ -63,6 +63,8 @@ pub struct MemberHost {
     pub(crate) lacks_bootstrap_guard: bool,
     /// The query for the drop-in that guards a member under systemd.
     pub(crate) guard_drop_in: Option<Query>,
+    /// The unit that loads the firewall rules, if there are any.
+    pub(crate) firewall_unit: Option<String>,
     /// True if the member has auto-compaction, or is a static pod, which Kubernetes compacts.
     pub(crate) expects_compaction: bool,
     /// The directory of the write-ahead log, if it is known.
@@ -122,6 +124,7 @@ impl MemberHost {
             log: runner.log(member).ok()?,
             lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
             guard_drop_in,
+            firewall_unit: Lifecycle::of(member).firewall().map(|firewall| firewall.unit),
             expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
                 || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
             wal_dir: runner::wal_path(member).ok(),
@@ -156,6 +159,7 @@ impl MemberHost {
             heartbeat,
             lacks_bootstrap_guard: false,
             guard_drop_in: None,
+            firewall_unit: None,
             expects_compaction: true,
             wal_dir: None,
             address: None,

@@ -26,6 +26,8 @@ pub(crate) struct Observation {
     pub snapshot_disk: Option<(String, Disk)>,
     /// The directories in which the member's user cannot write its data, each with the other owner.
     pub other_owners: Vec<(String, String)>,
+    /// The state of the unit that loads the firewall rules.
+    pub firewall: Option<Reply>,
     pub certificates: Vec<Expiry>,
 }
 
@@ -77,6 +79,7 @@ impl Observation {
         Observation {
             member: member.clone(),
             state,
+            firewall: member.firewall_unit.clone().map(|name| ask(Query::Unit { name })),
             denials: replies.into_iter().filter(|of| Denial::of(of).is_some()).collect(),
             lacks_bootstrap_guard: member.lacks_bootstrap_guard
                 || guard.is_some_and(|reply| !bootstrap_guard::is_effective(&reply)),
