@@ -230,6 +230,13 @@ pub const CHECKS: &[Check] = &[
         run: |view| view.each_host(host::disk_nearly_full),
     },
     Check {
+        name: "firewall_stopped",
+        severity: Warning,
+        in_plan: true,
+        meaning: "The unit that loads the `clients` firewall is stopped or has failed.",
+        run: |view| view.each_host(host::firewall_stopped),
+    },
+    Check {
         name: "nearly_full",
         severity: Warning,
         in_plan: false,

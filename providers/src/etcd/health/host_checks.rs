@@ -2,7 +2,7 @@
 
 use quorate_engine::addr::shell_quoted;
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::world::Disk;
+use quorate_engine::world::{Disk, Reply};
 
 use super::diagnosis::size;
 use super::problem::Problem;
@@ -150,4 +150,16 @@ pub(super) fn former_member_returned((addr, own, remains): &Returned<'_>) -> Opt
     let detail = format!("{} was unreachable when its member was removed.", own.at.host);
     let found = Problem::new("A lost host has returned", detail, help);
     Some(Problem { witness: Some((*addr).clone()), ..found })
+}
+
+pub(super) fn firewall_stopped(own: &Observation) -> Option<Problem> {
+    let (unit, Reply::Unit(state)) =
+        own.member.firewall_unit.as_ref().zip(own.firewall.as_ref())?
+    else {
+        return None;
+    };
+    let detail =
+        format!("{unit} on {} is {}, so etcd's ports may be open.", own.member.host, state.active);
+    let problem = Problem::new("Firewall is stopped", detail, "Run `quorate apply` to start it.");
+    matches!(&*state.active, "inactive" | "failed").then_some(problem)
 }
