@@ -38,7 +38,11 @@ fn firewall_admits_clients_to_the_client_port_only_and_survives_a_reload() {
     lab::on("h1", "mv /etc/etcd-firewall.nft /root && nft flush ruleset");
     wait_until("systemctl is-failed etcd-firewall");
     lab::on("h1", "mv /root/etcd-firewall.nft /etc && systemctl reset-failed");
-    workspace.run(&PLAN).expect_exit(2);
+    for args in [&PLAN[..], &["status", "-detailed-exitcode"]] {
+        let run = workspace.run(args);
+        assert!(format!("{}{}", run.out, run.err).contains("Firewall is stopped"), "{}", run.err);
+        run.expect_exit(2);
+    }
     workspace.run(&APPLY).expect_exit(0);
     assert!(!connects("h3", 2379));
 
