@@ -204,10 +204,15 @@ fn tls_text(error: &rustls::Error) -> String {
             | AlertDescription::UnknownCA
             | AlertDescription::CertificateUnknown
             | AlertDescription::CertificateRequired
-            | AlertDescription::CertificateExpired
             | AlertDescription::DecryptError
             | AlertDescription::AccessDenied,
         ) => format!("the server rejected the client certificate ({error})"),
+        // Go sends this alert for both ends of the validity period.
+        Error::AlertReceived(AlertDescription::CertificateExpired) => {
+            format!(
+                "by its host's clock, the client certificate is expired or not yet valid ({error})"
+            )
+        }
         Error::InvalidMessage(_) => "the server does not use TLS".to_owned(),
         other => other.to_string(),
     }

@@ -252,3 +252,16 @@ async fn certificate_of_an_external_api_server_is_reported_until_it_is_renewed()
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn clock_that_is_months_behind_is_named() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.simulation.set_clock("h1", -240 * 86_400);
+            assert!(assert_findings(run, &["clock_skew"]).await.contains("The clock of m1 is"));
+            run.simulation.set_clock("h1", 0);
+            Ok(())
+        })
+    })
+    .await;
+}
