@@ -4,8 +4,11 @@
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
+use quorate_engine::apply::Stop as StopSignal;
+use quorate_engine::checks::Checks as _;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
+use quorate_providers::etcd::health::report::PlanChecks;
 use quorate_providers::etcd::restore::find_cluster;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
@@ -86,7 +89,14 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         let members = count(plan.turns.len(), "member");
         // The plan locks its hosts itself.
         let runner = begin(hosts, interrupts, &mut locked, &[]).await?;
-        plan.run::<Stop>(runner, &registry, printer(context)).await?;
+        let result = plan.run::<Stop>(runner, &registry, printer(context)).await;
+        if result.is_err() && *interrupts.stop.borrow() == StopSignal::Run {
+            // The findings may explain the failure.
+            let objects = locked.state().cluster_objects(&registry);
+            let findings = PlanChecks.run(hosts, &objects, &[], &<_>::default(), now).await;
+            findings.into_iter().for_each(|(_, finding)| context.diagnostics.push(finding));
+        }
+        result?;
         context.ui.line(format_args!("\nThe rolling {command} of {members} is complete."))?;
         Ok(Exit::Success)
     })
