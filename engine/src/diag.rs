@@ -63,11 +63,6 @@ pub enum NextStep {
         /// The address and import ID of each object.
         objects: BTreeSet<(String, String)>,
     },
-    /// Import the object that the diagnostic refers to.
-    ImportObject {
-        /// The import ID.
-        id: String,
-    },
     /// Revert a pending change of a member's attribute, then retry.
     Revert {
         /// The attribute.

@@ -37,21 +37,24 @@ impl fmt::Display for Advice {
         match self {
             Advice::NeverStarted(id) => write!(
                 f,
-                "To remove it, run `etcdctl member remove {id}`. Otherwise, the next plan that \
-                 changes the membership removes it first."
+                "To remove it, run `quorate etcdctl member remove {id}`. Otherwise, the next plan \
+                 that changes the membership removes it first."
             ),
             Advice::UnknownLearner(id) => write!(
                 f,
-                "Find out who uses this learner. Then promote it with \
-                 `etcdctl member promote {id}`, or remove it with `etcdctl member remove {id}`."
+                "Find out who uses this learner. Then promote it with `quorate etcdctl member \
+                 promote {id}`, or remove it with `quorate etcdctl member remove {id}`."
             ),
-Advice::DamagedData => f.write_str("Its data is damaged. While the other members are healthy, rebuild it from their data"),
+            Advice::DamagedData => f.write_str(
+                "Its data is damaged. While the other members are healthy, rebuild it from their \
+                 data",
+            ),
             Advice::FullDatabase => f.write_str(
                 "Run `quorate defrag`, which compacts the history of all keys, defragments one \
                  member at a time, and disarms the alarm.",
             ),
             Advice::InconsistentData => f.write_str(
-"Run `quorate status -hashkv` to find the member whose data differs, and rebuild \
+                "Run `quorate status -hashkv` to find the member whose data differs, and rebuild \
                  it. Then run `quorate etcdctl alarm disarm`.",
             ),
             Advice::NoQuorum(down) if down.is_empty() => f.write_str(

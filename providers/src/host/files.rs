@@ -298,8 +298,8 @@ fn unmanaged_file_error(config: &Value, host: &Host, path: &str) -> Diagnostic {
     let (host, path) = (host.to_string(), path.to_owned());
     let obstacle = Obstacle { host, path, in_use: None, removed_by };
     let help = "Quorate does not overwrite files that it does not manage. If another state \
-                manages the file, restore that state. Otherwise, import it: quorate import \
-                ADDRESS PATH. Remove the file only if nothing uses it.";
+                manages the file, restore that state. Otherwise, import it. Remove the file only \
+                if nothing uses it.";
     let refused = Diagnostic::error("File already exists", detail).because_of(obstacle);
     refused.help(help).next(NextStep::RestoreState)
 }

@@ -111,7 +111,7 @@ pub(super) fn lifetime_note(prior: &Value, wanted: &Value) -> Option<String> {
     let renewed = OffsetDateTime::UNIX_EPOCH.checked_add(validity.left - window)?.date();
     Some(format!(
         "the next certificate will be valid for {hours} hours: this one is due for renewal on \
-         {renewed}; to renew it now, use -replace=ADDRESS"
+         {renewed}; to renew it now, pass this object's address to -replace"
     ))
 }
 

@@ -18,7 +18,7 @@ have been lost. To recover it:
   - push a backup: quorate state push FILE. The previous state is kept next to the current one \
 (quorate.state.json.backup, or quorate.backup with a remote backend).
 If there is no backup, import what exists: for an etcd cluster, run quorate adopt HOST in an empty \
-directory; for other objects, run quorate import ADDRESS ID.";
+directory.";
 
 /// The location of an object: type, host and path.
 type Location = (String, String, String);
@@ -39,9 +39,9 @@ impl Planner<'_> {
                 leftover_files_error(&obstacles)
             }
             (true, None, 0) => return,
-            (true, None, 1) => refused[0].clone().next(imports(&refused)),
+            (true, None, 1) => with_imports(refused[0].clone(), &refused),
             (true, None, _) => {
-                unmanaged_files_error("Files already exist", &obstacles).next(imports(&refused))
+                with_imports(unmanaged_files_error("Files already exist", &obstacles), &refused)
             }
         };
         diagnostics.retain(|refused| refused.obstacle.is_none());
@@ -121,10 +121,17 @@ fn missing_moved_block_error(moves: &BTreeSet<(String, String)>) -> Diagnostic {
     Diagnostic::error("Renamed without a moved block", detail).help(help).next(next)
 }
 
-/// Returns the next step that imports the conflicting files.
-fn imports(refused: &[Diagnostic]) -> NextStep {
+/// Adds the blocks that import the conflicting files.
+fn with_imports(error: Diagnostic, refused: &[Diagnostic]) -> Diagnostic {
     let object = |of: &Diagnostic| Some((of.address.clone()?, of.obstacle.as_ref()?.path.clone()));
-    NextStep::Import { objects: refused.iter().filter_map(object).collect() }
+    let objects: BTreeSet<(String, String)> = refused.iter().filter_map(object).collect();
+    let block =
+        |(to, id): &(String, String)| format!("\nimport {{\n  to = {to}\n  id = {id:?}\n}}");
+    let (help, blocks) =
+        (error.help.clone().unwrap_or_default(), String::from_iter(objects.iter().map(block)));
+    error
+        .help(format!("{help}\nTo import, add this to the configuration:{blocks}"))
+        .next(NextStep::Import { objects })
 }
 
 /// Reports files left behind by another tool, with the command that removes them.

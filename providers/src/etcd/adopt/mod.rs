@@ -77,7 +77,7 @@ pub async fn discover(
     if let Some(unstarted) = first.list.members.iter().find(|member| member.name.is_empty()) {
         let detail =
             format!("{} was added to the cluster but has never started.", unstarted.peer_url());
-        let advice = Advice::NeverStarted(unstarted.id.clone()).to_string();
+        let advice = Advice::PossiblyLost(unstarted.id.clone()).to_string();
         let next = NextStep::RemoveMember { id: unstarted.id.clone() };
         return Err(Box::new(refused("Member has never started", detail, advice).next(next)));
     }

@@ -133,9 +133,9 @@ impl<R: Runner> Resource for MemberType<R> {
         let parts = self.runner.startup_files(config)?;
         // The import ID is either the member's name or the path of its file.
         if Inputs::of(config).name().as_deref() != Some(id)
-            && let Some(first) = parts.first()
+            && let Some(own) = parts.iter().find(|part| part.path == id).or(parts.first())
         {
-            import_id::confirm(id, config, Names::<Inputs>::name, &first.path)?;
+            import_id::confirm(id, config, Names::<Inputs>::name, &own.path)?;
         }
         attrs::host(config)?;
         Ok(files::unread(config, parts.iter().map(|part| part.path.as_str())))
@@ -279,7 +279,7 @@ impl<R: Runner> Membership for MemberType<R> {
     }
 
     fn remove_command(&self, id: &str) -> String {
-        format!("etcdctl member remove {id}")
+        format!("quorate etcdctl member remove {id}")
     }
 
     fn rejection_advice(&self) -> Option<&'static str> {
@@ -292,7 +292,7 @@ impl<R: Runner> Membership for MemberType<R> {
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(host) = attrs::host(attrs) else { return Vec::new() };
-        exchange::asks(&host, |ask| self.probe(None, attrs, ask))
+        exchange::asks(&host, |ask| probe_member(&self.runner, None, attrs, ask))
     }
 
     fn probe_result(
@@ -301,29 +301,27 @@ impl<R: Runner> Membership for MemberType<R> {
         attrs: &Value,
         replies: &[Reply],
     ) -> (ProbeResult, Vec<Diagnostic>) {
-        exchange::answer(replies, |ask| self.probe(Some(addr), attrs, ask))
+        exchange::answer(replies, |ask| probe_member(&self.runner, Some(addr), attrs, ask))
     }
 }
 
-impl<R: Runner> MemberType<R> {
-    fn probe(
-        &self,
-        addr: Option<&InstanceAddr>,
-        attrs: &Value,
-        ask: &mut exchange::Ask<'_>,
-    ) -> (ProbeResult, Vec<Diagnostic>) {
-        let Some(at) = probe::location(attrs) else { return (ProbeResult::NoData, Vec::new()) };
-        let size = runner::initial_size(&self.runner, attrs);
-        let (result, state) = probe::read(&with_health_url(&self.runner, attrs), &at, size, ask);
-        if files::is_simulated(attrs) {
-            return (result, Vec::new());
-        }
-        let log = self.runner.log(attrs).ok().map(probe::recent).map(|of| (of.clone(), ask(of)));
-        // A running process may still be starting.
-        let log = log.filter(|_| state.is_stopped && result == ProbeResult::Down);
-        let fatal = log.and_then(|(query, reply)| failure_log::last_fatal_message(&query, &reply));
-        let name = Inputs::of(attrs).name().unwrap_or_default();
-        let exited = fatal.map(|(text, advice)| probe::exited(&name, addr, &text, advice.as_ref()));
-        (result, exited.into_iter().chain(routes::warning(attrs, ask)).collect())
+fn probe_member(
+    runner: &dyn Runner,
+    addr: Option<&InstanceAddr>,
+    attrs: &Value,
+    ask: &mut exchange::Ask<'_>,
+) -> (ProbeResult, Vec<Diagnostic>) {
+    let Some(at) = probe::location(attrs) else { return (ProbeResult::NoData, Vec::new()) };
+    let size = runner::initial_size(runner, attrs);
+    let (result, state) = probe::read(&with_health_url(runner, attrs), &at, size, ask);
+    if files::is_simulated(attrs) {
+        return (result, Vec::new());
     }
+    let log = runner.log(attrs).ok().map(probe::recent).map(|of| (of.clone(), ask(of)));
+    // A running process may still be starting.
+    let log = log.filter(|_| state.is_stopped && result == ProbeResult::Down);
+    let fatal = log.and_then(|(query, reply)| failure_log::last_fatal_message(&query, &reply));
+    let name = Inputs::of(attrs).name().unwrap_or_default();
+    let exited = fatal.map(|(text, advice)| probe::exited(&name, addr, &text, advice.as_ref()));
+    (result, exited.into_iter().chain(routes::warning(attrs, ask)).collect())
 }

@@ -50,11 +50,9 @@ impl Run {
             remediation.skipped.extend(skipped.filter_map(|of| of.address.clone()));
             match self.react_to(&result, is_all).await? {
                 Reaction::Retry => continue,
-                Reaction::Follow(
-                    NextStep::RestoreState
-                    | NextStep::Import { .. }
-                    | NextStep::ImportObject { .. },
-                ) if self.has_diverged_states && self.other_state.is_none() => {
+                Reaction::Follow(NextStep::RestoreState | NextStep::Import { .. })
+                    if self.has_diverged_states && self.other_state.is_none() =>
+                {
                     return self.renew_and_check_adoptable().await;
                 }
                 Reaction::Follow(step) => {
@@ -305,19 +303,6 @@ impl Run {
                 };
             }
             NextStep::ApplyAll | NextStep::PlanAgain => return Ok(true),
-            NextStep::ImportObject { id } => {
-                let about = diagnostics
-                    .iter()
-                    .filter(|diagnostics| diagnostics.next_step::<NextStep>() == Some(step));
-                let objects =
-                    about.filter_map(|d| Some((d.address.clone()?, id.clone()))).collect();
-                return Box::pin(self.follow(
-                    &NextStep::Import { objects },
-                    diagnostics,
-                    remediation,
-                ))
-                .await;
-            }
             NextStep::Import { objects } if !self.has_diverged_states => {
                 let block = |(to, id): &(String, String)| {
                     format!("import {{\n to = {to}\n id = {id:?}\n}}\n")
