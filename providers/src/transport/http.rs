@@ -223,6 +223,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn invalid_certificates_are_told_from_other_failures() {
+        use rustls::CertificateError::{BadSignature, Expired, NotValidForName, UnknownIssuer};
+        let invalid = [BadSignature, Expired, NotValidForName, UnknownIssuer].map(Into::into);
+        let alert = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
+        assert!(tls_text(&alert).contains("clock"));
+        for error in invalid.into_iter().chain([alert]) {
+            assert!(crate::etcd::api::is_certificate_error(&tls_text(&error)), "{error}");
+        }
+    }
+
+    #[test]
     fn endpoints_are_read() {
         let endpoint = Endpoint::parse("http://127.0.0.1:2381/health?x=1").unwrap();
         assert_eq!((&*endpoint.host, endpoint.port, endpoint.tls), ("127.0.0.1", 2381, false));

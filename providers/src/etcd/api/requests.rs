@@ -276,7 +276,9 @@ pub(crate) fn is_auth_error(why: &str) -> bool {
 
 /// Returns true if either side rejected the other's certificate.
 pub(crate) fn is_certificate_error(why: &str) -> bool {
-    ["alert", "invalid peer certificate"].iter().any(|text| why.contains(text))
+    ["alert", "invalid peer certificate", "the server's certificate"]
+        .iter()
+        .any(|text| why.contains(text))
 }
 
 /// Returns the body of a successful response.

@@ -156,10 +156,7 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
         look.ask(&member.host, vec![query]).await.unwrap_or_default()
     };
     let replies = join_all(from.iter().map(ask)).await.into_iter().flatten();
-    let running = replies.filter(|reply| match reply {
-        Reply::Failed(why) if why.contains("the server's certificate") => true,
-        other => probe::is_from_server(other),
-    });
+    let running = replies.filter(probe::is_from_server);
     running.max_by_key(|reply| api::members(Some(reply)).is_ok())
 }
 
