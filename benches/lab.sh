@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Benchmarks plan and apply over SSH on the lab hosts, each against a baseline:
 #   quiet plan   vs. parallel `ssh host true` to all three hosts (default key exchange), with 0 and
-#                20 ms of added RTT. A second plan reuses the SSH connections of the first.
+#                20 ms of added RTT.
 #   first apply  vs. the kubeadm guide over multiplexed SSH connections (tests/lab/guide --mux)
 #   restore      from a snapshot onto new hosts, vs. the guide plus etcd's restore procedure
 #   Kubernetes   etcd plus two control planes, unless the second argument is `etcd`
@@ -36,7 +36,7 @@ connect() {
   for host in h1 h2 h3; do inside ssh -F "$work/ssh_config" -o ControlMaster=no "$host" true & done
   wait
 }
-bare() { tests/lab/lab reset h1 h2 h3; rm -rf "$work"/quorate.state* "$work/quorate"; }
+bare() { tests/lab/lab reset h1 h2 h3; rm -rf "$work"/quorate.state*; }
 forget_and_settle() { bare; sleep 2; }
 
 configure() {
@@ -120,10 +120,8 @@ quorate apply -auto-approve >/dev/null 2>&1
 sed -i /KexAlgorithms/d "$work/ssh_config"
 for ms in 0 10; do
   for host in h1 h2 h3; do tests/lab/lab lat $host $ms; done
-  prepare() { rm -rf "$work/quorate"; } # the SSH control sockets
+  prepare() { :; }
   printf 'round trip + %2d ms: connecting alone  ' $((ms * 2)); timed connect
   printf '                    quiet plan        '; timed quorate plan -detailed-exitcode
-  prepare() { :; }
-  printf '                    second plan       '; timed quorate plan -detailed-exitcode
   printf '                    requests per host '; grep -c '^infra0: Reading' "$work/run.log"
 done

@@ -30,7 +30,6 @@ use quorate_providers::modules::builtin_modules;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::login::Login;
-use quorate_providers::transport::ssh::SshPersistence;
 use tokio::sync::watch;
 
 use crate::args::{VariableArgs, WorkArgs};
@@ -84,9 +83,7 @@ pub fn registry() -> Registry {
 /// Creates the host connection pool, which caches the versions and digests of their binaries.
 fn hosts() -> Hosts {
     let cache = Path::new(WORKING_DIR).join("host-binaries.json");
-    let no_persist = std::env::var_os("QUORATE_SSH_PERSIST").is_some_and(|value| value == "0");
-    let logins = if no_persist { SshPersistence::PerCommand } else { SshPersistence::Persist };
-    Hosts::new(&cache, Arc::new(ServiceClients), logins).with_login(etcd_login())
+    Hosts::new(&cache, Arc::new(ServiceClients)).with_login(etcd_login())
 }
 
 /// Returns the etcd user and password from the environment, if either is set.

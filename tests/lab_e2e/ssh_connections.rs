@@ -1,4 +1,4 @@
-//! SSH connections persist between commands, and are validated before reuse.
+//! Each command opens its own SSH connections, because an address may now reach another machine.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -42,20 +42,14 @@ fn plan(workspace: &Workspace) -> [usize; 3] {
 
 #[test]
 #[ignore = "needs the lab"]
-fn connection_is_reused_while_it_reaches_the_same_machine() {
+fn each_command_connects_to_each_host_once() {
     lab::reset();
     let workspace = Workspace::new();
     let settings = fs::read_to_string(lab::env("LAB_SSH_CONFIG")).unwrap();
     fs::write(workspace.work().join("ssh_config"), &settings).unwrap();
     fs::write(workspace.work().join("main.hcl"), CONFIGURATION).unwrap();
     workspace.run(&APPLY).expect_exit(0);
-    assert_eq!(plan(&workspace), [0; 3]);
-
-    // A different machine takes over one address, and another host is power-cycled.
-    lab(&["reset", "h1"]);
-    lab::power_cycle(&["h2"]);
-    workspace.run(&APPLY).expect_exit(0);
-    assert_eq!(plan(&workspace), [0; 3]);
+    assert_eq!(plan(&workspace), [1; 3]);
 
     // An unreachable host is reported quickly.
     lab(&["link", "h3", "down"]);
@@ -64,25 +58,4 @@ fn connection_is_reused_while_it_reaches_the_same_machine() {
     assert!(run.err.contains("infra2") && begun.elapsed() < Duration::from_secs(15), "{}", run.err);
     lab(&["link", "h3", "up"]);
     lab(&["ready", "h3"]);
-    assert_eq!(plan(&workspace), [0, 0, 1]);
-
-    // Killing one run does not close the connections that another run uses.
-    workspace.edit("content  = \"1\"", "content  = \"2\"");
-    let writes = Some("write /etc/note");
-    let killed = |_| {
-        let mut second = workspace.spawn(&PLAN);
-        std::thread::sleep(Duration::from_millis(300));
-        second.kill().unwrap();
-        second.wait().unwrap();
-    };
-    workspace.run_until(&APPLY, writes, killed).expect_exit(0);
-    assert_eq!(plan(&workspace), [0; 3]);
-
-    // Different SSH settings need a new connection, and `ControlPath none` disables sharing.
-    fs::write(workspace.work().join("ssh_config"), format!("Compression yes\n{settings}")).unwrap();
-    assert_eq!(plan(&workspace), [1; 3]);
-    assert_eq!(plan(&workspace), [0; 3]);
-    fs::write(workspace.work().join("ssh_config"), format!("ControlPath none\n{settings}"))
-        .unwrap();
-    assert_eq!([plan(&workspace), plan(&workspace)], [[1; 3]; 2]);
 }

@@ -48,12 +48,6 @@ pub trait Machine: Send + Sync {
         None
     }
 
-    /// Reconnects if an earlier command opened the connection, because its log, which explains
-    /// `dial` failures, is not available to this command. Returns true if it reconnected.
-    async fn reconnect_if_reused(&self) -> bool {
-        false
-    }
-
     /// Answers [`Query::Http`] and [`Query::Api`] directly, or returns `None` to use `dial`.
     fn canned(&self, query: &Query) -> Option<Result<Reply, WorldError>> {
         let _ = query;

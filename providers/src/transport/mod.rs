@@ -40,7 +40,7 @@ use self::login::Login;
 use self::machine::{LockHolder, Machine};
 use self::services::{Caller, Clients, ServiceApi, is_service_query};
 use self::shell::Scripts;
-use self::ssh::{SshPersistence, SshShell};
+use self::ssh::SshShell;
 
 /// The batcher of each host, or the error from opening its transport.
 type Batchers = HashMap<Host, Result<Arc<HostBatcher>, WorldError>>;
@@ -69,7 +69,6 @@ pub struct Hosts {
     binaries: Arc<BinaryCache>,
     api: Option<Arc<dyn ServiceApi>>,
     login: Option<Arc<Login>>,
-    persistence: SshPersistence,
     permit: Option<Box<Permit>>,
     #[cfg(any(test, feature = "testing"))]
     fakes: fake::Fakes,
@@ -78,9 +77,9 @@ pub struct Hosts {
 impl Hosts {
     /// Returns an empty set of connections. `api` handles calls to replicated services. The file
     /// `cache` keeps the versions and digests of binaries on hosts between runs.
-    pub fn new(cache: &Path, api: Arc<dyn ServiceApi>, persistence: SshPersistence) -> Hosts {
+    pub fn new(cache: &Path, api: Arc<dyn ServiceApi>) -> Hosts {
         let binaries = Arc::new(BinaryCache::load(cache));
-        Hosts { binaries, api: Some(api), persistence, ..Hosts::default() }
+        Hosts { binaries, api: Some(api), ..Hosts::default() }
     }
 
     /// Uses a password for the services that deny access to the client certificate.
@@ -127,7 +126,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Closes all connections except persistent SSH connections, and saves the binary cache.
+    /// Closes all connections, and saves the binary cache.
     pub async fn close(&self) {
         let opened: Vec<_> = self.all_batchers().values().flatten().cloned().collect();
         join_all(opened.iter().map(|batcher| batcher.machine.close())).await;
@@ -191,7 +190,7 @@ impl Hosts {
             Transport::Local => Arc::new(LocalShell { scripts, sudo: connection.sudo }),
             Transport::Ssh => {
                 let scripts = Scripts { root: String::new(), ..scripts };
-                Arc::new(SshShell::new(connection, scripts, self.persistence)?)
+                Arc::new(SshShell::new(connection, scripts)?)
             }
             Transport::Fake => return self.open_fake(host),
         })

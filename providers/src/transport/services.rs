@@ -143,7 +143,7 @@ impl Caller {
         };
         Ok(match open.await {
             Ok(channel) => Ok(channel),
-            Err(HttpError::Absent) => Err(self.absent(&endpoint).await?),
+            Err(HttpError::Absent) => Err(self.absent()?),
             Err(failure) => Err(self.evict_on_failure(files, failure.into())),
         })
     }
@@ -180,18 +180,14 @@ impl Caller {
     ) -> Result<Reply, WorldError> {
         match self.call(endpoint, client, message, limit).await {
             Ok(answer) => Ok(answer),
-            Err(HttpError::Absent) => self.absent(endpoint).await,
+            Err(HttpError::Absent) => self.absent(),
             Err(HttpError::Failed(reason)) => Ok(Reply::Failed(reason)),
         }
     }
 
     /// Returns [`Reply::Absent`], or an error if sshd forbids port forwarding.
-    async fn absent(&self, endpoint: &Endpoint) -> Result<Reply, WorldError> {
+    fn absent(&self) -> Result<Reply, WorldError> {
         let machine = &self.batcher.machine;
-        if machine.reconnect_if_reused().await {
-            // Repeat the failing call, so that the new connection's log records the reason.
-            let _ = self.call(endpoint, None, (Method::GET, String::new()), LIMIT).await;
-        }
         let Some(reason) = machine.dial_trouble() else { return Ok(Reply::Absent) };
         let detail = format!("{}: sshd refused to forward the connection: {reason}", self.host);
         let help = "Set `AllowTcpForwarding local` in the host's sshd_config.";

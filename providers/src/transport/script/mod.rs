@@ -72,12 +72,6 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// True if the script started.
-    pub(super) fn has_started(&self) -> bool {
-        let mark = b"\n@quorate ";
-        self.output.windows(mark.len()).any(|part| part == mark)
-    }
-
     /// Returns what the host printed on both streams before, or instead of, running the script.
     pub(super) fn startup_output(&self) -> String {
         let output = String::from_utf8_lossy(&self.output);

@@ -16,7 +16,6 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::connect_error::{is_transient, refused};
-use super::shared::{Shared, destination, setting, settings};
 use crate::transport::child_process;
 use crate::transport::connection::Connection;
 use crate::transport::error::world;
@@ -31,46 +30,25 @@ const LOG: &str = "log";
 /// Retry delays in milliseconds for when sshd throttles new connections (MaxStartups).
 const PAUSES: [u64; 3] = [300, 900, 2000];
 
-/// How an SSH connection is shared between commands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sharing {
-    /// The connection closes when this command exits.
-    Exclusive,
-    /// Later commands can reuse the connection for a minute.
-    Shared,
-    /// An earlier command opened the connection, so its log is not available.
-    Reused,
-}
-
 /// A running control master, with a directory for its log and local sockets.
 pub struct Master {
     directory: TempDir,
     /// The session for starting remote commands.
     pub session: Session,
     socket: PathBuf,
-    /// How the connection is shared.
-    pub sharing: Sharing,
 }
 
 impl Master {
     /// Connects to the host. Fails once the `sockets` directory has been removed.
-    pub async fn start(
-        connection: &Connection,
-        sockets: &Path,
-        shared: Option<&Shared>,
-    ) -> Result<Master, WorldError> {
+    pub async fn start(connection: &Connection, sockets: &Path) -> Result<Master, WorldError> {
         let mut pauses = PAUSES.iter();
         loop {
             let dir = new_dir(connection, "", sockets)?;
-            let name = dir.path().file_name().unwrap_or_default().to_string_lossy();
-            let (socket, sharing) = match shared {
-                Some(shared) => (shared.new_socket(&name), Sharing::Shared),
-                None => (dir.path().join("c"), Sharing::Exclusive),
-            };
-            let output = match connect(connection, dir.path(), &socket, sharing).await {
+            let socket = dir.path().join("c");
+            let output = match connect(connection, dir.path(), &socket).await {
                 Ok(None) => {
                     let session = Session::resume_mux(socket.clone().into_boxed_path(), None);
-                    return Ok(Master { directory: dir, session, socket, sharing });
+                    return Ok(Master { directory: dir, session, socket });
                 }
                 Ok(Some(output)) => output,
                 Err(error) => return Err(spawn_error(connection, &error)),
@@ -80,13 +58,6 @@ impl Master {
                 None => return Err(refused(connection, &output)),
             }
         }
-    }
-
-    /// Reuses a live connection from an earlier command, if there is one.
-    pub async fn find(connection: &Connection, sockets: &Path, shared: &Shared) -> Option<Master> {
-        let dir = new_dir(connection, "", sockets).ok()?;
-        let (session, socket) = shared.find(dir.path()).await?;
-        Some(Master { directory: dir, session, socket, sharing: Sharing::Reused })
     }
 
     /// Returns a path for a local socket, in a directory that other users cannot access.
@@ -103,22 +74,14 @@ impl Master {
         ssh
     }
 
-    /// Stops the ssh process unless it is shared, and removes its files.
+    /// Stops ssh with `ssh -O exit`, which needs no async runtime, and removes its files.
     pub fn end(&self) {
-        if self.sharing == Sharing::Exclusive {
-            self.terminate();
-        }
-        // The directory may already have been removed.
-        let _ = std::fs::remove_dir_all(self.directory.path());
-    }
-
-    /// Stops the ssh process with `ssh -O exit`, which needs no async runtime.
-    pub fn terminate(&self) {
         let mut exit = child_process("ssh");
         exit.arg("-S").arg(&self.socket).args(["-O", "exit", "-F", "none", "x"]);
         exit.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        // The process may already have exited.
+        // Both may already be gone.
         let _ = exit.status();
+        let _ = std::fs::remove_dir_all(self.directory.path());
     }
 
     /// Returns the log of the ssh process.
@@ -152,16 +115,9 @@ fn new_dir(connection: &Connection, prefix: &str, at: &Path) -> Result<TempDir, 
 }
 
 /// Starts the control master. Returns ssh's error output if the connection fails.
-async fn connect(
-    connection: &Connection,
-    dir: &Path,
-    socket: &Path,
-    sharing: Sharing,
-) -> io::Result<Option<String>> {
-    let settings = settings(connection, dir).await.unwrap_or_default();
-    let configured = setting(&settings, "connecttimeout").and_then(|text| text.parse().ok());
-    let seconds = configured.unwrap_or(CONNECT_SECONDS);
-    let mut ssh = command(connection, dir, socket, sharing, seconds);
+async fn connect(connection: &Connection, dir: &Path, socket: &Path) -> io::Result<Option<String>> {
+    let seconds = configured_timeout(connection).await.unwrap_or(CONNECT_SECONDS);
+    let mut ssh = command(connection, dir, socket, seconds);
     let limit = Duration::from_secs(seconds) + SETUP_TIMEOUT;
     let status = match tokio::time::timeout(limit, ssh.status()).await {
         Ok(status) => status?,
@@ -173,26 +129,18 @@ async fn connect(
     Ok(Some(read_log(dir)))
 }
 
-fn command(
-    connection: &Connection,
-    dir: &Path,
-    socket: &Path,
-    sharing: Sharing,
-    connect_seconds: u64,
-) -> Command {
+fn command(connection: &Connection, dir: &Path, socket: &Path, connect_seconds: u64) -> Command {
     let mut ssh = Command::from(child_process("ssh"));
     ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
     ssh.arg("-E").arg(dir.join(LOG)).arg("-S").arg(socket).args(["-M", "-f", "-N"]);
     let connect_timeout = format!("ConnectTimeout={connect_seconds}");
-    // If Quorate is killed, ssh exits after this idle time.
-    let persist =
-        if sharing == Sharing::Exclusive { "ControlPersist=300" } else { "ControlPersist=60" };
     let options = [
         "BatchMode=yes",
         &connect_timeout,
         "ServerAliveInterval=5",
         "ServerAliveCountMax=3",
-        persist,
+        // If Quorate is killed, ssh exits after this idle time.
+        "ControlPersist=300",
         // Override settings that the user may have for interactive sessions.
         "ClearAllForwardings=yes",
         "ForwardAgent=no",
@@ -205,11 +153,24 @@ fn command(
     for option in options {
         ssh.args(["-o", option]);
     }
-    if let Some(file) = &connection.config_file {
-        ssh.arg("-F").arg(file);
-    }
     ssh.args(destination(connection));
     ssh
+}
+
+/// Returns the `ConnectTimeout` of the user's configuration, in seconds.
+async fn configured_timeout(connection: &Connection) -> Option<u64> {
+    let mut ssh = Command::from(child_process("ssh"));
+    ssh.stdin(Stdio::null()).kill_on_drop(true).arg("-G").args(destination(connection));
+    let settings = String::from_utf8(ssh.output().await.ok()?.stdout).ok()?;
+    settings.lines().find_map(|line| line.strip_prefix("connecttimeout "))?.parse().ok()
+}
+
+/// Returns the arguments that name a host and its configuration file.
+fn destination(connection: &Connection) -> Vec<String> {
+    let Connection { config_file, port, user, address, .. } = connection.clone();
+    let port = port.map(|port| port.to_string());
+    let all = [("-F", config_file), ("-p", port), ("-l", user), ("--", address)].into_iter();
+    all.filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten().collect()
 }
 
 fn spawn_error(connection: &Connection, error: &io::Error) -> WorldError {

@@ -2,23 +2,20 @@
 
 mod connect_error;
 mod master;
-mod shared;
 
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use openssh::{ForwardType, OwningCommand, Session, Socket, Stdio};
 use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 use tempfile::TempDir;
 use tokio::net::UnixStream;
-use tokio::sync::{Mutex, OnceCell, oneshot};
+use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinHandle;
 
-use self::master::{Master, Sharing, socket_dir};
-use self::shared::Shared;
+use self::master::{Master, socket_dir};
 use super::connection::Connection;
 use super::error::{self, chain};
 use super::host_lock::Answer::{Locked, LockedBy, Unlocked};
@@ -40,8 +37,6 @@ pub struct SshShell {
     command: String,
     /// The directory for sockets. Removing it prevents new connections.
     sockets: TempDir,
-    /// The location of persistent connections, resolved lazily. `None` if persistence is off.
-    shared: Option<OnceCell<Option<Shared>>>,
     link: Mutex<LinkState>,
     lock: Mutex<Option<Lock>>,
 }
@@ -51,16 +46,6 @@ struct Lock {
     request: Request,
     end: oneshot::Sender<()>,
     task: JoinHandle<()>,
-}
-
-/// How long SSH connections stay open.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SshPersistence {
-    /// Connections close when the command exits.
-    #[default]
-    PerCommand,
-    /// Connections stay open for a minute, for the next command to reuse.
-    Persist,
 }
 
 /// The state of the SSH connection.
@@ -75,23 +60,16 @@ struct LinkState {
 struct Link {
     master: Master,
     forwards: Mutex<HashMap<(String, u16), std::path::PathBuf>>,
-    /// True once a script has run. A connection that ran none (expired password) is not kept open.
-    is_proven: AtomicBool,
 }
 
 impl SshShell {
     /// Creates a shell that connects on first use.
-    pub fn new(
-        connection: Connection,
-        scripts: Scripts,
-        persistence: SshPersistence,
-    ) -> Result<SshShell, WorldError> {
+    pub fn new(connection: Connection, scripts: Scripts) -> Result<SshShell, WorldError> {
         Ok(SshShell {
             command: format!("sh {}", sh::join(arguments(connection.sudo))),
             sockets: socket_dir(&connection)?,
             connection,
             scripts,
-            shared: (persistence == SshPersistence::Persist).then(OnceCell::default),
             link: Mutex::default(),
             lock: Mutex::default(),
         })
@@ -112,32 +90,16 @@ impl SshShell {
         {
             return Err(error.clone());
         }
-        let master = match self.connect(broken).await {
+        let master = match Master::start(&self.connection, self.sockets.path()).await {
             Ok(master) => master,
             Err(error) => {
                 *state = LinkState { link: None, refused: Some((Instant::now(), error.clone())) };
                 return Err(error);
             }
         };
-        let new =
-            Arc::new(Link { master, forwards: Mutex::default(), is_proven: AtomicBool::default() });
+        let new = Arc::new(Link { master, forwards: Mutex::default() });
         *state = LinkState { link: Some(new.clone()), refused: None };
         Ok(new)
-    }
-
-    /// Reuses a connection from an earlier command, or opens one. A replacement is never shared.
-    async fn connect(&self, broken: Option<&Arc<Link>>) -> Result<Master, WorldError> {
-        let (connection, sockets) = (&self.connection, self.sockets.path());
-        let shared = match (&self.shared, broken) {
-            (Some(shared), None) => shared.get_or_init(|| Shared::of(connection, sockets)).await,
-            _ => &None,
-        };
-        if let Some(shared) = shared
-            && let Some(found) = Master::find(connection, sockets, shared).await
-        {
-            return Ok(found);
-        }
-        Master::start(connection, sockets, shared.as_ref()).await
     }
 
     /// Takes the host lock. Returns `None` if the host cannot lock or is unreachable.
@@ -231,12 +193,8 @@ impl Shell for SshShell {
     async fn run(&self, request: Request) -> Result<Answer, WorldError> {
         let mut link = self.link(None).await?;
         let mut started = spawn(&link.master.session, &self.command).await;
-        // The host rebooted, this machine was suspended, or another command uses all sessions.
-        let is_useless = |error: &openssh::Error| match error {
-            openssh::Error::Disconnected => true,
-            error => is_full(error) && link.master.sharing != Sharing::Exclusive,
-        };
-        if started.as_ref().is_err_and(is_useless) {
+        // The host rebooted, or this machine was suspended.
+        if matches!(started, Err(openssh::Error::Disconnected)) {
             drop(started);
             link = self.link(Some(&link)).await?;
             started = spawn(&link.master.session, &self.command).await;
@@ -255,9 +213,7 @@ impl Shell for SshShell {
         })?;
         // Reacquire a lost lock before sending the script, so that nothing changes unlocked.
         self.keep_lock().await?;
-        let answer = run_script(&link.master.session, child, &request).await;
-        link.is_proven.fetch_or(answer.has_started(), Ordering::Relaxed);
-        Ok(answer)
+        Ok(run_script(&link.master.session, child, &request).await)
     }
 }
 
@@ -289,12 +245,6 @@ impl Machine for SshShell {
         Ok(self.link(None).await?.master.command(&format!("sh {arguments}")))
     }
 
-    async fn reconnect_if_reused(&self) -> bool {
-        let link = self.link.lock().await.link.clone();
-        let found = link.filter(|link| link.master.sharing == Sharing::Reused);
-        found.is_some() && self.link(found.as_ref()).await.is_ok()
-    }
-
     fn dial_trouble(&self) -> Option<String> {
         let link = self.link.try_lock().ok()?.link.clone()?;
         let log = link.master.log();
@@ -312,17 +262,8 @@ impl Machine for SshShell {
         self.unlock().await;
         // Do not wait for a connection attempt that no caller needs any longer.
         let link = self.link.try_lock().ok().and_then(|mut state| state.link.take());
-        if let Some(link) = &link {
-            link.end_forwards().await;
-        }
         // Stopping ssh blocks for a few milliseconds.
-        let end = move || {
-            let is_useless = |link: &&Arc<Link>| {
-                link.master.sharing == Sharing::Shared && !link.is_proven.load(Ordering::Relaxed)
-            };
-            link.iter().filter(is_useless).for_each(|link| link.master.terminate());
-        };
-        let _ = tokio::task::spawn_blocking(end).await;
+        let _ = tokio::task::spawn_blocking(move || drop(link)).await;
         let _ = std::fs::remove_dir_all(self.sockets.path());
     }
 
@@ -355,17 +296,5 @@ impl Link {
         };
         drop(forwards);
         UnixStream::connect(path).await
-    }
-
-    /// Closes this command's port forwards on a connection that stays open.
-    async fn end_forwards(&self) {
-        if self.master.sharing == Sharing::Exclusive {
-            return;
-        }
-        for ((host, port), path) in self.forwards.lock().await.drain() {
-            let (session, to) = (&self.master.session, Socket::new(host, port));
-            // If the connection is gone, so are its forwards.
-            let _ = session.close_port_forward(ForwardType::Local, &*path, to).await;
-        }
     }
 }
