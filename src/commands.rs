@@ -14,7 +14,6 @@ mod explain;
 mod fmt;
 mod force_unlock;
 mod graph;
-mod import;
 mod init;
 mod initial_configuration;
 mod maintenance;
@@ -146,9 +145,6 @@ pub enum Command {
     /// Inspect and modify the state.
     #[command(subcommand, after_help = "Example:\n  quorate state list")]
     State(state::StateCommand),
-    /// Import an existing object into the state without changing it.
-    #[command(after_help = "Example:\n  quorate import host_file.motd infra0:/etc/motd")]
-    Import(import::ImportArgs),
     /// Show the documentation of a resource type, data source or built-in module.
     #[command(after_help = "Example:\n  quorate explain etcd-systemd")]
     Explain(explain::ExplainArgs),
@@ -236,7 +232,6 @@ pub fn run(context: &mut Context, args: &Args) -> Exit {
         Command::Explain(args) => explain::run(context, args),
         #[cfg(feature = "console")]
         Command::Console(args) => console::run(context, args),
-        Command::Import(args) => import::run(context, args),
         Command::Graph(args) => graph::run(context, args),
         Command::Completion { shell } => completion::run(context, *shell),
         Command::Man { dir } => completion::man(Args::command(), dir),

@@ -6,8 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::addr::InstanceAddr;
-use quorate_engine::apply::{Run, Stop as StopSignal, import_entry};
+use quorate_engine::apply::{Run, Stop as StopSignal};
 use quorate_engine::config::{Builtins, Config, DiskFiles, MemoryFiles, Missing, load};
 use quorate_engine::config_graph::{ConfigGraph, build};
 use quorate_engine::context::Files;
@@ -20,9 +19,7 @@ use quorate_engine::plan::saved::SavedInputs;
 use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule, schedule};
 use quorate_engine::prepare::prepare;
 use quorate_engine::resource::{Env, Registry};
-use quorate_engine::state::{
-    Entry, Holder, Lease, LockedState, Overwrite, State, Status, sealed_texts,
-};
+use quorate_engine::state::{Holder, Lease, LockedState, Overwrite, State, Status, sealed_texts};
 use quorate_engine::value::{Text, Value};
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::etcd::restore;
@@ -325,16 +322,6 @@ impl Session {
         }
         self.releases.fetch_planned(&planning.plan, &observed)?;
         Ok(PlanResult { planning, observed })
-    }
-
-    /// Returns the state entry of an object that the plan imports.
-    pub fn import_entry(&self, planning: &Planning, addr: &InstanceAddr) -> Result<Entry, Stop> {
-        let entry = import_entry(planning, addr, &self.inputs.registry, &*self.identity);
-        let missing = || {
-            let detail = format!("The import plan does not contain {addr}.");
-            Diagnostic::bug("Import failed", detail)
-        };
-        Ok(entry?.ok_or_else(missing)?)
     }
 
     /// Returns the order in which the plan is applied.

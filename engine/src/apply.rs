@@ -29,7 +29,6 @@ use tokio::task::JoinSet;
 
 pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
 pub use step_runner::{Conditions, Halt, StepRunner};
-pub use stored::import_entry;
 pub use wait::Progress;
 
 use crate::addr::{BlockAddr, DeposedKey, InstanceAddr, Mode};

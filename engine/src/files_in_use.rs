@@ -75,7 +75,7 @@ fn refusal(host: &Host, executable: &str, rows: &str) -> Diagnostic {
          running:{rows}\nNothing was changed."
     );
     let help = "If another state manages this member, restore that state. Otherwise add the \
-                member back to the configuration and run `quorate import`. To keep it running \
+                member back to the configuration with an `import` block. To keep it running \
                 without Quorate, remove these files' objects with `quorate state rm`.";
     Diagnostic::error("Cannot delete files that are in use", detail)
         .help(help)

@@ -9,7 +9,7 @@ use super::*;
 const RESOURCES: &str = "# Resources and data sources
 
 This page is generated from the schemas. `quorate explain TYPE` prints one entry.
-To import an existing object, use an `import` block or `quorate import ADDRESS ID`.
+To import an existing object, use an `import` block.
 
 ";
 const MODULES: &str = "# Built-in modules

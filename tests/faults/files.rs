@@ -42,7 +42,7 @@ struct Case {
 
 impl Case {
     fn calls(&self) -> String {
-        let asks_hosts = matches!(self.args[0], "plan" | "import");
+        let asks_hosts = self.args[0] == "plan";
         if asks_hosts { CALLS.to_owned() } else { format!("{WRITES}{CALLS}") }
     }
 }
@@ -56,10 +56,6 @@ fn with_saved_plan(workspace: &Workspace) {
 
 fn unformatted(workspace: &Workspace) {
     workspace.write("locals {\na=1\n    bb  = 2\n}\n");
-}
-
-fn forgotten(workspace: &Workspace) {
-    workspace.expect_exit(&["state", "rm", "host_file.a"], 0);
 }
 
 fn older(workspace: &Workspace) {
@@ -76,7 +72,7 @@ fn without_identity(workspace: &Workspace) {
     fs::remove_dir_all(workspace.path("home/.config")).unwrap();
 }
 
-const CASES: [Case; 9] = [
+const CASES: [Case; 8] = [
     Case { name: "plan -out", args: &["plan", "-out=saved"], prepare: nothing },
     Case {
         name: "plan -out over another",
@@ -90,7 +86,6 @@ const CASES: [Case; 9] = [
         prepare: nothing,
     },
     Case { name: "state rm", args: &["state", "rm", "host_file.a"], prepare: nothing },
-    Case { name: "import", args: &["import", "host_file.a", "h:/a"], prepare: forgotten },
     Case { name: "state push", args: &["state", "push", "-force", "old.json"], prepare: older },
     Case {
         name: "state push over an empty one",

@@ -110,7 +110,9 @@ impl Method {
             }
             Method::Import => {
                 workspace.run(&["state", "rm", known]);
-                after(&["import", known, known.split('"').nth(1).unwrap_or("etcd-ca")])
+                let id = known.split('"').nth(1).unwrap_or("etcd-ca");
+                workspace.add(&format!("import {{\n  to = {known}\n  id = {id:?}\n}}\n"));
+                workspace.run(&APPLY)
             }
             Method::Moved => {
                 workspace.add(&format!("moved {{\n  from = {known}\n  to   = {other}\n}}\n"));

@@ -3,28 +3,10 @@
 use super::missing_type;
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
-use crate::plan::{PlannedObject, Planning, Source};
+use crate::plan::{PlannedObject, Source};
 use crate::resource::{Env, Registry};
-use crate::state::{Entry, Origin, Record, RecordError, Status, Stored};
+use crate::state::{Origin, Record, RecordError, Status, Stored};
 use crate::value::Value;
-
-/// Returns the journal entry that imports an object, or `None` if the plan does not import it.
-///
-/// # Errors
-/// Fails if the object has parts that cannot be stored.
-pub fn import_entry(
-    planning: &Planning,
-    addr: &InstanceAddr,
-    registry: &Registry,
-    env: &dyn Env,
-) -> Result<Option<Entry>, Diagnostic> {
-    let mut objects = planning.plan.objects.iter().zip(&planning.sources);
-    let Some((object, source)) = objects.find(|(object, _)| object.addr == *addr) else {
-        return Ok(None);
-    };
-    let stored = imported(object, source, registry, env)?;
-    Ok(stored.map(|stored| Entry::Became { addr: addr.clone(), object: Box::new(stored) }))
-}
 
 /// Returns the state entry of an imported object, or `None` if the object is not being imported.
 pub(super) fn imported(

@@ -1,6 +1,6 @@
 //! Options of a plan: its goal, and the part of the configuration that it covers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -50,9 +50,6 @@ pub struct PlanOptions {
     /// planned as a new object that starts alone, from data that the command puts in place.
     #[serde(skip)]
     pub restore: Vec<Target>,
-    /// The objects to import from the command line, with their import IDs.
-    #[serde(skip)]
-    pub import: BTreeMap<InstanceAddr, Text>,
 }
 
 /// The part of the configuration that a plan covers.
@@ -86,11 +83,9 @@ impl PlanOptions {
         self.restore.iter().any(|target| target.contains(addr))
     }
 
-    /// Returns an instance's import ID from the command line or, in a normal plan, from an `import`
-    /// block.
-    pub(crate) fn import_id<'i>(&'i self, at: &InstanceAt<'i>) -> Option<&'i Text> {
-        let by_block = at.import_id.filter(|_| self.goal == Goal::Converge);
-        self.import.get(&at.addr).or(by_block)
+    /// Returns an instance's import ID. Only a normal plan imports.
+    pub(crate) fn import_id<'i>(&self, at: &InstanceAt<'i>) -> Option<&'i Text> {
+        at.import_id.filter(|_| self.goal == Goal::Converge)
     }
 
     /// Returns true if the options select an object directly, not just as a target's dependency.

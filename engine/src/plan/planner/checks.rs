@@ -100,7 +100,7 @@ impl Planner<'_> {
     /// Checks that all objects to import are declared.
     pub(super) fn check_imports(&self, evaluator: &Evaluator<'_>, diagnostics: &mut Diagnostics) {
         let import_requests = evaluator.import_requests(diagnostics);
-        if import_requests.is_empty() && self.options.import.is_empty() {
+        if import_requests.is_empty() {
             return;
         }
         let objects = self.plan.objects.iter().zip(&self.sources);
@@ -112,9 +112,6 @@ impl Planner<'_> {
             if node.is_some() && !self.targeting.is_partial() && !declared.contains(addr) {
                 diagnostics.push(import::undeclared(addr).at(request.span));
             }
-        }
-        for addr in self.options.import.keys().filter(|addr| !declared.contains(addr)) {
-            diagnostics.push(import::undeclared(addr));
         }
     }
 

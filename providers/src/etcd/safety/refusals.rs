@@ -98,7 +98,7 @@ pub(super) fn untracked_member(
          running and remove these objects from its host:{rows}"
     );
     Diagnostic::error(IN_USE, detail).help(format!(
-        "To remove {name}, add it back to the configuration, run `quorate import`, then remove it \
+        "To remove {name}, add it back to the configuration with an `import` block, then remove it \
          from the configuration. To keep it running without Quorate, remove these objects from \
          the state too, with `quorate state rm`."
     ))
