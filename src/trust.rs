@@ -14,6 +14,7 @@ use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::plan::configured_values;
+use quorate_engine::resource::is_tombstone;
 use quorate_engine::source::Sources;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
@@ -105,10 +106,17 @@ pub fn mirror_permit(
 pub fn check_state(context: &Context, state: &State, members: &[Value]) -> Result<(), Stop> {
     let (environment, registry) = (context.environment.clone(), registry());
     let require = requirement(&context.environment, move || checkout(&environment));
-    let objects = state.objects.iter().filter_map(|(addr, stored)| stored.value(addr, &registry));
+    let objects = state.objects.iter().filter(|(addr, _)| !is_tombstone(addr));
+    let objects = objects.filter_map(|(addr, stored)| stored.value(addr, &registry));
     let grants = objects.flat_map(|object| connection_grants(&object));
     let mut grants = grants.chain(members.iter().flat_map(executable_grants));
     Ok(grants.try_for_each(|grant| require(&grant))?)
+}
+
+/// Returns true if the host connections of an object in the state are granted.
+pub fn may_connect(environment: &Environment, object: &Value) -> bool {
+    let require = requirement(environment, || checkout(environment));
+    connection_grants(object).iter().all(|grant| require(grant).is_ok())
 }
 
 /// Checks that a confined configuration names only files of its own, or granted ones. `text` is the

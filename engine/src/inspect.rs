@@ -9,7 +9,7 @@ use crate::observed::Observed;
 use crate::plan::{Goal, PlanOptions, Refresh};
 use crate::resource::Seen;
 use crate::state::State;
-use crate::tombstone::has_returned;
+use crate::tombstone::{has_returned, is_retired};
 use crate::world::{Host, Look};
 
 /// Checks the objects that a plan has refreshed, or could not because their hosts are unreachable.
@@ -38,6 +38,7 @@ pub(crate) async fn probe_tombstones(
     Inputs { registry, .. }: &Inputs,
     state: &State,
     options: &PlanOptions,
+    observed: &Observed,
     look: &dyn Look,
 ) -> Vec<(InstanceAddr, Seen)> {
     let is_wanted = options.goal == Goal::Converge && options.refresh != Refresh::Disabled;
@@ -45,7 +46,9 @@ pub(crate) async fn probe_tombstones(
         let resource = registry.find_resource(&addr.block.kind).filter(|_| is_wanted)?;
         let asks = resource.look(&attrs);
         let host = asks.first()?.host.clone();
-        has_returned(look, &host).await.then_some(())?;
+        let address = attrs.attr("member")?.attr("host")?.attr("address");
+        let is_configured = observed.data.values().any(|(_, of)| of.attr("address") == address);
+        ((is_configured || !is_retired(&attrs)) && has_returned(look, &host).await).then_some(())?;
         let replies = look.ask(&host, asks.into_iter().map(|ask| ask.query).collect()).await;
         Some((addr, resource.seen(&attrs, &replies.ok()?)))
     });

@@ -131,7 +131,7 @@ pub async fn observe(
         observed.members = Some(listed.await.0);
     } else if options.goal != Goal::Destroy {
         let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
-        observed.objects.extend(probe_tombstones(inputs, &state, options, look).await);
+        observed.objects.extend(probe_tombstones(inputs, &state, options, &observed, look).await);
         let findings = inspect(inputs, &state, &observed, look).await;
         observed.remarks.extend(findings);
     }
@@ -182,7 +182,7 @@ pub async fn refresh_remarks(
     let about: BTreeSet<&InstanceAddr> = before.remarks.iter().map(|(addr, _)| addr).collect();
     let lookups = about.into_iter().filter_map(|addr| {
         let attrs = state.objects.get(addr)?.value(addr, &inputs.registry)?;
-        let asks = inputs.registry.find_resource(&addr.block.kind)?.look(&attrs);
+        let asks = inputs.registry.look(addr, &attrs);
         Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
     });
     let lookups: Vec<Lookup> = lookups.collect();

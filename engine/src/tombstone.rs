@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::addr::{InstanceAddr, Key};
 use crate::quorum::host_address;
-use crate::resource::{Env, Registry, TOMBSTONE, is_tombstone};
+use crate::resource::{Env, Registry, Seen, TOMBSTONE, is_tombstone};
 use crate::schema::{Attr, Schema};
 use crate::state::{Entry, Record, State, Status, Stored};
 use crate::value::{Type, Value};
@@ -29,6 +29,17 @@ pub fn schema() -> Schema {
         Attr::computed(SERVING, Type::Bool, "Null unless the member is identified.").volatile(),
     ];
     Schema::new(TOMBSTONE, 0, "A member that was removed while its host was unreachable.", attrs)
+}
+
+/// Returns true if the member was stopped for good. Its host is then queried only to be reused.
+pub fn is_retired(tombstone: &Value) -> bool {
+    tombstone.attr("retired") == Some(&true.into())
+}
+
+/// Returns whether an observed member serves clients, or `None` if it was not identified.
+pub(crate) fn is_serving(seen: &Seen) -> Option<bool> {
+    let Seen::Present(seen) = seen else { return None };
+    seen.attr(SERVING)?.as_bool()
 }
 
 /// Returns the address that a member's tombstone would have.

@@ -63,7 +63,8 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let (period, hashkv) = (args.between, args.hashkv);
     let recorded = recorded_clusters(&state);
     let certificates = state.values_of("pki_certificate", &registry());
-    let tombstones = state.tombstones(&registry());
+    let mut tombstones = state.tombstones(&registry());
+    tombstones.retain(|(_, object)| trust::may_connect(&context.environment, object));
     let restores = state.restores.into_values().collect();
     let request =
         Request { hosts, recorded, certificates, tombstones, restores, period, hashkv, now };

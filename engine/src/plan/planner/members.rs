@@ -15,7 +15,7 @@ use crate::quorum::{
     ChangePhase, ChangeRef, Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind,
     ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn, UnsafeChange, group_into_clusters,
 };
-use crate::resource::{Registry, Resource, Seen};
+use crate::resource::{Registry, Resource};
 use crate::state::replaced_by;
 use crate::tombstone;
 use crate::value::Text;
@@ -62,13 +62,9 @@ pub(super) fn observed_clusters(
 /// Returns true if a member is configured on a host that still has a former member without quorum.
 fn is_returning(addr: &InstanceAddr, own: &ObservedMember, observed: &Observed) -> bool {
     let tombstone = own.desired.as_ref().and_then(|attrs| tombstone::addr_of(addr, attrs));
-    let is_idle = |probe: &ProbeResult| match probe {
-        ProbeResult::Unmounted(_) | ProbeResult::QueryFailed { .. } => false,
-        other => !other.has_leader(),
-    };
-    // A member that moves there was probed on its previous host.
-    matches!(tombstone.and_then(|of| observed.objects.get(&of)), Some(Seen::Present(_)))
-        && (own.stored.is_some() || own.probe.as_ref().is_some_and(is_idle))
+    tombstone.and_then(|of| tombstone::is_serving(observed.objects.get(&of)?)) == Some(false)
+        // A member that moves there was probed on its previous host.
+        && (own.stored.is_some() || own.probe.as_ref().is_some_and(|probe| !probe.has_leader()))
 }
 
 impl Planner<'_> {

@@ -24,7 +24,9 @@ impl Planner<'_> {
             .collect();
         for (addr, stored) in orphans {
             let orphan = match self.options.goal {
-                _ if is_tombstone(addr) => self.plan_tombstone(addr, stored).map(|()| None),
+                _ if is_tombstone(addr) && !self.removals.forgets(addr) => {
+                    self.plan_tombstone(addr, stored).map(|()| None)
+                }
                 Goal::RefreshOnly => self.refreshed_orphan(addr, stored),
                 Goal::RenewOnly => {
                     self.renew(addr, stored).unwrap_or_else(|error| diagnostics.push(error));

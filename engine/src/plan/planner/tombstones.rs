@@ -7,7 +7,7 @@ use crate::plan::{Change, DeleteReason, Goal, PlannedObject};
 use crate::quorum::host_address;
 use crate::resource::Seen;
 use crate::state::Stored;
-use crate::tombstone::{SERVING, addr_of};
+use crate::tombstone::{addr_of, is_retired, is_serving};
 use crate::value::Value;
 
 impl Planner<'_> {
@@ -21,7 +21,9 @@ impl Planner<'_> {
             of.change.after().and_then(|attrs| addr_of(&of.addr, attrs)).as_ref() == Some(addr)
         });
         let seen = self.observed.objects.get(addr).filter(|_| !is_reused);
-        if let Some(Seen::Present(seen)) = seen {
+        if let Some(Seen::Present(seen)) = seen.filter(|of| is_serving(of) == Some(false))
+            && !is_retired(seen)
+        {
             let request = Request { prior: Some(seen.clone()), ..Request::default() };
             self.update_from_state(addr, stored, (seen.clone(), seen.clone()), request)?;
         }
@@ -49,13 +51,16 @@ impl Planner<'_> {
             of.key == host_address(attrs).map(Key::Name) && addr.module.0.starts_with(&of.module.0)
         });
         let Some(own) = own else { return Ok(false) };
-        match self.observed.objects.get(own) {
-            Some(Seen::Present(seen)) if seen.attr(SERVING) == Some(&true.into()) => {
+        match self.observed.objects.get(own).and_then(is_serving) {
+            Some(true) => {
                 let detail = format!("{own} serves another cluster. Nothing was changed.");
                 let error = Diagnostic::external("Cannot reuse the host", detail);
                 Err(error.help("Run `quorate restore` first.").next(NextStep::Restore))
             }
-            seen => Ok(seen != Some(&Seen::Absent)),
+            Some(false) => Ok(true),
+            // A restore makes its own checks of the hosts.
+            None => Ok(self.options.is_in_restore(addr)
+                || self.state.has_member_at(own, &self.inputs.registry)),
         }
     }
 }

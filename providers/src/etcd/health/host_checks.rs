@@ -142,7 +142,7 @@ pub(super) fn former_member_returned((addr, own, remains): &Returned<'_>) -> Opt
         Remains::Idle => "Run `quorate apply` to stop that member and rename its data.".to_owned(),
         Remains::Unknown => format!(
             "Quorate cannot confirm the identity and condition of its etcd, and leaves it alone. \
-             Add the host to `members` again, or wipe it. To forget it:\n  quorate state rm {}",
+             Wipe the host unless it is in use. To forget it:\n  quorate state rm {}",
             shell_quoted(addr)
         ),
         Remains::Nothing | Remains::Serving => return None,

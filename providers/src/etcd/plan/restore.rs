@@ -1,6 +1,5 @@
 //! Plans the member that a restore starts, and a member on the host of a former member.
 
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::ClusterCondition;
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
@@ -11,6 +10,7 @@ use crate::etcd::api::membership::Change;
 use crate::etcd::plan::decision_table::Case;
 use crate::etcd::spec::flags::ClusterState;
 use crate::etcd::topology::probe;
+use crate::etcd::wait;
 use crate::host::files;
 
 /// Returns the member that may run on a planned member's host until a restore stops it.
@@ -25,16 +25,13 @@ impl MemberPlan<'_> {
     pub(super) fn reuse_host(self) -> Result<Planned, Refusal> {
         let stop = self.runner.stop(self.wanted, self.host)?;
         let set_aside = self.set_aside_mounted_data();
-        let detail = format!(
-            "{} still has a former member. It will be stopped, the data in {} will be renamed, and \
-             {} will join the cluster empty.",
-            self.host, self.member.data_dir, self.member.name
-        );
+        let name = self.member.name.clone();
         let request = PlanRequest { found: None, in_flight: true, ..*self.request };
         let mut planned =
             MemberPlan { request: &request, ..self }.bootstrap_or_join(Case::Join, None)?;
-        planned.steps.splice(0..0, [stop, set_aside].concat());
-        planned.warnings.push(Diagnostic::warning("Data of a previous member found", detail));
+        let metrics = probe::ask_for_metrics(&planned.after);
+        let gate = Vec::from_iter(metrics.map(|ask| wait::only_without_quorum(&name, ask)));
+        planned.steps.splice(0..0, [gate, stop, set_aside].concat());
         Ok(planned)
     }
 

@@ -5,7 +5,7 @@ use quorate_engine::resource::{
 };
 use quorate_engine::schema::Schema;
 use quorate_engine::tombstone::SERVING;
-use quorate_engine::value::Value;
+use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Ask, Reply, Step};
 
 use crate::attrs;
@@ -32,20 +32,19 @@ impl Resource for Tombstone {
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
-        match exchange::answer(replies, |ask| Some(FormerMember::of(attrs)?.read(ask))) {
-            Some(Remains::Nothing) => Seen::Absent,
-            Some(Remains::Unknown) | None => Seen::Present(attrs.clone()),
-            Some(known) => {
-                Seen::Present(attrs::with(attrs, [(SERVING, (known == Remains::Serving).into())]))
-            }
-        }
+        let serving =
+            match exchange::answer(replies, |ask| Some(FormerMember::of(attrs)?.read(ask))) {
+                Some(Remains::Nothing) => return Seen::Absent,
+                Some(Remains::Unknown) | None => Value::Null(Type::Bool),
+                Some(known) => (known == Remains::Serving).into(),
+            };
+        Seen::Present(attrs::with(attrs, [(SERVING, serving)]))
     }
 
     /// The tombstone stays, so that a later member may overwrite the other files on the host.
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        let idle = request.prior.filter(|seen| seen.attr(SERVING) == Some(&false.into()));
-        let Some(FormerMember { object, at, .. }) = idle.and_then(FormerMember::of) else {
-            return Ok(Planned::new(request.proposed.clone(), Vec::new()));
+        let Some(FormerMember { object, at, .. }) = FormerMember::of(request.proposed) else {
+            return Err(attrs::invalid("member", "The member's location is unknown.".to_owned()));
         };
         let name = member::name(object)?;
         let gate = probe::ask_for_metrics(object).map(|ask| wait::only_without_quorum(&name, ask));

@@ -2,8 +2,8 @@
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::ProbeResult;
-use quorate_engine::tombstone::has_returned;
+use quorate_engine::quorum::ProbeResult::{Down, NoData, Responding};
+use quorate_engine::tombstone::{has_returned, is_retired};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look, Query, Reply, WantContent};
 
@@ -11,7 +11,9 @@ use super::exchange::{Ask, in_one_round_trip};
 use super::member_state::Location;
 use super::probe;
 use crate::attrs;
+use crate::etcd::spec::member::LoadedCas;
 use crate::etcd::spec::wal;
+use crate::tls::bundle;
 
 /// What a former member's host has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,9 +36,7 @@ pub(crate) struct FormerMember<'t> {
 }
 
 impl FormerMember<'_> {
-    /// Returns `None` once the member has been retired.
     pub fn of(tombstone: &Value) -> Option<FormerMember<'_>> {
-        tombstone.attr("retired").filter(|retired| **retired == false.into())?;
         let object = tombstone.attr("member")?;
         Some(FormerMember { tombstone, object, at: probe::location(object)? })
     }
@@ -44,7 +44,14 @@ impl FormerMember<'_> {
     pub fn read(&self, ask: &mut Ask<'_>) -> Remains {
         let (result, _) = probe::read(self.object, &self.at, None, ask);
         let path = self.at.credentials.ca_file.clone();
-        let has_files = ask(Query::File { path, content: WantContent::Always }) != Reply::Absent;
+        // A member without data or recorded IDs is recognized by its CAs.
+        let has_cas = match ask(Query::File { path, content: WantContent::Always }) {
+            Reply::File(file) => LoadedCas::text(self.object).map(|recorded| {
+                let found = String::from_utf8_lossy(file.content.as_deref().unwrap_or_default());
+                bundle::digest(&found) == bundle::digest(recorded)
+            }),
+            other => (other == Reply::Absent).then_some(false),
+        };
         let id = match ask(Query::Listing { path: self.at.wal_dir.clone().unwrap_or_default() }) {
             Reply::Listing { files, .. } => files.iter().find_map(|of| wal::member_id(&of.head)),
             _ => None,
@@ -53,11 +60,10 @@ impl FormerMember<'_> {
         let is_same = id.and_then(|id| {
             recorded("cluster_id", &id.cluster_id).zip(recorded("member_id", &id.member_id))
         });
-        match (&result, is_same) {
-            (ProbeResult::NoData, _) if has_files => Remains::Idle,
-            (ProbeResult::NoData, _) | (_, Some((false, _))) => Remains::Nothing,
+        match (&result, is_same.or(has_cas.zip(has_cas))) {
+            (_, Some((false, _))) => Remains::Nothing,
             (_, Some((true, true))) if result.has_leader() => Remains::Serving,
-            (ProbeResult::Down | ProbeResult::Responding(_), Some((true, true))) => Remains::Idle,
+            (NoData | Down | Responding(_), Some((true, true))) => Remains::Idle,
             _ => Remains::Unknown,
         }
     }
@@ -72,7 +78,7 @@ pub(crate) async fn returned<'t>(
     tombstones: &'t [(InstanceAddr, Value)],
 ) -> Vec<Returned<'t>> {
     let probes = Vec::from_iter(tombstones.iter().map(|(addr, tombstone)| async move {
-        let own = FormerMember::of(tombstone)?;
+        let own = FormerMember::of(tombstone).filter(|_| !is_retired(tombstone))?;
         has_returned(look, &own.at.host).await.then_some(())?;
         let remains = in_one_round_trip(look, &own.at.host, |ask| own.read(ask)).await.ok()?;
         Some((addr, own, remains))

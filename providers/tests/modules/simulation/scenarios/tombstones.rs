@@ -123,3 +123,22 @@ async fn second_cluster_is_reported_and_only_a_restore_stops_it() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn retired_host_of_another_cluster_is_not_overwritten() {
+    const CA: &str = "/etc/kubernetes/pki/etcd/ca.crt";
+    scenario(3, |run| {
+        Box::pin(async move {
+            lose(run, 2).await?;
+            boot(run, 2);
+            apply_once(run).await?;
+            run.hosts[2].put(CA, 0o644, b"another CA");
+            run.desired.members.insert("m1".to_owned(), placement(2));
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(run.hosts[2].world().text(CA), Some("another CA"));
+            run.desired.members.insert("m1".to_owned(), placement(1));
+            Ok(())
+        })
+    })
+    .await;
+}
