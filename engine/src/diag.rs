@@ -51,11 +51,6 @@ pub enum NextStep {
         /// The client URLs of the members.
         client_urls: Vec<String>,
     },
-    /// Add `moved` blocks for objects whose addresses changed.
-    Move {
-        /// The previous and the new address of each object.
-        moves: BTreeSet<(String, String)>,
-    },
     /// Restore the state file that tracks the existing objects.
     RestoreState,
     /// Import the conflicting files, unless another state manages them.

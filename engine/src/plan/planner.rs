@@ -226,7 +226,7 @@ impl<'a> Planner<'a> {
         if self.options.goal != Goal::Destroy {
             self.check_peer_urls().map_or(Ok(()), |error| Err(diagnostics.error(error)))?;
             evaluator.run(self, diagnostics);
-            self.explain_obstacles(diagnostics);
+            existing_files::explain_obstacles(diagnostics);
             diagnostics.reported()?;
         }
         self.orphans(diagnostics);

@@ -189,7 +189,8 @@ fn unreachable_host(error: &WorldError) -> Box<Diagnostic> {
 
 fn learner(id: String) -> Box<Diagnostic> {
     let detail = format!("Member {id} is a second learner, and Quorate manages only one.");
-    refused("Member is a learner", detail, Advice::UnknownLearner(id).to_string())
+    let help = format!("Run `etcdctl member promote {id}`, or `etcdctl member remove {id}`.");
+    refused("Member is a learner", detail, help)
 }
 
 fn no_voter() -> Box<Diagnostic> {

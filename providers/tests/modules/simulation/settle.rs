@@ -256,12 +256,6 @@ impl Run {
                 remediation.first.push((next, PlanOptions::default()));
                 grown
             }
-            NextStep::Move { moves } => {
-                let block = |(from, to): &(String, String)| {
-                    format!("moved {{\n from = {from}\n to = {to}\n}}\n")
-                };
-                Desired { blocks: moves.iter().map(block).collect(), ..now }
-            }
             NextStep::RemoveMember { id } if self.simulation.runs_anywhere(id) => {
                 return Box::pin(self.follow(&NextStep::RestoreState, diagnostics, remediation))
                     .await;
