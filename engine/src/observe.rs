@@ -219,30 +219,26 @@ pub(crate) async fn probe_members(
         Targeting::of(options, inputs, config_graph, &state, &desired, &BTreeSet::new());
     let is_skipped = |host: &Host| observed.failed.contains_key(host) || targeting.excludes(host);
     let membership = |addr: &InstanceAddr| inputs.registry.membership(addr);
-    for mut member_objects in
-        members_by_executable(inputs, &state, &desired.objects, observed).into_values()
-    {
-        let imported =
-            member_objects.iter_mut().filter(|(addr, _)| desired.imports.contains_key(*addr));
-        for (addr, member) in imported.filter(|(_, member)| member.stored.is_none()) {
-            member.stored = imported_member(inputs, addr, observed);
+    let mut member_objects = member_objects(inputs, &state, &desired.objects, observed);
+    let imported =
+        member_objects.iter_mut().filter(|(addr, _)| desired.imports.contains_key(*addr));
+    for (addr, member) in imported.filter(|(_, member)| member.stored.is_none()) {
+        member.stored = imported_member(inputs, addr, observed);
+    }
+    // The members of a block may share no peer URL if all were replaced and the old ones have
+    // not left yet. Only probing shows whether they form one cluster.
+    let blocks: BTreeSet<_> = touched.iter().map(block_of).collect();
+    let all = group_into_clusters(&member_objects, &membership).into_iter();
+    let is_wanted = |of: &InstanceAddr| blocks.contains(&block_of(of)) || options.is_in_restore(of);
+    let affected = all.filter(|cluster| cluster.members.keys().any(is_wanted));
+    for (addr, member) in affected.flat_map(|cluster| cluster.members) {
+        let attrs = member.attrs().cloned().unwrap_or(Value::NULL);
+        let asks = membership(&addr).map_or(Vec::new(), |membership| membership.look(&attrs));
+        let is_reached = !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host));
+        if is_reached && !options.is_in_restore(&addr) {
+            lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
         }
-        // The members of a block may share no peer URL if all were replaced and the old ones have
-        // not left yet. Only probing shows whether they form one cluster.
-        let blocks: BTreeSet<_> = touched.iter().map(block_of).collect();
-        let all = group_into_clusters(&member_objects, &membership).into_iter();
-        let is_wanted =
-            |of: &InstanceAddr| blocks.contains(&block_of(of)) || options.is_in_restore(of);
-        let affected = all.filter(|cluster| cluster.members.keys().any(is_wanted));
-        for (addr, member) in affected.flat_map(|cluster| cluster.members) {
-            let attrs = member.attrs().cloned().unwrap_or(Value::NULL);
-            let asks = membership(&addr).map_or(Vec::new(), |membership| membership.look(&attrs));
-            let is_reached = !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host));
-            if is_reached && !options.is_in_restore(&addr) {
-                lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
-            }
-            members.insert(addr, member);
-        }
+        members.insert(addr, member);
     }
     let mut remarks = run_probes(inputs, lookups.clone(), context, &mut members).await;
     // One dropped connection must not refuse a plan, so a member is down only if two probes fail.
@@ -394,19 +390,17 @@ fn is_same_member(known: &Option<ProbeResult>, probe: &ProbeResult) -> bool {
     member_id(probe).is_some_and(|id| known.as_ref().and_then(member_id) == Some(id))
 }
 
-/// Returns the objects that are cluster members, grouped by executable.
-fn members_by_executable(
+/// Returns the objects that are cluster members.
+fn member_objects(
     inputs: &Inputs,
     state: &State,
     desired: &BTreeMap<InstanceAddr, Value>,
     observed: &Observed,
-) -> BTreeMap<&'static str, BTreeMap<InstanceAddr, ObservedMember>> {
-    let mut member_objects: BTreeMap<&'static str, BTreeMap<InstanceAddr, ObservedMember>> =
-        BTreeMap::new();
+) -> BTreeMap<InstanceAddr, ObservedMember> {
+    let mut member_objects = BTreeMap::new();
     let addrs: BTreeSet<&InstanceAddr> = state.objects.keys().chain(desired.keys()).collect();
-    for addr in addrs {
+    for addr in addrs.into_iter().filter(|addr| inputs.registry.membership(addr).is_some()) {
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { continue };
-        let Some(membership) = resource.membership() else { continue };
         let desired = desired.get(addr).cloned();
         // A partially created object uses its configured location. If it is being removed, it uses
         // its stored location instead, because other members may list it.
@@ -418,7 +412,7 @@ fn members_by_executable(
         let stored = recorded.clone().filter(|_| object.filter(is_known).is_some());
         let id = object.and_then(|stored| stored.member.clone());
         let member = ObservedMember { stored, desired, recorded, id, ..ObservedMember::default() };
-        member_objects.entry(membership.executable()).or_default().insert(addr.clone(), member);
+        member_objects.insert(addr.clone(), member);
     }
     member_objects
 }

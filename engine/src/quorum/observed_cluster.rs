@@ -14,8 +14,7 @@ use crate::world::{Ask, Op, Reply, Step};
 
 /// Maps the objects of a resource type to cluster members.
 pub trait Membership: Send + Sync {
-    /// Returns the name of the server executable, such as `etcd`. Objects of different types can
-    /// belong to one cluster if they run the same executable.
+    /// Returns the name of the server executable, such as `etcd`.
     fn executable(&self) -> &'static str;
 
     /// Returns an object's member key, or `None` if it is not known yet.

@@ -36,25 +36,20 @@ pub(super) fn observed_clusters(
     options: &PlanOptions,
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
-    let mut by_executable: BTreeMap<&str, BTreeMap<InstanceAddr, ObservedMember>> = BTreeMap::new();
-    for (addr, peer) in observed.members.iter().flatten() {
-        let Some(membership) = membership(addr) else { continue };
-        let mut peer = peer.clone();
-        peer.is_returning = is_returning(addr, &peer, observed);
+    let mut peers = observed.members.clone().unwrap_or_default();
+    for (addr, peer) in &mut peers {
+        peer.is_returning = is_returning(addr, peer, observed);
         if peer.is_returning && peer.stored.is_none() {
             peer.probe = Some(ProbeResult::NoData);
         }
-        by_executable.entry(membership.executable()).or_default().insert(addr.clone(), peer);
     }
     let mut all = ClustersByMember::default();
-    for peers in by_executable.values() {
-        for mut cluster in group_into_clusters(peers, &membership) {
-            if cluster.members.keys().any(|addr| options.is_in_restore(addr)) {
-                cluster.condition = ClusterCondition::Restoring;
-            }
-            let cluster = Arc::new(cluster);
-            all.extend(cluster.members.keys().map(|addr| (addr.clone(), cluster.clone())));
+    for mut cluster in group_into_clusters(&peers, &membership) {
+        if cluster.members.keys().any(|addr| options.is_in_restore(addr)) {
+            cluster.condition = ClusterCondition::Restoring;
         }
+        let cluster = Arc::new(cluster);
+        all.extend(cluster.members.keys().map(|addr| (addr.clone(), cluster.clone())));
     }
     all
 }
