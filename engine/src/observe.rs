@@ -249,32 +249,35 @@ pub(crate) async fn probe_members(
     remarks.retain(|(addr, _)| lookups.iter().all(|lookup| lookup.addr != *addr));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
     let mut lookups = lookups_at_new_location(inputs, observed, &members);
-    lookups.extend(lookups_at_interrupted_location(inputs, &state, &mut members));
     lookups.retain(|lookup| !lookup.asks.iter().any(|ask| is_skipped(&ask.host)));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
-    members.extend(serving_at_recorded_location(inputs, context, &members, is_skipped).await);
+    members.extend(at_recorded_location(inputs, context, &members, is_skipped).await);
     (members, remarks)
 }
 
-/// Returns the members that have no data at their configured location, but have a leader where an
-/// interrupted run was creating them.
-async fn serving_at_recorded_location(
+/// Returns the members that an interrupted run was creating, probed where that run recorded them:
+/// those that fail queries at their configured location, or have no data there but a leader here.
+async fn at_recorded_location(
     inputs: &Inputs,
     context: ObserveContext<'_>,
     members: &BTreeMap<InstanceAddr, ObservedMember>,
     is_skipped: impl Fn(&Host) -> bool,
 ) -> BTreeMap<InstanceAddr, ObservedMember> {
     let moved = |(addr, member): (&InstanceAddr, &ObservedMember)| {
-        let is_empty = member.stored.is_none() && member.probe == Some(ProbeResult::NoData);
+        let is_missed = member.stored.is_none()
+            && matches!(member.probe, Some(ProbeResult::NoData | ProbeResult::QueryFailed { .. }));
         let (recorded, membership) =
-            member.recorded.clone().filter(|_| is_empty).zip(inputs.registry.membership(addr))?;
+            member.recorded.clone().filter(|_| is_missed).zip(inputs.registry.membership(addr))?;
         let is_queried = membership.look(&recorded).iter().all(|ask| !is_skipped(&ask.host));
-        let member = ObservedMember { stored: Some(recorded), probe: None, ..member.clone() };
+        let member = ObservedMember { stored: Some(recorded), ..member.clone() };
         is_queried.then(|| (addr.clone(), member))
     };
     let mut moved = members.iter().filter_map(moved).collect();
     probe_in_place(inputs, context, &mut moved).await;
-    moved.retain(|_, member| member.probe.as_ref().is_some_and(ProbeResult::has_leader));
+    moved.retain(|addr, now| {
+        members[addr].probe != Some(ProbeResult::NoData)
+            || now.probe.iter().any(ProbeResult::has_leader)
+    });
     moved
 }
 
@@ -316,25 +319,6 @@ fn lookups_at_new_location(
         Some(Vec::from_iter(member.desired.clone().into_iter().chain(actual).filter_map(lookup)))
     };
     members.iter().filter_map(lookups).flatten().collect()
-}
-
-/// Builds queries for members that are running but fail queries at their configured location, using
-/// the location that an interrupted run recorded. Marks these members as created.
-fn lookups_at_interrupted_location(
-    inputs: &Inputs,
-    state: &State,
-    members: &mut BTreeMap<InstanceAddr, ObservedMember>,
-) -> Vec<Lookup> {
-    let is_missed = |member: &ObservedMember| {
-        member.stored.is_none() && matches!(member.probe, Some(ProbeResult::QueryFailed { .. }))
-    };
-    let lookup = |(addr, member): (&InstanceAddr, &mut ObservedMember)| {
-        let attrs = state.objects.get(addr)?.value(addr, &inputs.registry)?;
-        let asks = inputs.registry.membership(addr)?.look(&attrs);
-        member.stored = Some(attrs.clone());
-        Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
-    };
-    members.iter_mut().filter(|(_, member)| is_missed(member)).filter_map(lookup).collect()
 }
 
 /// Returns the current attributes of an imported member, so it can be probed like a stored one.
