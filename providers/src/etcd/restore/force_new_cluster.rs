@@ -10,19 +10,16 @@ use std::time::Duration;
 
 use quorate_engine::apply::{Halt, Run, Stop};
 use quorate_engine::resource::Refusal;
-use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, WorldError};
 use tokio::time::Instant;
 
+use super::KnownMember;
 use super::preflight::WAL_BYTES;
 use super::restored_data::restore_dir;
-use crate::attrs;
-use crate::etcd::api::{self, Call, Credentials, Denial};
+use crate::etcd::api::{self, Call, Credentials, Denial, Header};
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, systemd};
 use crate::etcd::spec::flags::host_of;
-use crate::etcd::spec::member;
-use crate::etcd::topology::probe;
 use crate::host::{steps, unit};
 use crate::kubelet::failure_log;
 use crate::transport::error;
@@ -47,15 +44,6 @@ const PASSWORD_HELP: &str = "Roles cannot be granted without quorum, so set QUOR
 const RENEW_HELP: &str = "If the certificates have expired, run `quorate apply -renew-only`, which \
                           renews them even without quorum.";
 
-/// The cluster and revision that a survivor's data belongs to.
-#[derive(Clone, Debug)]
-pub struct SurvivorStatus {
-    /// The cluster ID.
-    pub cluster: String,
-    /// The latest revision.
-    pub revision: u64,
-}
-
 /// A member that still has data, and how to run etcd on a copy of it.
 #[derive(Debug)]
 pub struct Survivor {
@@ -66,7 +54,7 @@ pub struct Survivor {
     credentials: Credentials,
     /// The URL to query. The certificate is verified as the member's, since it may lack 127.0.0.1.
     endpoint: String,
-    directory: String,
+    dir: String,
     /// The data owner. The copy and etcd run as this user, so that root follows no planted symlink.
     user: String,
     command: Vec<String>,
@@ -79,10 +67,9 @@ impl Survivor {
     ///
     /// # Errors
     /// The object lacks required attributes.
-    pub fn of(object: &Value) -> Result<Survivor, Refusal> {
-        let (host, name, data_dir) =
-            (attrs::host(object)?, member::name(object)?, member::data_dir(object)?);
-        let (credentials, by) = (probe::credentials(object), runner::of(object));
+    pub fn of(known: &KnownMember) -> Result<Survivor, Refusal> {
+        let KnownMember { host, credentials, data_dir, client_url, .. } = known.clone();
+        let (object, name, by) = (&known.object, known.name.to_string(), runner::of(&known.object));
         let (dir, binaries) =
             (format!("{}/copy", restore_dir(&data_dir)), by.binaries(object, &host)?);
         let member = format!("{dir}/member");
@@ -101,20 +88,8 @@ impl Survivor {
         let user = systemd::running_user(object);
         let etcd = temporary::Etcd { unit: UNIT, user: &user, lifetime: LIFETIME };
         let command = etcd.command(object, &binaries, &flags);
-        let endpoint = probe::client_url(object)
-            .map_or(CLIENT_URL.to_owned(), |url| format!("{CLIENT_URL}#{}", host_of(&url)));
-        let directory = dir;
-        Ok(Survivor {
-            name,
-            host,
-            credentials,
-            endpoint,
-            directory,
-            user,
-            command,
-            copies,
-            binaries,
-        })
+        let endpoint = format!("{CLIENT_URL}#{}", host_of(&client_url));
+        Ok(Survivor { name, host, credentials, endpoint, dir, user, command, copies, binaries })
     }
 
     /// Returns the steps that copy the data and start etcd on the copy.
@@ -123,7 +98,7 @@ impl Survivor {
             let words = COPY.into_iter().chain([from.as_str(), to.as_str()]);
             steps::run_as(&self.host, &self.user, &words.collect::<Vec<_>>(), COPY_TIMEOUT)
         };
-        let directory = ["mkdir", "--parents", "--mode=0700", &self.directory];
+        let directory = ["mkdir", "--parents", "--mode=0700", &self.dir];
         let directory = steps::run_as(&self.host, &self.user, &directory, COPY_TIMEOUT);
         let stop = unit::unit(&self.host, UNIT, UnitVerb::Stop);
         let mut steps = [vec![stop], self.remove(), vec![directory]].concat();
@@ -141,14 +116,14 @@ impl Survivor {
 
     /// Returns the steps that delete the copy.
     pub fn remove(&self) -> Vec<Step> {
-        let (path, what) = (self.directory.clone(), format!("a copy of the data of {}", self.name));
+        let (path, what) = (self.dir.clone(), format!("a copy of the data of {}", self.name));
         let empty = Op::RemoveDir { path: parent(&path).to_owned() };
         [Op::RemoveTree { path, what }, empty].map(|op| Step::on(&self.host, op)).into()
     }
 
     /// Returns the path of the copy's database.
     pub fn database(&self) -> String {
-        format!("{}/member/snap/db", self.directory)
+        format!("{}/member/snap/db", self.dir)
     }
 
     /// Returns the bytes needed for the copy and its etcd, and the bytes free on the data disk.
@@ -173,7 +148,7 @@ impl Survivor {
     ///
     /// # Errors
     /// etcd exits, denies access or does not respond in time, or the host is unreachable.
-    pub async fn wait_for_status(&self, run: &Run<'_>) -> Result<SurvivorStatus, Halt> {
+    pub async fn wait_for_status(&self, run: &Run<'_>) -> Result<Header, Halt> {
         let mut stop = run.stop.clone();
         tokio::select! {
             biased;
@@ -182,7 +157,7 @@ impl Survivor {
         }
     }
 
-    async fn poll(&self, look: &dyn Look) -> Result<SurvivorStatus, WorldError> {
+    async fn poll(&self, look: &dyn Look) -> Result<Header, WorldError> {
         let asks = [Call::Status, Call::Permissions]
             .map(|call| self.credentials.ask(&self.host, call, &self.endpoint).query);
         let asks = [asks.to_vec(), vec![Query::Unit { name: UNIT.to_owned() }]].concat();
@@ -199,10 +174,7 @@ impl Survivor {
                 return Err(error::world("Cannot read the member's data", detail, PASSWORD_HELP));
             }
             match api::status(replies.first()) {
-                Ok(status) if status.leader.is_some() => {
-                    let (cluster, revision) = (status.header.cluster_id, status.header.revision);
-                    return Ok(SurvivorStatus { cluster, revision });
-                }
+                Ok(status) if status.leader.is_some() => return Ok(status.header),
                 Ok(_) => "has no leader".clone_into(&mut why),
                 Err(error) => why = error,
             }

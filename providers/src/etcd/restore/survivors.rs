@@ -6,8 +6,9 @@ use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::RestoreRecord;
 
-use super::force_new_cluster::{Survivor, SurvivorStatus};
+use super::force_new_cluster::Survivor;
 use super::{KnownMember, Operator, Preview, Proposal, Restoring, Survey, preflight};
+use crate::etcd::api::Header;
 use crate::etcd::backup::snapshot_file::Snapshot;
 
 impl<O: Operator> Restoring<'_, O> {
@@ -22,7 +23,7 @@ impl<O: Operator> Restoring<'_, O> {
         let members = self.survivors(found)?;
         let (mut survivors, mut space) = (Vec::new(), Vec::new());
         for member in &members {
-            let survivor = Survivor::of(&member.object).map_err(|refusal| refusal.diagnostic)?;
+            let survivor = Survivor::of(member).map_err(|refusal| refusal.diagnostic)?;
             let (needed, free) =
                 survivor.disk_space(&*self.run.world).await.map_err(Halt::World)?;
             space.push((member.host.clone(), needed, free));
@@ -125,16 +126,16 @@ impl<O: Operator> Restoring<'_, O> {
 }
 
 /// Returns the survivor with the highest revision. Those of different clusters do not compare.
-fn newest<'s>(read: &[(&'s Survivor, SurvivorStatus)]) -> Result<&'s Survivor, Diagnostic> {
+fn newest<'s>(read: &[(&'s Survivor, Header)]) -> Result<&'s Survivor, Diagnostic> {
     let highest = read.iter().rev().max_by_key(|(_, status)| status.revision);
     let (newest, own) = highest.ok_or_else(|| Diagnostic::bug("No survivor", "None was read."))?;
-    let others = read.iter().filter(|(_, status)| status.cluster != own.cluster);
+    let others = read.iter().filter(|(_, status)| status.cluster_id != own.cluster_id);
     let names = Vec::from_iter(others.map(|(other, _)| other.name.clone()));
     if names.is_empty() {
         return Ok(newest);
     }
-    let row = |(of, SurvivorStatus { cluster, revision }): &(&Survivor, _)| {
-        format!("\n  - {}: cluster {cluster} at revision {revision}", of.name)
+    let row = |(of, Header { cluster_id, revision, .. }): &(&Survivor, _)| {
+        format!("\n  - {}: cluster {cluster_id} at revision {revision}", of.name)
     };
     let rows: String = read.iter().map(row).collect();
     let detail = format!("Quorate cannot tell which data is right:{rows}\nNo member was changed.");
