@@ -11,6 +11,7 @@ use quorate_engine::state::State;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Query};
 
+use super::member_state::Location;
 use super::probe;
 use crate::attrs;
 use crate::attrs::typed::Names;
@@ -18,7 +19,7 @@ use crate::etcd::api::{Call, Credentials};
 use crate::etcd::runner::systemd::{self, Certificates};
 use crate::etcd::runner::{self, RunnerKind};
 use crate::etcd::spec::flags::{POD_NAME, host_of};
-use crate::etcd::spec::member::{self, Inputs, Lifecycle};
+use crate::etcd::spec::member::{Inputs, Lifecycle};
 use crate::host::files;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kubelet::failure_log;
@@ -92,25 +93,20 @@ impl MemberHost {
 
     /// Returns the host of a member object.
     pub fn of(member: &Value) -> Option<MemberHost> {
-        let (host, runner) = (attrs::host(member).ok()?, runner::of(member));
+        let Location { host, credentials, data_dir, wal_dir, .. } = probe::location(member)?;
+        let runner = runner::of(member);
         let flags = runner.known_flags(member).unwrap_or_default();
-        let (credentials, flag) =
-            (probe::credentials(member), |name: &str| flags.get(name).cloned());
         let guard_drop_in = runner::bootstrap_guard::ask(member, &host).map(|ask| ask.query);
         Some(MemberHost {
-            metrics: metrics_query(&host, &credentials, flag),
+            metrics: metrics_query(&host, &credentials, |name| flags.get(name).cloned()),
             name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
-            host,
-            addr: None,
-            is_changing: false,
             is_simulated: files::is_simulated(member),
             user: systemd::user_of(member).filter(|user| !["root", "0"].contains(&&**user)),
-            snapshot_dir: None,
             identity: probe::identity(member),
             peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
             endpoint: probe::client_url(member),
             credentials,
-            data_dir: member::data_dir(member).ok()?,
+            data_dir,
             certificates: match Certificates::read(member) {
                 Ok(Certificates { ca_file, cert_file, peer_cert_file, peer_ca_file, .. }) => {
                     [ca_file, cert_file]
@@ -127,22 +123,18 @@ impl MemberHost {
             firewall_unit: Lifecycle::of(member).firewall().map(|firewall| firewall.unit),
             expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
                 || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
-            wal_dir: runner::wal_path(member).ok(),
+            wal_dir,
             address: host_address(member),
             heartbeat: heartbeat(flags.get(HEARTBEAT).map(String::as_str)),
+            ..MemberHost::unknown(host)
         })
     }
 
     /// Returns a host that is not in the state. Assumes kubeadm's layout.
     pub fn unknown(host: Host) -> MemberHost {
-        let credentials = Credentials::healthcheck(CERTIFICATES_DIR);
-        let (name, certificates) = (host.to_string(), kubeadm_certificates(CERTIFICATES_DIR));
-        let log = failure_log::query(Some(POD_NAME));
-        let data_dir = DATA_DIR.to_owned();
-        let heartbeat = heartbeat(None);
         MemberHost {
+            name: host.to_string(),
             host,
-            name,
             identity: MemberIdentity::default(),
             addr: None,
             is_changing: false,
@@ -152,11 +144,11 @@ impl MemberHost {
             peers: BTreeSet::new(),
             endpoint: None,
             metrics: None,
-            credentials,
-            data_dir,
-            certificates,
-            log,
-            heartbeat,
+            credentials: Credentials::healthcheck(CERTIFICATES_DIR),
+            data_dir: DATA_DIR.to_owned(),
+            certificates: kubeadm_certificates(CERTIFICATES_DIR),
+            log: failure_log::query(Some(POD_NAME)),
+            heartbeat: heartbeat(None),
             lacks_bootstrap_guard: false,
             guard_drop_in: None,
             firewall_unit: None,
