@@ -149,8 +149,9 @@ impl Resource for EtcdCluster {
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        let Ok(files) = credentials(attrs) else { return Vec::new() };
-        let status = |of: &Member| files.of(of).ask(&of.host, Call::Status, &of.client_url);
+        let Ok(cluster) = Cluster::read(attrs) else { return Vec::new() };
+        let status =
+            |of: &Member| cluster.credentials(of).ask(&of.host, Call::Status, &of.client_url);
         queried(attrs).iter().map(status).collect()
     }
 
@@ -193,7 +194,7 @@ impl Resource for EtcdCluster {
             Some(_) => AGREEMENT_TIMEOUT,
             None => BOOTSTRAP_TIMEOUT,
         };
-        let steps = wait(&queried, request.config, &credentials(request.proposed)?, limit);
+        let steps = wait(&queried, request.config, &Cluster::read(request.proposed)?, limit);
         Ok(Planned::new(after, steps.into_iter().collect()))
     }
 
@@ -326,35 +327,19 @@ fn endpoints(members: &[Member]) -> (&'static str, Value) {
     Cluster::endpoints(urls.collect::<Vec<_>>())
 }
 
-/// The TLS files used to query each member from its own host.
-struct ClientFiles {
-    common: Credentials,
-    cert_files: BTreeMap<String, String>,
-    key_files: BTreeMap<String, String>,
-}
-
-impl ClientFiles {
-    fn of(&self, member: &Member) -> Credentials {
-        let own = |files: &BTreeMap<String, String>, common: &String| {
-            files.get(&*member.name).unwrap_or(common).clone()
+impl Cluster {
+    /// Returns the TLS files used to query a member from its own host.
+    fn credentials(&self, member: &Member) -> Credentials {
+        let own = |files: &Option<BTreeMap<String, String>>, common: &String| {
+            files.as_ref().and_then(|files| files.get(&*member.name)).unwrap_or(common).clone()
         };
         Credentials {
-            ca_file: self.common.ca_file.clone(),
-            cert_file: own(&self.cert_files, &self.common.cert_file),
-            key_file: own(&self.key_files, &self.common.key_file),
+            ca_file: self.ca_file.clone(),
+            cert_file: own(&self.cert_files, &self.cert_file),
+            key_file: own(&self.key_files, &self.key_file),
             has_untrusted_ca: false,
         }
     }
-}
-
-fn credentials(object: &Value) -> Result<ClientFiles, Refusal> {
-    let Cluster { ca_file, cert_file, key_file, cert_files, key_files, .. } =
-        Cluster::read(object)?;
-    Ok(ClientFiles {
-        common: Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false },
-        cert_files: cert_files.unwrap_or_default(),
-        key_files: key_files.unwrap_or_default(),
-    })
 }
 
 /// Returns a member's full object, including attributes that only the configuration has.
@@ -363,22 +348,17 @@ fn configured<'c>(config: &'c Value, member: &Member) -> Option<&'c Value> {
 }
 
 /// Waits until all members respond and agree that they form one cluster.
-fn wait(
-    members: &[&Member],
-    config: &Value,
-    credentials: &ClientFiles,
-    limit: Duration,
-) -> Option<Step> {
+fn wait(members: &[&Member], config: &Value, cluster: &Cluster, limit: Duration) -> Option<Step> {
     let asks = members.iter().flat_map(|member| {
         [Call::Status, Call::Members]
-            .map(|call| credentials.of(member).ask(&member.host, call, &member.client_url))
+            .map(|call| cluster.credentials(member).ask(&member.host, call, &member.client_url))
     });
     let logs = members.iter().map(|member| {
         let pod = configured(config, member).map_or(POD_NAME.to_owned(), member::pod_name);
         let query = failure_log::query(Some(&pod));
         Ask { host: member.host.clone(), query }
     });
-    let asks = asks.chain(probes(members, config, credentials)).chain(logs);
+    let asks = asks.chain(probes(members, config, cluster)).chain(logs);
     let what = match members.len() {
         1 => "the member responds".to_owned(),
         count => format!("all {count} members respond and form one cluster"),
@@ -397,14 +377,14 @@ fn wait(
 
 /// Probes the next member's peer URL from each member's host. etcd itself takes half a minute to
 /// report a firewall between members.
-fn probes(members: &[&Member], config: &Value, credentials: &ClientFiles) -> Vec<Ask> {
+fn probes(members: &[&Member], config: &Value, cluster: &Cluster) -> Vec<Ask> {
     let peer_url = |member: &Member| Lifecycle::of(configured(config, member)?).peer_url();
     let next = members.iter().cycle().skip(1);
     let pairs = members.iter().zip(next).filter(|_| members.len() > 1);
     let probe = |(from, to): (&&Member, &&Member)| {
         // A restricted peer port rejects the client certificate.
         let peer = configured(config, from).and_then(probe::peer_credentials);
-        Some(peer.unwrap_or_else(|| credentials.of(from)).ask(
+        Some(peer.unwrap_or_else(|| cluster.credentials(from)).ask(
             &from.host,
             Call::PeerProbe,
             &peer_url(to)?,
