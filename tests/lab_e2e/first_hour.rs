@@ -284,7 +284,7 @@ const STATIC_POD_FAULTS: &[Fault] = &[
         name: "the pause image is missing",
         when: All,
         steps: &[On("h1", "ctr -n k8s.io images rm registry.k8s.io/pause:3.10.1")],
-        words: &["infra0", "pause:3.10.1"],
+        words: &["infra0", "CreatePodSandbox", "pause", "3.10.1"],
         fix: &[On(
             "h1",
             "ctr -n k8s.io images tag registry.k8s.io/pause:3.9 registry.k8s.io/pause:3.10.1",
