@@ -281,15 +281,17 @@ impl MemberPlan<'_> {
 
     /// Plans a new member.
     fn create(self) -> Result<Planned, Refusal> {
-        match self.facts_of_new().case() {
-            Case::Restore => self.restore(),
-            Case::Join if self.request.member.is_some_and(|own| own.is_returning) => {
+        // The files of an interrupted run may still start the member under its listed ID.
+        let is_listed = self.listed().is_some_and(|own| own.is_voter && !own.healthy);
+        let unstarted = self.request.found.filter(|_| self.request.in_flight && is_listed);
+        let lost = self.listed_before();
+        match (self.facts_of_new().case(), unstarted) {
+            (Case::Restore, _) => self.restore(),
+            (Case::Join, _) if self.request.member.is_some_and(|own| own.is_returning) => {
                 self.reuse_host()
             }
-            case => {
-                let lost = self.listed_before();
-                self.bootstrap_or_join(case, lost)
-            }
+            (Case::Join, Some(found)) => self.rejoin(&Prior::read(found)?),
+            (case, _) => self.bootstrap_or_join(case, lost),
         }
     }
 

@@ -428,3 +428,24 @@ async fn move_to_a_host_that_is_cut_off_can_be_reverted() {
         }
     }
 }
+
+/// The kubelet could start the first manifest at any time, which writes data with the removed ID.
+#[tokio::test(start_paused = true)]
+async fn unstarted_initial_member_is_stopped_before_it_is_added_again() {
+    use quorate_engine::world::Op;
+    scenario_on_empty_hosts(3, false, |run| {
+        Box::pin(async move {
+            run.begin_outage(0, Outage::Crashing);
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            assert!(run.hosts[0].world().text(MANIFEST).is_some());
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            let done = run.hosts[0].world().done.clone();
+            assert!(
+                done.iter().any(|op| matches!(op, Op::RemoveFile { path, .. } if path == MANIFEST))
+            );
+            assert!(done.iter().any(|op| matches!(op, Op::SetAside { .. })));
+            run.converge().await
+        })
+    })
+    .await;
+}
