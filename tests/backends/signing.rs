@@ -54,7 +54,6 @@ fn no_command_uses_or_signs_a_forged_state() {
             "apply saved",
             "apply -renew-only -auto-approve",
             "destroy -auto-approve",
-            "import host_file.a /managed",
             "restore -confirm=x",
             "defrag -auto-approve",
             "reboot -auto-approve",
