@@ -169,6 +169,13 @@ const SERVICE_FAULTS: &[Fault] = &[
     },
 ];
 
+/// Waits for an initial member that the interrupted apply has left restarting with its guard.
+const UNTIL_RESTARTED: &str = r#"timeout 90 bash -c '
+    flag=$(grep -o "cluster-state=[a-z]*" /etc/kubernetes/manifests/etcd.yaml)
+    is_healthy() { printf "GET /health HTTP/1.0\r\n\r\n" >&0; grep -q "200 OK"; }
+    until grep -qs "$flag" "/proc/$(pidof -s etcd)/cmdline" && is_healthy <>/dev/tcp/127.0.0.1/2381
+    do sleep 0.5; done'"#;
+
 const STATIC_POD_FAULTS: &[Fault] = &[
     Fault {
         name: "the runtime has no CRI plugin",
@@ -285,10 +292,14 @@ const STATIC_POD_FAULTS: &[Fault] = &[
         when: All,
         steps: &[On("h1", "ctr -n k8s.io images rm registry.k8s.io/pause:3.10.1")],
         words: &["infra0", "CreatePodSandbox", "pause", "3.10.1"],
-        fix: &[On(
-            "h1",
-            "ctr -n k8s.io images tag registry.k8s.io/pause:3.9 registry.k8s.io/pause:3.10.1",
-        )],
+        fix: &[
+            On(
+                "h1",
+                "ctr -n k8s.io images tag registry.k8s.io/pause:3.9 registry.k8s.io/pause:3.10.1",
+            ),
+            On("h2", UNTIL_RESTARTED),
+            On("h3", UNTIL_RESTARTED),
+        ],
     },
     Fault {
         name: "the etcd image is missing",
