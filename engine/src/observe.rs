@@ -248,37 +248,33 @@ pub(crate) async fn probe_members(
     });
     remarks.retain(|(addr, _)| lookups.iter().all(|lookup| lookup.addr != *addr));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
-    let mut lookups = lookups_at_new_location(inputs, observed, &members);
-    lookups.retain(|lookup| !lookup.asks.iter().any(|ask| is_skipped(&ask.host)));
-    remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
-    members.extend(at_recorded_location(inputs, context, &members, is_skipped).await);
+    probe_open_changes(inputs, context, &mut members, is_skipped).await;
     (members, remarks)
 }
 
-/// Returns the members that an interrupted run was creating, probed where that run recorded them:
-/// those that fail queries at their configured location, or have no data there but a leader here.
-async fn at_recorded_location(
+/// Probes the members that have not responded at the other end of their unfinished changes.
+async fn probe_open_changes(
     inputs: &Inputs,
     context: ObserveContext<'_>,
-    members: &BTreeMap<InstanceAddr, ObservedMember>,
+    members: &mut BTreeMap<InstanceAddr, ObservedMember>,
     is_skipped: impl Fn(&Host) -> bool,
-) -> BTreeMap<InstanceAddr, ObservedMember> {
-    let moved = |(addr, member): (&InstanceAddr, &ObservedMember)| {
-        let is_missed = member.stored.is_none()
-            && matches!(member.probe, Some(ProbeResult::NoData | ProbeResult::QueryFailed { .. }));
-        let (recorded, membership) =
-            member.recorded.clone().filter(|_| is_missed).zip(inputs.registry.membership(addr))?;
-        let is_queried = membership.look(&recorded).iter().all(|ask| !is_skipped(&ask.host));
-        let member = ObservedMember { stored: Some(recorded), ..member.clone() };
-        is_queried.then(|| (addr.clone(), member))
+) {
+    let other_end = |(addr, own): (&InstanceAddr, &ObservedMember)| {
+        let target = own.target.as_ref().filter(|_| own.probe.is_some() && own.view().is_none())?;
+        let (membership, probed) = inputs.registry.membership(addr).zip(own.attrs())?;
+        let stored = [target].into_iter().chain(&own.recorded).find(|end| {
+            let asks = membership.look(end);
+            asks != membership.look(probed) && !asks.iter().any(|ask| is_skipped(&ask.host))
+        });
+        Some((addr.clone(), ObservedMember { stored: Some(stored?.clone()), ..<_>::default() }))
     };
-    let mut moved = members.iter().filter_map(moved).collect();
-    probe_in_place(inputs, context, &mut moved).await;
-    moved.retain(|addr, now| {
-        members[addr].probe != Some(ProbeResult::NoData)
-            || now.probe.iter().any(ProbeResult::has_leader)
-    });
-    moved
+    let mut found = members.iter().filter_map(other_end).collect();
+    probe_in_place(inputs, context, &mut found).await;
+    found.retain(|_, end| end.view().is_some() || end.probe.iter().any(ProbeResult::has_leader));
+    for (addr, end) in found {
+        let own = members.entry(addr).or_default();
+        (own.stored, own.probe) = (own.stored.take().or(end.stored), end.probe);
+    }
 }
 
 /// Probes members at their stored location.
@@ -294,31 +290,6 @@ pub(crate) async fn probe_in_place(
     };
     let lookups = members.iter().filter_map(lookup).collect();
     run_probes(inputs, lookups, context, members).await;
-}
-
-/// Builds queries to the other locations of members that do not respond at their stored one.
-/// They may already run there if the state is stale or a run was interrupted while moving them.
-fn lookups_at_new_location(
-    inputs: &Inputs,
-    observed: &Observed,
-    members: &BTreeMap<InstanceAddr, ObservedMember>,
-) -> Vec<Lookup> {
-    let lookups = |(addr, member): (&InstanceAddr, &ObservedMember)| {
-        let (stored, membership) = member.stored.as_ref().zip(inputs.registry.membership(addr))?;
-        member.probe.as_ref().filter(|probe| !matches!(probe, ProbeResult::Responding(_)))?;
-        let actual = match observed.objects.get(addr) {
-            Some(Seen::Present(seen)) => membership.at_actual_location(seen),
-            _ => None,
-        };
-        let mut asked = vec![Vec::new(), membership.look(stored)];
-        let lookup = |attrs: Value| {
-            let asks = Some(membership.look(&attrs)).filter(|asks| !asked.contains(asks))?;
-            asked.push(asks.clone());
-            Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
-        };
-        Some(Vec::from_iter(member.desired.clone().into_iter().chain(actual).filter_map(lookup)))
-    };
-    members.iter().filter_map(lookups).flatten().collect()
 }
 
 /// Returns the current attributes of an imported member, so it can be probed like a stored one.
@@ -350,13 +321,7 @@ async fn run_probes(
         let is_other =
             members.iter().any(|(of, member)| *of != addr && is_same_member(&member.probe, &probe));
         if let Some(member) = members.get_mut(&addr).filter(|_| !is_other) {
-            // Keep the result from the first location, unless it had no data or the member responds
-            // at the second.
-            if matches!(member.probe, None | Some(ProbeResult::NoData))
-                || matches!(probe, ProbeResult::Responding(_))
-            {
-                member.probe = Some(probe);
-            }
+            member.probe = Some(probe);
             let redacted = |remark| Secrets::of(&attrs).redact_diagnostic(remark);
             let about = |remark| (addr.clone(), redacted(remark).about(addr.to_string()));
             remarks.extend(findings.into_iter().map(about));
@@ -395,7 +360,8 @@ fn member_objects(
         });
         let stored = recorded.clone().filter(|_| object.filter(is_known).is_some());
         let id = object.and_then(|stored| stored.member.clone());
-        let member = ObservedMember { stored, desired, recorded, id, ..ObservedMember::default() };
+        let target = object.and_then(|stored| stored.at_target(resource.schema()));
+        let member = ObservedMember { stored, desired, recorded, target, id, ..<_>::default() };
         member_objects.insert(addr.clone(), member);
     }
     member_objects

@@ -10,7 +10,7 @@ use crate::addr::{InstanceAddr, Key};
 use crate::quorum::host_address;
 use crate::resource::{Env, Registry, Seen, TOMBSTONE, is_tombstone};
 use crate::schema::{Attr, Schema};
-use crate::state::{Entry, Record, State, Status, Stored};
+use crate::state::{Entry, Record, State, Stored};
 use crate::value::{Type, Value};
 use crate::world::{Host, Look, Query};
 
@@ -60,9 +60,7 @@ pub(crate) fn entry(addr: &InstanceAddr, stored: &Stored, env: &dyn Env) -> Opti
         ("retired", false.into()),
         (SERVING, Value::Null(Type::Bool)),
     ]);
-    let (record, status) = (Record::new(&value, schema().ty(), env).ok()?, Status::Ready);
-    let (schema_version, depends_on, origin, member) = Default::default();
-    let object = Box::new(Stored { record, status, schema_version, depends_on, origin, member });
+    let object = Box::new(Stored::new(Record::new(&value, schema().ty(), env).ok()?, 0));
     Some(Entry::Became { addr: addr_of(addr, attrs)?, object })
 }
 

@@ -13,7 +13,8 @@ use crate::diag::Diagnostic;
 use crate::event::Event;
 use crate::plan::{Action, Goal, ReplaceOrder};
 use crate::quorum::MemberChangeKind;
-use crate::state::{Entry, Origin, Record, Status, StepProgress, Stored};
+use crate::schema::Schema;
+use crate::state::{Entry, Record, Status, StepProgress, Stored};
 
 impl Coordinator<'_> {
     /// Prepares a task. On failure, records the error and returns `None`.
@@ -137,6 +138,10 @@ impl Coordinator<'_> {
             (Action::Create, _) | (_, None) => Status::Creating,
             _ => Status::Updating,
         };
+        let record = |schema: &Schema, after| {
+            let record = Record::partial(after, schema.ty(), &*self.run.env);
+            record.map_err(|error| object_store_error(&self.plan.objects[index].addr, &error))
+        };
         // If an interrupted run started this member, keep that run's state entry until the member
         // restarts: the entry records where the member is running.
         let member_changes = self.plan.objects[index].change.member_changes();
@@ -148,14 +153,16 @@ impl Coordinator<'_> {
             if !next.is_subset(&object.depends_on) {
                 Arc::make_mut(&mut object.depends_on).extend(next.iter().cloned());
             }
+            if let Work::Apply { resource, request } = work
+                && resource.membership().is_some()
+            {
+                object.extend_target(&record(resource.schema(), &request.planned.after)?);
+            }
             return Ok(Some(object));
         }
         let Work::Apply { resource, request } = work else { return Ok(None) };
-        let schema = resource.schema();
-        let record = Record::partial(&request.planned.after, schema.ty(), &*self.run.env);
-        let record = record.map_err(|e| object_store_error(&self.plan.objects[index].addr, &e))?;
-        let (schema_version, depends_on) = (schema.version, self.sources[index].depends_on.clone());
-        let (origin, member) = (Origin::Made, None);
-        Ok(Some(Stored { record, schema_version, status, depends_on, origin, member }))
+        let (schema, depends_on) = (resource.schema(), self.sources[index].depends_on.clone());
+        let record = record(schema, &request.planned.after)?;
+        Ok(Some(Stored { status, depends_on, ..Stored::new(record, schema.version) }))
     }
 }

@@ -5,7 +5,7 @@ use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::plan::{PlannedObject, Source};
 use crate::resource::{Env, Registry};
-use crate::state::{Origin, Record, RecordError, Status, Stored};
+use crate::state::{Origin, Record, RecordError, Stored};
 use crate::value::Value;
 
 /// Returns the state entry of an imported object, or `None` if the object is not being imported.
@@ -31,14 +31,8 @@ pub(super) fn stored(
     let resource = registry.find_resource(&addr.block.kind);
     let schema = resource.ok_or_else(|| missing_type(addr))?.schema();
     let record = Record::new(value, schema.ty(), env);
-    Ok(Stored {
-        record: record.map_err(|error| object_store_error(addr, &error))?,
-        schema_version: schema.version,
-        status: Status::Ready,
-        depends_on: source.depends_on.clone(),
-        origin: Origin::Made,
-        member: None,
-    })
+    let record = record.map_err(|error| object_store_error(addr, &error))?;
+    Ok(Stored { depends_on: source.depends_on.clone(), ..Stored::new(record, schema.version) })
 }
 
 /// Explains why an object cannot be recorded.

@@ -24,12 +24,6 @@ pub trait Membership: Send + Sync {
     /// unresponsive member may still have data.
     fn look(&self, attrs: &Value) -> Vec<Ask>;
 
-    /// Returns a refreshed object with the location that its files on the host specify. An
-    /// interrupted run may have moved it to a location that is no longer configured.
-    fn at_actual_location(&self, _seen: &Value) -> Option<Value> {
-        None
-    }
-
     /// Interprets the replies to [`Membership::look`]. Also returns findings, such as the last log
     /// lines of a stopped member.
     fn probe_result(
@@ -191,6 +185,8 @@ pub struct ObservedMember {
     pub desired: Option<Value>,
     /// The attributes in the state, even if the creation of the object was interrupted.
     pub recorded: Option<Value>,
+    /// The attributes after the member's unfinished change, if it has one.
+    pub target: Option<Value>,
     /// The probe result, or `None` if the host was unreachable.
     pub probe: Option<ProbeResult>,
     /// The IDs in the state.

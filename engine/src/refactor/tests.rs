@@ -5,7 +5,7 @@ use crate::config::{MemoryFiles, load};
 use crate::diag::Diagnostics;
 use crate::resource::Env;
 use crate::source::Sources;
-use crate::state::{Record, Status, Stored};
+use crate::state::{Record, Stored};
 use crate::value::{Type, Value};
 
 struct StubEnv;
@@ -44,14 +44,7 @@ fn config(root: &str) -> Config {
 
 fn state(addrs: &[&str]) -> State {
     let record = Record::new(&Value::object::<&str>([]), &Type::Any, &StubEnv).unwrap();
-    let stored = Stored {
-        record,
-        schema_version: 0,
-        status: Status::Ready,
-        depends_on: Default::default(),
-        origin: Default::default(),
-        member: None,
-    };
+    let stored = Stored::new(record, 0);
     let objects = addrs.iter().map(|addr| (addr.parse().unwrap(), stored.clone()));
     State { objects: objects.collect(), ..State::default() }
 }

@@ -130,6 +130,9 @@ pub struct Stored {
     /// The cluster ID and the member ID, if the object is a member that a health check has seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<MemberId>,
+    /// The attributes that an unfinished change of a member sets, without secrets.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub target: BTreeMap<String, serde_json::Value>,
 }
 
 /// The origin of an object.
@@ -184,6 +187,29 @@ pub struct StoredOutput {
 }
 
 impl Stored {
+    /// Returns an object that Quorate has created, without dependencies.
+    pub fn new(record: Record, schema_version: u32) -> Stored {
+        let (status, (depends_on, origin, member, target)) = (Status::Ready, Default::default());
+        Stored { status, schema_version, record, depends_on, origin, member, target }
+    }
+
+    /// Adds what `next` changes to the target. A revert thus keeps the target that it returns from.
+    pub(crate) fn extend_target(&mut self, next: &Record) {
+        for (name, value) in next.attributes().as_object().into_iter().flatten() {
+            if name != "host" && self.record.attributes().get(name) != Some(value) {
+                self.target.insert(name.clone(), value.clone());
+            }
+        }
+    }
+
+    /// Decodes the object as its unfinished creation or update would leave it, if it has one.
+    pub(crate) fn at_target(&self, schema: &Schema) -> Option<Value> {
+        let is_open = matches!(self.status, Status::Creating | Status::Updating);
+        let mut record = is_open.then(|| self.record.clone())?;
+        Arc::make_mut(&mut record.attributes).as_object_mut()?.extend(self.target.clone());
+        record.value(schema.ty()).ok()
+    }
+
     /// Decodes the object at `addr` with its schema. Returns `None` if there is no schema or the
     /// attributes do not match it.
     pub fn value(&self, addr: &InstanceAddr, registry: &Registry) -> Option<Value> {

@@ -99,6 +99,7 @@ mod tests {
             depends_on: Default::default(),
             origin: Default::default(),
             member: None,
+            target: Default::default(),
         };
         let mut state = State { lineage: "l".into(), serial: 7, ..State::default() };
         state.objects.insert("terraform_data.a".parse().unwrap(), object);

@@ -214,7 +214,7 @@ mod tests {
         let record = Record::new(&value, &ty, &StubEnv).unwrap();
         let depends_on = Default::default();
         let (status, origin) = (Status::Ready, Default::default());
-        let object = Stored { record, schema_version: 1, status, depends_on, origin, member: None };
+        let object = Stored { status, depends_on, origin, ..Stored::new(record, 1) };
         Entry::Became {
             addr: format!("host_file.{name}").parse().unwrap(),
             object: Box::new(object),

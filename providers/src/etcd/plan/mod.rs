@@ -630,11 +630,11 @@ impl MemberPlan<'_> {
             steps.extend(self.runner.directories(self.wanted, self.host)?);
         }
         // After an interruption, the unit may already name the new user while the data does not.
-        let own = self.request.member;
-        let stored = own.and_then(|own| own.stored.as_ref()).filter(|_| self.request.in_flight);
+        let own = self.request.member.filter(|_| self.request.in_flight);
+        let mut ends = own.into_iter().flat_map(|own| own.stored.iter().chain(&own.target));
         let changes_user =
             |object: &&Value| systemd::user_of(object) != systemd::user_of(self.wanted);
-        let before = stored.filter(changes_user).unwrap_or(prior.object);
+        let before = ends.find(changes_user).unwrap_or(prior.object);
         steps.extend(self.runner.hand_over_data(before, self.wanted, self.wanted, self.host)?);
         Ok(steps)
     }

@@ -246,12 +246,6 @@ impl<R: Runner> Membership for MemberType<R> {
         "etcd"
     }
 
-    fn at_actual_location(&self, seen: &Value) -> Option<Value> {
-        let urls = self.runner.known_flags(seen)?.remove("advertise-client-urls")?;
-        let url = urls.split(',').find(|url| url.starts_with("https://"))?;
-        Some(attrs::with(seen, [Lifecycle::client_url(url.to_owned())]))
-    }
-
     fn has_api(&self, attrs: &Value) -> bool {
         !files::is_simulated(attrs)
     }
