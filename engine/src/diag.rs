@@ -1,6 +1,6 @@
 //! The diagnostics of the language crate, and the remediation steps that a plan can attach to them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use quorate_language::diag::*;
 use serde::Serialize;
@@ -64,6 +64,13 @@ pub enum NextStep {
         attribute: &'static str,
         /// A member that has the value to return to.
         member: String,
+    },
+    /// Apply the target of a member's unfinished change, then apply the intended change.
+    FinishChange {
+        /// The name of the member.
+        member: String,
+        /// The target's value of each setting that is configured differently.
+        settings: BTreeMap<&'static str, String>,
     },
     /// Run `quorate restore` again with `-exclude-survivor`, if the members' data may be lost.
     ExcludeSurvivors {

@@ -238,7 +238,8 @@ pub(crate) async fn probe_members(
         if is_reached && !options.is_in_restore(&addr) {
             lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
         }
-        members.insert(addr, member);
+        let is_replaced = options.replace.contains(&addr);
+        members.insert(addr, ObservedMember { is_replaced, ..member });
     }
     let mut remarks = run_probes(inputs, lookups.clone(), context, &mut members).await;
     // One dropped connection must not refuse a plan, so a member is down only if two probes fail.

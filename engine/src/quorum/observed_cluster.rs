@@ -187,6 +187,8 @@ pub struct ObservedMember {
     pub recorded: Option<Value>,
     /// The attributes after the member's unfinished change, if it has one.
     pub target: Option<Value>,
+    /// True if `-replace` names the member.
+    pub is_replaced: bool,
     /// The probe result, or `None` if the host was unreachable.
     pub probe: Option<ProbeResult>,
     /// The IDs in the state.

@@ -15,6 +15,7 @@ pub(super) mod inputs;
 mod keep_existing_config;
 mod learner;
 pub(super) mod membership;
+mod open_change;
 pub(super) mod preflight;
 pub(super) mod quota;
 mod restart;
@@ -239,7 +240,7 @@ impl MemberPlan<'_> {
             stays.member.restarted_for.iter_mut().for_each(|mark| mark.push('+'));
         }
         let facts = stays.facts(prior);
-        let case = facts.case();
+        let case = stays.case_during_open_change(facts, prior)?;
         let warning =
             if case.keeps_the_member() { stays.check_in_place_change(prior, case)? } else { None };
         let lost = stays.lost_data_warning(facts);

@@ -175,6 +175,24 @@ impl Desired {
         format!("module.etcd.{kind}.member[{name:?}]")
     }
 
+    /// Gives a setting the value that the refusal of a second change names.
+    pub fn set(&mut self, member: &str, setting: &str, value: &str) {
+        let index = |all: &[&str]| all.iter().position(|of| of.starts_with(value)).unwrap();
+        match setting {
+            "version" => self.release = index(&RELEASES),
+            "directories" => self.data_dir = index(&DATA_DIRS),
+            "user" => self.user = ["root", "etcd", "kv"].into_iter().find(|of| *of == value),
+            "address" => self.members.get_mut(member).unwrap().1 = value.to_owned(),
+            "CAs" => {
+                let mut named =
+                    Vec::from_iter(AUTHORITIES.into_iter().filter(|of| value.contains(of)));
+                named.sort_by_key(|name| *name != self.authorities[0]);
+                self.authorities = named;
+            }
+            _ => panic!("unknown setting {setting}"),
+        }
+    }
+
     pub fn pick(&self, rng: &mut Rng) -> String {
         self.members.keys().nth(rng.below(self.members.len())).unwrap().clone()
     }

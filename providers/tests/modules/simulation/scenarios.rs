@@ -10,6 +10,7 @@ mod lying_member;
 mod member_inputs;
 mod member_types;
 mod missing_data;
+mod open_change;
 mod outdated_state;
 mod restore_phases;
 mod restore_safety;

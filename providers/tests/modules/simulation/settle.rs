@@ -225,6 +225,11 @@ impl Run {
                 members.insert(name, placement);
                 Desired { members, ..now }
             }
+            NextStep::FinishChange { member, settings } => {
+                let mut first = now;
+                settings.iter().for_each(|(name, value)| first.set(member, name, value));
+                first
+            }
             NextStep::Renew => {
                 // If a renewal has not helped, follow its warnings.
                 let skipped = remediation.skipped.drain(..).map(|addr| addr.parse().unwrap());

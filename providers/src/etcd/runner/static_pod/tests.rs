@@ -80,6 +80,8 @@ fn running(up: [bool; 3]) -> ObservedCluster {
             Known {
                 recorded: None,
                 is_returning: false,
+                target: None,
+                is_replaced: false,
                 id: None,
                 listed: Some(member((index, up[index]))),
                 stored: Some(attrs.clone()),

@@ -378,7 +378,7 @@ async fn ca_of_a_half_created_member_is_not_rotated_in_one_step() {
             let status = run.apply(PlanOptions::default(), FOREVER).await?.status;
             assert_eq!((status, run.simulation.fault_tolerance()), (ApplyStatus::Partial, Some(0)));
             run.desired.authorities = vec![AUTHORITIES[1]];
-            assert_refused(run, PlanOptions::default(), "Cannot rotate the CA in one step").await?;
+            assert_refused(run, PlanOptions::default(), "Another change is unfinished").await?;
             run.converge().await
         })
     })

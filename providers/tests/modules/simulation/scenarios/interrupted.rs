@@ -123,7 +123,7 @@ async fn a_member_that_was_half_renamed_leaves_when_it_is_destroyed() {
     }
 }
 
-/// The state does not record where the member runs, but it still counts toward quorum.
+/// The creation of the member is unfinished, but it counts toward quorum.
 #[tokio::test(start_paused = true)]
 async fn unrecorded_member_changes_address() {
     scenario(3, |run| {
@@ -137,7 +137,7 @@ async fn unrecorded_member_changes_address() {
             }
             run.simulation.kill("h0");
             run.desired.members.insert("m3".to_owned(), (3, "10.1.0.13".to_owned()));
-            assert_refused(run, PlanOptions::default(), "The quorum would be lost").await?;
+            assert_refused(run, PlanOptions::default(), "Another change is unfinished").await?;
             let placement = run.desired.members.remove("m3").unwrap();
             run.desired.members.insert("other".to_owned(), placement);
             run.converge().await
