@@ -12,7 +12,7 @@ use crate::activity::Activity;
 use crate::observe::join_all;
 use crate::resource::WaitStatus;
 use crate::sensitive::Secrets;
-use crate::state::{Entry, LockedState, StepProgress, StoreError};
+use crate::state::{Checkpoint, Entry, LockedState, StepProgress, StoreError};
 use crate::value::Text;
 use crate::world::{Act, Host, Op, Reply, Step, WorldError};
 
@@ -70,14 +70,24 @@ impl StepRunner<'_> {
         until: Stop,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
-        let mut work = StepProgress::begin(steps, 0, self.now);
+        let checkpoint = self.state.state().checkpoint(&self.operation).cloned();
+        let mut work = StepProgress { checkpoint, ..StepProgress::begin(steps, 0, self.now) };
         for (index, step) in steps.iter().enumerate() {
             self.check_stop(until)?;
             (work.done, work.begun) = (index, index + 1);
             self.journal(Some(work.clone()))?;
             self.run(step, Stop::Abort, &mut report).await?;
         }
-        self.journal(None)?;
+        self.save(work.checkpoint)
+    }
+
+    /// Records that no step is in progress. Without a checkpoint, the operation is finished.
+    ///
+    /// # Errors
+    /// The state cannot be written.
+    pub fn save(&mut self, checkpoint: Option<Checkpoint>) -> Result<(), Halt> {
+        let work = StepProgress { checkpoint, ..StepProgress::begin([], 0, self.now) };
+        self.journal(work.checkpoint.is_some().then_some(work))?;
         Ok(self.state.fold()?)
     }
 

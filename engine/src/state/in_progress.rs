@@ -22,6 +22,9 @@ pub struct StepProgress {
     pub begun: usize,
     /// The number of steps that succeeded.
     pub done: usize,
+    /// What the earlier steps of a rolling restart or reboot have achieved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<Checkpoint>,
 }
 
 /// A step as it is shown to the user.
@@ -36,7 +39,7 @@ pub struct StepRecord {
 
 /// The progress of an unfinished rolling restart or reboot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestartRecord {
+pub struct Checkpoint {
     /// The start time, in Unix seconds.
     pub since: i64,
     /// A digest of the command's arguments. Only a command with the same ones resumes.
@@ -53,7 +56,7 @@ impl StepProgress {
             what: step.op.to_string(),
         };
         let steps = steps.into_iter().map(record).collect();
-        StepProgress { since: rfc3339(now), steps, begun, done: 0 }
+        StepProgress { since: rfc3339(now), steps, begun, done: 0, checkpoint: None }
     }
 
     /// Returns true if the work is recent at the Unix time `now`, and the step at which it stopped
@@ -77,6 +80,7 @@ impl fmt::Display for StepProgress {
         let (all, first, last) = (self.steps.len(), self.done + 1, self.begun);
         write!(f, "since {}; ", self.since)?;
         match self.in_flight() {
+            [] if self.done == all => f.write_str("no step was in progress"),
             [] => write!(f, "{} of {all} steps were done, the next had not started", self.done),
             [step] => write!(f, "step {first} of {all} was in progress {step}"),
             [step, ..] => {
@@ -113,7 +117,7 @@ mod tests {
         };
         let steps =
             vec![step(None, "make a key"), step(Some("h"), "write /x"), step(Some("h"), "wait")];
-        StepProgress { since: rfc3339(0), steps, begun, done }.to_string()
+        StepProgress { since: rfc3339(0), steps, begun, done, checkpoint: None }.to_string()
     }
 
     #[test]

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::atomic_file::Files;
 use super::disk::DiskFile;
 use super::file_format::VERSION;
-use super::{Machine, RestartRecord, StepProgress, Stored, StoredOutput};
+use super::{Machine, StepProgress, Stored, StoredOutput};
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::digest::hex;
 use crate::quorum::RestoreRecord;
@@ -86,13 +86,6 @@ pub enum Entry {
         operation: Text,
         /// The steps and their progress, or `None` once all are done.
         work: Option<StepProgress>,
-    },
-    /// A rolling restart or reboot reaches another member, or finishes.
-    Restart {
-        /// The command and the cluster, such as `reboot module.etcd`.
-        of: Text,
-        /// The progress, or `None` once all members are done.
-        record: Option<RestartRecord>,
     },
     /// A cluster is being restored from a snapshot, or has been restored.
     Restore {

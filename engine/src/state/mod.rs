@@ -36,7 +36,7 @@ pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
-pub use in_progress::{RESUMABLE_FOR, RestartRecord, StepProgress, StepRecord, rfc3339};
+pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
 pub use load::peek;
 pub use locked::{LockRequest, LockedState, Overwrite, Resumed};
@@ -84,9 +84,6 @@ pub struct State {
     /// Each cluster's last finished restore and its unfinished ones, by restored cluster ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restores: BTreeMap<Text, RestoreRecord>,
-    /// The unfinished rolling restarts and reboots, by command and cluster.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub restarts: BTreeMap<Text, RestartRecord>,
 }
 
 /// The run that is modifying a remote state.
@@ -279,6 +276,11 @@ impl State {
         own.filter_map(|(addr, stored)| stored.value(addr, registry)).collect()
     }
 
+    /// Returns the checkpoint from which an unfinished maintenance command resumes.
+    pub fn checkpoint(&self, operation: &str) -> Option<&Checkpoint> {
+        self.maintenance.get(operation)?.checkpoint.as_ref()
+    }
+
     /// Applies a journal entry. Used both when recording and when replaying.
     pub fn apply(&mut self, entry: &Entry) {
         match entry {
@@ -317,10 +319,6 @@ impl State {
             Entry::Maintenance { operation, work } => {
                 self.maintenance.remove(operation);
                 self.maintenance.extend(work.clone().map(|work| (operation.clone(), work)));
-            }
-            Entry::Restart { of, record } => {
-                self.restarts.remove(of);
-                self.restarts.extend(record.clone().map(|record| (of.clone(), record)));
             }
             Entry::Restore { of, record } => {
                 self.restores.remove(of);

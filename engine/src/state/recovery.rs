@@ -48,7 +48,6 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::Outputs { .. }
             | Entry::Machines { .. }
             | Entry::Maintenance { .. }
-            | Entry::Restart { .. }
             | Entry::Restore { .. } => {}
         }
     }
@@ -112,7 +111,7 @@ fn affected_names(entries: &[Entry]) -> String {
         | Entry::Became { addr, .. }
         | Entry::Gone { addr } => Some(addr.to_string()),
         Entry::Moved { to, .. } => Some(to.to_string()),
-        Entry::Restart { of, .. } | Entry::Restore { of, .. } => Some(of.to_string()),
+        Entry::Restore { of, .. } => Some(of.to_string()),
         Entry::Maintenance { operation, .. } => Some(format!("quorate {operation}")),
         Entry::Outputs { .. } | Entry::Machines { .. } => None,
     });

@@ -15,7 +15,6 @@ use std::time::Duration;
 use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Registry;
-use quorate_engine::state::{Entry, RestartRecord};
 use quorate_engine::value::Text;
 use quorate_engine::world::{FailureEffect, Host, WorldError};
 
@@ -68,12 +67,13 @@ impl Plan {
         world.lock(&hosts, runner.state.holder()).await.map_err(Halt::World)?;
         let probe = || plan::probe_members(world, state, registry);
         check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
+        runner.operation = self.key.clone();
         for turn in std::mem::take(&mut self.turns) {
             let result = self.take_turn(&turn, &mut runner, &mut report).await;
             result.map_err(|halt| self.stopped_at(&turn, halt))?;
         }
         runner.in_order(&self.health_check, Stop::Finish, report).await?;
-        Ok(self.save(None, &mut runner)?)
+        Ok(runner.save(None)?)
     }
 
     async fn take_turn(
@@ -91,7 +91,7 @@ impl Plan {
         let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
         let previous = previous.map_err(Halt::World)?;
         self.record.previous.insert(turn.member.clone(), previous.clone());
-        self.save(Some(self.record.clone()), runner)?;
+        runner.save(Some(self.record.clone()))?;
         let [restart, proof] = turn.method.steps(&turn.host, &previous);
         match runner.in_order(&[restart], Stop::Finish, &mut report).await {
             // A reboot may close the connection before the result arrives.
@@ -105,11 +105,6 @@ impl Plan {
             result => result?,
         }
         runner.in_order(&turn.verify, Stop::Finish, report).await
-    }
-
-    fn save(&self, record: Option<RestartRecord>, on: &mut StepRunner<'_>) -> Result<(), Halt> {
-        on.state.record(&[Entry::Restart { of: self.key.clone(), record }])?;
-        Ok(on.state.fold()?)
     }
 
     /// Adds the member and the next step to the error of a turn.

@@ -10,7 +10,7 @@ use quorate_engine::quorum::{
     ChangePhase, ChangeRef, ObservedCluster, ObservedMember, Rollout, group_into_clusters,
 };
 use quorate_engine::resource::{Refusal, Registry};
-use quorate_engine::state::{RESUMABLE_FOR, RestartRecord, State};
+use quorate_engine::state::{Checkpoint, RESUMABLE_FOR, State};
 use quorate_engine::value::Text;
 use quorate_engine::world::{Host, Look, Step};
 
@@ -34,7 +34,7 @@ pub struct Plan {
     pub(super) request: Request,
     /// The key of `record` in the state.
     pub(super) key: Text,
-    pub(super) record: RestartRecord,
+    pub(super) record: Checkpoint,
     pub(super) assumed: Members,
 }
 
@@ -77,8 +77,8 @@ pub async fn plan(
     now: i64,
 ) -> Result<Plan, Refusal> {
     preflight::check_state(state, registry, cluster, &request)?;
-    let key: Text = format!("{} {}", request.command(), cluster.name).into();
-    let record = record(state.restarts.get(&key), &request, now);
+    let key: Text = format!("{} -target={}", request.command(), cluster.name).into();
+    let record = record(state.checkpoint(&key), &request, now);
     let assumed = probe_members(look, state, registry).await;
     let clusters = group_into_clusters(&assumed, &|addr| registry.membership(addr));
     let all = candidates(look, &clusters, &request).await;
@@ -118,14 +118,14 @@ fn health_check<'a>(
 }
 
 /// Returns the record of an earlier run if this one resumes it, or else a new record.
-fn record(earlier: Option<&RestartRecord>, request: &Request, now: i64) -> RestartRecord {
+fn record(earlier: Option<&Checkpoint>, request: &Request, now: i64) -> Checkpoint {
     let before = request.reboot.as_ref().and_then(|reboot| reboot.before.as_ref());
     let arguments = sha256_hex(serde_json::json!([request.members, before]).to_string().as_bytes());
-    let resumes = |earlier: &&RestartRecord| {
+    let resumes = |earlier: &&Checkpoint| {
         earlier.arguments == arguments && now.saturating_sub(earlier.since) < RESUMABLE_FOR
     };
     let earlier = earlier.filter(resumes).cloned();
-    earlier.unwrap_or(RestartRecord { since: now, arguments, previous: BTreeMap::new() })
+    earlier.unwrap_or(Checkpoint { since: now, arguments, previous: BTreeMap::new() })
 }
 
 async fn candidates<'a>(
@@ -147,7 +147,7 @@ async fn candidates<'a>(
 }
 
 impl Candidate<'_> {
-    fn is_done(&self, record: &RestartRecord) -> bool {
+    fn is_done(&self, record: &Checkpoint) -> bool {
         let both = record.previous.get(&self.known.name).zip(self.incarnation.as_ref());
         both.is_some_and(|(previous, now)| previous != now)
     }
@@ -183,7 +183,7 @@ struct Planner<'a> {
     all: &'a [Candidate<'a>],
     control_planes: Vec<&'a Host>,
     request: &'a Request,
-    record: RestartRecord,
+    record: Checkpoint,
 }
 
 impl Planner<'_> {
