@@ -110,7 +110,8 @@ impl Coordinator<'_> {
         let holds = |test: fn(&ProbeResult) -> bool| {
             (before.is_some_and(test), now.probe.as_ref().is_some_and(test))
         };
-        match (holds(ProbeResult::is_serving), holds(ProbeResult::has_leader)) {
+        let is_healthy = |of: &_| matches!(of, ProbeResult::Responding(view) if view.is_healthy);
+        match (holds(is_healthy), holds(ProbeResult::has_leader)) {
             ((_, true), _) => false,
             ((true, false), _) | (_, (true, false)) => true,
             // A member that rejected queries before, as with authentication enabled, is healthy if

@@ -34,6 +34,7 @@ impl ProbeResult {
             ProbeResult::QueryFailed { has_leader: true, .. } => "voting but failing queries",
             ProbeResult::QueryFailed { .. } => "running but failing queries",
             ProbeResult::Responding(MemberView { leader: None, .. }) => "running without a leader",
+            ProbeResult::Responding(view) if !view.is_healthy => "voting but failing reads",
             ProbeResult::Responding(_) => "healthy",
         }
     }

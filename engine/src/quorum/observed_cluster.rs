@@ -136,6 +136,8 @@ pub struct MemberView {
     pub downgrade: Option<Text>,
     /// The ID of the member's leader, if it has one.
     pub leader: Option<Text>,
+    /// True if the member has a leader and has served a linearizable read.
+    pub is_healthy: bool,
     /// The member list.
     pub members: Vec<ListedMember>,
     /// The member's current revision, or 0 if unknown.

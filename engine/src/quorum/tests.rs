@@ -160,6 +160,7 @@ fn view(own: &str, leader: &str, members: &str) -> Option<ProbeResult> {
         is_voter: true,
     };
     Some(ProbeResult::Responding(MemberView {
+        is_healthy: true,
         cluster_id: "c".into(),
         member_id: own.into(),
         version: "1".into(),

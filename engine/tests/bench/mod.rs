@@ -290,6 +290,7 @@ impl Membership for Toy {
             is_voter: true,
         };
         let view = MemberView {
+            is_healthy: true,
             cluster_id: "toys".into(),
             member_id: key.name,
             version: "1".into(),

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::activity;
-use super::api::view::{cluster_version, metric, view};
-use super::api::{self, Call, Credentials, Endpoints, Status};
+use super::api::view::{cluster_version, metric};
+use super::api::{self, Call, Credentials, Endpoints, Poll, Response};
 use super::spec::data_dir;
 use super::spec::member::{storage_dirs, wait_timeout};
 use super::spec::version::EtcdRelease;
@@ -52,8 +52,7 @@ enum Condition {
     LogWritten,
     /// The member runs with `--initial-cluster-state=existing`, so it cannot bootstrap again.
     Guarded,
-    /// New TLS connections succeed. The replies are the member status, then the peer probes. The
-    /// backups of a certificate and its key may precede them. If one is missing, the wait is met.
+    /// New TLS connections succeed, or the step queries the backup of a file that has none.
     Accepted { member: String },
     /// The member has the same member list as its peers.
     SameMembers { member: String },
@@ -336,29 +335,21 @@ pub(super) fn until_accepted(host: &Host, member: &str, asks: Vec<Ask>) -> Step 
 
 /// Evaluates a step of [`until_accepted`]. Returns `None` for other steps.
 pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, asks, .. } = &step.op else { return None };
-    let member = match Condition::deserialize(condition).ok()? {
-        Condition::Accepted { member } => member,
-        Condition::Mounted { .. } => return Some(awaited(step, replies)),
-        _ => return None,
-    };
-    let files = asks.iter().take_while(|ask| matches!(ask.query, Query::File { .. })).count();
-    let (files, replies) = replies.split_at_checked(files)?;
-    if files.contains(&Reply::Absent) {
-        return Some(WaitStatus::Met);
-    }
-    let as_client = api::status(replies.first()).err().map(|why| format!("{member} {why}"));
+    let Op::Await { condition, .. } = &step.op else { return None };
+    let condition = Condition::deserialize(condition).ok()?;
+    matches!(condition, Condition::Accepted { .. } | Condition::Mounted { .. })
+        .then(|| awaited(step, replies))
+}
+
+fn accepts_connections(member: &str, poll: &Poll<'_>) -> WaitStatus {
     // A denial comes after a successful handshake.
-    let as_client = as_client.filter(|_| replies.first().and_then(api::Denial::of).is_none());
-    // A peer that has gone down since the plan says nothing about the certificate.
-    let peers = replies.iter().skip(1).filter(|reply| **reply != Reply::Absent);
-    let mut rejections = peers.filter_map(|reply| api::success_body(reply).err());
-    let as_peer = rejections.next().map(|why| format!("a peer connection failed: {why}"));
-    Some(match as_client.or(as_peer) {
+    let mut own = poll.members.iter().filter(|of| api::Denial::of(&of.status_reply).is_none());
+    let as_client = own.find_map(|of| Some(format!("{member} {}", of.status.as_ref().err()?)));
+    match as_client.or(accepts_peers(poll).err()).filter(|_| !poll.lacks_file) {
         None => WaitStatus::Met,
         Some(why) if api::is_certificate_error(&why) => WaitStatus::Failed(why),
         Some(why) => WaitStatus::Pending(why),
-    })
+    }
 }
 
 /// Evaluates these waits outside a plan of objects.
@@ -367,67 +358,61 @@ pub(super) const CONDITIONS: Conditions = Conditions { status: awaited, activity
 /// Evaluates the condition of a wait step against the replies.
 pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    let poll = &Poll::of(step, replies);
     let found = match Condition::deserialize(condition) {
         Err(error) => return WaitStatus::Failed(format!("cannot parse the condition: {error}")),
-        Ok(Condition::NoLeader { member }) if has_leader(replies.first()) => {
+        Ok(Condition::NoLeader { member }) if has_leader(poll) => {
             return WaitStatus::Failed(format!(
                 "the cluster of {member} has formed since the plan was made"
             ));
         }
         Ok(Condition::NoLeader { .. }) => Ok(()),
-        Ok(Condition::Mounted { .. }) => match replies.first() {
-            Some(Reply::Value(mount)) => {
-                Err(format!("{} is not mounted", mount.as_str().unwrap_or_default()))
-            }
-            _ => Ok(()),
-        },
-        Ok(Condition::Formed) => replies.iter().try_for_each(|reply| {
-            let status = api::status(Some(reply)).map_err(|why| format!("a member {why}"))?;
+        Ok(Condition::Mounted { .. }) => {
+            poll.missing_mount.map_or(Ok(()), |path| Err(format!("{path} is not mounted")))
+        }
+        Ok(Condition::Formed) => poll.members.iter().try_for_each(|of| {
+            let status = of.status.clone().map_err(|why| format!("a member {why}"))?;
             status.leader.map(drop).ok_or_else(|| "a member has no leader".to_owned())
         }),
-        Ok(Condition::LogWritten) if replies.first() == Some(&Reply::Done) => Ok(()),
+        Ok(Condition::LogWritten) if poll.has_wal => Ok(()),
         Ok(Condition::LogWritten) => Err("etcd has not started".to_owned()),
-        Ok(Condition::Accepted { .. }) => {
-            return accepted(step, replies).unwrap_or(WaitStatus::Met);
-        }
+        Ok(Condition::Accepted { member }) => return accepts_connections(&member, poll),
         Ok(Condition::QuorumWithout { change, cluster, is_down }) => {
-            let awaited = has_quorum_without(&change, cluster.as_deref(), is_down, replies);
+            let awaited = has_quorum_without(&change, cluster.as_deref(), is_down, poll);
             return failure_log::explained(awaited, step, replies);
         }
-        Ok(Condition::SameMembers { .. }) => match service_status(replies) {
+        Ok(Condition::SameMembers { .. }) => match cluster_condition(poll, None) {
             ClusterCondition::MemberListMismatch(lists) => Err(disagreement(&lists)),
             _ => Ok(()),
         },
         Ok(Condition::Idle { .. }) => {
             return activity::of(replies).map_or(WaitStatus::Met, |it| WaitStatus::Busy(it.what));
         }
-        Ok(Condition::Exited { .. }) => match replies.first() {
+        Ok(Condition::Exited { .. }) => match poll.process {
             Some(Reply::Processes(numbers)) if numbers.is_empty() => Ok(()),
             _ => Err("etcd is still running".to_owned()),
         },
-        Ok(Condition::ClusterVersion { minor }) => return check_cluster_version(&minor, replies),
-        Ok(Condition::UsesDataDir { member, data_dir }) => match replies.first() {
+        Ok(Condition::ClusterVersion { minor }) => return check_cluster_version(&minor, poll),
+        Ok(Condition::UsesDataDir { member, data_dir }) => match poll.process {
             Some(Reply::Processes(numbers)) if !numbers.is_empty() => Ok(()),
             _ => return WaitStatus::Failed(wrong_data_dir(&member, &data_dir)),
         },
         Ok(Condition::Healthy { old, was, .. }) => {
-            let healthy =
-                is_healthy(old.as_deref(), replies).and_then(|()| accepts_peers(step, replies));
-            match was.filter(|_| healthy.is_ok()).and_then(|was| was.mismatch(replies)) {
+            let healthy = healthy(old.as_deref(), poll);
+            match was.zip(healthy.as_ref().ok()).and_then(|(was, now)| was.mismatch(now)) {
                 Some(why) => return WaitStatus::Failed(why),
-                None => healthy,
+                None => healthy.map(drop),
             }
         }
-        Ok(Condition::Responds { .. }) => status(replies).map(|_| ()),
-        Ok(Condition::Started { .. } | Condition::Guarded) => runs(replies),
+        Ok(Condition::Responds { .. }) => responding(poll).map(drop),
+        Ok(Condition::Started { .. } | Condition::Guarded) => runs(poll),
     };
     let awaited = found.map_or_else(WaitStatus::Pending, |()| WaitStatus::Met);
     failure_log::explained(awaited, step, replies)
 }
 
-fn check_cluster_version(minor: &str, replies: &[Reply]) -> WaitStatus {
-    let versions: Vec<Text> =
-        replies.iter().filter_map(|reply| cluster_version(Some(reply))).collect();
+fn check_cluster_version(minor: &str, poll: &Poll<'_>) -> WaitStatus {
+    let versions = Vec::from_iter(poll.metrics.iter().filter_map(|of| cluster_version(Some(of))));
     match versions.iter().find(|version| &***version != minor) {
         Some(version) => WaitStatus::Failed(format!(
             "the cluster version has risen to {version}, so etcd {minor} can no longer start"
@@ -443,24 +428,19 @@ fn has_quorum_without(
     change: &MemberChange,
     cluster: Option<&str>,
     was_down: bool,
-    replies: &[Reply],
+    poll: &Poll<'_>,
 ) -> WaitStatus {
-    let is_same_cluster = |report: &MemberReport| match (&report.probe, cluster) {
-        (Some(ProbeResult::Responding(view)), Some(cluster)) => *view.cluster_id == *cluster,
-        _ => true,
-    };
-    let pairs = replies.chunks_exact(2);
     let is_restart = change.kind == MemberChangeKind::Restart;
-    let has_failures = replies.iter().any(|reply| matches!(reply, Reply::Failed(_)));
+    let mut replies = poll.members.iter().flat_map(|of| [&of.status_reply, &of.list_reply]);
+    let has_failures = replies.any(|reply| matches!(reply, Reply::Failed(_)));
     // A failed query does not show that a member is down. Neither does its closed metrics port
     // alone, which the restart may be about to open.
-    let is_voting = match pairs.remainder().first() {
+    let is_voting = match poll.metrics.first() {
         Some(Reply::Failed(_)) => true,
         Some(Reply::Absent) | None => has_failures && is_restart && !was_down,
-        metrics => has_leader(metrics),
+        Some(_) => has_leader(poll),
     };
-    let reports: Vec<MemberReport> = pairs.map(member_report).filter(is_same_cluster).collect();
-    match ClusterCondition::of(&reports) {
+    match cluster_condition(poll, cluster) {
         ClusterCondition::Running(mut cluster) => {
             let own = cluster.members.iter_mut().filter(|member| member.name == change.member);
             own.for_each(|member| member.healthy |= is_voting);
@@ -477,23 +457,20 @@ fn has_quorum_without(
     }
 }
 
-fn has_leader(metrics: Option<&Reply>) -> bool {
-    metric(metrics, "etcd_server_has_leader") == Some(1.0)
+fn has_leader(poll: &Poll<'_>) -> bool {
+    poll.metrics.iter().any(|of| metric(Some(of), "etcd_server_has_leader") == Some(1.0))
 }
 
-fn service_status(replies: &[Reply]) -> ClusterCondition {
-    ClusterCondition::of(&replies.chunks(2).map(member_report).collect::<Vec<_>>())
-}
-
-fn member_report(pair: &[Reply]) -> MemberReport {
-    let Ok(status) = api::status(pair.first()) else {
-        return MemberReport { identity: Default::default(), probe: Some(ProbeResult::Down) };
-    };
-    let view = view(status, api::members(pair.get(1)).ok());
-    let own = view.members.iter().find(|member| member.id == view.member_id);
-    let name = own.map_or_else(|| view.member_id.clone(), |own| own.name.clone());
-    let identity = MemberIdentity { name, ..Default::default() };
-    MemberReport { identity, probe: Some(ProbeResult::Responding(view)) }
+/// Derives the cluster's condition from the members that respond, with this cluster ID if given.
+fn cluster_condition(poll: &Poll<'_>, id: Option<&str>) -> ClusterCondition {
+    let views = poll.members.iter().flat_map(Response::view);
+    let reports = views.filter(|view| id.is_none_or(|id| *view.cluster_id == *id)).map(|view| {
+        let own = view.members.iter().find(|member| member.id == view.member_id);
+        let name = own.map_or_else(|| view.member_id.clone(), |own| own.name.clone());
+        let identity = MemberIdentity { name, ..Default::default() };
+        MemberReport { identity, probe: Some(ProbeResult::Responding(view)) }
+    });
+    ClusterCondition::of(&Vec::from_iter(reports))
 }
 
 /// Describes differing member lists: `infra0 lists infra0, infra1; infra1 lists infra1`.
@@ -521,9 +498,9 @@ impl Identity {
 
     /// Describes how a restarted member's identity or data changed. Health alone does not show
     /// this.
-    fn mismatch(&self, replies: &[Reply]) -> Option<String> {
+    fn mismatch(&self, now: &Response) -> Option<String> {
         // The member has served a linearizable read by now, so its revision is current.
-        let now = api::header(replies.get(2)).or_else(|| api::header(replies.get(1)))?;
+        let now = api::header(Some(&now.read_reply)).or(api::header(Some(&now.status_reply)))?;
         let Identity { cluster, id, revision } = self;
         if now.cluster_id != *cluster {
             Some(format!("its cluster ID changed from {cluster} to {}", now.cluster_id))
@@ -538,16 +515,13 @@ impl Identity {
 }
 
 /// Checks that a peer can open a new connection. Existing connections would hide a failure.
-fn accepts_peers(step: &Step, replies: &[Reply]) -> Result<(), String> {
-    let Op::Await { asks, .. } = &step.op else { return Ok(()) };
-    let reply = replies.get(asks.len() - 1).filter(|reply| **reply != Reply::Absent);
-    let answer = reply.map_or(Ok(&[][..]), api::success_body);
-    answer.map(|_| ()).map_err(|why| format!("its peers cannot connect to it: {why}"))
+fn accepts_peers(poll: &Poll<'_>) -> Result<(), String> {
+    poll.peer_failures.first().map_or(Ok(()), |why| Err(format!("a peer connection failed: {why}")))
 }
 
 /// Checks that the member's process is running.
-fn runs(replies: &[Reply]) -> Result<(), String> {
-    match replies.first() {
+fn runs(poll: &Poll<'_>) -> Result<(), String> {
+    match poll.process {
         Some(Reply::Processes(numbers)) if !numbers.is_empty() => Ok(()),
         Some(Reply::Unit(unit)) if unit.active == "active" => Ok(()),
         Some(Reply::Unit(unit)) => Err(format!("its unit is {}", unit.active)),
@@ -555,18 +529,19 @@ fn runs(replies: &[Reply]) -> Result<(), String> {
     }
 }
 
-fn status(replies: &[Reply]) -> Result<Status, String> {
-    runs(replies)?;
-    api::status(replies.get(1)).map_err(|why| format!("etcd {why}"))
+fn responding<'p>(poll: &'p Poll<'_>) -> Result<&'p Response, String> {
+    runs(poll)?;
+    let own = poll.members.first().ok_or("etcd was not queried")?;
+    own.status.as_ref().map(|_| own).map_err(|why| format!("etcd {why}"))
 }
 
-fn is_healthy(old: Option<&str>, replies: &[Reply]) -> Result<(), String> {
-    match status(replies)? {
-        Status { version, .. } if old == Some(&*version) => {
-            Err(format!("etcd {version} is still running"))
-        }
-        status => status.health(replies.get(2)).map_err(|why| format!("etcd {why}")),
+fn healthy<'p>(old: Option<&str>, poll: &'p Poll<'_>) -> Result<&'p Response, String> {
+    let own = responding(poll)?;
+    if let Some(old) = old.filter(|old| own.status.iter().any(|now| now.version == *old)) {
+        return Err(format!("etcd {old} is still running"));
     }
+    own.health().map_err(|why| format!("etcd {why}"))?;
+    accepts_peers(poll).map(|()| own)
 }
 
 #[cfg(test)]
@@ -579,13 +554,15 @@ mod tests {
         let was = Identity { cluster: "c".to_owned(), id: "a".to_owned(), revision: 20 };
         let condition = Condition::Healthy { member: "m".to_owned(), old: None, was: Some(was) };
         let host = crate::testing::host("a");
-        let asks = vec![Ask { host: host.clone(), query: Query::Facts }; 5];
+        let calls = [Call::Status, Call::Health, Call::PeerProbe];
+        let mut asks =
+            calls.map(|call| Credentials::healthcheck("/").ask(&host, call, "")).to_vec();
+        asks.push(Ask { host: host.clone(), query: data_dir::lock("/data") });
         let step = condition.step(&host, asks, RESTART_TIMEOUT);
         let back = |cluster: &str, member: &str, revision: u64, as_peer: Reply| {
             let header = api::Header::new(cluster, member, revision);
-            let reply = Status::new(header, Some("a"), "3.6.5").reply();
-            let log = Reply::Log { unit: Vec::new(), pod: Vec::new() };
-            awaited(&step, &[Reply::Processes(vec![1]), reply.clone(), reply, log, as_peer])
+            let reply = api::Status::new(header, Some("a"), "3.6.5").reply();
+            awaited(&step, &[reply.clone(), reply, as_peer, Reply::Processes(vec![1])])
         };
         let ok = || Reply::Http { status: 200, body: b"".as_slice().into() };
         assert_eq!(back("c", "a", 20, ok()), WaitStatus::Met);
@@ -610,8 +587,9 @@ mod tests {
             let restart = MemberChange::new(MemberChangeKind::Restart, "m", "");
             let change = MemberChange { is_recovery, ..restart };
             let is_open = |was_down, metrics: Option<&Reply>| {
-                let replies = Vec::from_iter([&failed; 6].into_iter().chain(metrics).cloned());
-                has_quorum_without(&change, Some("c"), was_down, &replies) == WaitStatus::Met
+                let members = vec![Response::of(|_| failed.clone()); 3];
+                let poll = Poll { members, metrics: Vec::from_iter(metrics), ..Poll::default() };
+                has_quorum_without(&change, Some("c"), was_down, &poll) == WaitStatus::Met
             };
             assert!(!is_open(false, Some(&failed)) && !is_open(false, None));
             assert!(!is_open(false, Some(&Reply::Absent)));
@@ -624,7 +602,8 @@ mod tests {
     fn a_member_with_other_data_is_not_stopped() {
         let verify_data_dir =
             Condition::UsesDataDir { member: "m".to_owned(), data_dir: "/data".to_owned() };
-        let step = verify_data_dir.step(&crate::testing::host("a"), Vec::new(), QUORUM_TIMEOUT);
+        let ask = Ask { host: crate::testing::host("a"), query: data_dir::lock("/data") };
+        let step = verify_data_dir.step(&ask.host.clone(), vec![ask], QUORUM_TIMEOUT);
         assert_eq!(awaited(&step, &[Reply::Processes(vec![1])]), WaitStatus::Met);
         assert!(matches!(awaited(&step, &[Reply::Processes(vec![])]), WaitStatus::Failed(_)));
     }

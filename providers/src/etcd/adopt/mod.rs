@@ -23,7 +23,8 @@ pub use self::authorities::TrustedCa;
 pub use self::generate_config::Imports;
 pub use self::member::RunningMember;
 use self::process::{Process, Supervisor};
-use super::api::{self, Call, ListedMember, MemberList, Rejection, Status};
+use super::api::{self, Call, ListedMember, MemberList, Response, Status};
+use super::topology::exchange::{ask_one, in_one_round_trip};
 use crate::advice::Advice;
 
 const NO_MEMBER: &str = "No etcd member found";
@@ -136,9 +137,9 @@ async fn not_found(
         return refusal;
     }
     let query = first.process.credentials().ask(&first.host, Call::Status, member.client_url());
-    let replies = look.ask(&first.host, vec![query.query]).await.unwrap_or_default();
+    let reply = ask_one(look, &first.host, query.query).await.ok();
     let ListedMember { id, name, .. } = member;
-    if api::status(replies.first()).is_ok_and(|status| status.header.member_id == *id) {
+    if api::status(reply.as_ref()).is_ok_and(|status| status.header.member_id == *id) {
         let help = format!("{name} is running. Add the SSH address of its host to the command.");
         return Box::new(refusal.help(help));
     }
@@ -236,21 +237,22 @@ async fn probe_host(
         refused("Cluster does not use TLS", detail, help)
     })?;
     let credentials = process.credentials();
-    let calls = [Call::Status, Call::LocalMembers];
-    let calls = calls.map(|call| credentials.ask(&host, call, url).query);
-    let replies = ask(look, &host, calls.into()).await?;
-    if let Some(finding) = api::Denial::finding(&replies) {
+    let response = in_one_round_trip(look, &host, |ask| {
+        Response::of(|call| ask(credentials.ask(&host, call, url).query))
+    });
+    let response = response.await.map_err(|error| unreachable_host(&error))?;
+    if let Some(finding) = api::Denial::finding([&response.status_reply, &response.list_reply]) {
         return Err(refused(finding.summary, finding.detail, finding.help.unwrap_or_default()));
     }
-    let answer = (api::status(replies.first()), api::members(replies.get(1)));
-    match answer {
+    let is_learner = response.is_learner();
+    match (response.status, response.list) {
         (Ok(status), Ok(list)) => {
             let own = list.members.iter().find(|member| member.id == status.header.member_id);
             own.map_or(Ok(()), |own| unsupported::check_member(&process, own, &reached_at))?;
             Ok(Probe { host, reached_at, process, status, list })
         }
         // A learner reports its status but rejects member list requests.
-        (Ok(status), _) if replies.get(1).and_then(Rejection::of) == Some(Rejection::Learner) => {
+        (Ok(status), _) if is_learner => {
             let list = MemberList { header: status.header.clone(), members: Vec::new() };
             Ok(Probe { host, reached_at, process, status, list })
         }

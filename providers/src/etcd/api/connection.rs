@@ -28,7 +28,11 @@ pub(super) struct Connection {
 impl Connection {
     pub async fn call(&self, rpc: &Rpc, limit: Duration) -> Reply {
         let (method, message) = rpc.encode();
-        self.channel.unary(method, self.request(message), limit).await
+        let mut request = self.request(message);
+        if let Rpc::Range(_) = rpc {
+            require_leader(&mut request);
+        }
+        self.channel.unary(method, request, limit).await
     }
 
     pub async fn stream(self, rpc: &Rpc, limit: Duration) -> Result<Responses, Reply> {
@@ -104,11 +108,15 @@ impl Session<'_> {
     }
 }
 
+/// Makes a member without a leader fail at once, and not after its timeout.
+fn require_leader(request: &mut Request<Vec<u8>>) {
+    request.metadata_mut().insert("hasleader", Token::from_static("true"));
+}
+
 async fn authenticate(login: &Login, channel: &Channel) -> Result<Token, Reply> {
     let (name, password) = (login.user.clone(), login.password.to_string());
     let mut request = Request::new(pb::AuthenticateRequest { name, password }.encode_to_vec());
-    // A member without a leader then fails at once, and not after its timeout.
-    request.metadata_mut().insert("hasleader", Token::from_static("true"));
+    require_leader(&mut request);
     let reply = channel.unary("/etcdserverpb.Auth/Authenticate", request, LIMIT).await;
     let Reply::Message(body) = &reply else { return Err(reply) };
     let token = pb::AuthenticateResponse::decode(&**body).ok().and_then(|it| it.token.parse().ok());

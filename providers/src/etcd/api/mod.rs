@@ -13,6 +13,7 @@ mod rejection;
 #[path = "../../../testing/etcd_replies.rs"]
 pub(super) mod replies;
 mod requests;
+mod response;
 mod rpc;
 pub(super) mod view;
 
@@ -20,4 +21,5 @@ pub(crate) use self::denial::Denial;
 pub(crate) use self::rejection::Rejection;
 pub use self::requests::Credentials;
 pub(crate) use self::requests::*;
+pub(crate) use self::response::{Poll, Response};
 pub(crate) use self::rpc::Rpc;

@@ -134,12 +134,6 @@ pub struct ListedMember {
 }
 
 impl Status {
-    /// Checks that the member is healthy: it has a leader, and `read`, its reply to
-    /// [`Call::Health`], shows that it serves.
-    pub(crate) fn health(&self, read: Option<&Reply>) -> Result<(), String> {
-        self.leader.as_ref().map_or_else(|| Err(NO_LEADER.to_owned()), |_| health(read))
-    }
-
     /// Returns the target version of downgrade mode, such as `3.6.0`, if that mode is enabled.
     pub fn downgrade(&self) -> Option<&str> {
         Some(&*self.downgrade_info.target_version).filter(|target| !target.is_empty())

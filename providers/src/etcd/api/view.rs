@@ -4,10 +4,10 @@ use quorate_engine::quorum::{ListEntry, ListedMember, MemberView};
 use quorate_engine::value::Text;
 use quorate_engine::world::Reply;
 
-use super::requests;
+use super::requests::{self, MemberList, Status};
 
 /// Returns one member's view of the cluster. A learner returns no member list.
-pub(crate) fn view(status: requests::Status, list: Option<requests::MemberList>) -> MemberView {
+pub(super) fn view(status: Status, list: Option<MemberList>, is_healthy: bool) -> MemberView {
     let members = list.map_or_else(Vec::new, |list| list.members);
     let listed = members.into_iter().map(|member| ListedMember {
         peer_url: member.peer_url().into(),
@@ -17,6 +17,7 @@ pub(crate) fn view(status: requests::Status, list: Option<requests::MemberList>)
         is_voter: !member.is_learner,
     });
     MemberView {
+        is_healthy,
         downgrade: status.downgrade().map(Text::from),
         cluster_id: status.header.cluster_id.into(),
         member_id: status.header.member_id.into(),

@@ -9,7 +9,7 @@ use super::status::{ClusterStatus, MemberHost};
 use super::view::View;
 use crate::advice::Advice;
 use crate::etcd::api::alarm::Alarm;
-use crate::etcd::api::{Denial, ListedMember, NO_LEADER, Status};
+use crate::etcd::api::{Denial, ListedMember, Status};
 use crate::etcd::plan::upgrade::minor_of;
 use crate::etcd::resource::cluster::{self, Cluster};
 use crate::etcd::topology::observation::Observation;
@@ -34,7 +34,8 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
     let condition = |member: &MemberHost| {
         let condition = match view.observation(member) {
             None => "its host is unreachable",
-            Some(own) if own.state.status.is_ok() => "runs without quorum",
+            Some(own) if own.state.api.following().is_some() => return None,
+            Some(own) if own.state.api.status.is_ok() => "runs without quorum",
             Some(own) if own.has_lost_data() => "has no data",
             Some(own) if own.state.is_stopped && !member.is_changing => "is not running",
             Some(_) => return None,
@@ -55,20 +56,16 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
 pub(super) fn members_unhealthy(view: &View<'_>) -> Vec<Problem> {
     let problem = |object| {
         let own = view.observations.iter().filter(|of| cluster::has_member(object, &of.member));
-        let first = own.clone().find_map(|of| of.state.status.as_ref().ok());
-        let is_learner = |status: &Status| {
-            let mut listed = own.clone().flat_map(|of| &of.state.list).flat_map(|of| &of.members);
-            listed.any(|entry| entry.is_learner && entry.id == status.header.member_id)
-        };
+        let first = own.clone().find_map(|of| of.state.api.status.as_ref().ok());
         let rows = own.clone().filter(|of| of.denials.is_empty()).filter_map(|of| {
-            let why = match &of.state.status {
-                Err(why) => why,
-                Ok(own) if own.header.cluster_id != first?.header.cluster_id => {
+            let health = of.state.api.health();
+            let why = match (&of.state.api.status, &health) {
+                (Ok(own), _) if own.header.cluster_id != first?.header.cluster_id => {
                     "reports another cluster ID than its peers"
                 }
-                Ok(own) if own.leader.is_none() => NO_LEADER,
-                Ok(own) if is_learner(own) => "has joined as a learner, and does not vote yet",
-                Ok(_) => return None,
+                (_, Err(why)) => why,
+                _ if of.state.api.is_learner() => "has joined as a learner, and does not vote yet",
+                _ => return None,
             };
             Some((&of.member, format!("{} {why}.", of.member.name)))
         });
@@ -96,7 +93,7 @@ pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
     let problem = |object| {
         let own = view.observations.iter().filter(|of| cluster::has_member(object, &of.member));
         let revisions =
-            own.filter_map(|of| Some((of.state.following()?.header.revision, &of.member)));
+            own.filter_map(|of| Some((of.state.api.following()?.header.revision, &of.member)));
         let (now, witness) = revisions.max_by_key(|(revision, _)| *revision)?;
         let recorded = u64::try_from(Cluster::of(object).revision()?).ok()?;
         let detail = format!(
@@ -122,14 +119,14 @@ pub(super) fn member_never_started(own: &Observation, _: &Status) -> Vec<Problem
         let advice = Advice::NeverStarted(id.clone());
         Problem::new("Member was added but never started", detail, advice.to_string())
     };
-    let listed = own.state.list.iter().flat_map(|list| &list.members);
+    let listed = own.state.api.list.iter().flat_map(|list| &list.members);
     listed.filter(|of| of.name.is_empty() && of.client_urls.is_empty()).map(problem).collect()
 }
 
 /// Any member may report it, because those that already run etcd 3.5 cannot.
 pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
     view.each_cluster(|_, Status { header, .. }| {
-        let all = view.observations.iter().filter_map(|of| of.state.following());
+        let all = view.observations.iter().filter_map(|of| of.state.api.following());
         let own = all.filter(|of| of.header.cluster_id == header.cluster_id);
         // The mode ends by itself soon after the last member runs the target version.
         let is_behind = |of: &&Status| of.downgrade().and_then(minor_of) < minor_of(&of.version);

@@ -46,7 +46,7 @@ pub(super) fn disk_full(own: &Observation) -> Option<Problem> {
 
 /// A defragmentation, a snapshot from the leader and a scheduled one each copy the database.
 pub(super) fn disk_nearly_full(own: &Observation) -> Option<Problem> {
-    let copy = own.state.status.as_ref().map_or(0, |status| status.db_size);
+    let copy = own.state.api.status.as_ref().map_or(0, |status| status.db_size);
     let mut disks = own.disks.iter().filter(|_| disk_full(own).is_none()).chain(&own.snapshot_disk);
     disks.find_map(|disk| {
         let is_wal = own.member.wal_dir.as_ref() == Some(&disk.0);
@@ -64,7 +64,7 @@ pub(super) fn wrong_owner(own: &Observation) -> Option<Problem> {
     let MemberHost { name, host, user, is_changing, data_dir, wal_dir, .. } = &own.member;
     let (path, owner) =
         own.other_owners.iter().find(|(_, owner)| !is_changing || owner == "root")?;
-    let user = user.as_ref().filter(|_| own.state.status.is_err())?;
+    let user = user.as_ref().filter(|_| own.state.api.status.is_err())?;
     let detail = format!("{name} runs as {user}, but its data in {path} belongs to {owner}.");
     // That user could turn any path within the data directory into a link.
     let wal_dir = wal_dir.as_deref().filter(|dir| below(dir, data_dir).is_none());

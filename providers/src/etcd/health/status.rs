@@ -15,7 +15,7 @@ use crate::etcd::activity;
 use crate::etcd::adopt::process::{self, Supervisor};
 use crate::etcd::api::alarm::Alarm;
 use crate::etcd::api::metrics::Metrics;
-use crate::etcd::api::{self, Call, ListedMember, MemberList, NO_LEADER};
+use crate::etcd::api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
 use crate::etcd::backup::list::HostSnapshots;
 use crate::etcd::backup::save::Source;
 use crate::etcd::backup::snapshot_file::is_complete;
@@ -240,7 +240,7 @@ impl HostReport {
             name: self.own.member.name.clone(),
             client_url: self.own.member.endpoint.clone().unwrap_or_default(),
             location: Some(self.own.member.location()),
-            error: self.receiving().or_else(|| self.own.state.list.clone().err()),
+            error: self.receiving().or_else(|| self.own.state.api.list.clone().err()),
             certificates: self.own.certificates.clone(),
             exit_log: self.exit_log.clone(),
             ..MemberStatus::default()
@@ -304,7 +304,7 @@ pub(super) async fn survey(
     }
     let mut clusters: BTreeMap<String, ClusterStatus> = BTreeMap::new();
     for report in &reports {
-        let Ok(list) = &report.own.state.list else { continue };
+        let Ok(list) = &report.own.state.api.list else { continue };
         let id = &list.header.cluster_id;
         clusters.entry(id.clone()).or_insert_with(|| report.cluster(list, &member_hosts, &reports));
     }
@@ -326,7 +326,7 @@ pub(super) async fn survey(
     };
     let unreachable = reports
         .iter()
-        .filter(|report| report.own.state.list.is_err())
+        .filter(|report| report.own.state.api.list.is_err())
         .map(HostReport::fallback_status);
     let members: Vec<MemberStatus> = unreachable.filter(|member| !is_listed(member)).collect();
     let unknown = ClusterStatus { members, ..ClusterStatus::default() };
@@ -341,7 +341,7 @@ async fn query_host(
     member_host: &mut MemberHost,
 ) -> Result<HostReport, WorldError> {
     let own = observe(look, member_host).await?;
-    let Ok(list) = &own.state.list else { return query_silent(look, own).await };
+    let Ok(list) = &own.state.api.list else { return query_silent(look, own).await };
     if member_host.peers.is_empty() {
         let (cluster_id, member_id) = (&*list.header.cluster_id, &*list.header.member_id);
         member_host.identity.id =
@@ -372,10 +372,10 @@ async fn query_members(
 ) -> Result<Vec<MemberStatus>, WorldError> {
     let members = in_one_round_trip(look, host, |ask| {
         Vec::from_iter(list.members.iter().map(|listed| {
-            let url = listed.client_urls.first();
-            let [status, health] = [Call::Status, Call::Health]
-                .map(|call| url.map(|url| ask(credentials.ask(host, call, url).query)));
-            member(listed, &list.header.cluster_id, status.as_ref(), health.as_ref())
+            let mut call =
+                |call| Some(ask(credentials.ask(host, call, listed.client_urls.first()?).query));
+            let response = Response::of(|of| call(of).unwrap_or(Reply::Absent));
+            member(listed, &list.header.cluster_id, response)
         }))
     });
     let mut members = members.await?;
@@ -388,12 +388,7 @@ async fn query_members(
     Ok(members)
 }
 
-fn member(
-    listed: &ListedMember,
-    cluster: &str,
-    status: Option<&Reply>,
-    health: Option<&Reply>,
-) -> MemberStatus {
+fn member(listed: &ListedMember, cluster: &str, response: Response) -> MemberStatus {
     let known = MemberStatus {
         id: listed.id.clone(),
         name: listed.name.clone(),
@@ -401,14 +396,15 @@ fn member(
         votes: !listed.is_learner,
         ..MemberStatus::default()
     };
-    let status = match api::status(status) {
+    let health = response.health();
+    let status = match response.status {
         Err(_) if listed.name.is_empty() => {
             return MemberStatus { error: Some("has not started yet".to_owned()), ..known };
         }
         Err(why) => {
             // Some releases deny status requests. That must not be mistaken for a loss of quorum.
-            let is_denied = status.and_then(api::Denial::of).is_some();
-            let is_healthy = is_denied && api::health(health).is_ok();
+            let is_denied = api::Denial::of(&response.status_reply).is_some();
+            let is_healthy = is_denied && api::health(Some(&response.read_reply)).is_ok();
             return MemberStatus { error: Some(why), is_healthy, ..known };
         }
         Ok(status) if status.header.cluster_id != cluster => {
@@ -417,7 +413,6 @@ fn member(
         }
         Ok(status) => status,
     };
-    let health = status.health(health);
     MemberStatus {
         is_leader: status.leader.as_ref() == Some(&status.header.member_id),
         is_healthy: health.is_ok(),

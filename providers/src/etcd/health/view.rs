@@ -52,9 +52,9 @@ impl View<'_> {
     ) -> Vec<Problem> {
         let all = self.observations.iter();
         let mut all =
-            Vec::from_iter(all.filter_map(|of| Some((of, of.state.status.as_ref().ok()?))));
+            Vec::from_iter(all.filter_map(|of| Some((of, of.state.api.status.as_ref().ok()?))));
         all.sort_by_key(|(of, status)| {
-            (of.state.list.is_ok(), status.leader.is_some(), status.header.revision)
+            (of.state.api.list.is_ok(), status.leader.is_some(), status.header.revision)
         });
         let newest = BTreeMap::from_iter(all.into_iter().map(|of| (&of.1.header.cluster_id, of)));
         let problems = newest.into_values().flat_map(|(of, status)| {
@@ -71,12 +71,11 @@ impl View<'_> {
         self.metrics.iter().flat_map(check).collect()
     }
 
-    /// Returns true if a member serves linearizable reads, or else has a leader if none was tried.
+    /// Returns true if a member is healthy as seen from its peers, or else from its own host.
     pub fn is_serving(&self, member: &MemberHost) -> bool {
-        let listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
-        let reads = listed.filter(|listed| member.is_of(listed)).map(|listed| listed.is_healthy);
-        let follows = |own: &Observation| own.state.following().is_some() && own.state.list.is_ok();
-        reads.max().unwrap_or_else(|| self.observation(member).is_some_and(follows))
+        let mut listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
+        listed.any(|listed| member.is_of(listed) && listed.is_healthy)
+            || self.observation(member).is_some_and(|own| own.state.api.proves_quorum())
     }
 
     /// Returns what a member's host reports, or `None` if it is unreachable.

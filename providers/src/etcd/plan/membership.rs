@@ -566,6 +566,7 @@ mod tests {
     fn cluster_version_anticipates_completed_upgrade() {
         let version = |runs: &[&str], is_one_down: bool| {
             let view = |version: &&str| MemberView {
+                is_healthy: true,
                 cluster_id: "c".into(),
                 member_id: "".into(),
                 version: (*version).into(),

@@ -19,13 +19,12 @@ use quorate_engine::resource::{
 };
 use quorate_engine::schema::{Attr, Schema};
 use quorate_engine::value::{Text, Type, Value};
-use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
-use serde::Deserialize as _;
+use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::etcd::activity;
-use crate::etcd::api::{self, Call, Credentials, MemberList, Request, Status};
+use crate::etcd::api::{self, Call, Credentials, MemberList, Poll, Status};
 use crate::etcd::spec::flags::POD_NAME;
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::topology::member_host::MemberHost;
@@ -211,7 +210,8 @@ impl Resource for EtcdCluster {
     }
 
     fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        let awaited = match agreement(&queried(after), replies) {
+        let poll = Poll::of(step, replies);
+        let awaited = match agreement(&queried(after), &poll) {
             Ok(agreement) => match Cluster::of(after).cluster_id() {
                 Some(claimed) if claimed != agreement.cluster_id => WaitStatus::Failed(format!(
                     "the members belong to cluster {}, not {claimed}",
@@ -219,7 +219,7 @@ impl Resource for EtcdCluster {
                 )),
                 _ => WaitStatus::Met,
             },
-            Err(why) => match failed_peer_probe(step, replies) {
+            Err(why) => match poll.peer_failures.first() {
                 Some(between) => WaitStatus::Failing(format!("{why}; {between}")),
                 None => WaitStatus::Pending(why),
             },
@@ -245,9 +245,10 @@ impl Resource for EtcdCluster {
         Some(attrs::with(object, [Cluster::revision(revision)]))
     }
 
-    fn finish(&self, after: Value, _steps: &[Step], replies: &[Vec<Reply>]) -> Value {
-        let Some(last) = replies.last() else { return after };
-        let Ok(agreement) = agreement(&queried(&after), last) else { return after };
+    fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
+        let mut polls = steps.iter().zip(replies).map(|(step, replies)| Poll::of(step, replies));
+        let agreement = polls.find_map(|poll| agreement(&queried(&after), &poll).ok());
+        let Some(agreement) = agreement else { return after };
         let known =
             [Cluster::cluster_id(agreement.cluster_id), Cluster::version(agreement.version)];
         attrs::with(&after, known)
@@ -393,19 +394,6 @@ fn probes(members: &[&Member], config: &Value, cluster: &Cluster) -> Vec<Ask> {
     pairs.filter_map(probe).collect()
 }
 
-/// Describes the first failed peer probe, if any.
-fn failed_peer_probe(step: &Step, replies: &[Reply]) -> Option<String> {
-    let Op::Await { asks, .. } = &step.op else { return None };
-    asks.iter().zip(replies).filter(|(_, reply)| **reply != Reply::Absent).find_map(
-        |(ask, reply)| {
-            let Query::Api { request } = &ask.query else { return None };
-            let Request { call, endpoint, .. } = Request::deserialize(request).ok()?;
-            let why = api::success_body(reply).err().filter(|_| call == Call::PeerProbe)?;
-            Some(format!("{} cannot connect to {endpoint}: {why}", ask.host))
-        },
-    )
-}
-
 /// The facts that all members agree on.
 struct Agreement {
     cluster_id: String,
@@ -413,12 +401,12 @@ struct Agreement {
 }
 
 /// Returns what the members agree on, or the reason they do not agree yet.
-fn agreement(members: &[Member], replies: &[Reply]) -> Result<Agreement, String> {
+fn agreement(members: &[Member], poll: &Poll<'_>) -> Result<Agreement, String> {
     let mut reported: BTreeMap<Text, (Status, MemberList)> = BTreeMap::new();
-    for (Member { name, .. }, pair) in members.iter().zip(replies.chunks(2)) {
+    for (Member { name, .. }, response) in members.iter().zip(&poll.members) {
         let silent = |why| format!("{name} {why}");
-        let status = api::status(pair.first()).map_err(silent)?;
-        let listed = api::members(pair.get(1)).map_err(silent)?;
+        let status = response.status.clone().map_err(silent)?;
+        let listed = response.list.clone().map_err(silent)?;
         if status.leader.is_none() {
             return Err(format!("{name} has no leader"));
         }

@@ -11,7 +11,7 @@ use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError};
 
 use super::restored_data::{STAGING_DIR, remove, restore_dir};
 use crate::attrs;
-use crate::etcd::api::{Call, Credentials, Header, Rejection};
+use crate::etcd::api::{Credentials, Header};
 use crate::etcd::backup::save::Source;
 use crate::etcd::plan::upgrade;
 use crate::etcd::runner::{self, systemd};
@@ -82,15 +82,7 @@ impl KnownMember {
         let KnownMember { host, client_url, credentials, data_dir, wal_dir, .. } = self.clone();
         let (endpoints, wal_dir) = (vec![client_url], Some(wal_dir));
         let at = Location { host, endpoints, credentials, data_dir, wal_dir };
-        let mut own = in_one_round_trip(look, &at.host, |ask| self.read(&at, ask)).await?;
-        // Without a leader, the read would block for seconds.
-        if let Some(status) = own.state.following() {
-            let read = in_one_round_trip(look, &at.host, |ask| at.call(Call::Health, ask)).await?;
-            // A learner keeps reporting its last leader after quorum is lost.
-            own.has_quorum = status.health(Some(&read)).is_ok()
-                && Rejection::of(&read) != Some(Rejection::Learner);
-        }
-        Ok(own)
+        in_one_round_trip(look, &at.host, |ask| self.read(&at, ask)).await
     }
 
     fn read(&self, at: &Location, ask: &mut Ask<'_>) -> ObservedMember {
@@ -104,7 +96,6 @@ impl KnownMember {
         let restored = Query::Directory { path: restore_dir(&self.data_dir) };
         ObservedMember {
             known: self.clone(),
-            has_quorum: false,
             free_for_data: list(&self.data_dir).map(|(_, free)| free),
             free_for_staging: list(parent(STAGING_DIR)).map(|(_, free)| free),
             modified: written.map(|path| list(path).and_then(|(modified, _)| modified)),
@@ -158,15 +149,13 @@ pub struct ObservedMember {
     pub(super) free_for_data: Option<u64>,
     /// The free bytes for an upload.
     pub(super) free_for_staging: Option<u64>,
-    /// True if the member is a healthy voter.
-    has_quorum: bool,
     /// When the write-ahead log and the database were last modified, in Unix seconds.
     modified: [Option<i64>; 2],
 }
 
 impl ObservedMember {
     fn header(&self) -> Option<&Header> {
-        self.state.status.as_ref().ok().map(|status| &status.header)
+        self.state.api.status.as_ref().ok().map(|status| &status.header)
     }
 
     /// Describes the member's cluster and revision.
@@ -200,7 +189,7 @@ pub struct ObservedCluster {
 impl ObservedCluster {
     /// Returns the IDs of the clusters that serve reads and writes.
     pub fn serving(&self) -> BTreeSet<&str> {
-        let healthy = self.members.iter().filter(|member| member.has_quorum);
+        let healthy = self.members.iter().filter(|member| member.state.api.proves_quorum());
         healthy.filter_map(|member| Some(&*member.header()?.cluster_id)).collect()
     }
 
@@ -218,7 +207,7 @@ impl ObservedCluster {
     /// Returns true if a member may have accepted writes since an earlier observation.
     pub(super) fn has_written_since(&self, earlier: &ObservedCluster) -> bool {
         let pairs = earlier.members.iter().zip(&self.members);
-        let mut silent = pairs.filter(|(_, now)| now.state.status.is_err());
+        let mut silent = pairs.filter(|(_, now)| now.state.api.status.is_err());
         self.revision() > earlier.revision()
             || silent.any(|(before, now)| has_run(before.modified, now.modified))
     }

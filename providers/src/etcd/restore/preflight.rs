@@ -33,7 +33,7 @@ pub(super) fn check_hosts_are_real(cluster: &Cluster) -> Result<(), Diagnostic> 
 
 /// Fails if a member denies access to its status, because it would appear to be down.
 pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic> {
-    let denial = api::Denial::finding(observed.members.iter().map(|of| &of.state.status_reply));
+    let denial = api::Denial::finding(observed.members.iter().map(|of| &of.state.api.status_reply));
     denial.map_or(Ok(()), |finding| Err(Diagnostic { severity: Severity::Error, ..finding }))
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn check_no_split(
 ) -> Result<(), Diagnostic> {
     let observed = &found.members;
     let from = Vec::from_iter(observed.members.iter().map(|member| &member.known).chain(new));
-    let lists = observed.members.iter().filter_map(|member| member.state.list.as_ref().ok());
+    let lists = observed.members.iter().filter_map(|member| member.state.api.list.as_ref().ok());
     let unmanaged = lists.clone().flat_map(|list| cluster.unmanaged(list));
     let unmanaged = unmanaged.filter_map(|of| Some((&*of.name, of.client_urls.first()?)));
     let unreached = cluster.unreached(observed).filter(|member| !member.is_learner);

@@ -94,6 +94,7 @@ fn healthy(own: &str, all: &[&str]) -> ProbeResult {
         is_voter: true,
     };
     ProbeResult::Responding(MemberView {
+        is_healthy: true,
         cluster_id: "c".into(),
         member_id: own.into(),
         version: "3.6.5".into(),

@@ -36,3 +36,8 @@ pub(crate) async fn in_one_round_trip<T>(
 ) -> Result<T, WorldError> {
     Ok(answer(&look.ask(host, queries(&read)).await?, read))
 }
+
+/// Sends one query to a host.
+pub(crate) async fn ask_one(look: &dyn Look, host: &Host, of: Query) -> Result<Reply, WorldError> {
+    in_one_round_trip(look, host, |ask| ask(of.clone())).await
+}

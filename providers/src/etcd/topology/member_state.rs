@@ -3,7 +3,7 @@
 use quorate_engine::world::{Host, Query, Reply};
 
 use super::exchange::Ask;
-use crate::etcd::api::{self, Call, Credentials, MemberList, Status};
+use crate::etcd::api::{Call, Credentials, Response};
 use crate::etcd::spec::data_dir;
 
 /// Where a member runs.
@@ -32,14 +32,10 @@ impl Location {
     }
 }
 
-/// What a host reports about its member. An error is worded to follow the member's name.
+/// What a host reports about its member.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberState {
-    pub status: Result<Status, String>,
-    /// The reply that `status` was read from, which tells a closed port from a rejection.
-    pub status_reply: Reply,
-    /// The member's own copy of the member list.
-    pub list: Result<MemberList, String>,
+    pub api: Response,
     /// True if no process has locked the database. Any local user can listen on the ports of a
     /// stopped member, but cannot lock its database.
     pub is_stopped: bool,
@@ -51,7 +47,6 @@ pub(crate) struct MemberState {
 
 impl MemberState {
     pub fn read(at: &Location, ask: &mut Ask<'_>) -> MemberState {
-        let status_reply = at.call(Call::Status, ask);
         let mount = |path: &String| match ask(Query::MissingMount { path: path.clone() }) {
             Reply::Value(mount) => mount.as_str().map(str::to_owned),
             _ => None,
@@ -59,17 +54,10 @@ impl MemberState {
         let data = Query::Directory { path: format!("{}/member", at.data_dir) };
         MemberState {
             missing_mount: at.storage().map(mount).fold(None, Option::or),
-            status: api::status(Some(&status_reply)),
-            status_reply,
-            list: api::members(Some(&at.call(Call::LocalMembers, ask))),
+            api: Response::of(|call| at.call(call, ask)),
             is_stopped: !at.endpoints.is_empty()
                 && ask(data_dir::lock(&at.data_dir)) == Reply::Processes(Vec::new()),
             has_data: ask(data) != Reply::Absent,
         }
-    }
-
-    /// Returns the member's status if it has a leader, and so knows the cluster's current state.
-    pub fn following(&self) -> Option<&Status> {
-        self.status.as_ref().ok().filter(|status| status.leader.is_some())
     }
 }

@@ -71,7 +71,7 @@ impl Observation {
         let at = Location { host, endpoints: endpoints.to_vec(), credentials, data_dir, wal_dir };
         let state = MemberState::read(&at, ask);
         // A learner serves only its status, which some releases deny too.
-        let replies = [state.status_reply.clone(), at.call(Call::Permissions, ask)];
+        let replies = [state.api.status_reply.clone(), at.call(Call::Permissions, ask)];
         let data = format!("{}/member", member.data_dir);
         let owned =
             [data.clone(), format!("{data}/snap")].into_iter().chain(member.wal_dir.clone());
@@ -102,7 +102,7 @@ impl Observation {
         is_expected
             && !self.state.has_data
             && self.state.missing_mount.is_none()
-            && self.state.status.is_err()
+            && self.state.api.status.is_err()
     }
 }
 

@@ -13,7 +13,7 @@ use super::member_state::{Location, MemberState};
 use crate::advice::{Advice, rebuild_command};
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::api::view::{cluster_version, metric, view};
+use crate::etcd::api::view::{cluster_version, metric};
 use crate::etcd::api::{Credentials, is_certificate_error};
 use crate::etcd::runner;
 use crate::etcd::runner::systemd::Certificates;
@@ -82,11 +82,11 @@ pub(crate) fn read(
         let trusted_until = trusted_until(metrics.and(cas.as_ref()));
         ProbeResult::QueryFailed { why: why.into(), trusted_until, has_leader }
     };
-    let is_silent = own.status_reply == Reply::Absent && follows != Some(true);
-    let result = match (&own.status, &own.missing_mount) {
-        (Ok(status), _) => ProbeResult::Responding(MemberView {
+    let is_silent = own.api.status_reply == Reply::Absent && follows != Some(true);
+    let result = match (&own.api.view(), &own.missing_mount) {
+        (Ok(view), _) => ProbeResult::Responding(MemberView {
             cluster_version: cluster_version(metrics).unwrap_or_default(),
-            ..view(status.clone(), own.list.clone().ok())
+            ..view.clone()
         }),
         (_, Some(path)) => ProbeResult::Unmounted(path.as_str().into()),
         _ if !own.has_data => ProbeResult::NoData,
@@ -97,7 +97,7 @@ pub(crate) fn read(
             ProbeResult::WaitingForPeers
         }
         // Without metrics the member's state is unknown, so assume that it votes.
-        (Err(why), _) if follows == Some(true) || is_from_server(&own.status_reply) => {
+        (Err(why), _) if follows == Some(true) || is_from_server(&own.api.status_reply) => {
             failed(why, follows != Some(false))
         }
         // A stopped member refuses connections, whereas a slow member still votes.

@@ -68,10 +68,11 @@ fn cluster_is_created_once_all_members_agree() {
 #[test]
 fn waits_for_same_cluster_id_and_member_list() {
     let made = finished();
+    let steps = plan(&EtcdCluster::default(), &config(host_value), None).unwrap().steps;
     let awaited = |index: usize, reply: Reply| {
         let mut replies = agreeing_replies();
         replies[index] = reply;
-        match EtcdCluster::default().wait_status(&made, &Step::local(Op::DaemonReload), &replies) {
+        match EtcdCluster::default().wait_status(&made, &steps[0], &replies) {
             WaitStatus::Pending(why) => why,
             other => format!("{other:?}"),
         }
@@ -131,6 +132,7 @@ fn recorded_revision_is_one_that_a_majority_has_reached() {
     let recorded = |revisions: &[Option<u64>]| {
         let member = |(n, revision): (usize, &Option<u64>)| {
             let view = |revision| MemberView {
+                is_healthy: true,
                 cluster_id: Cluster::of(&made).cluster_id().unwrap().into(),
                 member_id: "1".into(),
                 version: "3.6.5".into(),

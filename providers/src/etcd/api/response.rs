@@ -1,0 +1,105 @@
+//! What a member reports about itself, as probes, checks, waits and `adopt` all read it.
+
+use quorate_engine::quorum::MemberView;
+use quorate_engine::world::{Op, Query, Reply, Step};
+use serde::Deserialize as _;
+
+use super::requests::{self, Call, MemberList, NO_LEADER, Request, Status};
+
+/// A member's responses. An error means "unknown", and is worded to follow the member's name.
+#[derive(Clone, Debug)]
+pub(crate) struct Response {
+    pub status: Result<Status, String>,
+    /// The member's own copy of the member list.
+    pub list: Result<MemberList, String>,
+    /// The replies themselves, which tell a closed port from a rejection.
+    pub status_reply: Reply,
+    pub list_reply: Reply,
+    pub read_reply: Reply,
+}
+
+impl Response {
+    pub fn of(call: impl FnMut(Call) -> Reply) -> Response {
+        let [status_reply, list_reply, read_reply] =
+            [Call::Status, Call::LocalMembers, Call::Health].map(call);
+        let status = requests::status(Some(&status_reply));
+        let list = requests::members(Some(&list_reply));
+        Response { status, list, status_reply, list_reply, read_reply }
+    }
+
+    /// Returns the member's status if it has a leader, and so knows the cluster's current state.
+    pub fn following(&self) -> Option<&Status> {
+        self.status.as_ref().ok().filter(|status| status.leader.is_some())
+    }
+
+    /// Checks that the member is healthy: it has a leader, and serves a linearizable read.
+    pub fn health(&self) -> Result<(), String> {
+        self.status.as_ref()?.leader.as_ref().ok_or(NO_LEADER)?;
+        requests::health(Some(&self.read_reply))
+    }
+
+    /// Returns true for a healthy voter. A learner keeps reporting its last leader without quorum.
+    pub fn proves_quorum(&self) -> bool {
+        self.health().is_ok() && !self.is_learner()
+    }
+
+    pub fn is_learner(&self) -> bool {
+        super::Rejection::of(&self.read_reply) == Some(super::Rejection::Learner)
+    }
+
+    /// Returns the member's view of the cluster. A learner returns no member list.
+    pub fn view(&self) -> Result<MemberView, String> {
+        Ok(super::view::view(self.status.clone()?, self.list.clone().ok(), self.health().is_ok()))
+    }
+}
+
+/// The replies of one poll of a wait step, by what they are about.
+#[derive(Default)]
+pub(crate) struct Poll<'r> {
+    /// The members, in the order of their status queries.
+    pub members: Vec<Response>,
+    /// A description of each failed connection to a peer port. A closed port is no failure.
+    pub peer_failures: Vec<String>,
+    pub metrics: Vec<&'r Reply>,
+    /// The member's unit, its processes, or the processes that lock its data.
+    pub process: Option<&'r Reply>,
+    pub missing_mount: Option<&'r str>,
+    pub has_wal: bool,
+    pub lacks_file: bool,
+}
+
+impl<'r> Poll<'r> {
+    pub fn of(step: &Step, replies: &'r [Reply]) -> Poll<'r> {
+        let (mut poll, mut calls) = (Poll::default(), Vec::new());
+        let Op::Await { asks, .. } = &step.op else { return poll };
+        for (ask, reply) in asks.iter().zip(replies) {
+            match (&ask.query, reply) {
+                (Query::Api { request }, _) => {
+                    calls.extend(Request::deserialize(request).map(|of| (of, &ask.host, reply)))
+                }
+                (Query::Http { .. }, _) => poll.metrics.push(reply),
+                (Query::MissingMount { .. }, Reply::Value(of)) => poll.missing_mount = of.as_str(),
+                (Query::RaftLog { .. }, Reply::Done) => poll.has_wal = true,
+                (Query::File { .. }, Reply::Absent) => poll.lacks_file = true,
+                (_, Reply::Unit(_) | Reply::Processes(_)) => poll.process = Some(reply),
+                _ => {}
+            }
+        }
+        for (Request { call, endpoint, .. }, host, reply) in &calls {
+            let reply_to = |call| {
+                let local = |of| if of == Call::Members { Call::LocalMembers } else { of };
+                let mut own = calls.iter().filter(|of| of.0.endpoint == *endpoint && of.1 == *host);
+                own.find(|of| local(of.0.call) == call).map_or(Reply::Absent, |of| of.2.clone())
+            };
+            match (call, requests::success_body(reply)) {
+                (Call::Status, _) => poll.members.push(Response::of(reply_to)),
+                (Call::Metrics, _) => poll.metrics.push(reply),
+                (Call::PeerProbe, Err(why)) if **reply != Reply::Absent => {
+                    poll.peer_failures.push(format!("{host} cannot connect to {endpoint}: {why}"))
+                }
+                _ => {}
+            }
+        }
+        poll
+    }
+}
