@@ -8,6 +8,7 @@ use super::api::Endpoints;
 use super::api::alarm::{Alarm, DEFAULT_QUOTA};
 use super::api::membership::Change;
 use super::health::status::{ClusterStatus, MemberHost, MemberStatus};
+use crate::etcd::topology::exchange::ask_one;
 
 /// Returns the steps that defragment a cluster. The leader goes last and transfers leadership
 /// first, so that writes continue. Unless the database is full, the history is kept, and a member
@@ -70,12 +71,9 @@ async fn check_free_space(
         return Err(refused(&why, "Import the member so that its free disk space can be checked."));
     };
     let path = format!("{}/member/snap", vantage.data_dir);
-    let replies = look.ask(&vantage.host, vec![Query::Listing { path }]).await;
-    let replies = replies.map_err(|error| Box::new(error.diagnostic()))?;
-    let free = match replies.first() {
-        Some(Reply::Listing { free, .. }) => *free,
-        _ => 0,
-    };
+    let reply = ask_one(look, &vantage.host, Query::Listing { path }).await;
+    let reply = reply.map_err(|error| error.diagnostic())?;
+    let free = if let Reply::Listing { free, .. } = reply { free } else { 0 };
     let needed = member.db_size_in_use + MARGIN;
     if free < needed {
         let (free, needed) = (free / 1_000_000, needed / 1_000_000);

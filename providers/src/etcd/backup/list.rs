@@ -9,6 +9,7 @@ use quorate_engine::world::{Host, ListedFile, Look, Query, Reply, WorldError};
 use super::snapshot_file::{is_complete, remote, timestamp_in_name};
 use super::source::{CatalogEntry, SnapshotSource};
 use crate::etcd::resource::cluster::{self, Cluster, Snapshots};
+use crate::etcd::topology::exchange::in_one_round_trip;
 use crate::transport::Hosts;
 
 /// The directory of timer stamp files, whose mtime is when the timer last fired. (systemd.timer(5),
@@ -86,35 +87,31 @@ impl SnapshotLocation {
     async fn look_at(&self, look: &dyn Look, host: &Host) -> Result<HostSnapshots, WorldError> {
         let listing = |path: &str| Query::Listing { path: path.to_owned() };
         let unit = |kind: &str| Query::Unit { name: format!("{}.{kind}", self.unit) };
-        let asks = vec![listing(&self.directory), listing(STAMPS), unit("timer"), unit("service")];
-        let replies = look.ask(host, asks).await?;
-        let mut files = files(replies.first());
+        let read = in_one_round_trip(look, host, |ask| {
+            let units = ["timer", "service"].map(|kind| ask(unit(kind)));
+            ([&self.directory, STAMPS].map(|path| files(ask(listing(path)))), units)
+        });
+        let ([mut files, stamps], [timer, service]) = read.await?;
         let uploaded = files.iter().find(|file| self.has_bucket && file.name == LAST_UPLOAD);
         let uploaded = uploaded.map(|file| file.modified);
         files.retain(|file| file.name.ends_with(".db"));
         files.sort_by_key(|file| file.modified);
         let stamp = format!("stamp-{}.timer", self.unit);
-        let due = self::files(replies.get(1)).into_iter().find(|file| file.name == stamp);
+        let due = stamps.into_iter().find(|file| file.name == stamp);
         let last = files.last().map(|file| file.modified);
         let missed = due.zip(last).is_some_and(|(due, last)| last < due.modified);
-        let failure = failure(missed, state(replies.get(2)), state(replies.get(3)));
+        let failure = failure(missed, state(&timer), state(&service));
         let finding = failure.map(|why| failure_finding(host, &self.unit, why));
         Ok(HostSnapshots { files, uploaded, finding })
     }
 }
 
-fn files(reply: Option<&Reply>) -> Vec<ListedFile> {
-    match reply {
-        Some(Reply::Listing { files, .. }) => files.clone(),
-        _ => Vec::new(),
-    }
+fn files(reply: Reply) -> Vec<ListedFile> {
+    if let Reply::Listing { files, .. } = reply { files } else { Vec::new() }
 }
 
-fn state(reply: Option<&Reply>) -> &str {
-    match reply {
-        Some(Reply::Unit(unit)) => &unit.active,
-        _ => "",
-    }
+fn state(reply: &Reply) -> &str {
+    if let Reply::Unit(unit) = reply { &unit.active } else { "" }
 }
 
 fn failure(missed: bool, timer: &str, service: &str) -> Option<&'static str> {

@@ -18,6 +18,7 @@ use crate::etcd::health::diagnosis::size;
 use crate::etcd::runner::{self, Binaries, temporary};
 use crate::etcd::spec::flags::https;
 use crate::etcd::spec::network::url;
+use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::etcd::topology::probe;
 use crate::host::files::{self, WantedFile, private_dir};
 use crate::host::{steps, unit};
@@ -136,15 +137,17 @@ impl Verification {
         let metrics = self.credentials.ask(&self.host, Call::Metrics, &self.metrics_url).query;
         let unit = Query::Unit { name: UNIT.to_owned() };
         while started.elapsed() < LOAD_TIMEOUT {
-            let replies = hosts.ask(&self.host, vec![metrics.clone(), unit.clone()]).await?;
-            let count = |name| metric(replies.first(), name).map(|count| count as u64);
+            let (metrics, unit) = in_one_round_trip(hosts, &self.host, |ask| {
+                (ask(metrics.clone()), ask(unit.clone()))
+            })
+            .await?;
+            let count = |name| metric(Some(&metrics), name).map(|count| count as u64);
             let revision = count("etcd_debugging_mvcc_current_revision");
             if let Some(counted) = revision.zip(count("etcd_debugging_mvcc_keys_total")) {
                 return Ok(counted);
             }
-            let is_running =
-                matches!(&replies[1], Reply::Unit(unit) if unit.active.starts_with("activ"));
-            if let Reply::Failed(why) = &replies[0]
+            let is_running = matches!(unit, Reply::Unit(unit) if unit.active.starts_with("activ"));
+            if let Reply::Failed(why) = &metrics
                 && (api::is_certificate_error(why) || !is_running)
             {
                 return Err(self.not_queried(why));
@@ -167,9 +170,8 @@ impl Verification {
     async fn not_started(&self, hosts: &dyn Look, within: Duration) -> WorldError {
         let log =
             Query::Log { unit: UNIT.to_owned(), pod: None, within: Some(within + POLL_INTERVAL) };
-        let replies = hosts.ask(&self.host, vec![log]).await.unwrap_or_default();
-        let log_lines = match replies.first() {
-            Some(Reply::Log { unit, .. }) => unit.join("\n"),
+        let log_lines = match ask_one(hosts, &self.host, log).await {
+            Ok(Reply::Log { unit, .. }) => unit.join("\n"),
             _ => String::new(),
         };
         let detail = format!("{}: etcd did not start from the snapshot.\n{log_lines}", self.host);

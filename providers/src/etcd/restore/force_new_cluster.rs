@@ -20,6 +20,7 @@ use crate::etcd::api::{self, Call, Credentials, Denial, Header};
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, systemd};
 use crate::etcd::spec::flags::host_of;
+use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::host::{steps, unit};
 use crate::kubelet::failure_log;
 use crate::transport::error;
@@ -158,22 +159,24 @@ impl Survivor {
     }
 
     async fn poll(&self, look: &dyn Look) -> Result<Header, WorldError> {
-        let asks = [Call::Status, Call::Permissions]
-            .map(|call| self.credentials.ask(&self.host, call, &self.endpoint).query);
-        let asks = [asks.to_vec(), vec![Query::Unit { name: UNIT.to_owned() }]].concat();
+        let query = |call| self.credentials.ask(&self.host, call, &self.endpoint).query;
         let (mut why, end) = (String::new(), Instant::now() + START_TIMEOUT);
         while Instant::now() < end && !api::is_certificate_error(&why) {
-            let replies = look.ask(&self.host, asks.clone()).await?;
+            let read = in_one_round_trip(look, &self.host, |ask| {
+                let unit = ask(Query::Unit { name: UNIT.to_owned() });
+                (unit, ask(query(Call::Status)), ask(query(Call::Permissions)))
+            });
+            let (unit, status, permissions) = read.await?;
             // systemd forgets a transient unit as soon as it has exited.
-            if replies.last() == Some(&Reply::Absent) {
+            if unit == Reply::Absent {
                 why = self.exit_reason(look).await?;
                 break;
             }
-            if let Some(denial) = replies.iter().find_map(Denial::of) {
+            if let Some(denial) = Denial::of(&status).or(Denial::of(&permissions)) {
                 let detail = format!("The data of {} is protected, and {denial}.", self.name);
                 return Err(error::world("Cannot read the member's data", detail, PASSWORD_HELP));
             }
-            match api::status(replies.first()) {
+            match api::status(Some(&status)) {
                 Ok(status) if status.leader.is_some() => return Ok(status.header),
                 Ok(_) => "has no leader".clone_into(&mut why),
                 Err(error) => why = error,
@@ -193,8 +196,8 @@ impl Survivor {
 
     async fn exit_reason(&self, look: &dyn Look) -> Result<String, WorldError> {
         let log = Query::Log { unit: UNIT.to_owned(), pod: None, within: Some(START_TIMEOUT) };
-        let replies = look.ask(&self.host, vec![log.clone()]).await?;
-        let last = replies.first().and_then(|reply| failure_log::last_fatal_message(&log, reply));
+        let reply = ask_one(look, &self.host, log.clone()).await?;
+        let last = failure_log::last_fatal_message(&log, &reply);
         Ok(last.map_or("exited".to_owned(), |(message, _)| format!("exited. {message}")))
     }
 }

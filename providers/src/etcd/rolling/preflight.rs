@@ -12,6 +12,7 @@ use super::Request;
 use super::plan::Candidate;
 use crate::etcd::restore::Cluster;
 use crate::etcd::runner::systemd;
+use crate::etcd::topology::exchange::in_one_round_trip;
 
 /// Refuses unknown names, and members whose files an earlier run may have left half changed.
 pub(super) fn check_state(
@@ -51,13 +52,13 @@ pub(super) async fn check_members(
     for member in members {
         let unit = systemd::unit_of(&member.known.object);
         let name = unit.unwrap_or("kubelet.service");
-        let queries = vec![Query::Unit { name: name.to_owned() }, Query::Facts];
-        let replies = look.ask(&member.known.host, queries).await.map_err(|e| e.diagnostic())?;
-        let problem = match (replies.first(), &request.reboot) {
-            (Some(Reply::Unit(found)), Some(_)) if found.enabled == "disabled" => "disabled",
-            (Some(Reply::Unit(found)), None) if unit.is_none() && found.active != "active" => {
-                "not running"
-            }
+        let read = in_one_round_trip(look, &member.known.host, |ask| {
+            (ask(Query::Unit { name: name.to_owned() }), ask(Query::Facts))
+        });
+        let (found, facts) = read.await.map_err(|error| error.diagnostic())?;
+        let problem = match (found, &request.reboot) {
+            (Reply::Unit(of), Some(_)) if of.enabled == "disabled" => "disabled",
+            (Reply::Unit(of), None) if unit.is_none() && of.active != "active" => "not running",
             _ => "",
         };
         if !problem.is_empty() {
@@ -67,15 +68,15 @@ pub(super) async fn check_members(
         }
         if let Some(reboot) = &request.reboot {
             let is_local = member.incarnation == reboot.local_boot_id;
-            check_not_needed(member, is_local, is_among(&clients, replies.get(1)))?;
+            check_not_needed(member, is_local, is_among(&clients, &facts))?;
         }
     }
     Ok(())
 }
 
 /// Returns true if one of the addresses in a host's facts is among `clients`.
-fn is_among(clients: &[Reply], facts: Option<&Reply>) -> bool {
-    let Some(Reply::Value(facts)) = facts else { return false };
+fn is_among(clients: &[Reply], facts: &Reply) -> bool {
+    let Reply::Value(facts) = facts else { return false };
     let mut addresses = facts.attr("addresses").into_iter().flat_map(Value::parts);
     addresses.any(|address| clients.contains(&Reply::Value(address.clone())))
 }

@@ -2,7 +2,7 @@
 
 use quorate_engine::world::{Disk, Host, Look, Query, Reply, WantContent, WorldError};
 
-use super::exchange::{Ask, in_one_round_trip};
+use super::exchange::{Ask, ask_one, in_one_round_trip};
 use super::member_host::MemberHost;
 use super::member_state::{Location, MemberState};
 use crate::attrs;
@@ -120,9 +120,8 @@ fn other_owner(path: String, user: String, ask: &mut Ask<'_>) -> Option<(String,
 
 /// Returns the URLs that a member might listen on, for a host that is not in the state.
 async fn own_endpoints(look: &dyn Look, host: &Host) -> Result<Vec<String>, WorldError> {
-    let replies = look.ask(host, vec![Query::Facts]).await?;
-    let own = match replies.first() {
-        Some(Reply::Value(facts)) => attrs::texts(facts, "addresses"),
+    let own = match ask_one(look, host, Query::Facts).await? {
+        Reply::Value(facts) => attrs::texts(&facts, "addresses"),
         _ => Vec::new(),
     };
     let all = std::iter::once("127.0.0.1".to_owned()).chain(own);
