@@ -9,6 +9,7 @@ use hyper::Method;
 use quorate_engine::world::{Host, Op, Query, Reply, WantContent, WorldError};
 use rustls::ClientConfig;
 use serde_json::Value as Json;
+use tokio::time::Instant;
 
 use super::batching::HostBatcher;
 use super::grpc::Channel;
@@ -19,6 +20,10 @@ use super::{error, tls_client};
 
 /// The response timeout, which is longer than etcd's own wait for quorum.
 pub const LIMIT: Duration = Duration::from_secs(10);
+
+/// How long a service that has timed out gets only a fifth of the timeout. A command queries each
+/// member many times, and should wait for a silent one only once.
+const SILENCE: Duration = Duration::from_secs(60);
 
 /// The paths of a client's TLS files on a host: CA, certificate, key.
 pub type Files = [String; 3];
@@ -36,13 +41,18 @@ pub trait ServiceApi: Send + Sync {
     async fn change(&self, caller: &Caller, request: &Json) -> Result<Reply, WorldError>;
 }
 
-/// A per-run cache of the TLS clients built from files on hosts.
+/// What a run remembers about the services on its hosts.
 #[derive(Default)]
-pub struct Clients(Mutex<HashMap<(Host, Files), Arc<ClientConfig>>>);
+pub struct Clients {
+    /// The TLS clients that were built from files on hosts.
+    tls: Mutex<HashMap<(Host, Files), Arc<ClientConfig>>>,
+    /// When each address last used up its whole timeout, unless it has responded since.
+    silent: Mutex<HashMap<String, Instant>>,
+}
 
 impl Clients {
     fn lock(&self) -> MutexGuard<'_, HashMap<(Host, Files), Arc<ClientConfig>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Evicts the clients whose files these steps change.
@@ -139,7 +149,7 @@ impl Caller {
         };
         let open = async {
             let open = Channel::open(self.dial(&endpoint).await?, &endpoint, client);
-            tokio::time::timeout(LIMIT, open).await.map_err(|_| http::timed_out(LIMIT))?
+            self.within(LIMIT, &endpoint, open).await?
         };
         Ok(match open.await {
             Ok(channel) => Ok(channel),
@@ -217,7 +227,24 @@ impl Caller {
             let reply = connection.request(message).await;
             reply.map_err(|failure| if speaks_tls { failure.after_handshake() } else { failure })
         };
-        tokio::time::timeout(limit, call).await.map_err(|_| http::timed_out(limit))?
+        self.within(limit, endpoint, call).await?
+    }
+
+    async fn within<F: Future>(
+        &self,
+        limit: Duration,
+        at: &Endpoint,
+        call: F,
+    ) -> Result<F::Output, HttpError> {
+        let key = format!("{} {}", self.host, at.authority());
+        let silent = || self.clients.silent.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = silent().get(&key).copied().filter(|since| since.elapsed() < SILENCE);
+        let result = tokio::time::timeout(since.map_or(limit, |_| limit / 5), call).await;
+        match result {
+            Ok(_) => silent().remove(&key),
+            Err(_) => silent().insert(key, since.unwrap_or_else(Instant::now)),
+        };
+        result.map_err(|_| http::timed_out(limit))
     }
 
     /// Parses a URL and builds the TLS client. The inner error is a problem with the files.
@@ -298,5 +325,20 @@ mod tests {
         assert_eq!(get(true).await.unwrap(), healthy);
         let late = Reply::Failed("no answer within 10 seconds".to_owned());
         assert_eq!(get(false).await.unwrap(), late);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_service_gets_the_whole_timeout_once_a_minute() {
+        let batcher = Arc::new(HostBatcher::new(Arc::new(Slow { answers: false })));
+        let host = crate::testing::host("infra0");
+        let caller = Caller { host, batcher, clients: Arc::default(), api: None, login: None };
+        let at = Endpoint::parse("https://a:2379").unwrap();
+        for (pause, delay, waited) in [(0, 99, 10), (0, 99, 2), (60, 99, 10), (0, 1, 1), (0, 9, 9)]
+        {
+            tokio::time::sleep(Duration::from_secs(pause)).await;
+            let (start, call) = (Instant::now(), tokio::time::sleep(Duration::from_secs(delay)));
+            assert_eq!(caller.within(LIMIT, &at, call).await.is_ok(), delay == waited);
+            assert_eq!(start.elapsed().as_secs(), waited);
+        }
     }
 }

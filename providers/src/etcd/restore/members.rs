@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::event::{Event, Events};
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::{MemberIdentity, host_address};
 use quorate_engine::value::{Text, Value};
@@ -23,6 +24,7 @@ use crate::etcd::topology::probe;
 use crate::host::steps;
 use crate::transport::path::parent;
 
+const NOTICE_AFTER: Duration = Duration::from_secs(3);
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A member in the state or in a plan.
@@ -219,11 +221,23 @@ fn has_run(before: [Option<i64>; 2], now: [Option<i64>; 2]) -> bool {
     before.iter().zip(now).all(|(before, now)| *before != now)
 }
 
-/// Queries all members.
-pub(super) async fn observe_members(look: &dyn Look, members: &[KnownMember]) -> ObservedCluster {
+/// Queries all members, and reports those that keep the operator waiting.
+pub(super) async fn observe_members(
+    look: &dyn Look,
+    members: &[KnownMember],
+    events: &dyn Events,
+) -> ObservedCluster {
     let mut observed = ObservedCluster::default();
-    let answers = join_all(members.iter().map(|member| member.observe(look))).await;
-    for (member, answer) in members.iter().zip(answers) {
+    let answers = members.iter().map(async |member| {
+        let mut answer = std::pin::pin!(member.observe(look));
+        if let Ok(answer) = tokio::time::timeout(NOTICE_AFTER, &mut answer).await {
+            return answer;
+        }
+        let why = format!("waiting for its host, or for etcd at {}", member.client_url);
+        events.emit(Event::Ailing { addr: member.addr.clone(), why });
+        answer.await
+    });
+    for (member, answer) in members.iter().zip(join_all(answers).await) {
         match answer {
             Ok(response) => observed.members.push(response),
             Err(_) => observed.unreached.push(member.host.clone()),

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::apply::{Halt, Outcome, Run, Stop};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
+use quorate_engine::event::{Events, IgnoreEvents};
 use quorate_engine::plan::{PlannedObject, Target};
 use quorate_engine::quorum::{RestoreRecord, RestoredMember};
 use quorate_engine::state::{LockedState, rfc3339};
@@ -76,7 +77,7 @@ impl<O: Operator> Restoring<'_, O> {
     /// Fails if the restore is unsafe or not approved, or if a step before that apply fails.
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
         preflight::check_hosts_are_real(&self.cluster)?;
-        let mut found = self.survey().await;
+        let mut found = self.survey_with(&*self.run.events).await;
         self.stopped = found.api_servers.iter().filter(|of| of.is_stopped).cloned().collect();
         let last = found.last.clone();
         preflight::check_access(&found.members)?;
@@ -140,11 +141,17 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     async fn survey(&self) -> Survey {
+        self.survey_with(&IgnoreEvents).await
+    }
+
+    async fn survey_with(&self, events: &dyn Events) -> Survey {
         let (look, members, state) = (&*self.run.world, &self.cluster.members, self.state.state());
         let used = Vec::from_iter(members.iter().map(|m| (m.host.clone(), m.client_url.clone())));
         let hosts = Vec::from_iter(self.cluster.hosts.iter().cloned());
-        let (members, mut api_servers) =
-            tokio::join!(observe_members(look, members), api_servers::find(look, &hosts, &used));
+        let (members, mut api_servers) = tokio::join!(
+            observe_members(look, members, events),
+            api_servers::find(look, &hosts, &used)
+        );
         let own = self.records();
         if state.restores.values().any(|of| of.unfinished.is_some() && !own.contains(of)) {
             // Other API servers may have been stopped for the restore of another cluster.
@@ -194,7 +201,7 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<RestoreRecord, O::Error> {
         self.check_settings(preview, found, snapshot.version.as_deref())?;
         self.check_no_split(found, None).await?;
-        let hosts = observe_members(&*self.run.world, &preview.members).await;
+        let hosts = observe_members(&*self.run.world, &preview.members, &IgnoreEvents).await;
         let records = self.records();
         let (member, host) =
             preflight::choose(&self.cluster, &records, (&hosts, &found.members), &snapshot)?;

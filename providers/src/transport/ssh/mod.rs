@@ -13,7 +13,7 @@ use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 use tempfile::TempDir;
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, oneshot};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use self::master::{Master, socket_dir};
 use super::connection::Connection;
@@ -29,6 +29,9 @@ use super::{host_lock, sh};
 const PAUSES: [u64; 6] = [20, 50, 100, 200, 400, 800];
 /// The time that a script has to exit after its last output.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a request waits for a host whose last connection attempt has timed out.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shell on a host, reached over SSH.
 pub struct SshShell {
@@ -54,6 +57,10 @@ struct LinkState {
     link: Option<Arc<Link>>,
     /// The time and error of the last failed connection attempt.
     refused: Option<(Instant, WorldError)>,
+    /// True if the failure took seconds, so that further ones would add up.
+    is_silent: bool,
+    /// An attempt that continues although its caller has stopped waiting.
+    attempt: JoinSet<Result<Master, WorldError>>,
 }
 
 /// An SSH connection and its forwarded ports.
@@ -90,16 +97,27 @@ impl SshShell {
         {
             return Err(error.clone());
         }
-        let master = match Master::start(&self.connection, self.sockets.path()).await {
-            Ok(master) => master,
-            Err(error) => {
-                *state = LinkState { link: None, refused: Some((Instant::now(), error.clone())) };
-                return Err(error);
-            }
-        };
-        let new = Arc::new(Link { master, forwards: Mutex::default() });
-        *state = LinkState { link: Some(new.clone()), refused: None };
-        Ok(new)
+        let master = self.connect(&mut state).await;
+        let link = master.map(|master| Arc::new(Link { master, forwards: Mutex::default() }));
+        state.is_silent = link.is_err() && (state.is_silent || asked.elapsed() > 2 * RETRY_TIMEOUT);
+        state.refused = link.clone().err().map(|error| (Instant::now(), error));
+        state.link = link.clone().ok();
+        link
+    }
+
+    async fn connect(&self, state: &mut LinkState) -> Result<Master, WorldError> {
+        if let Some(Ok(Ok(master))) = state.attempt.try_join_next() {
+            return Ok(master);
+        }
+        let (connection, dir) = (self.connection.clone(), self.sockets.path().to_owned());
+        let attempt = async move { Master::start(&connection, &dir).await };
+        let earlier = state.refused.clone().filter(|_| state.is_silent);
+        let Some((_, earlier)) = earlier else { return attempt.await };
+        if state.attempt.is_empty() {
+            state.attempt.spawn(attempt);
+        }
+        let finished = tokio::time::timeout(RETRY_TIMEOUT, state.attempt.join_next()).await;
+        finished.ok().flatten().and_then(Result::ok).unwrap_or(Err(earlier))
     }
 
     /// Takes the host lock. Returns `None` if the host cannot lock or is unreachable.
@@ -261,7 +279,7 @@ impl Machine for SshShell {
     async fn close(&self) {
         self.unlock().await;
         // Do not wait for a connection attempt that no caller needs any longer.
-        let link = self.link.try_lock().ok().and_then(|mut state| state.link.take());
+        let link = self.link.try_lock().ok().map(|mut state| std::mem::take(&mut *state));
         // Stopping ssh blocks for a few milliseconds.
         let _ = tokio::task::spawn_blocking(move || drop(link)).await;
         let _ = std::fs::remove_dir_all(self.sockets.path());
