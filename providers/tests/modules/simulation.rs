@@ -17,6 +17,7 @@ mod apply;
 mod coverage;
 mod desired;
 mod events;
+mod findings;
 mod invariants;
 mod kubernetes;
 mod outages;

@@ -129,12 +129,18 @@ pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
 pub(super) fn former_member_serving((addr, own, remains): &Returned<'_>) -> Option<Problem> {
     let (host, url) = (&own.at.host, own.at.endpoints.first()?);
     let detail = format!("The member on {host} was removed, but serves a second cluster at {url}.");
-    let help = "Run `quorate restore` while the configured members serve. It saves a snapshot of the \
-                second cluster and, once you approve, stops it. Otherwise, power that host off.";
-    let found =
-        Diagnostic::warning("Split brain detected", detail).help(help).next(NextStep::Restore);
-    (*remains == Remains::Serving)
-        .then(|| Problem { witness: Some((*addr).clone()), ..found.into() })
+    let found = Diagnostic::warning("Split brain detected", detail);
+    let found = match remains {
+        Remains::Serving => found.next(NextStep::Restore).help(
+            "Run `quorate restore` while the configured members serve. It saves a snapshot of the \
+             second cluster and, once you approve, stops it. Otherwise, power that host off.",
+        ),
+        Remains::ServingWithoutSsh => {
+            found.help("Power that host off, or repair SSH access to it and run `quorate restore`.")
+        }
+        _ => return None,
+    };
+    Some(Problem { witness: Some((*addr).clone()), ..found.into() })
 }
 
 pub(super) fn former_member_returned((addr, own, remains): &Returned<'_>) -> Option<Problem> {
@@ -145,7 +151,7 @@ pub(super) fn former_member_returned((addr, own, remains): &Returned<'_>) -> Opt
              Wipe the host unless it is in use. To forget it:\n  quorate state rm {}",
             shell_quoted(addr)
         ),
-        Remains::Nothing | Remains::Serving => return None,
+        Remains::Nothing | Remains::Serving | Remains::ServingWithoutSsh => return None,
     };
     let detail = format!("{} was unreachable when its member was removed.", own.at.host);
     let found = Problem::new("A lost host has returned", detail, help);

@@ -62,7 +62,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let Request { recorded, restores, now, .. } = &request;
     let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
     let ((mut clusters, observations, failed), returned) =
-        tokio::join!(survey(look, hosts.clone()), returned(look, &request.tombstones));
+        tokio::join!(survey(look, hosts.clone()), returned(look, &request.tombstones, hosts));
     for location in request.recorded.iter().filter_map(SnapshotLocation::of) {
         let id = Some(&location.cluster_id);
         if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.id.as_ref() == id) {
@@ -127,7 +127,7 @@ impl Checks for PlanChecks {
         let reached = hosts.iter().filter(|of| !failed.contains_key(&of.host));
         let queries = Vec::from_iter(reached.map(|member| observe(look, member)));
         let observations = &Vec::from_iter(join_all(queries).await.into_iter().flatten());
-        let returned = returned(look, tombstones).await;
+        let returned = returned(look, tombstones, &[]).await;
         let view = View { hosts, observations, recorded, returned, now, ..View::default() };
         let findings =
             CHECKS.iter().filter(|check| check.in_plan).flat_map(|of| of.findings(&view));

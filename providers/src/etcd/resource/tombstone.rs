@@ -36,7 +36,7 @@ impl Resource for Tombstone {
             match exchange::answer(replies, |ask| Some(FormerMember::of(attrs)?.read(ask))) {
                 Some(Remains::Nothing) => return Seen::Absent,
                 Some(Remains::Unknown) | None => Value::Null(Type::Bool),
-                Some(known) => (known == Remains::Serving).into(),
+                Some(known) => (known != Remains::Idle).into(),
             };
         Seen::Present(attrs::with(attrs, [(SERVING, serving)]))
     }

@@ -134,7 +134,7 @@ impl<O: Operator> Restoring<'_, O> {
         let members = &mut self.cluster.members;
         let mut tombstones = self.state.state().tombstones(&self.run.inputs.registry);
         tombstones.retain(|(addr, _)| members.iter().any(|of| of.addr.module == addr.module));
-        let mut all = returned(&*self.run.world, &tombstones).await;
+        let mut all = returned(&*self.run.world, &tombstones, &[]).await;
         all.retain(|(.., remains)| *remains == Remains::Serving);
         members.extend(all.iter().filter_map(|(addr, own, _)| KnownMember::of(addr, own.object)));
         !all.is_empty()

@@ -8,9 +8,11 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Look, Query, Reply, WantContent};
 
 use super::exchange::{Ask, in_one_round_trip};
+use super::member_host::MemberHost;
 use super::member_state::Location;
 use super::probe;
 use crate::attrs;
+use crate::etcd::api::{self, Call, Status};
 use crate::etcd::spec::member::LoadedCas;
 use crate::etcd::spec::wal;
 use crate::tls::bundle;
@@ -26,6 +28,8 @@ pub(crate) enum Remains {
     Idle,
     /// The member has a leader, so clients can write to it.
     Serving,
+    /// The same as seen from a member's host, while its own host is unreachable.
+    ServingWithoutSsh,
 }
 
 /// The member of a tombstone.
@@ -39,6 +43,17 @@ impl FormerMember<'_> {
     pub fn of(tombstone: &Value) -> Option<FormerMember<'_>> {
         let object = tombstone.attr("member")?;
         Some(FormerMember { tombstone, object, at: probe::location(object)? })
+    }
+
+    /// Returns true if the member tells the host of `peer` that it has a leader.
+    async fn is_serving(&self, look: &dyn Look, peer: &MemberHost) -> bool {
+        let at = Location { credentials: peer.credentials.clone(), ..self.at.clone() };
+        let reply = in_one_round_trip(look, &peer.host, |ask| at.call(Call::Status, ask)).await;
+        let Ok(Status { header, leader, .. }) = api::status(reply.as_ref().ok()) else {
+            return false;
+        };
+        let recorded = ["cluster_id", "member_id"].map(|name| attrs::text(self.tombstone, name));
+        leader.is_some() && recorded == [Some(&*header.cluster_id), Some(&*header.member_id)]
     }
 
     pub fn read(&self, ask: &mut Ask<'_>) -> Remains {
@@ -72,14 +87,18 @@ impl FormerMember<'_> {
 /// A tombstone's address, its member, and what is left of that member.
 pub(crate) type Returned<'t> = (&'t InstanceAddr, FormerMember<'t>, Remains);
 
-/// Queries the tombstones' hosts briefly, and omits those that do not respond.
+/// Queries the tombstones' hosts briefly, and their members from `peers`. Omits the silent ones.
 pub(crate) async fn returned<'t>(
     look: &dyn Look,
     tombstones: &'t [(InstanceAddr, Value)],
+    peers: &[MemberHost],
 ) -> Vec<Returned<'t>> {
     let probes = Vec::from_iter(tombstones.iter().map(|(addr, tombstone)| async move {
         let own = FormerMember::of(tombstone).filter(|_| !is_retired(tombstone))?;
-        has_returned(look, &own.at.host).await.then_some(())?;
+        let serving = join_all(Vec::from_iter(peers.iter().map(|of| own.is_serving(look, of))));
+        if let (false, serving) = tokio::join!(has_returned(look, &own.at.host), serving) {
+            return serving.contains(&true).then_some((addr, own, Remains::ServingWithoutSsh));
+        }
         let remains = in_one_round_trip(look, &own.at.host, |ask| own.read(ask)).await.ok()?;
         Some((addr, own, remains))
     }));

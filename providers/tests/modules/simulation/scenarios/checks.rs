@@ -15,14 +15,7 @@ async fn systemd(steps: fn(&mut Run) -> ScenarioFuture<'_>) {
 /// Asserts that `status` has exactly these findings, and that a plan reports them if it should.
 /// Returns their text.
 pub(super) async fn assert_findings(run: &Run, expected: &[&str]) -> String {
-    let tombstones = run.bench.lock().state().tombstones(&quorate_providers::registry::registry());
-    let request = Request {
-        hosts: member_hosts(&run.bench),
-        tombstones,
-        now: run.bench.env.now,
-        ..<_>::default()
-    };
-    let findings = report(&*run.bench.hosts, request).await.findings;
+    let findings = run.findings().await;
     assert_eq!(Vec::from_iter(findings.iter().map(|of| of.name)), expected, "{findings:?}");
     let planned = run.bench.attempt_with_diagnostics(&run.hcl(), <_>::default(), false).await;
     // The bench drops the warnings of a refused plan, which only blank hosts should cause.

@@ -142,3 +142,25 @@ async fn retired_host_of_another_cluster_is_not_overwritten() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn second_cluster_is_reported_although_its_hosts_refuse_ssh() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.bench.latency.pause = Duration::from_secs(1);
+            lose(run, 1).await?;
+            (1..3).for_each(|host| boot(run, host));
+            (1..3).for_each(|host| run.hosts[host].fault(0, HostFault::Unreachable));
+            let found = run.findings().await;
+            assert_eq!(
+                Vec::from_iter(found.iter().map(|of| of.name)),
+                ["former_member_serving"; 2]
+            );
+            assert!(found[0].diagnostic.help.as_ref().unwrap().starts_with("Power that host off"));
+            (1..3).for_each(|host| run.kill_host(host));
+            assert_findings(run, &[]).await;
+            Ok(())
+        })
+    })
+    .await;
+}
