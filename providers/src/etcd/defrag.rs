@@ -31,9 +31,10 @@ pub async fn steps(
     for member in due(cluster, threshold) {
         check_free_space(look, vantages, member).await?;
     }
-    let endpoints = vantages.iter().find_map(|vantage| endpoints(vantage, cluster));
-    let changes = changes(cluster, quota, threshold);
-    Ok(endpoints.map_or_else(Vec::new, |all| changes.map(|change| all.step(change)).collect()))
+    let all = vantages.iter().find_map(|vantage| endpoints(vantage, cluster));
+    let Some(all) = all.filter(|_| due(cluster, threshold).count() > 0) else { return Ok(vec![]) };
+    let steps = changes(cluster, quota, threshold).map(|change| all.step(change));
+    Ok(steps.chain([all.wait_for_leader()]).collect())
 }
 
 /// Returns the members that are worth defragmenting. A learner rejects the request.

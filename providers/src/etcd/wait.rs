@@ -163,6 +163,11 @@ impl Endpoints {
         self.wait(&Condition::SameMembers { member: member.to_owned() })
     }
 
+    /// Waits until every member has a leader.
+    pub fn wait_for_leader(&self) -> Step {
+        self.wait(&Condition::Formed)
+    }
+
     /// Queries each member for its view of the cluster.
     fn wait(&self, condition: &Condition) -> Step {
         let both = |url: &String| {
