@@ -29,6 +29,7 @@ const READ_SIZE: usize = 128 << 10;
 /// An HTTP/2 connection to a gRPC server. It closes when it and its calls are dropped.
 ///
 /// The error of a call is [`Reply::Rejected`] with the server's status, or [`Reply::Failed`].
+#[derive(Clone)]
 pub struct Channel(Grpc<Sender>);
 
 impl Channel {

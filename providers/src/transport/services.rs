@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use hyper::Method;
 use quorate_engine::world::{Host, Op, Query, Reply, WantContent, WorldError};
 use rustls::ClientConfig;
 use serde_json::Value as Json;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::batching::HostBatcher;
@@ -28,6 +29,8 @@ const SILENCE: Duration = Duration::from_secs(60);
 /// The paths of a client's TLS files on a host: CA, certificate, key.
 pub type Files = [String; 3];
 
+type Opened = Result<Result<Channel, Reply>, WorldError>;
+
 /// The address of a service, and a TLS client if it uses TLS.
 type Target = (Endpoint, Option<Arc<ClientConfig>>);
 
@@ -46,6 +49,8 @@ pub trait ServiceApi: Send + Sync {
 pub struct Clients {
     /// The TLS clients that were built from files on hosts.
     tls: Mutex<HashMap<(Host, Files), Arc<ClientConfig>>>,
+    /// The gRPC connections that are being opened. Calls that begin meanwhile share them.
+    opening: Mutex<HashMap<(Host, String, Files), Weak<OnceCell<Opened>>>>,
     /// When each address last used up its whole timeout, unless it has responded since.
     silent: Mutex<HashMap<String, Instant>>,
 }
@@ -65,6 +70,7 @@ impl Clients {
                 _ => false,
             })
         };
+        self.opening.lock().unwrap_or_else(PoisonError::into_inner).retain(|of, _| of.0 != *host);
         self.lock().retain(|(of, files), _| of != host || !files.iter().any(changes));
     }
 }
@@ -138,11 +144,18 @@ impl Caller {
     ///
     /// # Errors
     /// Fails if the host is unreachable. The inner error is [`Reply::Absent`] or [`Reply::Failed`].
-    pub async fn channel(
-        &self,
-        url: &str,
-        files: &Files,
-    ) -> Result<Result<Channel, Reply>, WorldError> {
+    pub async fn channel(&self, url: &str, files: &Files) -> Opened {
+        let shared = {
+            let mut all = self.clients.opening.lock().unwrap_or_else(PoisonError::into_inner);
+            let entry = all.entry((self.host.clone(), url.to_owned(), files.clone())).or_default();
+            let shared = entry.upgrade().filter(|cell| !cell.initialized()).unwrap_or_default();
+            *entry = Arc::downgrade(&shared);
+            shared
+        };
+        shared.get_or_init(|| self.open(url, files)).await.clone()
+    }
+
+    async fn open(&self, url: &str, files: &Files) -> Opened {
         let (endpoint, client) = match self.target(url, files).await? {
             Ok(target) => target,
             Err(reason) => return Ok(Err(Reply::Failed(reason))),

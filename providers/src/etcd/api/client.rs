@@ -15,7 +15,7 @@ use crate::transport::grpc::Responses;
 use crate::transport::services::{Caller, Files, LIMIT, ServiceApi};
 
 /// The polling interval while a change is incomplete.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of concurrent calls of a repeated request. etcd batches concurrent disk writes.
 const CONCURRENCY: usize = 16;
 const PLAN_AGAIN: &str = "Run `quorate plan` again to read the current member list.";
@@ -83,7 +83,7 @@ impl Credentials {
     }
 }
 
-/// Sends requests to members from one host. Each call opens a new connection, so it also shows that
+/// Sends requests to members from one host. No connection is kept, so each call also shows that
 /// the current certificates work.
 pub(crate) struct Session<'c> {
     pub caller: &'c Caller,
@@ -166,8 +166,10 @@ impl Session<'_> {
     ) -> Result<Next, WorldError> {
         let mut why = "no member is reachable".to_owned();
         for endpoint in endpoints {
-            let members = self.ask(Call::Members, endpoint).await?;
-            let status = self.ask(Call::Status, endpoint).await?;
+            let (members, status) = tokio::try_join!(
+                self.ask(Call::Members, endpoint),
+                self.ask(Call::Status, endpoint)
+            )?;
             match (requests::members(Some(&members)), requests::status(Some(&status))) {
                 (Ok(list), Ok(status)) => {
                     let concerns_all = change.needs_all_statuses(&list.members, &status);
@@ -175,9 +177,10 @@ impl Session<'_> {
                     let others = list.members.iter().filter(|m| m.id != list.header.member_id);
                     // A member that has never started has no client URL to query.
                     let others = others.filter(|other| !other.client_urls.is_empty());
-                    for other in others.filter(|_| concerns_all) {
-                        let status = self.ask(Call::Status, other.client_url()).await?;
-                        all.extend(requests::status(Some(&status)));
+                    let urls = others.filter(|_| concerns_all).map(|other| other.client_url());
+                    let calls = Vec::from_iter(urls.map(|url| self.ask(Call::Status, url)));
+                    for reply in join_all(calls).await {
+                        all.extend(requests::status(Some(&reply?)));
                     }
                     return Ok(change.next(&list.members, &all));
                 }
