@@ -84,22 +84,19 @@ pub async fn revalidate(
         Rejection::Blocked(error.diagnostic().into(), Vec::new())
     })?;
     let context = ObserveContext { look: &*run.world, env: &*run.env, events: &IgnoreEvents };
-    let mut clock_readings = Observed::default();
-    query_clocks(
-        &clock_skew::relevant_hosts(plan, registry, |_| false),
-        context,
-        &mut clock_readings,
-    )
-    .await;
-    let mut errors = Diagnostics::default();
+    let (mut clock_readings, mut errors) = (Observed::default(), Diagnostics::default());
+    let issuing = clock_skew::relevant_hosts(plan, registry, |_| false);
+    let ((), (), assumptions) = tokio::join!(
+        query_clocks(&issuing, context, &mut clock_readings),
+        files_in_use::check(plan, registry, context.look, &mut errors),
+        check_assumptions(run, &planning, observed, state.state(), context),
+    );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));
-    files_in_use::check(plan, registry, context.look, &mut errors).await;
     let mut errors = errors.iter().cloned();
     if let Some(first) = errors.next() {
         return Err(Rejection::Blocked(first.into(), errors.collect()));
     }
-    check_assumptions(run, &planning, observed, state.state(), context).await?;
-    Ok(Revalidated { planning, schedule })
+    assumptions.map(|()| Revalidated { planning, schedule })
 }
 
 /// Returns all hosts in the state or the plan, because a `-target` plan omits some hosts.
