@@ -105,12 +105,14 @@ async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), S
     // A separate stream keeps the seed's other events unchanged. The lab does not replay it.
     run.enables_auth = Rng(seed.rotate_left(32) ^ 0xa07).below(3) == 0
         && std::env::var_os("QUORATE_SCRIPT").is_none();
+    run.wipes_lost_hosts = Rng(seed.rotate_left(16) ^ 0x70b).below(2) == 0;
     for event in events {
         run.event(&mut Rng(*event)).await?;
         // A separate stream, so that these draws do not change the other events of a seed.
         run.maybe_restart(&mut Rng(!*event)).await?;
     }
     run.converge().await?;
+    run.follow_findings().await?;
     run.adopt_and_converge().await
 }
 

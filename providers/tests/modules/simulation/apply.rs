@@ -164,8 +164,12 @@ impl Run {
         errors.into_iter().chain(others).for_each(|d| all.push(d.clone()));
         let diagnostics: String = text(&all).chars().take(900).collect();
         self.log(format!("  -> {:?} {}", result.status, diagnostics.replace('\n', "\n     ")));
-        for step in result.diagnostics.iter().filter_map(|d| d.next_step::<NextStep>()) {
-            let NextStep::Wipe { host } = step else { continue };
+        for warning in result.diagnostics.iter() {
+            let Some(NextStep::Wipe { host }) = warning.next_step() else { continue };
+            if !self.wipes_lost_hosts && warning.help.iter().any(|of| of.contains("keep watching"))
+            {
+                continue;
+            }
             self.abandoned.extend(host.trim_start_matches('h').parse::<usize>());
         }
     }

@@ -7,6 +7,33 @@ use super::run::Run;
 use crate::hosts::member_hosts;
 
 impl Run {
+    /// Does what each finding advises on a converged cluster. Fails if a finding remains.
+    pub async fn follow_findings(&mut self) -> Result<(), String> {
+        let mut findings = self.findings().await;
+        if findings.is_empty() || self.has_diverged_states {
+            return Ok(());
+        }
+        for Finding { name, diagnostic, .. } in &findings {
+            self.log(format!("  as advised: {name}"));
+            let help = diagnostic.help.clone().unwrap_or_default();
+            if let Some((_, id)) = help.split_once("`quorate etcdctl member remove ") {
+                self.simulation.remove_by_hand(id.split('`').next().unwrap());
+            } else if help.contains("Wipe the host") {
+                let host = diagnostic.detail[1..2].parse().unwrap();
+                self.abandoned.insert(host);
+            } else if help.contains("`keep_existing_config`") {
+                self.desired.keep_existing_config.clear();
+            } else if !help.contains("quorate apply") {
+                return Err(format!("a finding has no step to follow | {diagnostic:?}"));
+            }
+        }
+        self.converge().await?;
+        findings = self.findings().await;
+        findings
+            .first()
+            .map_or(Ok(()), |of| Err(format!("the advice of a finding does not help | {of:?}")))
+    }
+
     pub async fn findings(&self) -> Vec<Finding> {
         let tombstones = self.bench.lock().state().tombstones(&crate::registry());
         let (hosts, now) = (member_hosts(&self.bench), self.bench.env.now);

@@ -71,6 +71,8 @@ pub(super) struct Run {
     pub applied: Option<Desired>,
     /// Hosts that a plan dropped. As it advises, they are wiped before they are reused.
     pub abandoned: BTreeSet<usize>,
+    /// If false, a host that has a tombstone returns as it was.
+    pub wipes_lost_hosts: bool,
     /// The maximum number of clusters that may ever have had quorum.
     pub clusters: u32,
     /// Whether an apply has finished the bootstrap, so that empty members must not form a cluster.
@@ -121,6 +123,7 @@ impl Run {
             applied,
             abandoned,
             clusters,
+            wipes_lost_hosts: true,
             is_guarded: false,
             stopped: BTreeMap::new(),
             unmounted: BTreeMap::new(),
