@@ -106,6 +106,32 @@ fn check_downgrades(workspace: &Workspace) {
     assert_eq!(workspace.run(&["status"]).expect_exit(0).out.matches("3.6.17").count(), 3);
 }
 
+#[test]
+#[ignore = "needs the lab"]
+fn missing_data_and_a_silent_member_are_named() {
+    lab::reset();
+    let workspace = Workspace::new();
+    workspace.with_inputs("wait_timeout = 15");
+    workspace.run(&APPLY).expect_exit(0);
+    // The data disappears between the stop and the start, so that only the guard notices.
+    let drop_in = "/etc/systemd/system/etcd.service.d/lose.conf";
+    let lose = "[Service]\nExecStopPost=+/bin/rm -rf /var/lib/etcd/member";
+    lab::on("h2", &format!("echo '{lose}' >{drop_in}; systemctl daemon-reload"));
+    let restart = workspace.run(&["restart", "-auto-approve", "infra1"]).expect_exit(3);
+    assert_prints(&restart, "Member data is missing");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.with_argument("max-txn-ops = \"256\"");
+    assert_prints(&workspace.run(&APPLY).expect_exit(3), "Member data is missing");
+    lab::on("h2", &format!("rm {drop_in}; systemctl daemon-reload"));
+    workspace.run(&APPLY).expect_exit(0);
+
+    workspace.run(&["snapshot", "save", "s.db"]).expect_exit(0);
+    lab::on("h3", "pkill -STOP -x etcd");
+    let restore = workspace.run(&["restore", "s.db", "-confirm=module.etcd"]).expect_exit(0);
+    let notice = "waiting for its host, or for etcd at https://10.77.0.13:2379";
+    assert_eq!(restore.out.matches(notice).count(), 1, "{}", restore.out);
+}
+
 mod slow {
     use super::*;
 
