@@ -1,6 +1,7 @@
 //! `quorate etcdctl`: runs etcdctl on a member's host, connected to the local standard streams.
 
 use std::io::{self, PipeReader, Write as _};
+use std::process::Stdio;
 
 use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
@@ -47,17 +48,17 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
         let member = first_reachable(context, hosts, &members).await?;
         context.ui.report(&context.diagnostics.split_off(0), &context.sources);
         let (script, password) = etcdctl_script(&cluster, member, &args.args, hosts.login());
-        let mut command = hosts.command(&member.host, &script).await?;
         let failed = |error| Diagnostic::external("Cannot run etcdctl", format!("{error}."));
-        if let Some(line) = password {
-            command.stdin(stdin_after(line).map_err(failed)?);
-        }
+        let stdin = password.map(stdin_after).transpose().map_err(failed)?;
+        let streams = [stdin.map_or(Stdio::inherit(), Stdio::from), Stdio::inherit()];
+        let (mut child, mut output) = hosts.spawn(&member.host, &script, streams).await?;
         interrupts.begin_changes();
-        let status = tokio::select! {
-            status = command.kill_on_drop(true).status() => status,
-            () = interrupts.stopped() => return Err(Stop::Interrupted),
+        let copy = move || io::copy(&mut output, &mut io::stdout()).and(io::stdout().flush());
+        tokio::select! {
+            copied = tokio::task::spawn_blocking(copy) => copied.map_err(io::Error::other)??,
+            () = interrupts.stopped() => child.kill()?,
         };
-        let code = status.map_err(failed)?.code().and_then(|code| u8::try_from(code).ok());
+        let code = child.wait().map_err(failed)?.code().and_then(|code| u8::try_from(code).ok());
         code.map(Exit::Etcdctl).ok_or(Stop::Interrupted)
     })
 }

@@ -9,6 +9,7 @@ pub mod error;
 #[cfg(any(test, feature = "testing"))]
 #[path = "../../testing/fake.rs"]
 pub mod fake;
+mod frame;
 pub mod grpc;
 mod host_lock;
 pub mod http;
@@ -24,7 +25,9 @@ pub mod ssh;
 pub(crate) mod tls_client;
 
 use std::collections::HashMap;
+use std::io::BufReader;
 use std::path::Path;
+use std::process::{Child, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::observe::join_all;
@@ -35,6 +38,7 @@ use self::batching::HostBatcher;
 use self::binary_cache::BinaryCache;
 use self::connection::{Connection, Transport, is_ssh_word};
 use self::directory::Directory;
+use self::frame::Frame;
 use self::local::LocalShell;
 use self::login::Login;
 use self::machine::{LockHolder, Machine};
@@ -44,6 +48,9 @@ use self::ssh::SshShell;
 
 /// The batcher of each host, or the error from opening its transport.
 type Batchers = HashMap<Host, Result<Arc<HostBatcher>, WorldError>>;
+
+/// The standard output of a script on a host, without that of the login.
+pub type ScriptOutput = BufReader<Frame<ChildStdout>>;
 
 /// Decides whether a connection may be opened.
 pub type Permit = dyn Fn(&Connection) -> Result<(), WorldError> + Send + Sync;
@@ -156,16 +163,23 @@ impl Hosts {
         Ok(Caller { host: host.clone(), batcher: self.batcher_for(host)?, clients, api, login })
     }
 
-    /// Returns a local command that runs `script` on a host with the command's standard streams.
+    /// Starts a script on a host, and returns the local process that stands for it.
     ///
     /// # Errors
     /// Fails if the host is unreachable or simulated.
-    pub async fn command(
+    pub async fn spawn(
         &self,
         host: &Host,
         script: &str,
-    ) -> Result<tokio::process::Command, WorldError> {
-        Ok(self.batcher_for(host)?.machine.command(script).await?.into())
+        [stdin, stderr]: [Stdio; 2],
+    ) -> Result<(Child, ScriptOutput), WorldError> {
+        let (script, marker) = frame::around(script);
+        let mut command = self.batcher_for(host)?.machine.command(&script).await?;
+        let failed = |why: String| error::world("Cannot run a command", why, "");
+        let child = command.stdin(stdin).stdout(Stdio::piped()).stderr(stderr).spawn();
+        let mut child = child.map_err(|error| failed(format!("{host}: {error}.")))?;
+        let output = child.stdout.take().ok_or_else(|| failed(format!("{host}: no output.")))?;
+        Ok((child, BufReader::with_capacity(64 << 10, Frame::new(output, marker))))
     }
 
     /// Creates the transport for a host. SSH connects on first use.

@@ -50,17 +50,12 @@ pub async fn from_host(
     let source = SnapshotSource::Host { host: host.to_string(), path: path.to_owned() };
     let failed = |error| failed(&source, &error);
     let script = format!("stat -L -c %s -- {0} 2>/dev/null || echo; cat -- {0}", sh::quote(path));
-    let command = hosts.command(host, &script).await;
-    let mut command = command.map_err(|error| error.diagnostic())?.into_std();
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(failed)?;
-    let copied = child.stdout.take().map(BufReader::new).map(|mut content| {
-        let mut size = String::new();
-        content.by_ref().take(32).read_line(&mut size)?;
-        io::copy(&mut measured(content, size.trim().parse().ok(), report), file)
-    });
-    let output = child.wait_with_output().map_err(failed)?;
-    copied.transpose().map_err(failed)?;
+    let started = hosts.spawn(host, &script, [Stdio::null(), Stdio::piped()]).await;
+    let (child, mut content) = started.map_err(|error| error.diagnostic())?;
+    let mut size = String::new();
+    content.by_ref().take(32).read_line(&mut size).map_err(failed)?;
+    let copied = io::copy(&mut measured(content, size.trim().parse().ok(), report), file);
+    let output = copied.and(child.wait_with_output()).map_err(failed)?;
     if output.status.success() {
         return Ok(());
     }

@@ -282,7 +282,7 @@ pub fn parse(scripts: &Scripts, objects: &[Vec<Op>], answer: &Answer) -> Vec<Opt
     let mut started = lines.split(|line| line.starts_with("o ")).skip(1);
     let outcome = |ops: &Vec<Op>| Some(results(scripts, ops, started.next()?));
     let mut outcomes: Vec<_> = objects.iter().map(outcome).collect();
-    let aborted = lines.last() == Some(&"@abort");
+    let aborted = lines.contains(&"@abort");
     let last = objects.iter().zip(&mut outcomes).rfind(|(_, outcome)| outcome.is_some());
     if let Some((ops, Some(last))) = last
         && !complete

@@ -36,7 +36,7 @@ pub fn arguments(sudo: bool) -> [String; 2] {
 /// quoted line breaks.
 pub fn inline_arguments(script: &str, sudo: bool) -> [String; 2] {
     use base64::Engine as _;
-    let encoded = base64::prelude::BASE64_STANDARD.encode(format!("{HEAD}{script}"));
+    let encoded = base64::prelude::BASE64_STANDARD.encode(script);
     shell_arguments(&format!(r#"s=$(echo {encoded} | base64 -d) && eval "$s""#), sudo)
 }
 
@@ -106,7 +106,7 @@ fn in_memory(content: &Content) -> &[u8] {
 
 /// Returns the lines that a script printed, and whether it ran to completion.
 ///
-/// Skips any preceding output of the login shell, and lines that are not UTF-8.
+/// Skips the output of the login before and after it, and lines that are not UTF-8.
 fn body<'a>(answer: &'a Answer, kind: &str) -> Option<(Vec<&'a str>, bool)> {
     let mut lines = answer.output.split(|byte| *byte == b'\n');
     // The text after the last line break is a line that was cut off, or empty.
@@ -114,11 +114,8 @@ fn body<'a>(answer: &'a Answer, kind: &str) -> Option<(Vec<&'a str>, bool)> {
     let begin = format!("@quorate {kind}");
     lines.find(|line| *line == begin.as_bytes())?;
     let mut lines: Vec<_> = lines.filter_map(|line| std::str::from_utf8(line).ok()).collect();
-    let complete = lines.last() == Some(&"@end");
-    if complete {
-        lines.pop();
-    }
-    Some((lines, complete))
+    let end = lines.iter().position(|line| *line == "@end").inspect(|end| lines.truncate(*end));
+    Some((lines, end.is_some()))
 }
 
 /// Decodes base64 from the host.

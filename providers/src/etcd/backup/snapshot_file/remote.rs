@@ -1,7 +1,7 @@
 //! Inspects snapshots on a host, by fetching only the few pages that lead to their revisions.
 
 use std::cell::RefCell;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, Read as _, Write as _};
 use std::process::{Child, Stdio};
 
 use base64::Engine as _;
@@ -12,7 +12,7 @@ use quorate_engine::world::Host;
 
 use super::bolt::{Database, ReadAt};
 use super::{CHECKSUM_LEN, SECTOR, Snapshot, timestamp_in_name};
-use crate::transport::{Hosts, sh};
+use crate::transport::{Hosts, ScriptOutput, sh};
 
 const BLOCK_SIZE: u64 = 16_384;
 
@@ -42,9 +42,9 @@ pub async fn inspect(hosts: &Hosts, host: &Host, path: &str) -> Option<Snapshot>
         "s=$(stat -Lc %s -- {file}) && echo $s && \
          if [ $((s % {SECTOR})) = {CHECKSUM_LEN} ]; then sha256sum <{file}; fi"
     );
-    let output =
-        hosts.command(host, &script).await.ok()?.stdin(Stdio::null()).output().await.ok()?;
-    let text = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
+    let (mut child, out) = hosts.spawn(host, &script, [Stdio::null(), Stdio::null()]).await.ok()?;
+    let text = io::read_to_string(out.take(200)).ok()?;
+    child.wait().ok().filter(|status| status.success())?;
     let mut words = text.split_whitespace();
     let size = words.next()?.parse().ok().filter(|size| *size >= used)?;
     let sha256 = words.next().filter(|word| word.bytes().all(|byte| byte.is_ascii_hexdigit()));
@@ -67,24 +67,20 @@ async fn read<T>(
     paths: &[String],
     read: impl Fn(&Database<RemoteFile<'_>>) -> Option<T>,
 ) -> Vec<Option<T>> {
-    let Ok(mut command) = hosts.command(host, SCRIPT).await.map(|of| of.into_std()) else {
-        return Vec::new();
-    };
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-    let Ok(child) = command.spawn() else { return Vec::new() };
-    let child = RefCell::new(child);
+    let child = hosts.spawn(host, SCRIPT, [Stdio::piped(), Stdio::null()]).await;
+    let Ok(child) = child.map(RefCell::new) else { return Vec::new() };
     let one = |path: &String| {
         let file = RemoteFile { child: &child, path, cached: RefCell::default() };
         read(&Database::open(Some(file).filter(|_| !path.contains('\n'))?).ok()??)
     };
     let results = paths.iter().map(one).collect();
     // The script exits at the end of its input.
-    let _ = child.into_inner().wait_with_output();
+    let _ = child.into_inner().0.wait();
     results
 }
 
 struct RemoteFile<'a> {
-    child: &'a RefCell<Child>,
+    child: &'a RefCell<(Child, ScriptOutput)>,
     path: &'a str,
     /// The number and content of the last block.
     cached: RefCell<Option<(u64, Vec<u8>)>>,
@@ -92,9 +88,9 @@ struct RemoteFile<'a> {
 
 impl RemoteFile<'_> {
     fn fetch(&self, block: u64) -> Option<Vec<u8>> {
-        let (mut child, mut line) = (self.child.borrow_mut(), String::new());
+        let ((child, output), mut line) = (&mut *self.child.borrow_mut(), String::new());
         child.stdin.as_mut()?.write_all(format!("{block} {}\n", self.path).as_bytes()).ok()?;
-        BufReader::new(child.stdout.as_mut()?.take(2 * BLOCK_SIZE)).read_line(&mut line).ok()?;
+        output.take(2 * BLOCK_SIZE).read_line(&mut line).ok()?;
         BASE64_STANDARD.decode(line.trim_end()).ok()
     }
 }
