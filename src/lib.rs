@@ -79,6 +79,12 @@ pub fn run() -> ExitCode {
 fn prepare(context: &Context) -> Result<(), Diagnostic> {
     let no_log = |reason| Diagnostic::error("Cannot start logging", format!("{reason}."));
     log::start(&context.environment).map_err(no_log)?;
+    if let Some(text) = context.environment.get("QUORATE_TIMEOUT_SCALE") {
+        let scale = text.to_string_lossy().parse().ok().filter(|scale| (1..=100).contains(scale));
+        let detail = "QUORATE_TIMEOUT_SCALE must be a whole number from 1 to 100.";
+        let scale = scale.ok_or_else(|| Diagnostic::error("Invalid value", detail))?;
+        quorate_engine::timeout::SCALE.get_or_init(|| scale);
+    }
     let Some(dir) = &context.chdir else { return Ok(()) };
     std::env::set_current_dir(dir).map_err(|error| {
         let detail = format!("Changing to {} (given with -C) failed: {error}.", dir.display());

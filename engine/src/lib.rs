@@ -38,6 +38,7 @@ pub mod resource;
 pub mod schema;
 mod sensitive;
 pub mod state;
+pub mod timeout;
 pub mod tombstone;
 pub mod validate;
 mod verify;

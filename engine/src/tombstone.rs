@@ -11,6 +11,7 @@ use crate::quorum::host_address;
 use crate::resource::{Env, Registry, Seen, TOMBSTONE, is_tombstone};
 use crate::schema::{Attr, Schema};
 use crate::state::{Entry, Record, State, Stored};
+use crate::timeout::scaled;
 use crate::value::{Type, Value};
 use crate::world::{Host, Look, Query};
 
@@ -67,7 +68,7 @@ pub(crate) fn entry(addr: &InstanceAddr, stored: &Stored, env: &dyn Env) -> Opti
 /// Returns true if the host of a tombstone responds promptly.
 pub async fn has_returned(look: &dyn Look, host: &Host) -> bool {
     let query = look.ask(host, vec![Query::Directory { path: "/etc".to_owned() }]);
-    matches!(tokio::time::timeout(CONTACT_TIMEOUT, query).await, Ok(Ok(_)))
+    matches!(tokio::time::timeout(scaled(CONTACT_TIMEOUT), query).await, Ok(Ok(_)))
 }
 
 impl State {

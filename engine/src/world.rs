@@ -780,6 +780,11 @@ pub type Tracker = tokio::sync::watch::Sender<Position>;
 pub trait Look: Send + Sync {
     /// Sends several queries to a host in one round trip. Replies are in query order.
     async fn ask(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError>;
+
+    /// Returns how long the user's own settings allow for a login. Zero if there are none.
+    async fn login_timeout(&self, _host: &Host) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// Write access to hosts. This is the only way to change a host.

@@ -246,8 +246,11 @@ fn ssh_forwards_neither_the_agent_nor_x11() {
 }
 
 #[test]
-fn ssh_configuration_overrides_the_default_connect_timeout() {
-    for (config, seconds) in [("", 5), ("ConnectTimeout 40\n", 40)] {
+fn ssh_configuration_overrides_the_default_timeouts() {
+    let own = "ConnectTimeout 40\nServerAliveInterval 40\nServerAliveCountMax 9\n";
+    for (config, scale, seconds, count) in
+        [("", 1, 5, 3), ("BatchMode yes\n", 3, 15, 3), (own, 3, 40, 9)]
+    {
         let workspace = applied("");
         let hcl = "data \"host\" \"a\" {\naddress = \"127.0.0.1\"\nconfig_file = \"config\"\n}";
         let script = "#!/bin/sh\n[ \"$1\" != -G ] || exec /usr/bin/ssh \"$@\"\n/usr/bin/ssh -G \"$@\" >>seen\nexit 255";
@@ -256,8 +259,12 @@ fn ssh_configuration_overrides_the_default_connect_timeout() {
         }
         fs::set_permissions(path(&workspace, "ssh"), fs::Permissions::from_mode(0o755)).unwrap();
         let dir = workspace.0.path().display();
-        workspace.run(&format!("PATH={dir}/work:/usr/bin:/bin quorate plan"));
+        workspace.run(&format!(
+            "PATH={dir}/work:/usr/bin:/bin QUORATE_TIMEOUT_SCALE={scale} quorate plan"
+        ));
         let seen = fs::read_to_string(path(&workspace, "seen")).unwrap();
+        assert!(seen.contains(&format!("\nserveraliveinterval {seconds}\n")), "{seen}");
+        assert!(seen.contains(&format!("\nserveralivecountmax {count}\n")), "{seen}");
         assert!(seen.contains(&format!("\nconnecttimeout {seconds}\n")), "{seen}");
     }
 }

@@ -17,6 +17,7 @@ use crate::quorum::{
     ClusterCondition, MemberId, ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
 };
 use crate::state::{Entry, Record, State, Stored};
+use crate::timeout::scaled;
 
 /// How long a cluster may take to become healthy after the last change.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,7 +44,7 @@ impl Coordinator<'_> {
                 self.record_member_ids(&clusters);
                 return self.record_revisions(&clusters);
             };
-            if started.elapsed() >= TIMEOUT || *self.run.stop.borrow() != Stop::Run {
+            if started.elapsed() >= scaled(TIMEOUT) || *self.run.stop.borrow() != Stop::Run {
                 self.outcome.unhealthy = problems.iter().map(|(_, why)| unhealthy(why)).collect();
                 return;
             }

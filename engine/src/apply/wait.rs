@@ -14,6 +14,7 @@ use crate::activity::{Activity, HighWaterMarks};
 use crate::observe::join_all;
 use crate::resource::WaitStatus;
 use crate::sensitive::Secrets;
+use crate::timeout::{HELP, scaled};
 use crate::world::{Ask, FailureEffect, Look, Op, Query, Reply, Step, WorldError};
 
 /// The interval between polls.
@@ -97,7 +98,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
         let followed = join_all(progress.iter().map(|asks| self.follow(asks, &advanced)));
         tokio::select! {
             biased;
-            result = self.until_met(asks, *limit, &advanced) => result,
+            result = self.until_met(asks, scaled(*limit), &advanced) => result,
             () = interrupted => Err(WaitError::Interrupted),
             // `follow` never returns.
             _ = followed, if !progress.is_empty() => Err(WaitError::Interrupted),
@@ -135,13 +136,14 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
             let why = match asked {
                 Ok(()) => {
                     unreachable_since = None;
-                    let why = self.update(&mut state).map_err(|why| self.not_met(begun, &why))?;
+                    let why =
+                        self.update(&mut state).map_err(|why| self.not_met(begun, &why, None))?;
                     let Some(why) = why else { return Ok(state.replies) };
                     why
                 }
                 Err(error) => {
                     let lost = unreachable_since.get_or_insert_with(Instant::now);
-                    let is_gone = lost.elapsed() >= UNREACHABLE_TIMEOUT;
+                    let is_gone = lost.elapsed() >= scaled(UNREACHABLE_TIMEOUT);
                     if is_gone && !self.allows_reboot || since.elapsed() >= limit {
                         return Err(WaitError::Failed { error, is_refused: false });
                     }
@@ -151,7 +153,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
             };
             if since.elapsed() >= limit {
                 let stalled = work.map(|work| format!("progress stopped while {work}; "));
-                let error = self.not_met(begun, &(stalled.unwrap_or_default() + &why));
+                let error = self.not_met(begun, &(stalled.unwrap_or_default() + &why), Some(HELP));
                 return if state.is_busy { Ok(state.replies) } else { Err(error) };
             }
             if reported.max(since).elapsed() >= REPORT_INTERVAL {
@@ -162,11 +164,11 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
         }
     }
 
-    fn not_met(&self, begun: Instant, why: &str) -> WaitError {
+    fn not_met(&self, begun: Instant, why: &str, help: Option<&str>) -> WaitError {
         let (title, elapsed) = (title(self.step), begun.elapsed().as_secs_f64());
         let (summary, effect) = ("Condition not met", FailureEffect::NotDone);
         let detail = format!("{title} failed after {elapsed:.1} s: {why}");
-        let error = WorldError { summary, detail, help: None, effect };
+        let error = WorldError { summary, detail, help: help.map(str::to_owned), effect };
         WaitError::Failed { error, is_refused: true }
     }
 

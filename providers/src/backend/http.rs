@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::state::{Backend, Holder, JournalLocation, Lease, Seen, Snapshot, StoreError};
+use quorate_engine::timeout::scaled;
 use reqwest::header::RETRY_AFTER;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
@@ -143,7 +144,7 @@ fn client(settings: &Settings) -> Result<Client, SettingError> {
     const PEM: &str = "client_ca_certificate_pem";
     const CERTIFICATE: &str = "client_certificate_pem";
     const KEY: &str = "client_private_key_pem";
-    let mut builder = Client::builder().timeout(REQUEST_TIMEOUT).user_agent("quorate");
+    let mut builder = Client::builder().timeout(scaled(REQUEST_TIMEOUT)).user_agent("quorate");
     let unusable = |name| {
         move |error: reqwest::Error| invalid_setting(name, format!("is invalid: {}", chain(&error)))
     };

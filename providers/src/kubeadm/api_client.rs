@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::Method;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, WorldError};
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
@@ -79,7 +80,7 @@ impl ApiServerCall {
         if !matches!(self.api_server, Call::Access) {
             return client.get("/readyz").await;
         }
-        let checked = tokio::time::timeout(2 * LIMIT, client.access()).await;
+        let checked = tokio::time::timeout(scaled(2 * LIMIT), client.access()).await;
         checked.unwrap_or_else(|_| Ok(Reply::Failed("the request timed out".to_owned())))
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::observe::join_all;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Content, Host, Look, Query, Reply, Step, WantContent, WorldError};
 
 use super::node::{self, MANIFEST, STOPPED};
@@ -58,7 +59,7 @@ impl ApiServer {
     /// Fails on timeout or if the host is unreachable.
     pub async fn wait_for_exit(&self, look: &dyn Look) -> Result<(), WorldError> {
         let process = node::process(&self.host, &[node::API_SERVER]).query;
-        for _ in 0..EXIT_TIMEOUT.as_millis() / POLL_INTERVAL.as_millis() {
+        for _ in 0..scaled(EXIT_TIMEOUT).as_millis() / POLL_INTERVAL.as_millis() {
             let replies = look.ask(&self.host, vec![process.clone()]).await?;
             if replies.iter().all(|reply| *reply == Reply::Processes(Vec::new())) {
                 return Ok(());

@@ -2,9 +2,15 @@
 
 use std::error::Error;
 
+use quorate_engine::timeout;
 use quorate_engine::world::{FailureEffect, Op, WorldError};
 
 use super::script::Answer;
+
+/// The advice for a connection or a login that timed out.
+pub(crate) const TIMED_OUT: &str = "Check that the address is correct, the host is up, and sshd is \
+    listening. If the login is only slow, raise ConnectTimeout and ServerAliveInterval in your \
+    ssh_config, or set QUORATE_TIMEOUT_SCALE.";
 
 /// An error about a host.
 pub fn world(summary: &'static str, detail: impl Into<String>, help: &str) -> WorldError {
@@ -15,7 +21,7 @@ pub fn world(summary: &'static str, detail: impl Into<String>, help: &str) -> Wo
 /// Returns the error for a command that timed out on a host.
 pub(super) fn command_timed_out(host: &str, command: &str) -> WorldError {
     let detail = format!("{host}: `{command}` timed out.");
-    world("Command timed out", detail, "Nothing was changed. Try again when the host is less busy.")
+    world("Command timed out", detail, timeout::HELP)
 }
 
 /// Returns the error for a path that must not be accessed.
@@ -142,6 +148,7 @@ fn diagnose(output: &str) -> (&'static str, &'static str) {
             "Inspect the path with `namei -l`. If you trust it, make root the owner of each part, \
              and remove write access for the group and others.",
         ),
+        ("The command timed out", "Command timed out", timeout::HELP),
         ("invalid user", "No such user", "Create the user on the host first."),
         ("invalid group", "No such group", "Create the group on the host first."),
         ("not found", "Step failed on a host", "A dependency of this step is not installed."),

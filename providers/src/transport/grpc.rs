@@ -11,6 +11,7 @@ use hyper::client::conn::http2;
 use hyper::http::uri::PathAndQuery;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::bytes::BufMut as _;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::Reply;
 use rustls::ClientConfig;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -105,7 +106,7 @@ async fn within<T>(
     limit: Duration,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Reply> {
-    let result = tokio::time::timeout(limit, call).await;
+    let result = tokio::time::timeout(scaled(limit), call).await;
     result.map_err(|_| Reply::from(http::timed_out(limit)))?.map_err(|status| {
         // tonic also reports connection errors as a status, and only those have a source.
         match status.source() {

@@ -10,6 +10,7 @@ use hyper::Method;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::Reply;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -155,7 +156,8 @@ pub(super) async fn secure(
 
 /// Returns the error for a request that timed out.
 pub fn timed_out(limit: Duration) -> HttpError {
-    HttpError::Failed(format!("no answer within {} seconds", limit.as_secs()))
+    let seconds = scaled(limit).as_secs();
+    HttpError::Failed(format!("no answer within {seconds} seconds (see QUORATE_TIMEOUT_SCALE)"))
 }
 
 /// Classifies a hyper error. In TLS 1.3, a certificate alert arrives only with the first response.

@@ -124,7 +124,10 @@ pub async fn communicate(
     answer.broken = match result {
         Ok(Ok(_)) => None,
         Ok(Err(OutputTooLarge)) => Some(format!("the output exceeded {} MB", MAX_STDOUT >> 20)),
-        Err(_) => Some(format!("the script timed out after {} seconds", request.limit.as_secs())),
+        Err(_) => Some(format!(
+            "the script timed out after {} seconds (see QUORATE_TIMEOUT_SCALE)",
+            request.limit.as_secs()
+        )),
     };
     answer
 }

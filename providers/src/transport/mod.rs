@@ -29,6 +29,7 @@ use std::io::BufReader;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use quorate_engine::observe::join_all;
 use quorate_engine::state::Holder;
@@ -234,6 +235,14 @@ impl Look for Hosts {
         let (mut called, mut printed) = (called.into_iter(), printed?.into_iter());
         let next = |query| if is_service_query(query) { called.next() } else { printed.next() };
         queries.iter().filter_map(next).collect()
+    }
+
+    async fn login_timeout(&self, host: &Host) -> Duration {
+        let permitted = self.batcher_for(host).ok().and(Connection::of(host).ok());
+        let Some(ssh) = permitted.filter(|of| of.transport == Transport::Ssh) else {
+            return Duration::ZERO;
+        };
+        ssh::configured_timeouts(&ssh).await.into_iter().flatten().max().unwrap_or_default()
     }
 }
 

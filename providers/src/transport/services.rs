@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use hyper::Method;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Host, Op, Query, Reply, WantContent, WorldError};
 use rustls::ClientConfig;
 use serde_json::Value as Json;
@@ -252,7 +253,7 @@ impl Caller {
         let key = format!("{} {}", self.host, at.authority());
         let silent = || self.clients.silent.lock().unwrap_or_else(PoisonError::into_inner);
         let since = silent().get(&key).copied().filter(|since| since.elapsed() < SILENCE);
-        let result = tokio::time::timeout(since.map_or(limit, |_| limit / 5), call).await;
+        let result = tokio::time::timeout(scaled(since.map_or(limit, |_| limit / 5)), call).await;
         match result {
             Ok(_) => silent().remove(&key),
             Err(_) => silent().insert(key, since.unwrap_or_else(Instant::now)),
@@ -336,7 +337,8 @@ mod tests {
         };
         let healthy = Reply::Http { status: 200, body: b"ok".as_slice().into() };
         assert_eq!(get(true).await.unwrap(), healthy);
-        let late = Reply::Failed("no answer within 10 seconds".to_owned());
+        let late =
+            Reply::Failed("no answer within 10 seconds (see QUORATE_TIMEOUT_SCALE)".to_owned());
         assert_eq!(get(false).await.unwrap(), late);
     }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_engine::observe::join_all;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Reply, WorldError};
 use serde::Deserialize;
 use serde_json::Value as Json;
@@ -64,7 +65,7 @@ impl ServiceApi for EtcdClient {
                 (Ok(_), _) | (_, Some(Rejection::Compacted)) => return Ok(Reply::Done),
                 (Err(why), _) => why,
             };
-            if started.elapsed() >= change.retry_timeout() {
+            if started.elapsed() >= scaled(change.retry_timeout()) {
                 return Err(refused(caller, &change, &why, PLAN_AGAIN));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -101,7 +101,9 @@ mod client {
         fn store(&self, key: &AccessKey) -> io::Result<AmazonS3> {
             let S3 { bucket, region, endpoint, .. } = &self.0;
             let mut builder = AmazonS3Builder::new()
-                .with_client_options(ClientOptions::new().with_timeout(TIMEOUT))
+                .with_client_options(
+                    ClientOptions::new().with_timeout(quorate_engine::timeout::scaled(TIMEOUT)),
+                )
                 .with_retry(RetryConfig { max_retries: 5, ..RetryConfig::default() })
                 .with_bucket_name(bucket)
                 .with_region(region)

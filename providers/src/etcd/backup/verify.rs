@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;
+use quorate_engine::timeout::scaled;
 use quorate_engine::value::Value;
 use quorate_engine::world::{
     Content, Expect, Host, LocalFile, Look, Op, Query, Reply, Step, UnitVerb, WorldError,
@@ -136,7 +137,7 @@ impl Verification {
         let started = Instant::now();
         let metrics = self.credentials.ask(&self.host, Call::Metrics, &self.metrics_url).query;
         let unit = Query::Unit { name: UNIT.to_owned() };
-        while started.elapsed() < LOAD_TIMEOUT {
+        while started.elapsed() < scaled(LOAD_TIMEOUT) {
             let (metrics, unit) = in_one_round_trip(hosts, &self.host, |ask| {
                 (ask(metrics.clone()), ask(unit.clone()))
             })

@@ -5,10 +5,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_engine::observe::join_all;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 use tokio::sync::watch;
 
-use crate::transport::error::world;
+use crate::transport::error::{TIMED_OUT, world};
 use crate::transport::services::is_service_query;
 
 /// The timeout for a host's first response, and for every response from a member.
@@ -33,10 +34,17 @@ impl<'l> WithDeadline<'l> {
         self.contacted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn expired(&self) {
+    /// Returns the seconds that have passed. A login may take as long as the user's settings allow.
+    async fn expired(&self, host: &Host) -> u64 {
         // Cannot fail: `self` holds the sender.
         let _ = self.has_response.subscribe().wait_for(|has_response| *has_response).await;
-        tokio::time::sleep(LIMIT).await;
+        let mut limit = scaled(LIMIT);
+        tokio::time::sleep(limit).await;
+        if !self.contacted().contains_key(host) {
+            limit = limit.max(self.look.login_timeout(host).await);
+            tokio::time::sleep(limit - scaled(LIMIT)).await;
+        }
+        limit.as_secs()
     }
 
     /// Runs the queries that need a script. Only the first script on a host has the deadline: a
@@ -50,10 +58,9 @@ impl<'l> WithDeadline<'l> {
         }
         let replies = tokio::select! {
             replies = self.look.ask(host, queries) => replies,
-            () = self.expired() => {
-                let detail = format!("{host}: no response within {} seconds.", LIMIT.as_secs());
-                let help = "Check that the host is up and that sshd is listening.";
-                Err(world("Host unreachable", detail, help))
+            seconds = self.expired(host) => {
+                let detail = format!("{host}: no response within {seconds} seconds.");
+                Err(world("Host unreachable", detail, TIMED_OUT))
             }
         };
         self.has_response.send_modify(|has_response| *has_response |= replies.is_ok());
@@ -64,7 +71,7 @@ impl<'l> WithDeadline<'l> {
     async fn call(&self, host: &Host, query: Query) -> Result<Reply, WorldError> {
         tokio::select! {
             replies = self.look.ask(host, vec![query]) => Ok(replies?.pop().unwrap_or(Reply::Absent)),
-            () = self.expired() => Ok(Reply::Failed(format!("timed out after {} s", LIMIT.as_secs()))),
+            seconds = self.expired(host) => Ok(Reply::Failed(format!("timed out after {seconds} s"))),
         }
     }
 }

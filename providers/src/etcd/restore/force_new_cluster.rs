@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use quorate_engine::apply::{Halt, Run, Stop};
 use quorate_engine::resource::Refusal;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, WorldError};
 use tokio::time::Instant;
 
@@ -160,7 +161,7 @@ impl Survivor {
 
     async fn poll(&self, look: &dyn Look) -> Result<Header, WorldError> {
         let query = |call| self.credentials.ask(&self.host, call, &self.endpoint).query;
-        let (mut why, end) = (String::new(), Instant::now() + START_TIMEOUT);
+        let (mut why, end) = (String::new(), Instant::now() + scaled(START_TIMEOUT));
         while Instant::now() < end && !api::is_certificate_error(&why) {
             let read = in_one_round_trip(look, &self.host, |ask| {
                 let unit = ask(Query::Unit { name: UNIT.to_owned() });

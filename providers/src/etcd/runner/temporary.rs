@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use quorate_engine::timeout::scaled;
 use quorate_engine::value::Value;
 
 use super::Binaries;
@@ -30,7 +31,7 @@ impl Etcd<'_> {
             "--collect".to_owned(),
             format!("--unit={unit}"),
             format!("--uid={user}"),
-            format!("--property=RuntimeMaxSec={}", lifetime.as_secs()),
+            format!("--property=RuntimeMaxSec={}", scaled(*lifetime).as_secs()),
             format!("--property=RuntimeDirectory={unit}"),
             "--property=RuntimeDirectoryMode=0700".to_owned(),
             format!("--property=WorkingDirectory=/run/{unit}"),

@@ -232,10 +232,10 @@ measure_syncs() {
 }
 # Sets the umask, so that the login's does not decide who can use a command's files.
 attempt() {
-    e=$(umask 022; timeout -k 5 "$@" 2>&1 </dev/null)
+    e=$(umask 022; t=$(($1 * SCALE)); shift; timeout -k 5 "$t" "$@" 2>&1 </dev/null)
     r=$?
     case $r in
-    124) e="$e${NL}The command timed out after $1 seconds and was stopped." ;;
+    124) e="$e${NL}The command timed out after $(($1 * SCALE)) seconds and was stopped." ;;
     127) e="$e${NL}The command is not installed." ;;
     esac
     return $r

@@ -7,7 +7,7 @@ version() {
         # Another user may be able to replace the binary.
         v=
         if [ -O / ] && ! resolve "$2" >/dev/null; then v='setpriv --reuid=65534 --regid=65534 --clear-groups'; fi
-        v=$(timeout 20 $v "$2" --version 2>/dev/null </dev/null)
+        v=$(timeout $((20 * SCALE)) $v "$2" --version 2>/dev/null </dev/null)
         if [ $? = 124 ]; then printf 'late %s --version\n' "$2"; fi
         ;;
     esac
@@ -49,7 +49,7 @@ facts() {
     done
     if [ -S /run/containerd/containerd.sock ]; then
         # The effective configuration, which includes imported files.
-        printf 'containerd %s\n' "$(timeout 20 containerd config dump 2>/dev/null </dev/null | base64 -w 0)"
+        printf 'containerd %s\n' "$(timeout $((20 * SCALE)) containerd config dump 2>/dev/null </dev/null | base64 -w 0)"
     fi
     for f in /etc/kubernetes/*.conf /etc/kubernetes/pki/*.key /etc/kubernetes/pki/etcd/ca.key \
         /etc/kubernetes/manifests/* /var/lib/etcd/member; do

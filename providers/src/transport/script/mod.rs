@@ -11,6 +11,7 @@ pub mod facts;
 
 use std::time::Duration;
 
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Content, LocalFile, Tracker};
 use zeroize::Zeroizing;
 
@@ -83,6 +84,7 @@ impl Answer {
 
 impl Request {
     pub(super) fn new(script: &str, payload: &[&Content], limit: Duration) -> Request {
+        let script = format!("SCALE={}\n{script}", scaled(Duration::from_secs(1)).as_secs());
         let size =
             script.len() + payload.iter().map(|part| in_memory(part).len() + 2).sum::<usize>();
         // Preallocate, because a growing vector leaves copies of secrets behind.
@@ -96,7 +98,7 @@ impl Request {
             input.extend_from_slice(in_memory(part));
             input.extend_from_slice(b".\n");
         }
-        Request { input, files, limit, trackers: Vec::new() }
+        Request { input, files, limit: scaled(limit), trackers: Vec::new() }
     }
 }
 

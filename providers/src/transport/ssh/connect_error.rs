@@ -3,7 +3,7 @@
 use quorate_engine::world::WorldError;
 
 use crate::transport::connection::Connection;
-use crate::transport::error::{last_lines, world};
+use crate::transport::error::{TIMED_OUT, last_lines, world};
 
 const KEY: &str = "Check that the host accepts your key: `ssh` with the same address, user and \
                    configuration must log in without a prompt. Quorate never asks for a password; \
@@ -21,7 +21,7 @@ const EXPIRED: &str = "Reactivate the account as root on the host's console: `ch
 const CONFIG: &str = "Fix the configuration file that ssh reports above.";
 
 /// Known ssh messages, each with a summary and a remediation. The first match wins.
-const TEXTS: [(&str, &str, &str); 16] = [
+const TEXTS: [(&str, &str, &str); 17] = [
     ("account has expired", "Account expired", EXPIRED),
     ("REMOTE HOST IDENTIFICATION HAS CHANGED", "Host key changed", CHANGED),
     ("revoked", "Host key changed", CHANGED),
@@ -33,7 +33,8 @@ const TEXTS: [(&str, &str, &str); 16] = [
     ("Connection refused", "Host unreachable", UNREACHABLE),
     ("No route to host", "Host unreachable", UNREACHABLE),
     ("unreachable", "Host unreachable", UNREACHABLE),
-    ("timed out", "Host unreachable", UNREACHABLE),
+    ("timed out", "Host unreachable", TIMED_OUT),
+    ("not responding", "Host unreachable", TIMED_OUT),
     ("Connection closed by", "Host closed the connection", BUSY),
     ("Connection reset by", "Host closed the connection", BUSY),
     ("onfiguration option", "Invalid SSH configuration", CONFIG),

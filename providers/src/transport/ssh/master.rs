@@ -11,6 +11,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use openssh::Session;
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::WorldError;
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -20,9 +21,9 @@ use crate::transport::child_process;
 use crate::transport::connection::Connection;
 use crate::transport::error::world;
 
-/// The connect timeout per address in seconds, unless the user's SSH configuration sets one. A dead
-/// host must not stall a plan.
-const CONNECT_SECONDS: u64 = 5;
+/// The connect timeout per address and the keepalive interval, unless the user's SSH configuration
+/// sets them. A dead host must not stall a plan.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The additional time for the connection setup, including jump hosts and hardware keys.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(55);
 /// The file in which ssh keeps its log.
@@ -116,9 +117,9 @@ fn new_dir(connection: &Connection, prefix: &str, at: &Path) -> Result<TempDir, 
 
 /// Starts the control master. Returns ssh's error output if the connection fails.
 async fn connect(connection: &Connection, dir: &Path, socket: &Path) -> io::Result<Option<String>> {
-    let seconds = configured_timeout(connection).await.unwrap_or(CONNECT_SECONDS);
-    let mut ssh = command(connection, dir, socket, seconds);
-    let limit = Duration::from_secs(seconds) + SETUP_TIMEOUT;
+    let own = configured_timeouts(connection).await.map(|of| of.unwrap_or(scaled(DEFAULT_TIMEOUT)));
+    let mut ssh = command(connection, dir, socket, own.map(|timeout| timeout.as_secs()));
+    let limit = own.into_iter().sum::<Duration>() + scaled(SETUP_TIMEOUT);
     let status = match tokio::time::timeout(limit, ssh.status()).await {
         Ok(status) => status?,
         Err(_) => return Ok(Some("connection setup timed out".to_owned())),
@@ -129,16 +130,19 @@ async fn connect(connection: &Connection, dir: &Path, socket: &Path) -> io::Resu
     Ok(Some(read_log(dir)))
 }
 
-fn command(connection: &Connection, dir: &Path, socket: &Path, connect_seconds: u64) -> Command {
+fn command(
+    connection: &Connection,
+    dir: &Path,
+    socket: &Path,
+    [connect, interval, _]: [u64; 3],
+) -> Command {
     let mut ssh = Command::from(child_process("ssh"));
     ssh.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
     ssh.arg("-E").arg(dir.join(LOG)).arg("-S").arg(socket).args(["-M", "-f", "-N"]);
-    let connect_timeout = format!("ConnectTimeout={connect_seconds}");
     let options = [
         "BatchMode=yes",
-        &connect_timeout,
-        "ServerAliveInterval=5",
-        "ServerAliveCountMax=3",
+        &format!("ConnectTimeout={connect}"),
+        &format!("ServerAliveInterval={interval}"),
         // If Quorate is killed, ssh exits after this idle time.
         "ControlPersist=300",
         // Override settings that the user may have for interactive sessions.
@@ -157,12 +161,18 @@ fn command(connection: &Connection, dir: &Path, socket: &Path, connect_seconds: 
     ssh
 }
 
-/// Returns the `ConnectTimeout` of the user's configuration, in seconds.
-async fn configured_timeout(connection: &Connection) -> Option<u64> {
+/// Returns the user's `ConnectTimeout` and `ServerAliveInterval`, and how long that keepalive lets
+/// a host be silent. Debian's ssh has another default interval in batch mode.
+pub async fn configured_timeouts(connection: &Connection) -> [Option<Duration>; 3] {
     let mut ssh = Command::from(child_process("ssh"));
-    ssh.stdin(Stdio::null()).kill_on_drop(true).arg("-G").args(destination(connection));
-    let settings = String::from_utf8(ssh.output().await.ok()?.stdout).ok()?;
-    settings.lines().find_map(|line| line.strip_prefix("connecttimeout "))?.parse().ok()
+    ssh.stdin(Stdio::null()).kill_on_drop(true).args(["-G", "-o", "BatchMode=no"]);
+    let output = ssh.args(destination(connection)).output().await.map(|output| output.stdout);
+    let all = String::from_utf8(output.unwrap_or_default()).unwrap_or_default();
+    let get = |key| all.lines().find_map(|line| line.strip_prefix(key))?.parse::<u32>().ok();
+    let (interval, count) = (get("serveraliveinterval "), get("serveralivecountmax "));
+    let silence = interval.zip(count).map(|(interval, count)| interval.saturating_mul(count + 1));
+    [get("connecttimeout "), interval, silence]
+        .map(|of| of.filter(|of| *of > 0).map(|of| Duration::from_secs(of.into())))
 }
 
 /// Returns the arguments that name a host and its configuration file.

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openssh::{ForwardType, OwningCommand, Session, Socket, Stdio};
+use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 use tempfile::TempDir;
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
+pub(super) use self::master::configured_timeouts;
 use self::master::{Master, socket_dir};
 use super::connection::Connection;
 use super::error::{self, chain};
@@ -116,7 +118,7 @@ impl SshShell {
         if state.attempt.is_empty() {
             state.attempt.spawn(attempt);
         }
-        let finished = tokio::time::timeout(RETRY_TIMEOUT, state.attempt.join_next()).await;
+        let finished = tokio::time::timeout(scaled(RETRY_TIMEOUT), state.attempt.join_next()).await;
         finished.ok().flatten().and_then(Result::ok).unwrap_or(Err(earlier))
     }
 
@@ -226,6 +228,9 @@ impl Shell for SshShell {
             started = spawn(&link.master.session, &self.command).await;
         }
         let child = started.map_err(|error| {
+            if let Some(line) = link.master.log().lines().find(|of| of.contains("not responding")) {
+                return connect_error::refused(&self.connection, line);
+            }
             let detail = format!("{}: {}.", self.connection.name, chain(&error));
             error::world("Connection failed", detail, "Nothing was changed. Try again.")
         })?;
