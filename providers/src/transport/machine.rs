@@ -43,11 +43,6 @@ pub trait Machine: Send + Sync {
         Err(super::error::world("Cannot run a command", detail, ""))
     }
 
-    /// Returns a reason, if known, why `dial` connections close at once although a service listens.
-    fn dial_trouble(&self) -> Option<String> {
-        None
-    }
-
     /// Answers [`Query::Http`] and [`Query::Api`] directly, or returns `None` to use `dial`.
     fn canned(&self, query: &Query) -> Option<Result<Reply, WorldError>> {
         let _ = query;

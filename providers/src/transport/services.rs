@@ -45,13 +45,16 @@ pub trait ServiceApi: Send + Sync {
     async fn change(&self, caller: &Caller, request: &Json) -> Result<Reply, WorldError>;
 }
 
+/// The host that connects, the URL, and the credentials.
+type Destination = (Host, String, Files);
+
 /// What a run remembers about the services on its hosts.
 #[derive(Default)]
 pub struct Clients {
     /// The TLS clients that were built from files on hosts.
     tls: Mutex<HashMap<(Host, Files), Arc<ClientConfig>>>,
     /// The gRPC connections that are being opened. Calls that begin meanwhile share them.
-    opening: Mutex<HashMap<(Host, String, Files), Weak<OnceCell<Opened>>>>,
+    opening: Mutex<HashMap<Destination, Weak<OnceCell<Opened>>>>,
     /// When each address last used up its whole timeout, unless it has responded since.
     silent: Mutex<HashMap<String, Instant>>,
 }
@@ -165,11 +168,7 @@ impl Caller {
             let open = Channel::open(self.dial(&endpoint).await?, &endpoint, client);
             self.within(LIMIT, &endpoint, open).await?
         };
-        Ok(match open.await {
-            Ok(channel) => Ok(channel),
-            Err(HttpError::Absent) => Err(self.absent()?),
-            Err(failure) => Err(self.evict_on_failure(files, failure.into())),
-        })
+        Ok(open.await.map_err(|failure: HttpError| self.evict_on_failure(files, failure.into())))
     }
 
     /// Evicts the cached client after a failure: its certificate may have been renewed since.
@@ -202,20 +201,7 @@ impl Caller {
         message: (Method, String),
         limit: Duration,
     ) -> Result<Reply, WorldError> {
-        match self.call(endpoint, client, message, limit).await {
-            Ok(answer) => Ok(answer),
-            Err(HttpError::Absent) => self.absent(),
-            Err(HttpError::Failed(reason)) => Ok(Reply::Failed(reason)),
-        }
-    }
-
-    /// Returns [`Reply::Absent`], or an error if sshd forbids port forwarding.
-    fn absent(&self) -> Result<Reply, WorldError> {
-        let machine = &self.batcher.machine;
-        let Some(reason) = machine.dial_trouble() else { return Ok(Reply::Absent) };
-        let detail = format!("{}: sshd refused to forward the connection: {reason}", self.host);
-        let help = "Set `AllowTcpForwarding local` in the host's sshd_config.";
-        Err(error::world("SSH port forwarding is disabled", detail, help))
+        Ok(self.call(endpoint, client, message, limit).await.unwrap_or_else(Reply::from))
     }
 
     /// Connects to a service. Establishing the SSH connection has its own timeout.

@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
 use openssh::Session;
@@ -34,8 +35,8 @@ const PAUSES: [u64; 3] = [300, 900, 2000];
 /// A running control master, with a directory for its log and local sockets.
 pub struct Master {
     directory: TempDir,
-    /// The session for starting remote commands.
-    pub session: Session,
+    /// The session for starting remote commands. Each running one holds a reference.
+    pub session: Arc<Session>,
     socket: PathBuf,
 }
 
@@ -48,7 +49,8 @@ impl Master {
             let socket = dir.path().join("c");
             let output = match connect(connection, dir.path(), &socket).await {
                 Ok(None) => {
-                    let session = Session::resume_mux(socket.clone().into_boxed_path(), None);
+                    let session =
+                        Session::resume_mux(socket.clone().into_boxed_path(), None).into();
                     return Ok(Master { directory: dir, session, socket });
                 }
                 Ok(Some(output)) => output,

@@ -2,18 +2,20 @@
 
 mod connect_error;
 mod master;
+mod relay;
 
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use openssh::{ForwardType, OwningCommand, Session, Socket, Stdio};
+use openssh::{ForwardType, Session, Socket, Stdio};
 use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 use tempfile::TempDir;
+use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
 pub(super) use self::master::configured_timeouts;
@@ -29,6 +31,8 @@ use super::{host_lock, sh};
 
 /// Retry delays in milliseconds for opening a session. sshd briefly still counts closed sessions.
 const PAUSES: [u64; 6] = [20, 50, 100, 200, 400, 800];
+/// How long a command waits for a free session, and a relay for its login.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that a script has to exit after its last output.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -68,6 +72,7 @@ struct LinkState {
 /// An SSH connection and its forwarded ports.
 struct Link {
     master: Master,
+    needs_relay: OnceCell<bool>,
     forwards: Mutex<HashMap<(String, u16), std::path::PathBuf>>,
 }
 
@@ -100,7 +105,9 @@ impl SshShell {
             return Err(error.clone());
         }
         let master = self.connect(&mut state).await;
-        let link = master.map(|master| Arc::new(Link { master, forwards: Mutex::default() }));
+        let link = master.map(|master| {
+            Arc::new(Link { master, needs_relay: OnceCell::new(), forwards: Mutex::default() })
+        });
         state.is_silent = link.is_err() && (state.is_silent || asked.elapsed() > 2 * RETRY_TIMEOUT);
         state.refused = link.clone().err().map(|error| (Instant::now(), error));
         state.link = link.clone().ok();
@@ -173,15 +180,19 @@ impl SshShell {
     }
 }
 
-type Child<'a> = openssh::Child<&'a Session>;
+type Child = openssh::Child<Arc<Session>>;
 
-/// Starts the remote shell, and retries briefly if the host has too many sessions.
-async fn spawn<'a>(session: &'a Session, command: &str) -> Result<Child<'a>, openssh::Error> {
-    let mut pauses = PAUSES.iter();
+/// Starts a command. If the host allows no more sessions, waits for one to end, and then briefly.
+async fn spawn(session: &Arc<Session>, command: &str) -> Result<Child, openssh::Error> {
+    let (mut pauses, deadline) = (PAUSES.iter(), Instant::now() + scaled(SESSION_TIMEOUT));
     loop {
-        let mut shell: OwningCommand<&Session> = session.raw_command(command);
+        let mut shell = session.clone().arc_raw_command(command);
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        match (shell.spawn().await, pauses.next()) {
+        let outcome = shell.spawn().await;
+        drop(shell);
+        // The master and the lock have the first two references.
+        let is_busy = Arc::strong_count(session) > 2 && Instant::now() < deadline;
+        match (outcome, if is_busy { PAUSES.get(1) } else { pauses.next() }) {
             (Err(error), Some(pause)) if is_full(&error) => {
                 tokio::time::sleep(Duration::from_millis(*pause)).await;
             }
@@ -196,7 +207,7 @@ fn is_full(error: &openssh::Error) -> bool {
 }
 
 /// Runs a script in a started shell.
-async fn run_script(session: &Session, mut child: Child<'_>, request: &Request) -> Answer {
+async fn run_script(session: &Session, mut child: Child, request: &Request) -> Answer {
     let (stdin, stdout) = (child.stdin().take(), child.stdout().take());
     let mut answer = communicate(request, stdin, stdout, child.stderr().take()).await;
     if answer.broken.is_none() {
@@ -208,16 +219,15 @@ async fn run_script(session: &Session, mut child: Child<'_>, request: &Request) 
     answer
 }
 
-#[async_trait::async_trait]
-impl Shell for SshShell {
-    async fn run(&self, request: Request) -> Result<Answer, WorldError> {
+impl SshShell {
+    /// Starts a command, after reconnecting if necessary.
+    async fn start(&self, command: &str) -> Result<(Arc<Link>, Child), WorldError> {
         let mut link = self.link(None).await?;
-        let mut started = spawn(&link.master.session, &self.command).await;
+        let mut started = spawn(&link.master.session, command).await;
         // The host rebooted, or this machine was suspended.
         if matches!(started, Err(openssh::Error::Disconnected)) {
-            drop(started);
             link = self.link(Some(&link)).await?;
-            started = spawn(&link.master.session, &self.command).await;
+            started = spawn(&link.master.session, command).await;
         }
         if started.as_ref().is_err_and(is_full) {
             // Free the lock's session, or a host that allows too few could never be repaired.
@@ -225,7 +235,7 @@ impl Shell for SshShell {
                 let host = &self.connection.name;
                 tracing::warn!(%host, "released the host lock: sshd allows too few sessions");
             }
-            started = spawn(&link.master.session, &self.command).await;
+            started = spawn(&link.master.session, command).await;
         }
         let child = started.map_err(|error| {
             if let Some(line) = link.master.log().lines().find(|of| of.contains("not responding")) {
@@ -234,6 +244,14 @@ impl Shell for SshShell {
             let detail = format!("{}: {}.", self.connection.name, chain(&error));
             error::world("Connection failed", detail, "Nothing was changed. Try again.")
         })?;
+        Ok((link, child))
+    }
+}
+
+#[async_trait::async_trait]
+impl Shell for SshShell {
+    async fn run(&self, request: Request) -> Result<Answer, WorldError> {
+        let (link, child) = self.start(&self.command).await?;
         // Reacquire a lost lock before sending the script, so that nothing changes unlocked.
         self.keep_lock().await?;
         Ok(run_script(&link.master.session, child, &request).await)
@@ -256,6 +274,11 @@ impl Machine for SshShell {
         loop {
             let link = self.link(broken.as_ref()).await.map_err(failed)?;
             self.keep_lock().await.map_err(failed)?;
+            if *link.needs_relay.get_or_init(|| link.forbids_forwarding()).await {
+                let (_, child) = self.start(&relay::command(host, port)).await.map_err(failed)?;
+                let stream = tokio::time::timeout(scaled(SESSION_TIMEOUT), relay::stream(child));
+                return Ok(Box::new(stream.await??));
+            }
             match link.dial(host, port).await {
                 Err(_) if broken.is_none() => broken = Some(link),
                 stream => return Ok(Box::new(stream?)),
@@ -266,13 +289,6 @@ impl Machine for SshShell {
     async fn command(&self, script: &str) -> Result<std::process::Command, WorldError> {
         let arguments = sh::join(inline_arguments(script, self.connection.sudo));
         Ok(self.link(None).await?.master.command(&format!("sh {arguments}")))
-    }
-
-    fn dial_trouble(&self) -> Option<String> {
-        let link = self.link.try_lock().ok()?.link.clone()?;
-        let log = link.master.log();
-        let refusal = log.lines().rev().find(|line| line.contains("administratively prohibited"));
-        refusal.map(|line| line.trim().to_owned())
     }
 
     async fn lock(&self, holder: &LockHolder) -> Result<(), WorldError> {
@@ -302,6 +318,14 @@ impl Machine for SshShell {
 }
 
 impl Link {
+    /// Tries a closed port that no `PermitOpen` list has. Only the log tells a refusal by sshd from
+    /// one by the kernel.
+    async fn forbids_forwarding(&self) -> bool {
+        let closed = async { self.dial("0.0.0.0", 1).await?.read(&mut [0]).await };
+        let is_known = tokio::time::timeout(scaled(EXIT_TIMEOUT), closed).await.is_ok();
+        !is_known || self.master.log().contains("administratively prohibited")
+    }
+
     /// Connects to a port through a local socket that ssh forwards.
     async fn dial(&self, host: &str, port: u16) -> io::Result<UnixStream> {
         let mut forwards = self.forwards.lock().await;
