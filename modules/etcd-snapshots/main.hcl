@@ -81,6 +81,7 @@ resource "host_file" "script" {
     [ "$actual" = "$expected" ] || fail "The snapshot is corrupt: its checksum is $actual, expected $expected."
     sync "$partial"
     mv "$partial" "$SNAPSHOT"
+    sync -f .
 
     outcome="$PWD/$SNAPSHOT was saved, but copying it failed. No older snapshot was deleted."
     (
@@ -93,6 +94,7 @@ resource "host_file" "script" {
       printf '%s\0' etcd-*.db | head -z -n -${var.keep} | xargs -0r rm --
     fi
     touch .last-success
+    sync -f .
   EOT
 }
 

@@ -96,6 +96,7 @@ impl<'a> Writer<'a> {
                 chain.extend(self.expect(op));
             }
             chain.push(self.command(ops, at));
+            chain.extend(self.sync(op));
             if at + 1 == ops.len() {
                 sync_dirs(&mut unsynced, &mut chain);
             }
@@ -103,6 +104,36 @@ impl<'a> Writer<'a> {
         }
         self.script.push_str(&chain.join(" &&\n"));
         self.script.push_str("\nfinish\n");
+    }
+
+    /// Returns the command that makes a step durable, unless it only adds or removes a file.
+    fn sync(&self, op: &Op) -> Option<String> {
+        let system = ["/etc", "/usr", "/var/lib"].into_iter();
+        let paths: BTreeSet<&str> = match op {
+            Op::MakeDir { path, .. }
+            | Op::MakeMissingDir { path, .. }
+            | Op::RemoveDir { path }
+            | Op::RemoveTree { path, .. }
+            | Op::SetAside { path, .. }
+            | Op::Link { link: path, .. } => {
+                return Some(format!("sync_dirs {} {}", self.path(path), self.directory(path)));
+            }
+            Op::KeepCopy { copy, .. } => [&**copy].into(),
+            Op::Chown { paths, .. } => paths.iter().map(String::as_str).collect(),
+            Op::InstallPackages { .. }
+            | Op::RemovePackages { .. }
+            | Op::HoldPackages { .. }
+            | Op::PullImage { .. } => system.collect(),
+            // A command writes to the system or to a path in its arguments. A job syncs by itself.
+            Op::Run { argv, .. } if argv.first()? != "systemctl" => {
+                let words = argv.iter().skip(1).filter_map(|word| word.rsplit('=').next());
+                system.chain(words.filter(|word| word.starts_with('/'))).collect()
+            }
+            _ => return None,
+        };
+        Some(
+            paths.iter().fold("sync_file_systems".to_owned(), |all, of| all + " " + &self.path(of)),
+        )
     }
 
     /// Writes all files of an object to temporary paths, and checks their preconditions.

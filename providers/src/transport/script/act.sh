@@ -97,7 +97,7 @@ parents() {
         # -m overrides a default ACL, but also changes a directory that is renamed into place.
         m=
         if [ "$u" != 0 ] || resolve "${p%/*}" >/dev/null; then m=-m755; fi
-        try at "$p" mkdir $m -- || return 1
+        try at "$p" mkdir $m -- && try sync -- "${p%/*}/" || return 1
         printf 'm %s %s\n' "$i" "$p"
     done
 }
@@ -182,6 +182,15 @@ sync_dirs() {
         i=$((i - 1))
     done
     [ $# = 0 ] || try sync -- "$@"
+}
+# Syncs the file systems that hold these paths, which need not exist.
+sync_file_systems() {
+    for p in "$@"; do
+        while [ -n "$p" ] && [ ! -d "$p" ]; do p=${p%/*}; done
+        shift
+        set -- "$@" "$p/"
+    done
+    try sync -f -- "$@"
 }
 tree() {
     if [ -L "$1" ]; then
@@ -291,7 +300,8 @@ unit() {
     stop,ActiveState=inactive*LoadState=not-found*) return 0 ;;
     enable,*UnitFileState=enabled) [ ! -e "/etc/systemd/system/multi-user.target.wants/$3" ] || return 0 ;;
     esac
-    run "$1" systemctl "$2" -- "$3"
+    run "$1" systemctl "$2" -- "$3" || return 1
+    case $2 in enable | disable) sync_dirs /etc/systemd/system /etc/systemd/system/*.wants /etc/systemd/system/*.requires ;; esac
 }
 # Runs the oneshot unit $2. systemctl omits the cause of a failure, so quote the last logged error.
 job() {
