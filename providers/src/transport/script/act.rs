@@ -233,10 +233,13 @@ impl<'a> Writer<'a> {
             }
             Op::HoldPackages { packages, is_held } => {
                 let verb = if *is_held { "hold" } else { "unhold" };
-                format!("hold {PACKAGES_LIMIT} {verb} -- {}", sh::join(packages))
+                format!(
+                    "retry_while_locked {PACKAGES_LIMIT} apt-mark {verb} -- {}",
+                    sh::join(packages)
+                )
             }
             Op::RemovePackages { packages } => {
-                format!("uninstall {PACKAGES_LIMIT} {}", sh::join(packages))
+                format!("apt {PACKAGES_LIMIT} remove -- {}", sh::join(packages))
             }
             Op::Run { argv, limit } => run(argv, limit.as_secs()),
             Op::Compute { .. } | Op::Call { .. } | Op::Await { .. } => {

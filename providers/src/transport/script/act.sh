@@ -330,36 +330,10 @@ apt() {
     retry_while_locked "$l" env SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get -qy \
         -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
 }
-hold() {
-    l=$1
-    shift
-    ! command -v apt-mark >/dev/null || retry_while_locked "$l" apt-mark "$@"
-}
-dnf_or_yum() {
-    l=$1
-    shift
-    if command -v dnf >/dev/null; then set -- dnf -y "$@"; else set -- yum -y "$@"; fi
-    run "$l" env SYSTEMD_OFFLINE=1 "$@"
-}
 install() {
     l=$1
     shift
-    if command -v apt-get >/dev/null; then
-        # The package lists may be empty or stale, so update them if the first attempt fails.
-        (apt "$l" install --allow-downgrades -- "$@") >/dev/null && return 0
-        apt "$l" update && apt "$l" install --allow-downgrades -- "$@"
-    else
-        i=$#
-        while [ "$i" -gt 0 ]; do
-            case $1 in *=*) set -- "$@" "${1%%=*}-${1#*=}" ;; *) set -- "$@" "$1" ;; esac
-            shift
-            i=$((i - 1))
-        done
-        dnf_or_yum "$l" install "$@"
-    fi
-}
-uninstall() {
-    l=$1
-    shift
-    if command -v apt-get >/dev/null; then apt "$l" remove -- "$@"; else dnf_or_yum "$l" remove "$@"; fi
+    # The package lists may be empty or stale, so update them if the first attempt fails.
+    (apt "$l" install --allow-downgrades -- "$@") >/dev/null && return 0
+    apt "$l" update && apt "$l" install --allow-downgrades -- "$@"
 }

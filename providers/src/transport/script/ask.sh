@@ -87,11 +87,7 @@ units() {
 }
 packages() {
     printf '@packages\n'
-    if command -v dpkg-query >/dev/null; then
-        dpkg-query -W -f '${db:Status-Status} ${Package} ${Version}\n' -- "$@" 2>/dev/null | sed -n 's/^installed //p'
-    elif command -v rpm >/dev/null; then
-        rpm -q --qf '%{NAME} %{VERSION}-%{RELEASE}\n' -- "$@" 2>/dev/null | sed '/is not installed$/d'
-    fi
+    dpkg-query -W -f '${db:Status-Status} ${Package} ${Version}\n' -- "$@" 2>/dev/null | sed -n 's/^installed //p'
     printf '@content\n'
 }
 candidate() {
