@@ -6,7 +6,7 @@ use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::quorum::MemberId;
 use crate::value::Value;
-use crate::world::{Host, Look, WorldError};
+use crate::world::{Host, Look, Step, WorldError};
 
 /// A member in the state, or an object that describes its cluster.
 #[derive(Clone, Debug)]
@@ -21,9 +21,21 @@ pub struct ClusterObject {
     pub is_changing: bool,
 }
 
+/// An object that a plan keeps, changes or creates.
+#[expect(missing_docs, reason = "the fields are those of a planned change")]
+pub struct Proposed<'a> {
+    pub addr: &'a InstanceAddr,
+    pub before: Option<&'a Value>,
+    pub after: &'a Value,
+    pub steps: &'a [Step],
+}
+
 /// Finds problems of running clusters.
 #[async_trait::async_trait]
 pub trait Checks: Send + Sync {
+    /// Returns an error for each requirement of a plan that a host does not meet.
+    async fn preflight(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic>;
+
     /// Queries the objects' hosts, except those that have `failed`, at the Unix time `now`. Returns
     /// each finding with a member of the cluster that it concerns.
     async fn run(

@@ -3,10 +3,11 @@
 use futures_util::future::join_all;
 
 use crate::addr::InstanceAddr;
+use crate::checks::Proposed;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::{Goal, PlanOptions, Refresh};
+use crate::plan::{Goal, Plan, PlanOptions, Refresh};
 use crate::resource::Seen;
 use crate::state::State;
 use crate::tombstone::{has_returned, is_retired};
@@ -31,6 +32,19 @@ pub(crate) async fn inspect(
     let mut tombstones = state.tombstones(registry);
     tombstones.retain(|(addr, _)| observed.objects.contains_key(addr));
     checks.run(look, &objects, &tombstones, &observed.failed, *now).await
+}
+
+/// Checks that the hosts can run a plan's steps. A restore needs only one host of its plan, and a
+/// renewal does what it can.
+pub(crate) async fn preflight(inputs: &Inputs, plan: &Plan, look: &dyn Look) -> Vec<Diagnostic> {
+    let is_wanted = plan.options.goal == Goal::Converge && plan.options.restore.is_empty();
+    let Some(checks) = inputs.registry.checks.as_ref().filter(|_| is_wanted) else { return vec![] };
+    let objects = plan.objects.iter().filter_map(|of| {
+        let steps = of.change.planned().map_or(&[][..], |planned| &planned.steps);
+        let (before, after) = (of.change.before(), of.change.after()?);
+        Some(Proposed { addr: &of.addr, before, after, steps })
+    });
+    checks.preflight(look, &Vec::from_iter(objects)).await
 }
 
 /// Observes the tombstones whose hosts have returned. An unreachable host is not an error.

@@ -9,6 +9,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::files_in_use;
+use crate::inspect::preflight;
 use crate::observe::{ObserveContext, observe, probe_members};
 use crate::observed::Observed;
 use crate::plan::{PlanOptions, Planning, Refresh, make};
@@ -51,7 +52,10 @@ pub async fn prepare(
     }
     let planning = planning?;
     if options.refresh != Refresh::Disabled {
-        files_in_use::check(&planning.plan, &inputs.registry, context.look, diagnostics).await;
+        let (plan, look) = (&planning.plan, context.look);
+        let in_use = files_in_use::check(plan, &inputs.registry, look, diagnostics);
+        let ((), unmet) = tokio::join!(in_use, preflight(inputs, plan, look));
+        unmet.into_iter().for_each(|error| diagnostics.push(error));
     }
     diagnostics.reported().map(|()| (planning, observed))
 }

@@ -91,6 +91,8 @@ pub enum Query {
         /// The absolute path, which need not exist.
         path: String,
     },
+    /// Why a host does not meet a requirement: [`Reply::Value`] with the reason, or `Absent`.
+    Unmet(Requirement),
     /// The owner of a directory, or of a database or log file in it, if that is not `user` and
     /// only that owner can write to it. [`Reply::Value`] with the name, or `Absent`.
     OtherOwner {
@@ -305,6 +307,21 @@ pub enum Reply {
     Failed(String),
     /// A structured reply.
     Value(Value),
+}
+
+/// What a step needs from its host. It is judged without changing the host.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Requirement {
+    /// These commands, separated by spaces, are installed and have the options that are used.
+    Tools(String),
+    /// A directory, which need not exist, is on a writable file system.
+    Writable(String),
+    /// Only root can change what a path names.
+    RootOnly(String),
+    /// The file system of a path allows execution.
+    Executable(String),
+    /// No firewall drops or rejects connections to an address. Nothing has to listen there.
+    Reachable(std::net::SocketAddr),
 }
 
 /// What a file system has left for unprivileged users.

@@ -139,6 +139,8 @@ pub struct World {
     pub ssh_client: Option<String>,
     /// By destination, the address that connections leave from.
     pub source_addresses: BTreeMap<String, String>,
+    /// The requirements that the host does not meet, with the reasons.
+    pub unmet: BTreeMap<quorate_engine::world::Requirement, &'static str>,
     /// The system users that were created.
     pub users: BTreeSet<String>,
     /// Images that the host does not have and cannot pull.
@@ -261,6 +263,10 @@ impl Fake {
             Query::PackageHold { name } => {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
             }
+            Query::Unmet(requirement) => Ok(world
+                .unmet
+                .get(requirement)
+                .map_or(Reply::Absent, |why| Reply::Value((*why).into()))),
             Query::SourceAddress { to } => {
                 let source = world.source_addresses.get(to);
                 Ok(source.map_or(Reply::Absent, |at| Reply::Value(at.as_str().into())))

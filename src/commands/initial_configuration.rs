@@ -13,6 +13,7 @@ use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError};
 use quorate_providers::etcd::adopt::Runner;
+use quorate_providers::etcd::health::preflight;
 use quorate_providers::etcd::release::DEFAULT_VERSION;
 use quorate_providers::modules::runner_for;
 
@@ -83,9 +84,18 @@ impl MemberArg {
 pub fn write(context: &mut Context, members: &[MemberArg], etcd: &EtcdArgs) -> Result<(), Stop> {
     let user = user_of(members)?;
     check_unique(members)?;
-    let facts = facts(members)?;
     let needs_systemd = etcd.etcd_package || etcd.etcd_mirror.is_some();
-    let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
+    let (facts, runner) = with_hosts(None, async |hosts, _| {
+        let all = Vec::from_iter(members.iter().map(|of| (ssh_host(&of.host()), of.address)));
+        let facts =
+            facts(join_all(all.iter().map(|of| hosts.ask(&of.0, vec![Query::Facts]))).await)?;
+        let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
+        let has_release = runner == Runner::Systemd && !etcd.etcd_package;
+        // These are warnings, because the inputs that they name belong in the file written below.
+        let unmet = preflight::of_defaults(hosts, &all, has_release).await;
+        unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
+        Ok((facts, runner))
+    })?;
     if matches!(runner, Runner::Systemd) && !etcd.etcd_package {
         fetch_release(context, &facts, etcd.etcd_mirror.as_deref())?;
     }
@@ -157,14 +167,8 @@ fn check_unique(members: &[MemberArg]) -> Result<(), Diagnostic> {
     Ok(())
 }
 
-/// Gathers facts from all hosts.
-fn facts(members: &[MemberArg]) -> Result<Vec<Value>, Stop> {
-    let replies = with_hosts(None, async |hosts, _| {
-        let ask = async |member: &MemberArg| {
-            hosts.ask(&ssh_host(&member.host()), vec![Query::Facts]).await
-        };
-        Ok(join_all(members.iter().map(ask)).await)
-    })?;
+/// Returns the facts of all hosts.
+fn facts(replies: Vec<Result<Vec<Reply>, WorldError>>) -> Result<Vec<Value>, Stop> {
     let fact = |reply: Result<Vec<Reply>, WorldError>| match reply?.pop() {
         Some(Reply::Value(facts)) => Ok(facts),
         _ => Ok(Value::NULL),

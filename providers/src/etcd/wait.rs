@@ -48,6 +48,8 @@ enum Condition {
     Mounted { path: String },
     /// Every voting member of a new or restored cluster has a leader.
     Formed,
+    /// No firewall blocks the peer ports between a new member and the others.
+    PortsOpen,
     /// The member has written the first entries of its log.
     LogWritten,
     /// The member runs with `--initial-cluster-state=existing`, so it cannot bootstrap again.
@@ -102,6 +104,7 @@ impl fmt::Display for Condition {
             }
             Condition::Mounted { path } => write!(f, "the file system of {path} is mounted"),
             Condition::Formed => f.write_str("all voting members have a leader"),
+            Condition::PortsOpen => f.write_str("no firewall blocks the peer ports"),
             Condition::LogWritten => f.write_str("etcd has written its log"),
             Condition::Guarded => f.write_str("etcd runs with --initial-cluster-state=existing"),
             Condition::Accepted { member } => write!(f, "{member} accepts new connections"),
@@ -322,6 +325,11 @@ pub(super) fn until_log_written(host: &Host, path: String, log: Query) -> Step {
     Condition::LogWritten.step(host, asks.into(), FIRST_START_TIMEOUT)
 }
 
+/// Waits until the hosts meet the requirements in `asks`.
+pub(super) fn until_ports_are_open(host: &Host, asks: Vec<Ask>) -> Step {
+    Condition::PortsOpen.step(host, asks, QUORUM_TIMEOUT)
+}
+
 /// Waits until the voters have formed their cluster. `asks` queries the status of each.
 pub(super) fn until_formed(host: &Host, asks: Vec<Ask>) -> Step {
     Condition::Formed.step(host, asks, FIRST_START_TIMEOUT)
@@ -379,6 +387,7 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
             let status = of.status.clone().map_err(|why| format!("a member {why}"))?;
             status.leader.map(drop).ok_or_else(|| "a member has no leader".to_owned())
         }),
+        Ok(Condition::PortsOpen) => accepts_peers(poll),
         Ok(Condition::LogWritten) if poll.has_wal => Ok(()),
         Ok(Condition::LogWritten) => Err("etcd has not started".to_owned()),
         Ok(Condition::Accepted { member }) => return accepts_connections(&member, poll),

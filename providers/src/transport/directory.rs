@@ -112,6 +112,7 @@ impl Directory {
             | Query::PackageCandidate { .. }
             | Query::PackageHold { .. }
             | Query::SshClient
+            | Query::Unmet(_)
             | Query::SourceAddress { .. }
             | Query::User { .. }
             | Query::MissingMount { .. }

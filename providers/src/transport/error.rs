@@ -58,14 +58,11 @@ pub fn lost(host: &str, step: Option<&Op>, answer: &Answer) -> WorldError {
 
 /// Known reasons why a host fails to start a script: the words that its output must all contain, a
 /// summary, and a remediation. The first matching row wins.
-const REFUSALS: [(&[&str], &str, &str); 9] = [
+const REFUSALS: [(&[&str], &str, &str); 10] = [
     (&["expired"], "Password expired", EXPIRED),
     (&["change your password"], "Password expired", EXPIRED),
-    (
-        &["sudo:", "password"],
-        "sudo requires a password",
-        "Give the user passwordless sudo: `USER ALL=(ALL) NOPASSWD: ALL`.",
-    ),
+    (&["sudo:", "password"], "sudo requires a password", NOPASSWD),
+    (&["sudo", "authentication is required"], "sudo requires a password", NOPASSWD),
     (
         &["sudo", "tty"],
         "sudo requires a terminal",
@@ -83,6 +80,7 @@ const REFUSALS: [(&[&str], &str, &str); 9] = [
 ];
 const EXPIRED: &str = "Log in manually once to set a new password. If you do not know the old \
                        one, run `passwd USER` as root on the host's console.";
+const NOPASSWD: &str = "Give the user passwordless sudo: `USER ALL=(ALL) NOPASSWD: ALL`.";
 const SUDOERS: &str = "Allow the user to become root, or log in as root.";
 const TOOLS: &str = "The SSH user needs sh and coreutils on the host.";
 /// Returns the error for a script that the login shell, sudo or a missing tool kept from starting.

@@ -79,6 +79,9 @@ impl<'r> Poll<'r> {
                 }
                 (Query::Http { .. }, _) => poll.metrics.push(reply),
                 (Query::MissingMount { .. }, Reply::Value(of)) => poll.missing_mount = of.as_str(),
+                (Query::Unmet(_), Reply::Value(why)) => {
+                    poll.peer_failures.extend(why.as_str().map(|why| format!("{} {why}", ask.host)))
+                }
                 (Query::RaftLog { .. }, Reply::Done) => poll.has_wal = true,
                 (Query::File { .. }, Reply::Absent) => poll.lacks_file = true,
                 (_, Reply::Unit(_) | Reply::Processes(_)) => poll.process = Some(reply),

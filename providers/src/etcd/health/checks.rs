@@ -237,6 +237,13 @@ pub const CHECKS: &[Check] = &[
         run: |view| view.each_host(host::firewall_stopped),
     },
     Check {
+        name: "tools_missing",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A host lacks a [tool](requirements.md#hosts) that an apply or a restore needs.",
+        run: |view| view.each_host(|own| own.missing_tools.clone().map(Problem::from)),
+    },
+    Check {
         name: "nearly_full",
         severity: Warning,
         in_plan: false,

@@ -7,6 +7,7 @@ mod deadline;
 pub mod diagnosis;
 mod hashkv;
 mod host_checks;
+pub mod preflight;
 mod problem;
 mod recommendations;
 pub mod report;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::checks::{Checks, ClusterObject};
+use quorate_engine::checks::{Checks, ClusterObject, Proposed};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::RestoreRecord;
@@ -112,6 +112,10 @@ pub struct PlanChecks;
 
 #[async_trait::async_trait]
 impl Checks for PlanChecks {
+    async fn preflight(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {
+        super::preflight::of_plan(look, objects).await
+    }
+
     async fn run(
         &self,
         look: &dyn Look,

@@ -6,11 +6,12 @@ use std::time::Duration;
 use quorate_engine::quorum::{MemberChangeKind, ObservedMember};
 use quorate_engine::resource::{PlanRequest, Planned};
 use quorate_engine::value::Value;
-use quorate_engine::world::Step;
+use quorate_engine::world::{Query, Requirement, Step};
 
 use super::membership::peers;
 use crate::attrs;
 use crate::etcd::spec::member::{self, Lifecycle};
+use crate::etcd::wait;
 use crate::host::steps;
 
 /// A stopped firewall has no table, and admits everyone.
@@ -31,7 +32,20 @@ pub(super) fn admit_listed(request: &PlanRequest<'_>, planned: &Planned) -> Vec<
         }))
     };
     let pairs = peers(request).filter_map(departing).flat_map(|old| [(own, old), (old, own)]);
-    pairs.filter_map(|(on, from)| admit(on, from)).flatten().collect()
+    let admitted = pairs.filter_map(|(on, from)| admit(on, from)).flatten();
+    admitted.chain(until_connected(request).filter(|_| joins)).collect()
+}
+
+/// Tests the peer ports, which the plan cannot do while this firewall has its previous rules.
+fn until_connected(request: &PlanRequest<'_>) -> Option<Step> {
+    let own = Lifecycle::of(request.proposed).firewall().and(Some(request.proposed))?;
+    let staying = peers(request).filter(|of| of.view().is_some() && departing(of).is_none());
+    let pairs = staying.flat_map(|of| &of.desired).flat_map(|peer| [(own, peer), (peer, own)]);
+    let asks = pairs.filter_map(|(from, to)| {
+        let port = Requirement::Reachable(member::peer_socket(to)?);
+        Some(steps::ask(&attrs::host(from).ok()?, Query::Unmet(port)))
+    });
+    Some(wait::until_ports_are_open(&attrs::host(own).ok()?, asks.collect()))
 }
 
 /// Returns a listed, reachable member whose addresses are no longer configured.

@@ -79,7 +79,7 @@ pub(super) fn plan(
     }?;
     let planned = before_start::add_steps(request, &host, planned)?;
     let mut planned = bootstrap::with_drop_in(runner, request, &host, planned)?;
-    for step in firewall::admit_listed(request, &planned) {
+    for step in firewall::admit_listed(request, &planned).into_iter().rev() {
         before_start::insert(&mut planned, 0, step);
     }
     let rollback = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);

@@ -1,7 +1,7 @@
 //! Builds an [`EtcdMember`] from the attributes of an object.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
@@ -353,6 +353,12 @@ pub(crate) fn ports(object: &Value) -> Result<Ports, Refusal> {
         return Err(attrs::invalid(attr, detail));
     }
     Ok(ports)
+}
+
+/// Returns the address and the port at which a member listens for its peers.
+pub(crate) fn peer_socket(object: &Value) -> Option<SocketAddr> {
+    let (address, network) = network(object).ok()?;
+    Some((network.peer_address.unwrap_or(address), ports(object).ok()?.peer).into())
 }
 
 /// Rejects a port change on a running member, which its peers could no longer reach.

@@ -7,4 +7,5 @@ pub(super) mod member_host;
 pub(super) mod member_state;
 pub(super) mod observation;
 pub(super) mod probe;
+pub(super) mod requirement;
 pub(crate) mod routes;

@@ -1,10 +1,12 @@
 //! What a host reports about its own member, in one round trip.
 
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Disk, Host, Look, Query, Reply, WantContent, WorldError};
 
 use super::exchange::{Ask, ask_one, in_one_round_trip};
 use super::member_host::MemberHost;
 use super::member_state::{Location, MemberState};
+use super::requirement::{check, tools};
 use crate::attrs;
 use crate::etcd::api::{Call, Denial};
 use crate::etcd::runner::bootstrap_guard;
@@ -29,6 +31,7 @@ pub(crate) struct Observation {
     /// The state of the unit that loads the firewall rules.
     pub firewall: Option<Reply>,
     pub certificates: Vec<Expiry>,
+    pub missing_tools: Option<Diagnostic>,
 }
 
 /// The expiry of a certificate.
@@ -79,6 +82,7 @@ impl Observation {
         Observation {
             member: member.clone(),
             state,
+            missing_tools: check(&member.host, &tools(member.user.is_none()), ask),
             firewall: member.firewall_unit.clone().map(|name| ask(Query::Unit { name })),
             denials: replies.into_iter().filter(|of| Denial::of(of).is_some()).collect(),
             lacks_bootstrap_guard: member.lacks_bootstrap_guard

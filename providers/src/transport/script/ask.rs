@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{
-    Account, Disk, FileReply, ListedFile, Query, Reply, UnitReply, Usage, WantContent, WorldError,
+    Account, Disk, FileReply, ListedFile, Query, Reply, Requirement, UnitReply, Usage, WantContent,
+    WorldError,
 };
 
 use super::{Answer, HEAD, PATHS, Request, body, decode, facts};
@@ -37,6 +38,9 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             }
             Query::PackageHold { name } => {
                 commands.push(format!("held {index} {}", sh::quote(name)));
+            }
+            Query::Unmet(requirement) => {
+                commands.push(format!("unmet {index} {}", test(requirement, word)))
             }
             Query::SshClient => commands.push(format!("ssh_client {index}")),
             Query::SourceAddress { to } => {
@@ -91,6 +95,16 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     let (cached, commands) = (scripts.binaries.words(&scripts.name), commands.join("\n"));
     let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
     Request::new(&script, &[], Duration::from_secs(60))
+}
+
+fn test(requirement: &Requirement, word: impl Fn(&str) -> String) -> String {
+    match requirement {
+        Requirement::Tools(names) => format!("tools {}", sh::join(names.split(' '))),
+        Requirement::Writable(path) => format!("mounted ro read-only {}", word(path)),
+        Requirement::RootOnly(path) => format!("root_only {}", word(path)),
+        Requirement::Executable(path) => format!("mounted noexec noexec {}", word(path)),
+        Requirement::Reachable(to) => format!("reachable {} {}", to.ip(), to.port()),
+    }
 }
 
 fn look(paths: &[(String, &WantContent)]) -> Vec<String> {
@@ -341,6 +355,7 @@ impl<'a> ScriptOutput<'a> {
             | Query::OtherOwner { .. }
             | Query::PackageCandidate { .. }
             | Query::SshClient
+            | Query::Unmet(_)
             | Query::SourceAddress { .. } => {
                 let path = self.values.get(&index).and_then(|path| decode(path));
                 let text = |path: Vec<u8>| Reply::Value((&*String::from_utf8_lossy(&path)).into());

@@ -1,4 +1,4 @@
-h=
+h= is_blocked=
 printf '\n@quorate ask\n'
 gone() {
     p=${1%/*}
@@ -62,9 +62,8 @@ listing() {
 }
 # Prints the block size, the free and total blocks, and the free and total inodes for path $2.
 disk() {
-    p=$2
-    while [ -n "$p" ] && [ ! -e "$p" ]; do p=${p%/*}; done
-    printf 'v %s %s\n' "$1" "$(stat -f -c '%S,%a,%b,%d,%c' -- "${p:-/}" 2>/dev/null)"
+    nearest "$2"
+    printf 'v %s %s\n' "$1" "$(stat -f -c '%S,%a,%b,%d,%c' -- "$p" 2>/dev/null)"
 }
 other_owner() {
     a=$(find "$2" -maxdepth 1 \( -path "$2" -o -name db -o -name '*.wal' \) \
@@ -266,4 +265,58 @@ raft_log() {
             return
         fi
     done
+}
+# Runs a test, which sets $why if a requirement is not met.
+unmet() {
+    query=$1 why=
+    shift
+    "$@" >/dev/null 2>&1 </dev/null
+    [ -z "$why" ] || printf 'v %s %s\n' "$query" "$(printf %s "$why" | base64 -w 0)"
+}
+# BusyBox has commands of the same names, without these options.
+tools() {
+    for f in "$@"; do
+        case $f in
+        coreutils) df --output=avail / && realpath -ms / && head -z -n -1 && install --version ;;
+        find) find / -maxdepth 0 -printf '' ;;
+        setpriv) setpriv --version ;;
+        *) command -v "$f" ;;
+        esac || why=${why:+$why, }$f
+    done
+    why=${why:+"missing, or without the GNU options: $why"}
+}
+# Sets p to path $1, or else to its nearest ancestor that exists.
+nearest() {
+    p=$1
+    while [ -n "$p" ] && [ ! -e "$p" ]; do p=${p%/*}; done
+    p=${p:-/}
+}
+# Reports path $3 as mounted $2 if its topmost mount has the option $1.
+mounted() {
+    nearest "$3"
+    a=$(findmnt -n -o OPTIONS -T "$p")
+    case ,${a##*"$NL"}, in *,"$1",*) why="$p is mounted $2" ;; esac
+}
+root_only() {
+    nearest "$1"
+    [ ! -O / ] || resolve "$p" || why="a user other than root can change $p or a directory above it"
+}
+icmp_errors() {
+    sed -nE 's/^Icmp:( [0-9]+){3} ([0-9]+) .*/\2/p; s/^Icmp6InDestUnreachs//p' /proc/net/snmp /proc/net/snmp6
+}
+# A closed port answers with a reset, and a firewall with silence or an ICMP error. One of those
+# also reads "refused", so they are counted. Only the first blocked address is reported.
+reachable() {
+    [ -z "$is_blocked" ] || return 0
+    for _ in 1 2; do
+        i=$(icmp_errors)
+        a=$(timeout $((3 * SCALE)) bash --norc -c ': <>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
+        case $?,$a in
+        124,*) a='the connection timed out' ;;
+        1,*refused) [ "$i" != "$(icmp_errors)" ] || return 0; a='the connection was rejected' ;;
+        1,*'No route to host' | 1,*unreachable | 1,*denied) a=${a##*: } ;;
+        *) return 0 ;;
+        esac
+    done
+    why="cannot connect to port $2 of $1 ($a)" is_blocked=1
 }
