@@ -39,10 +39,25 @@ variable "package_versions" {
   }
 }
 
+variable "install_dir" {
+  type        = string
+  default     = "/opt"
+  description = "With etcd_version, the directory on each host in which each release gets a subdirectory. It must allow execution, and only root may be able to change it."
+
+  validation {
+    condition     = can(regex("^(/[A-Za-z0-9_.-]+)+$", var.install_dir))
+    error_message = "install_dir must be an absolute path without a trailing slash."
+  }
+  validation {
+    condition     = var.install_dir == "/opt" || var.etcd_version != null
+    error_message = "install_dir has no effect without etcd_version."
+  }
+}
+
 variable "binaries_dir" {
   type        = string
   default     = "/usr/local/bin"
-  description = "With etcd_version, the directory on each host that gets etcdctl and etcdutl. Use a path such as /opt/bin if /usr is read-only. With `packages = []`, the directory that already contains etcd."
+  description = "With etcd_version, the directory on each host that gets etcdctl and etcdutl. If the default is read-only, they go to `bin` in install_dir. With `packages = []`, the directory that already contains etcd."
 
   validation {
     condition     = var.binaries_dir == "/usr/local/bin" || var.etcd_version != null || length(var.packages) == 0

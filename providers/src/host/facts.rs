@@ -33,6 +33,8 @@ attributes! {
         computed etcd_version: Option<String>,
         /// True if swap is on.
         computed swap: Option<bool>,
+        /// True if /usr/local is read-only while /etc is not, as on an immutable distribution.
+        computed read_only_usr: Option<bool>,
         /// Conditions on the host that could prevent a new etcd member from running. They are
         /// checked at plan time.
         computed readiness: Option<PreflightFacts>,

@@ -112,4 +112,8 @@ async fn unmanaged_binaries_move_to_a_release_in_a_rolling_restart() {
     assert_eq!(bench.apply(&elsewhere).await.moves, [""; 0]);
     let has = |path| hosts[0].world().text(path).is_some();
     assert_eq!(["/usr/local/bin/etcdctl", "/opt/bin/etcdctl"].map(has), [false, true]);
+
+    let moved = with_systemd(&members::hcl(&ALL[..3], "install_dir = \"/srv\""));
+    assert_converges(&bench, &simulation, &moved, &NAMES[..3]).await;
+    assert_eq!(["/opt/etcd-v3.6.5/etcd", "/srv/etcd-v3.6.5/etcd"].map(has), [false, true]);
 }

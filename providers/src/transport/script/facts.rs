@@ -52,6 +52,7 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
         ("kubelet_path", text(&first("kubelet_path"))),
         ("etcd_version", text(&version_of("etcd"))),
         ("swap", Value::Bool(swap(file("/proc/swaps")))),
+        ("read_only_usr", Value::Bool(first("usr") == "ro")),
         ("readiness", preflight::value(&files, values_of, &sockets)),
         ("clock_ms", clock_ms.map_or(Value::Null(Type::Number), Value::from)),
     ])

@@ -63,6 +63,9 @@ facts() {
     printf 'data %s\n' "$(du -sk /var/lib/etcd/member 2>/dev/null)"
     if [ -d /run/systemd/system ]; then printf 'init systemd\n'; fi
     if [ -f /sys/fs/cgroup/cgroup.controllers ]; then printf 'cgroup 2\n'; else printf 'cgroup 1\n'; fi
+    nearest /usr/local/bin
+    # A script that Quorate has put there could not be removed, so its path must not change.
+    if [ -w /etc ] && [ ! -w "$p" ] && ! grep -qs '^exec .*/etcd-v' "$p/etcdctl"; then printf 'usr ro\n'; fi
     # Kernels before 6.1 do not have this file.
     read -r m 2>/dev/null </proc/sys/kernel/arch || m=$(uname -m)
     printf 'arch %s\n' "$m"

@@ -69,7 +69,7 @@ async fn member_that_keeps_its_configuration_keeps_its_binary() {
 async fn plan_without_refresh_refuses_member_changes() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            let refused = "Cannot change a member without a refresh";
+            let refused = "Plan again without -refresh=false";
             let options = PlanOptions { refresh: Refresh::Disabled, ..PlanOptions::default() };
             let unchanged = run.apply(options.clone(), FOREVER).await?;
             assert_eq!(unchanged.status, ApplyStatus::Complete, "{}", text(&unchanged.diagnostics));
