@@ -84,6 +84,20 @@ variable "binary_version" {
   }
 }
 
+## The systemd unit
+
+variable "extra_envs" {
+  type        = map(string)
+  default     = null
+  description = "Environment variables other than `ETCD_*`, such as GOMEMLIMIT. Every user of the host can read them."
+}
+
+variable "unit_settings" {
+  type        = map(string)
+  default     = null
+  description = "Resource and scheduling directives: AllowedCPUs, CPUAffinity, CPUQuota, CPUSchedulingPolicy, CPUSchedulingPriority, CPUWeight, IOSchedulingClass, IOSchedulingPriority, IOWeight, LimitMEMLOCK, LimitNOFILE, MemoryHigh, MemoryLow, MemoryMax, MemoryMin, MemorySwapMax, Nice, OOMScoreAdjust and TasksMax."
+}
+
 ## User and file paths
 
 variable "user" {

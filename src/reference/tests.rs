@@ -61,7 +61,7 @@ fn etcd_modules_differ_only_in_the_listed_inputs_and_outputs() {
     assert_eq!(
         only_in(&systemd[0], &pod[0]),
         "etcd_mirror packages package_versions install_dir binaries_dir binary_version \
-         user settings_file \
+         extra_envs unit_settings user settings_file \
          ca_file cert_file key_file member_certificates peer_cert_file peer_key_file peer_ca_file \
          peer_certificate_authorities adopted_peer_ca peer_ca_certificate_pem peer_ca_chain_pem \
          peer_ca_private_key_pem"

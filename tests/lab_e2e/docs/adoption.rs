@@ -1,6 +1,6 @@
 //! The adoption of a cluster that was installed from Debian's package.
 
-use super::everyday::{assert_version, invocations};
+use super::everyday::{assert_version, invocations, on_each};
 use super::reader::{Hosts, MEMBERS, Reader, script};
 use crate::lab;
 
@@ -16,6 +16,10 @@ fn package_cluster_is_adopted_managed_and_released() {
                --cert=member.pem --key=member-key.pem put first written";
     assert!((0..10).any(|_| lab::succeeds_on("h1", put)), "the cluster does not serve");
 
+    on_each(
+        "sed -i '/^.Service/a Nice=5\\nIOSchedulingClass=idle' /lib/systemd/system/etcd.service
+         echo GOMEMLIMIT=900MiB >>/etc/default/etcd; systemctl daemon-reload",
+    );
     let before = invocations();
     reader.follow("adopt.md#import-the-cluster");
     assert_eq!(invocations(), before);
@@ -23,6 +27,9 @@ fn package_cluster_is_adopted_managed_and_released() {
     reader.assert_converged(&ADOPTED);
     reader.follow_and_apply("adopt.md#let-quorate-manage-the-member-configuration");
     reader.follow_and_apply("etcd-releases.md#switch-from-a-package-or-unmanaged-binaries");
+    let kept =
+        "p=$(pidof etcd); echo $(ps -o ni= $p; ionice -p $p; grep -ao 900MiB /proc/$p/environ)";
+    assert_eq!(on_each(kept), ["5 idle 900MiB"; 3]);
     assert_version(&reader, "3.5.36");
     reader.assert_converged(&ADOPTED);
 

@@ -106,7 +106,9 @@ impl RunningCluster {
             let pod = pod.and_then(|text| ParsedPod::parse(text).ok());
             let urls = member.process.flag("advertise-client-urls").unwrap_or_default();
             let urls = urls.split(',').skip(1).map(|url| format!("the client URL {url}"));
-            pod.iter().flat_map(ParsedPod::extras).chain(urls).collect()
+            let unit = member.own_unit_settings().into_iter().filter(|of| !self.preserves(of));
+            let unit = unit.map(|((input, name), _)| format!("{name}, unless you set `{input}`"));
+            pod.iter().flat_map(ParsedPod::extras).chain(urls).chain(unit).collect()
         })?;
         let detail = format!("The module cannot preserve these member settings:{rows}");
         let help = "A member loses these settings only when you remove it from \

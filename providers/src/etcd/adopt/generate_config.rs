@@ -44,7 +44,7 @@ impl RunningCluster {
         // Static pods are not restricted by default. A restriction that the members already have is
         // among their flags.
         inputs.extend((self.runner == Runner::Systemd).then(|| ("restrict_peers", false.into())));
-        inputs.extend(flags::inputs(&self.members));
+        inputs.extend(flags::inputs(&self.members).into_iter().chain(self.unit_inputs()));
         inputs
     }
 
@@ -258,12 +258,12 @@ impl RunningMember {
 
     /// Returns the member's `--config-file`, or else its unit's `EnvironmentFile`.
     pub(super) fn settings_file(&self) -> Option<String> {
-        let document = self.process.config_file();
-        let named = || {
-            let path = self.unit_setting("EnvironmentFile")?.trim_start_matches('-');
-            let prefix = UNIT.trim_end_matches(".service");
-            Some(path.replace("%p", prefix).replace("%N", prefix).replace("%n", UNIT))
-        };
-        document.or_else(named)
+        self.process.config_file().or_else(|| self.environment_file())
+    }
+
+    pub(super) fn environment_file(&self) -> Option<String> {
+        let path = self.unit_setting("EnvironmentFile")?.trim_start_matches('-');
+        let prefix = UNIT.trim_end_matches(".service");
+        Some(path.replace("%p", prefix).replace("%N", prefix).replace("%n", UNIT))
     }
 }

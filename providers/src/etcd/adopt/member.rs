@@ -11,6 +11,7 @@ use super::{Probe, UNIT, addresses, ask, file, text};
 use crate::attrs;
 use crate::etcd::spec::flags::{Ports, host_of};
 use crate::etcd::spec::network::{Network, port_of};
+use crate::etcd::topology::exchange::ask_one;
 use crate::kube::kubelet::DROP_IN_PATH;
 use crate::kube::pod::ParsedPod;
 use crate::kube::version::KubernetesVersion;
@@ -95,7 +96,7 @@ impl RunningMember {
             existing.map(|((path, _), reply)| (path, text(Some(reply)).unwrap_or_default()));
         let (files, name, version) = (files.collect(), own.name, status.version);
         let sans = certified_names(look, &host, &process, &files).await?;
-        Ok(Self {
+        let mut member = Self {
             name,
             address,
             network,
@@ -109,7 +110,12 @@ impl RunningMember {
             unit,
             files,
             sans,
-        })
+        };
+        if let Some(path) = member.environment_file() {
+            let reply = ask_one(look, &host, file(&path)).await.ok();
+            member.files.extend(text(reply.as_ref()).map(|text| (path, text)));
+        }
+        Ok(member)
     }
 
     /// Returns the image in the member's manifest.
@@ -140,11 +146,14 @@ impl RunningMember {
     }
 
     /// Returns the last value of a setting in the member's unit file and drop-ins.
-    pub(super) fn unit_setting(&self, name: &str) -> Option<&str> {
+    pub(super) fn unit_setting(&self, name: &'static str) -> Option<&str> {
+        self.unit_settings(name).last()
+    }
+
+    pub(super) fn unit_settings(&self, name: &'static str) -> impl Iterator<Item = &str> {
         let files = self.unit.iter().flat_map(|unit| &unit.files);
         let lines = files.filter_map(|path| self.text(path)).flat_map(str::lines);
-        let mut values = lines.filter_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='));
-        values.next_back()
+        lines.filter_map(move |line| line.trim().strip_prefix(name)?.strip_prefix('='))
     }
 }
 

@@ -11,6 +11,7 @@ mod generate_config;
 mod member;
 mod mounts;
 pub(super) mod process;
+mod unit;
 mod unsupported;
 
 use std::collections::BTreeSet;

@@ -18,7 +18,7 @@ use crate::etcd::runner::{self, systemd};
 use crate::tls::bundle;
 
 /// The inputs that say where a member is and how it is installed, rather than how it behaves.
-const MAY_DIFFER: [&str; 12] = [
+const MAY_DIFFER: [&str; 13] = [
     "name",
     "address",
     "peer_address",
@@ -30,6 +30,7 @@ const MAY_DIFFER: [&str; 12] = [
     "metrics_urls",
     "wait_timeout",
     "binary",
+    "unit_settings",
     "kubernetes_version",
 ];
 const FLAGS: &str = "extra_args";

@@ -15,6 +15,8 @@
 //! Quorate writes its own unit even if the package ships one. Packaged units wait for readiness,
 //! which an initial member cannot reach alone, and do not restart a member that exits on its own.
 
+use std::collections::BTreeMap;
+
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::resource::Refusal;
 use quorate_engine::schema::Schema;
@@ -23,6 +25,7 @@ use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step, UnitVerb}
 
 use super::bootstrap_guard::{self, Guard};
 use super::interface::{self, Binaries, Flags, Runner, RunnerKind, StartupFile};
+use super::unit_settings::{environment_line, no_directives, no_environment};
 use crate::attrs;
 use crate::attrs::typed::{Attribute as _, Names, attributes};
 use crate::etcd::spec::flags::{EtcdImage, EtcdMember, TlsFiles};
@@ -64,6 +67,10 @@ attributes! {
         optional unit_name: String [validated_by(no_unit)] = "etcd.service",
         /// The user and group that etcd runs as.
         optional user: String [validated_by(no_account)] = "etcd",
+        /// Environment variables other than `ETCD_*`, such as `GOMEMLIMIT`.
+        optional extra_envs: Option<BTreeMap<String, String>> [validated_by(no_environment)] = None,
+        /// Resource and scheduling directives of the unit, such as `MemoryMax` and `Nice`.
+        optional unit_settings: Option<BTreeMap<String, String>> [validated_by(no_directives)] = None,
     }
 }
 
@@ -433,6 +440,9 @@ impl Unit {
             }
             SettingsFormat::Yaml => format!("ExecStart={binary} --config-file={settings}"),
         };
+        let own = self.unit_settings.iter().flatten().map(|(name, of)| format!("{name}={of}\n"));
+        let own =
+            String::from_iter(own.chain(self.extra_envs.iter().flatten().map(environment_line)));
         let mark = member.restarted_for.as_ref();
         let mark = mark.map_or_else(String::new, |cas| format!("# Restarted to trust {cas}.\n"));
         format!(
@@ -452,7 +462,7 @@ User={user}
 Restart=always
 RestartSec=2
 LimitNOFILE=65536
-{sandbox}
+{own}{sandbox}
 
 [Install]
 WantedBy=multi-user.target
