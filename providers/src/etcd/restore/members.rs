@@ -168,6 +168,11 @@ impl ObservedMember {
         }
     }
 
+    /// Returns true for a permanent learner, and for a member whose join is unfinished.
+    pub(super) fn is_learner(&self) -> bool {
+        self.known.is_learner || self.state.api.is_learner()
+    }
+
     /// Returns the revision that the member reports.
     pub(super) fn revision(&self) -> Option<u64> {
         self.header().map(|header| header.revision)

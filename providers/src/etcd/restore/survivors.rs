@@ -60,7 +60,7 @@ impl<O: Operator> Restoring<'_, O> {
             return Err(unreadable(&of.known.name, &format!("{path} is not mounted."), ""));
         }
         // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
-        let voters = reached.filter(|member| !member.known.is_learner);
+        let voters = reached.filter(|member| !member.is_learner());
         let survivors = Vec::from_iter(voters.filter(|of| of.state.has_data).map(|of| &of.known));
         let detail = "No voting member that is reachable and not excluded has data.";
         let help = "Bring a host with member data back online. If all are lost, restore from a \
@@ -69,10 +69,10 @@ impl<O: Operator> Restoring<'_, O> {
         if survivors.is_empty() { Err(none.next(NextStep::RestoreSnapshot)) } else { Ok(survivors) }
     }
 
-    /// Fails if a permanent learner may have a higher revision than the newest voter.
+    /// Fails if a learner may have a higher revision than the newest voter.
     fn check_learners(&self, found: &Survey, newest: u64) -> Result<(), Diagnostic> {
         let learners =
-            found.members.members.iter().filter(|of| of.known.is_learner && of.state.has_data);
+            found.members.members.iter().filter(|of| of.is_learner() && of.state.has_data);
         let mut newer = learners.filter(|of| of.revision().is_none_or(|own| own > newest));
         let learner = newer.find(|of| !self.request.excluded_survivors.contains(&*of.known.name));
         let Some(KnownMember { name, host, data_dir, .. }) = learner.map(|of| &of.known) else {
@@ -86,7 +86,8 @@ impl<O: Operator> Restoring<'_, O> {
             "To use its database, stop {name} and run `quorate restore \
              {host}:{data_dir}/member/snap/db`. Otherwise, add -exclude-survivor={name}"
         );
-        Err(Diagnostic::external("A learner may have newer data", detail).help(help))
+        let next = NextStep::ExcludeSurvivors { names: vec![name.to_string()] };
+        Err(Diagnostic::external("A learner may have newer data", detail).help(help).next(next))
     }
 
     /// Leaves a copy of each survivor's database on its host, and returns the newest.
