@@ -26,10 +26,10 @@ fn ca_rotation(model: &Model<'_>) -> Option<Diagnostic> {
     if certificates.have_expired() && !certificates.issued.is_empty() {
         return Some(expired_ca(running));
     }
-    let Some([before, after]) = trust_change(model) else {
+    let change = trust_change(model).map(|names| names.map(BTreeSet::from_iter));
+    let Some([before, after]) = change.filter(|[before, after]| before != after) else {
         return Some(issuing_step(issuer(reissued?.object.after)?));
     };
-    let [before, after] = [before, after].map(BTreeSet::from_iter);
     let [new, old] = [after.difference(&before), before.difference(&after)]
         .map(|names| Vec::from_iter(names.cloned()).join(", "));
     if new.is_empty() {
