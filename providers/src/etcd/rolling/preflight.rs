@@ -113,7 +113,7 @@ pub(super) fn check_running(member: &Candidate<'_>) -> Result<(), Refusal> {
 pub(super) fn not_running(name: &str, condition: &str) -> Refusal {
     let help = "Bring the member back first: `quorate status` shows the cause, and `quorate apply` \
                 starts a stopped member. To leave it out, name the other members.";
-    refused("Member is not running", &format!("{name} is {condition}"), help)
+    refused("Member is not available", &format!("{name} is {condition}"), help)
 }
 
 pub(super) fn shared_host(member: &Candidate<'_>, other: &Candidate<'_>) -> Refusal {
