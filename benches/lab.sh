@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 runs=${1:-5}
-export LAB=${LAB:-labbench}
+export LAB=${LAB:-labbench} LAB_HARDENED=0
 . benches/binary.sh
 work=$(mktemp -d)
 trap 'tests/lab/lab down >/dev/null 2>&1 || true; rm -rf "$work"' EXIT

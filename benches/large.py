@@ -99,6 +99,7 @@ class Lab:
         return run("nsenter", outside, ROOT / "tests/lab/lab", *arguments)
 
     def up(self):
+        os.environ["LAB_HARDENED"] = "0"  # the manual procedures log in as root
         self.lab("up", "--bare", 4)
         lines = (line.removeprefix("export ") for line in self.lab("env").splitlines())
         self.env = dict(line.split("=", 1) for line in lines)

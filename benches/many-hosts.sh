@@ -5,7 +5,7 @@
 # Needs root and the lab (tests/lab/setup). Usage: benches/many-hosts.sh [HOSTS...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export LAB=${LAB:-labmany}
+export LAB=${LAB:-labmany} LAB_HARDENED=0
 . benches/binary.sh
 peers=${QUORATE_CACHE:-$HOME/.cache/quorate-lab}/peers
 [ -x "$peers/bin/ansible" ] || { python3 -m venv "$peers" && "$peers/bin/pip" install -q pyinfra==3.10.0 ansible-core==2.19.15; }

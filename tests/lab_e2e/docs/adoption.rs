@@ -11,7 +11,6 @@ const ADOPTED: [&str; 3] = ["etcd1", "etcd2", "etcd3"];
 fn package_cluster_is_adopted_managed_and_released() {
     let mut reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
     script("layout", &["package"]);
-    reader.forbid_root_login();
     let put = "cd /etc/etcd && etcdctl --endpoints=https://127.0.0.1:2379 --cacert=ca.pem \
                --cert=member.pem --key=member-key.pem put first written";
     assert!((0..10).any(|_| lab::succeeds_on("h1", put)), "the cluster does not serve");

@@ -64,7 +64,6 @@ mod slow {
         script("layout", &["stacked", "2", "10.77.0.1:6443"]);
         ["h1", "h2"].iter().for_each(|host| drop(lab::on(host, RESTRICT_KUBELET_CLIENT)));
         lab::lab(&["kubernetes", "h6"]);
-        reader.forbid_root_login();
         reader.follow("kubernetes.md#1-adopt-the-stacked-cluster");
         reader.run("quorate etcdctl put first written");
         reader.continue_in_fresh_clone();
@@ -96,7 +95,8 @@ mod slow {
         reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
         install_kubectl(&reader);
         reader.run(
-            "mkdir ~/.kube && ssh ops@h6 sudo cat /etc/kubernetes/admin.conf > ~/.kube/config",
+            "mkdir ~/.kube && ssh ops@h6 sudo cat /etc/kubernetes/admin.conf |
+             sed -n '/^apiVersion/,$p' > ~/.kube/config",
         );
         wait_for_nodes(&reader, 3);
     }

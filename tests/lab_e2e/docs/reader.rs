@@ -59,24 +59,15 @@ impl Reader {
     /// Creates the cluster of the quick start, writes a key, and continues in a fresh clone.
     pub fn after_quick_start(hosts: Hosts, addresses: &[&'static str]) -> Reader {
         let mut reader = Reader::new(hosts, addresses);
-        reader.forbid_root_login();
         reader.follow("quick-start.md#create-a-cluster");
         reader.run("quorate validate && quorate etcdctl put first written");
         reader.continue_in_fresh_clone();
         reader
     }
 
-    /// Leaves `ops` as the only SSH user.
-    pub fn forbid_root_login(&self) {
-        for host in 1..=self.addresses.len() {
-            lab::on(&format!("h{host}"), "rm -rf /root/.ssh");
-        }
-    }
-
     /// Replaces these hosts with new machines that have the same addresses.
     pub fn reinstall(&self, hosts: &[&str]) {
         lab::lab(&[&["reset"], hosts].concat());
-        hosts.iter().for_each(|host| drop(lab::on(host, "rm -r /root/.ssh")));
     }
 
     /// Commits the configuration and clones it on another machine. That machine has the files that
