@@ -34,6 +34,7 @@ mod live_cluster;
 mod members;
 mod patroni;
 mod pki_layouts;
+mod power_cuts;
 mod release;
 mod restore;
 mod rollback;
