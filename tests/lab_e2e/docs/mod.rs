@@ -9,6 +9,7 @@ mod backups;
 mod configuration;
 mod coverage;
 mod everyday;
+mod hosts;
 mod kubernetes;
 mod page;
 mod reader;
