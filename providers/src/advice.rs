@@ -63,11 +63,11 @@ impl fmt::Display for Advice {
             ),
             Advice::NoQuorum(down) => write!(
                 f,
-                "Start one of the members that are down: {}. Members cannot be added or removed \
-                 without quorum. Do not delete any member's data. If a configured member has never \
-                 run, create it first, by passing its address to `-target`. If the hosts are \
-                 permanently lost, run `quorate restore` to recover the cluster from the \
-                 remaining members.",
+                "Start one of the members that are down: {}. `quorate apply` without changes to the \
+                 members does that. Members cannot be added or removed without quorum. Do not delete \
+                 any member's data. If a configured member has never run, create it first, by passing \
+                 its address to `-target`. If a majority has permanently lost its hosts or its data, \
+                 run `quorate restore` to recover the cluster from the remaining members.",
                 down.join(", ")
             ),
             Advice::PossiblyLost(id) => write!(

@@ -134,7 +134,7 @@ pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
         let detail =
             format!("The cluster is being downgraded to etcd {target}, so no member can join.");
         let help = "Run `quorate apply`. It finishes the downgrade if that version is configured, \
-                    and cancels it otherwise.";
+                    and cancels it otherwise. Members in `keep_existing_config` hold it up.";
         Some(Problem::new("Downgrade in progress", detail, help))
     })
 }
