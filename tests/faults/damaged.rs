@@ -66,7 +66,9 @@ fn corrupt_journal_is_reported_and_preserved() {
             assert_eq!(fs::read(&journal).unwrap(), damaged, "{about} {command:?}");
         }
     }
-    // Following the suggested recovery steps converges.
+    // Following the suggested recovery steps converges. A key that a late kill left would have to
+    // be imported, because only the discarded lines record it.
+    shell(&workspace, "find . -name 'server.*' -delete");
     let header_and_one = lines(&intact)[..2].concat().len();
     let damaged = changed(&intact, header_and_one + 40);
     fs::write(&journal, &damaged).unwrap();
