@@ -320,6 +320,10 @@ pub enum Requirement {
     RootOnly(String),
     /// The file system of a path allows execution.
     Executable(String),
+    /// No directory above a path is closed to all users but root.
+    Searchable(String),
+    /// Two paths do not name the same file, as they could through a link or a bind mount.
+    Distinct(String, String),
     /// No firewall drops or rejects connections to an address. Nothing has to listen there.
     Reachable(std::net::SocketAddr),
 }

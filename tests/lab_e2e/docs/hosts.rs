@@ -50,6 +50,8 @@ fn blocked_peer_port_is_named_before_etcd_starts() {
     }
     firewall("h2", "tcp dport { 2379, 2380 } accept; drop");
     reader.run("quorate apply");
+    lab(&["readonly", "h2", "/usr"]);
+    reader.run("quorate plan -detailed-exitcode");
 }
 
 #[test]
@@ -63,6 +65,8 @@ fn plan_names_what_a_host_lacks_and_the_input_that_avoids_it() {
     assert_refused(&reader, &["/opt is mounted noexec", "install_dir"]);
     reader.configure("etcd", "install_dir = \"/srv/etcd\"");
 
+    lab::on("h1", "mkdir -m 700 /srv/etcd");
+    assert_refused(&reader, &["only root can enter /srv/etcd", "install_dir"]);
     lab(&["readonly", "h1", "/var/lib/etcd"]);
     assert_refused(&reader, &["/var/lib/etcd is mounted read-only", "data_dir"]);
     reader.configure("etcd", "data_dir = \"/srv/data\"");
@@ -82,7 +86,9 @@ fn plan_names_what_a_host_lacks_and_the_input_that_avoids_it() {
     lab(&["readonly", "h1", "/usr"]);
     reader.run(&format!("quorate apply; {RESTORE}; quorate snapshot verify latest"));
     reader.assert_converged(&["infra0"]);
-    lab::on("h1", "/srv/etcd/bin/etcdctl version");
+    lab::on("h1", "/srv/etcd/bin/etcdctl version && ln -s etcd /srv/link");
+    reader.configure("etcd", "install_dir = \"/srv/link\"");
+    assert_refused(&reader, &["are the same directory"]);
 }
 
 #[test]

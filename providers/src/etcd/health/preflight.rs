@@ -50,6 +50,7 @@ pub(super) async fn of_plan(look: &dyn Look, all: &[Proposed<'_>]) -> Vec<Diagno
         let own = needs.entry(host.clone()).or_default();
         own.extend(object.steps.iter().flat_map(|step| of_step(object, &step.op)));
         own.extend(of_object(object, all));
+        own.extend(of_binary(object).into_iter().flatten());
     }
     let members = Vec::from_iter(hosted.iter().filter(|(_, of)| is_member(of)));
     for (host, to) in &members {
@@ -104,6 +105,20 @@ fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns what a member needs to run etcd from a new directory. The old one is then removed.
+fn of_binary(member: &Proposed<'_>) -> Option<Vec<Need>> {
+    let dir = |of| Some(parent(&systemd::binary(of)?).to_owned());
+    let old = member.before.filter(|_| !is_new(member)).and_then(dir);
+    let new = dir(member.after).filter(|new| old.as_ref() != Some(new))?;
+    let mut needs = path([Requirement::Searchable], &new, "`install_dir`");
+    needs.retain(|_| systemd::running_user(member.after) != "root");
+    let help = "Removing the old release would delete the new one. Change `install_dir` together \
+                with `etcd_version`, or keep it.";
+    let old = old.filter(|old| old.contains("/etcd-v"));
+    needs.extend(old.map(|old| (Requirement::Distinct(old, new), help.to_owned())));
+    Some(needs)
 }
 
 /// Returns what an object needs after the apply: the tools of a member, a firewall or a backup job.

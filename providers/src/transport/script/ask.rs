@@ -103,6 +103,8 @@ fn test(requirement: &Requirement, word: impl Fn(&str) -> String) -> String {
         Requirement::Writable(path) => format!("mounted ro read-only {}", word(path)),
         Requirement::RootOnly(path) => format!("root_only {}", word(path)),
         Requirement::Executable(path) => format!("mounted noexec noexec {}", word(path)),
+        Requirement::Searchable(path) => format!("searchable {}", word(path)),
+        Requirement::Distinct(a, b) => format!("distinct {} {}", word(a), word(b)),
         Requirement::Reachable(to) => format!("reachable {} {}", to.ip(), to.port()),
     }
 }

@@ -301,6 +301,17 @@ root_only() {
     nearest "$1"
     [ ! -O / ] || resolve "$p" || why="a user other than root can change $p or a directory above it"
 }
+searchable() {
+    nearest "$1"
+    while [ -n "$p" ]; do
+        case $(stat -L -c '%u:%g %A' -- "$p") in '0:0 d'*[-T]) why="only root can enter $p" ;; esac
+        p=${p%/*}
+    done
+}
+distinct() {
+    a=$(stat -L -c %d:%i -- "$1") && [ "$a" = "$(stat -L -c %d:%i -- "$2")" ] &&
+        why="$1 and $2 are the same directory"
+}
 icmp_errors() {
     sed -nE 's/^Icmp:( [0-9]+){3} ([0-9]+) .*/\2/p; s/^Icmp6InDestUnreachs//p' /proc/net/snmp /proc/net/snmp6
 }
