@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap as HashMap;
 
 use super::Planner;
-use crate::addr::InstanceAddr;
+use crate::addr::{InstanceAddr, shell_quoted};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
 use crate::observed::Observed;
@@ -254,6 +254,9 @@ impl Planner<'_> {
         let detail = format!("Cannot change {addr}: {reason}. Nothing was changed.");
         let refused = Diagnostic::error("The quorum would be lost", detail).about(addr.to_string());
         let Some(now) = cluster.running() else { return refused };
+        if let Some(help) = start_first(cluster, addr) {
+            return refused.help(help);
+        }
         let is_down = |member: &&Member| reason.down().contains(&member.name);
         let mut down = now.members.iter().filter(is_down);
         let next = reason.next_step(now);
@@ -375,4 +378,19 @@ fn split_brain_error(clusters: &BTreeMap<Text, Text>) -> Diagnostic {
     let detail = format!("The members belong to different clusters: {}.", each.join(", "));
     let help = "Run `quorate restore` to compare the members and, after approval, reunite them.";
     Diagnostic::external("Split brain detected", detail).help(help).next(NextStep::Restore)
+}
+
+/// Returns how to regain quorum, if starting the stopped members would do so while the change of
+/// the `refused` member has to wait for an unreachable host.
+fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<String> {
+    let (now, all) = (cluster.running()?, cluster.members.iter());
+    all.clone().find(|(_, of)| of.probe.is_none() && now.healthy() == 0)?;
+    let voters = all.filter(|(_, of)| of.listed.as_ref().is_some_and(|own| own.is_voter));
+    let running = voters.clone().filter(|(_, of)| of.view().is_some()).count();
+    let stopped = voters.filter(|of| of.0 != refused && of.1.probe == Some(ProbeResult::Down));
+    let targets = Vec::from_iter(stopped.map(|of| format!(" -target={}", shell_quoted(of.0))));
+    let help = "That has to wait until the unreachable hosts are back or removed. To regain quorum \
+                now, start only the stopped members:\n  quorate apply";
+    (running < now.quorum() && running + targets.len() >= now.quorum())
+        .then(|| help.to_owned() + &targets.concat())
 }

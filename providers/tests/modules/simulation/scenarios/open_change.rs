@@ -121,3 +121,14 @@ async fn voter_whose_creation_is_unfinished_can_be_replaced() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn quorum_is_regained_as_advised_while_a_host_is_dead() {
+    let mut run = interrupted(true, true).await;
+    run.begin_outage(1, Outage::Stopped);
+    run.kill_host(2);
+    let member = run.desired.addr_of("m1");
+    assert_refused(&mut run, <_>::default(), &format!("apply -target='{member}'")).await.unwrap();
+    run.apply(target(&member), FOREVER).await.unwrap();
+    assert_eq!(run.simulation.fault_tolerance(), Some(0));
+}
