@@ -159,7 +159,7 @@ fn unfinished(state: &State) -> Option<Diagnostic> {
     lines.extend(maintenance.map(|(operation, work)| format!("  quorate {operation}: {work}")));
     let detail = format!("An earlier run did not finish these changes:\n{}", lines.join("\n"));
     let help = match in_flight.is_empty() {
-        true => "Run that command again. It finishes or cleans up after the earlier run.",
+        true => "Run that command again with the same arguments, to finish or clean up.",
         false => "The next apply checks these objects on their hosts and resumes the changes.",
     };
     (!lines.is_empty()).then(|| Diagnostic::warning("Unfinished changes", detail).help(help))

@@ -119,7 +119,8 @@ fn missing_data_and_a_silent_member_are_named() {
     lab::on("h2", &format!("echo '{lose}' >{drop_in}; systemctl daemon-reload"));
     let restart = workspace.run(&["restart", "-auto-approve", "infra1"]).expect_exit(3);
     assert_prints(&restart, "Member data is missing");
-    workspace.run(&APPLY).expect_exit(0);
+    assert_prints(&workspace.run(&APPLY).expect_exit(0), "Unfinished changes");
+    assert!(!workspace.run(&["plan"]).err.contains("Unfinished changes"));
     workspace.with_argument("max-txn-ops = \"256\"");
     assert_prints(&workspace.run(&APPLY).expect_exit(3), "Member data is missing");
     lab::on("h2", &format!("rm {drop_in}; systemctl daemon-reload"));

@@ -9,7 +9,7 @@ use super::{Coordinator, Stop};
 use crate::addr::ModulePath;
 use crate::config_graph::Node;
 use crate::plan::{Action, Goal, Job};
-use crate::quorum::{RestoreRecord, host_address};
+use crate::quorum::{MemberChangeKind, RestoreRecord, host_address};
 use crate::resource::is_tombstone;
 use crate::state::{Entry, Record, Stored, StoredOutput};
 use crate::value::{Text, Type};
@@ -28,6 +28,7 @@ impl Coordinator<'_> {
         self.record_machines();
         self.prune_restore_records();
         self.prune_tombstones();
+        self.prune_checkpoints();
         self.record_outputs();
         let saved = match self.flush() {
             true => self.state.fold(),
@@ -70,6 +71,20 @@ impl Coordinator<'_> {
         }
         let gone: Vec<Text> = restores.keys().filter(is_gone).cloned().collect();
         self.entries.extend(gone.into_iter().map(|of| Entry::Restore { of, record: None }));
+    }
+
+    /// Ends a rolling restart that stopped at a member which has now been rebuilt or removed.
+    fn prune_checkpoints(&mut self) {
+        let stages = self.plan.rollouts.iter().flat_map(|rollout| &rollout.stages);
+        let left = stages.filter(|of| of.change.kind != MemberChangeKind::Restart);
+        let left = Vec::from_iter(left.map(|stage| &stage.change.member));
+        let ended = self.state.state().maintenance.iter().filter(|(_, work)| {
+            let mut begun = work.checkpoint.iter().flat_map(|of| of.previous.keys());
+            self.outcome.is_complete() && begun.any(|member| left.contains(&member))
+        });
+        let entry =
+            |(name, _): (&Text, _)| Entry::Maintenance { operation: name.clone(), work: None };
+        self.entries.extend(ended.map(entry));
     }
 
     /// Removes the tombstones of hosts that have a member and all its files again.
