@@ -131,6 +131,8 @@ fn missing_data_and_a_silent_member_are_named() {
     let restore = workspace.run(&["restore", "s.db", "-confirm=module.etcd"]).expect_exit(0);
     let notice = "waiting for its host, or for etcd at https://10.77.0.13:2379";
     assert_eq!(restore.out.matches(notice).count(), 1, "{}", restore.out);
+    // The snapshot has no keys.
+    workspace.run(&["status"]).expect_exit(0);
 }
 
 mod slow {

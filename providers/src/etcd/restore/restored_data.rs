@@ -96,6 +96,8 @@ impl<'a> RestoredData<'a> {
         let test = steps::run(host, &test, RESTORE_TIMEOUT);
         let (staged, transfer) = self.transfer(snapshot);
         let partial = format!("{}/partial", restore_dir(data_dir));
+        // etcdutl adds to the revision of the last write, and revision 1 has none.
+        let last_write = if snapshot.revision == 1 { 0 } else { snapshot.revision };
         let restore = self.run(&[
             &tool,
             "snapshot",
@@ -106,7 +108,7 @@ impl<'a> RestoredData<'a> {
             &format!("--initial-cluster-token={token}"),
             &format!("--initial-advertise-peer-urls={peer_url}"),
             &format!("--data-dir={partial}"),
-            &format!("--bump-revision={}", self.revision - snapshot.revision),
+            &format!("--bump-revision={}", self.revision - last_write),
             "--mark-compacted",
             // The transfer has verified the checksum, if the file has one.
             "--skip-hash-check",
