@@ -128,7 +128,7 @@ impl Ui {
         may_ask: bool,
     ) -> Result<bool, Box<Diagnostic>> {
         if self.input.is_none() || !may_ask {
-            return Err(Box::new(cannot_prompt(question, may_ask)));
+            return Err(Box::new(cannot_prompt(question, word, may_ask)));
         }
         let unreadable = |error: io::Error| {
             let detail = format!("Reading the answer failed: {error}.");
@@ -305,12 +305,13 @@ pub const MIGRATE: Question = Question {
     unattended: "Run the command again with -force-copy, or in a terminal.",
 };
 
-fn cannot_prompt(question: &Question, may_ask: bool) -> Diagnostic {
+fn cannot_prompt(question: &Question, word: &str, may_ask: bool) -> Diagnostic {
     let why = if may_ask { "without a terminal" } else { "with -input=false" };
     let detail = format!(
         "This command requires approval, but Quorate cannot prompt {why}. Nothing was changed."
     );
-    Diagnostic::error("Approval required", detail).help(question.unattended)
+    Diagnostic::error("Approval required", detail)
+        .help(question.unattended.replace("NAME", &crate::text::shell_word(word)))
 }
 
 #[cfg(test)]
