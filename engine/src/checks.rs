@@ -19,6 +19,8 @@ pub struct ClusterObject {
     pub id: Option<MemberId>,
     /// True if a change is unfinished, so that the host may not match `attrs`.
     pub is_changing: bool,
+    /// The attributes after that change, if they are recorded.
+    pub target: Option<Value>,
 }
 
 /// An object that a plan keeps, changes or creates.

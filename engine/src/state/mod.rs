@@ -265,6 +265,7 @@ impl State {
                 attrs,
                 id: stored.member.clone(),
                 is_changing,
+                target: stored.at_target(resource?.schema()),
             })
         };
         self.objects.iter().filter_map(object).collect()

@@ -61,9 +61,9 @@ pub(super) fn disk_nearly_full(own: &Observation) -> Option<Problem> {
 /// A member that responds may run as another user than recorded, and an unfinished change may have
 /// given the data to its next user.
 pub(super) fn wrong_owner(own: &Observation) -> Option<Problem> {
-    let MemberHost { name, host, user, is_changing, data_dir, wal_dir, .. } = &own.member;
+    let MemberHost { name, host, user, next_user, data_dir, wal_dir, .. } = &own.member;
     let (path, owner) =
-        own.other_owners.iter().find(|(_, owner)| !is_changing || owner == "root")?;
+        own.other_owners.iter().find(|(_, owner)| Some(owner) != next_user.as_ref())?;
     let user = user.as_ref().filter(|_| own.state.api.status.is_err())?;
     let detail = format!("{name} runs as {user}, but its data in {path} belongs to {owner}.");
     // That user could turn any path within the data directory into a link.

@@ -39,6 +39,8 @@ pub struct MemberHost {
     pub(crate) is_simulated: bool,
     /// The user that etcd runs as, unless that is root or unknown.
     pub(crate) user: Option<String>,
+    /// The user that an unfinished change gives the data to.
+    pub(crate) next_user: Option<String>,
     /// The directory of the scheduled snapshots, if there are any.
     pub(crate) snapshot_dir: Option<String>,
     /// The member's name, or the host's name if the member is not in the state.
@@ -87,6 +89,7 @@ impl MemberHost {
         Some(MemberHost {
             addr: Some(object.addr.clone()),
             is_changing: object.is_changing,
+            next_user: object.target.as_ref().and_then(systemd::user_of),
             ..host
         })
     }
@@ -140,6 +143,7 @@ impl MemberHost {
             is_changing: false,
             is_simulated: false,
             user: None,
+            next_user: None,
             snapshot_dir: None,
             peers: BTreeSet::new(),
             endpoint: None,
