@@ -51,6 +51,26 @@ fn restart_and_reboot(workspace: &Workspace, client: &Client) {
     workspace.run(&PLAN).expect_exit(0);
 }
 
+#[test]
+#[ignore = "needs the lab"]
+fn reboot_waits_for_an_address_that_appears_late() {
+    lab::reset();
+    lab::lab(&["peernet", "h1"]);
+    let workspace = Workspace::new().single_member();
+    workspace.edit(
+        "members            = local.members",
+        r#"members = { infra0 = { address = "10.77.0.11", peer_address = "10.77.1.11" } }"#,
+    );
+    workspace.run(&APPLY).expect_exit(0);
+    let reboot = ["reboot", "-auto-approve", "-before=ip address del 10.77.1.11/24 dev eth0"];
+    let failures = "journalctl -u etcd | grep fatal | grep -c 'cannot assign requested address'";
+    let run = workspace.run_until(&reboot, Some("cannot assign requested address"), |_| {
+        lab::on("h1", &format!("until [ $({failures}) -ge 3 ]; do sleep 1; done"));
+        lab::on("h1", "ip address add 10.77.1.11/24 dev eth0");
+    });
+    run.expect_exit(0);
+}
+
 mod slow {
     use super::*;
 
