@@ -144,6 +144,10 @@ impl Run {
     }
 
     pub fn log(&self, what: impl AsRef<str>) {
+        // Every refusal is logged. It has no placeholder, and no input that the modules lack.
+        for word in ["ADDRESS", "=NAME", "`overwrite", "`binaries`"] {
+            assert!(!what.as_ref().contains(word), "{}", what.as_ref());
+        }
         let mut trace = self.trace.lock().unwrap_or_else(PoisonError::into_inner);
         writeln!(trace.text, "{}", what.as_ref()).unwrap();
     }
