@@ -292,7 +292,7 @@ def ratio(name, quorate, baseline, goal):
 
 
 def without_outage(name, quorate, manual):
-    yield ratio(name, quorate.seconds, manual.seconds, 1.3)
+    yield ratio(name, quorate.seconds, manual.seconds, 1.25)
     gaps = [f"{clients.write_gap():.2f} s" for clients in (quorate, manual)]
     yield f"{name}: write gap", *gaps, "", "under 0.2 s", quorate.write_gap() < 0.2
 
