@@ -16,6 +16,7 @@ pub mod lint;
 pub mod modules;
 pub mod pki;
 pub mod registry;
+mod releases;
 mod rules;
 pub mod seal;
 pub mod service_clients;

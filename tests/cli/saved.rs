@@ -163,7 +163,9 @@ fn a_cluster_is_shown_and_applied_as_it_was_planned() {
     let planned = succeeds(&workspace, "quorate plan -out=plan.bin");
     let (planned, _) = planned.split_once("\nSaved the plan to").unwrap();
     let planned = &planned[planned.find("\nResource actions").unwrap()..];
-    assert_eq!(succeeds(&workspace, "quorate show plan.bin"), planned);
+    let shown = succeeds(&workspace, "quorate show plan.bin");
+    // `plan` prints the advisories of kubeadm's default image to standard error.
+    assert_eq!(shown.split_once("\nWarning: ").unwrap().0, planned);
     fs::remove_file(path(&workspace, "main.hcl")).unwrap();
     let applied = succeeds(&workspace, "quorate apply plan.bin");
     assert!(applied.contains("Apply complete!"), "{applied}");

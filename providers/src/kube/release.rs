@@ -1,6 +1,7 @@
 //! The defaults of each Kubernetes release: directories, images, kubeadm APIs and certificates.
 
 use super::version::{KubernetesVersion, Since};
+use crate::releases::RELEASES;
 use crate::tls::CertificateFormat;
 
 /// kubeadm's default etcd data directory.
@@ -16,40 +17,14 @@ const MODERN_CERTIFICATES: Since = Since::minor(29);
 /// The release that added kubeadm's v1beta4 API, with `extraEnvs` and `extraArgs` as a list.
 pub(crate) const V1BETA4: Since = Since::minor(31);
 
-/// kubeadm's default etcd image tags: for each minor, (first patch, tag) pairs, newest first.
-///
-/// Taken from `SupportedEtcdVersion` (cmd/kubeadm/app/constants/constants.go) and checked against
-/// the releases' image lists. A patch marked `~` is the first one released after the merge.
-const ETCD_TAGS: [(u32, &[(u32, &str)]); 18] = [
-    (20, &[(0, "3.4.13-0")]),
-    (21, &[(0, "3.4.13-0")]),
-    (22, &[(0, "3.5.0-0")]),
-    (23, &[(16 /* ~ */, "3.5.6-0"), (0, "3.5.1-0")]),
-    (24, &[(10, "3.5.6-0"), (0, "3.5.3-0")]),
-    (25, &[(16, "3.5.9-0"), (5, "3.5.6-0"), (0, "3.5.4-0")]),
-    (26, &[(13 /* ~ */, "3.5.10-0"), (0, "3.5.6-0")]),
-    (27, &[(16, "3.5.12-0"), (0, "3.5.7-0")]),
-    (28, &[(14 /* ~ */, "3.5.15-0"), (10 /* ~ */, "3.5.12-0"), (6, "3.5.10-0"), (0, "3.5.9-0")]),
-    (29, &[(11, "3.5.16-0"), (9 /* ~ */, "3.5.15-0"), (3 /* ~ */, "3.5.12-0"), (0, "3.5.10-0")]),
-    (30, &[(5 /* ~ */, "3.5.15-0"), (0, "3.5.12-0")]),
-    (31, &[(14 /* ~ */, "3.5.24-0"), (0, "3.5.15-0")]),
-    (32, &[(10 /* ~ */, "3.5.24-0"), (0, "3.5.16-0")]),
-    (33, &[(6 /* ~ */, "3.5.24-0"), (0, "3.5.21-0")]),
-    (34, &[(2 /* ~ */, "3.6.5-0"), (0, "3.6.4-0")]),
-    (35, &[(0, "3.6.6-0")]),
-    (36, &[(0, "3.6.8-0")]),
-    (37, &[(0, "3.7.0-0")]),
-];
-
 impl KubernetesVersion {
-    /// The tag of the etcd image that kubeadm deploys by default.
+    /// The tag of the etcd image that kubeadm deploys by default, or the last known one.
     pub(crate) fn default_etcd_tag(self) -> &'static str {
-        ETCD_TAGS
-            .iter()
-            .filter(|(minor, _)| *minor == self.minor())
-            .flat_map(|(_, tags)| tags.iter())
-            .find(|(patch, _)| self.reaches_patch(*patch))
-            .map_or("", |(_, tag)| tag)
+        let tags = RELEASES.kubernetes.range(..=self.minor()).flat_map(|(minor, tags)| {
+            tags.iter()
+                .filter(move |(patch, _)| *minor < self.minor() || self.reaches_patch(**patch))
+        });
+        tags.last().map_or("", |(_, tag)| tag)
     }
 
     /// The repository that kubeadm pulls from by default.
@@ -88,7 +63,7 @@ impl KubernetesVersion {
 
 #[cfg(test)]
 mod tests {
-    use super::super::version::{NEWEST_MINOR, OLDEST_MINOR};
+    use super::super::version::OLDEST_MINOR;
     use super::*;
 
     fn at(text: &str) -> KubernetesVersion {
@@ -97,11 +72,8 @@ mod tests {
 
     #[test]
     fn every_supported_minor_has_a_tag() {
-        let minors: Vec<u32> = ETCD_TAGS.iter().map(|(minor, _)| *minor).collect();
-        assert_eq!(minors, (OLDEST_MINOR..=NEWEST_MINOR).collect::<Vec<_>>());
-        for (_, tags) in ETCD_TAGS {
-            assert!(tags.is_sorted_by(|newer, older| newer.0 > older.0));
-            assert_eq!(tags.last().unwrap().0, 0);
+        for (expected, (minor, tags)) in (OLDEST_MINOR..).zip(&RELEASES.kubernetes) {
+            assert!(*minor == expected && tags.contains_key(&0), "{minor}");
         }
     }
 
@@ -123,6 +95,7 @@ mod tests {
             ("1.34.1", "3.6.4-0"),
             ("1.34", "3.6.5-0"),
             ("1.37.1", "3.7.0-0"),
+            ("1.38.0", "3.7.0-0"),
         ] {
             assert_eq!(at(version).default_etcd_tag(), tag, "{version}");
         }

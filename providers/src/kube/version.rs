@@ -5,8 +5,6 @@ use std::str::FromStr;
 
 /// The oldest supported Kubernetes minor version.
 pub(crate) const OLDEST_MINOR: u32 = 20;
-/// The newest supported Kubernetes minor version.
-pub(crate) const NEWEST_MINOR: u32 = 37;
 
 /// A supported Kubernetes version, such as `1.20`, `v1.20.2` or `1.34.1`.
 ///
@@ -24,7 +22,7 @@ pub enum VersionError {
     #[error("`{0}` is not a Kubernetes version; use a form such as 1.34 or 1.34.1")]
     Malformed(String),
     /// The version is well formed but outside the supported range.
-    #[error("Kubernetes {0} is not supported; use 1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}")]
+    #[error("Kubernetes {0} is not supported; use 1.{OLDEST_MINOR} or a later 1.x")]
     Unsupported(String),
 }
 
@@ -36,7 +34,7 @@ impl KubernetesVersion {
     /// Creates a version, or fails if it is not supported.
     pub fn new(minor: u32, patch: Option<u32>) -> Result<Self, VersionError> {
         let version = Self { minor, patch };
-        if (OLDEST_MINOR..=NEWEST_MINOR).contains(&minor) {
+        if minor >= OLDEST_MINOR {
             Ok(version)
         } else {
             Err(VersionError::Unsupported(version.to_string()))
@@ -142,8 +140,11 @@ mod tests {
     #[test]
     fn rejects_malformed_and_unsupported_versions() {
         let refusal = |text: &str| text.parse::<KubernetesVersion>().unwrap_err().to_string();
-        assert_eq!(refusal("1.19.3"), "Kubernetes 1.19.3 is not supported; use 1.20 to 1.37");
-        assert_eq!(refusal("2.0"), "Kubernetes 2.0 is not supported; use 1.20 to 1.37");
+        assert_eq!(
+            refusal("1.19.3"),
+            "Kubernetes 1.19.3 is not supported; use 1.20 or a later 1.x"
+        );
+        assert_eq!(refusal("2.0"), "Kubernetes 2.0 is not supported; use 1.20 or a later 1.x");
         for text in
             ["", "stable", "1", "1.x", "1.+20", "1.20.", "1.20.2.1", "vv1.20", "1.99999999999"]
         {

@@ -8,6 +8,7 @@ use super::problem::Problem;
 use super::view::View;
 use super::{cluster_checks as cluster, hashkv, host_checks as host, recommendations};
 use crate::etcd::api::alarm::Alarm;
+use crate::etcd::spec::lint;
 
 /// How a finding affects the exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -322,7 +323,14 @@ pub const CHECKS: &[Check] = &[
         severity: Recommendation,
         in_plan: false,
         meaning: "A member runs etcd 3.4 or older. [Upgrade](upgrade.md).",
-        run: recommendations::end_of_life,
+        run: |view| recommendations::release(view, lint::end_of_life),
+    },
+    Check {
+        name: "advisories",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "A later patch release fixes data corruption or a bypass of authorization.",
+        run: |view| recommendations::release(view, lint::advisories),
     },
     Check {
         name: "no_backups",

@@ -9,19 +9,17 @@ use super::problem::Problem;
 use super::status::{ClusterStatus, MemberStatus};
 use super::view::View;
 use crate::etcd::resource::cluster::Cluster;
-use crate::etcd::spec::lint;
+use crate::etcd::spec::version::EtcdVersion;
+use crate::lint::Finding;
 
 fn each(view: &View<'_>, check: impl Fn(&ClusterStatus) -> Option<Diagnostic>) -> Vec<Problem> {
     view.clusters.iter().filter_map(check).map(Problem::from).collect()
 }
 
-pub(super) fn end_of_life(view: &View<'_>) -> Vec<Problem> {
+pub(super) fn release(view: &View<'_>, lint: fn(&EtcdVersion) -> Option<Finding>) -> Vec<Problem> {
     each(view, |cluster| {
         let mut versions = cluster.members.iter().filter_map(|member| member.version.parse().ok());
-        versions
-            .find_map(|version| lint::end_of_life(&version))
-            .as_ref()
-            .map(crate::lint::diagnostic)
+        versions.find_map(|version| lint(&version)).as_ref().map(crate::lint::diagnostic)
     })
 }
 

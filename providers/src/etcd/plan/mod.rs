@@ -37,6 +37,7 @@ use super::runner::systemd;
 use super::runner::{self, Runner, RunnerKind, StartupFile};
 use super::spec::data_dir::{self, Data};
 use super::spec::flags::{ClusterState, EtcdMember, Peer};
+use super::spec::lint::advisories;
 use super::spec::member::{self, Inputs, Lifecycle};
 use super::topology::probe;
 use super::wait;
@@ -103,6 +104,10 @@ fn plan_known(
     let runs = runs.or_else(|| restore::previous_member(request));
     let unit = runs.and_then(systemd::unit_of);
     warnings.extend(preflight::for_member(request.config, &member, unit).judge(runs)?);
+    // kubeadm's default images always lag, so only `status` keeps reporting an installed release.
+    let is_new = runs.is_none_or(|old| !attrs::same(old, &wanted, &[runner.version_attr()]));
+    let installed = member.image.tag.parse().ok().filter(|_| is_new);
+    warnings.extend(installed.as_ref().and_then(advisories).as_ref().map(lint::diagnostic));
     let parts = runner.startup_files(&wanted)?;
     let (parts, wanted) = (&*parts, &wanted);
     let plan = MemberPlan { runner, request, host, member, wanted, inputs: &inputs, parts };

@@ -1,11 +1,5 @@
 //! The rules for upgrading and downgrading etcd on existing data.
-//!
-//! | from | to | rule | source |
-//! |---|---|---|---|
-//! | 3.5 | 3.6 | before 3.5.24 promoted learners may lose their vote | etcd issues 19557, 20793 |
-//! | 3.5 | 3.6 | before 3.5.32 removed members may come back | etcd PRs 20995, 21889 |
-//! | 3.6 | 3.7 | the guide requires 3.6.11; kubeadm upgrades from 3.6.8 | etcd's upgrade guide |
-//! | any | any | one minor at a time | etcd's upgrade guides |
+//! etcd moves one minor version at a time, from the patch releases in `releases.yaml`.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::resource::{PlanRequest, Refusal};
@@ -14,10 +8,6 @@ use crate::etcd::api::membership::Change;
 use crate::etcd::runner::RunnerKind;
 use crate::etcd::spec::member::Pod;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
-
-/// The latest patch release of each minor version at the time of writing.
-const NEWEST: [EtcdRelease; 3] =
-    [EtcdRelease::v3(5, 36), EtcdRelease::v3(6, 17), EtcdRelease::v3(7, 4)];
 
 /// Whether one release may replace another on the same data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,24 +38,16 @@ fn verdict(old: EtcdRelease, new: EtcdRelease) -> Verdict {
     if minor(new) == minor(old) {
         return Verdict::Safe;
     }
-    let (least, safe) = match old {
-        EtcdRelease { major: 3, minor: 5, .. } => (24, 32),
-        EtcdRelease { major: 3, minor: 6, .. } => (0, 11),
-        _ => (0, 0),
-    };
+    let rules = old.known_minor().map(|of| (of.upgrade_requires, of.upgrade_recommends));
+    let (least, safe) = rules.unwrap_or_default();
     if old.patch < least {
-        return Verdict::RequiresFirst(newest(old));
+        return Verdict::RequiresFirst(old.newest());
     }
     if minor(new) != (old.major, old.minor + 1) {
         let next = if old.patch < safe { old.minor } else { old.minor + 1 };
-        return Verdict::RequiresFirst(newest(EtcdRelease { minor: next, patch: 0, ..old }));
+        return Verdict::RequiresFirst(EtcdRelease { minor: next, patch: 0, ..old }.newest());
     }
-    if old.patch < safe { Verdict::Risky(newest(old)) } else { Verdict::Safe }
-}
-
-/// Returns the latest known patch release of the same minor version, or `release` itself.
-fn newest(release: EtcdRelease) -> EtcdRelease {
-    NEWEST.into_iter().find(|known| minor(*known) == minor(release)).unwrap_or(release)
+    if old.patch < safe { Verdict::Risky(old.newest()) } else { Verdict::Safe }
 }
 
 /// The versions of the other members, which determine whether a member can be downgraded.

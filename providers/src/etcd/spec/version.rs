@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::kube::version::number;
+use crate::releases::{Advisory, Minor, RELEASES};
 
 /// An etcd version read from an image tag, such as `3.5.16-0`.
 ///
@@ -31,6 +32,28 @@ impl EtcdRelease {
     /// Returns release `3.minor.patch`.
     pub const fn v3(minor: u32, patch: u32) -> Self {
         Self { major: 3, minor, patch }
+    }
+
+    /// Returns what is known about the release's minor version.
+    pub(crate) fn known_minor(self) -> Option<&'static Minor> {
+        RELEASES.etcd.iter().find(|of| self.sibling(&of.newest).is_some())
+    }
+
+    /// Returns the newest known patch release of the same minor version, or else this release.
+    pub(crate) fn newest(self) -> EtcdRelease {
+        self.known_minor().and_then(|of| self.sibling(&of.newest)).unwrap_or(self)
+    }
+
+    /// Returns the advisories that affect the release, each with the patch release that fixes it.
+    pub(crate) fn advisories(self) -> impl Iterator<Item = (&'static Advisory, EtcdRelease)> {
+        let fix = move |of: &Advisory| of.fixed.iter().find_map(|text| self.sibling(text));
+        let all = RELEASES.advisories.iter().filter_map(move |of| Some((of, fix(of)?)));
+        all.filter(move |(_, fixed)| self < *fixed)
+    }
+
+    fn sibling(self, text: &str) -> Option<EtcdRelease> {
+        let other = text.parse::<EtcdVersion>().ok()?.release;
+        ((other.major, other.minor) == (self.major, self.minor)).then_some(other)
     }
 }
 

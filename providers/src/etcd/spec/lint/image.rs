@@ -4,7 +4,10 @@ use crate::etcd::spec::flags::EtcdImage;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
 use crate::kube::version::KubernetesVersion;
 use crate::lint::Finding;
+use crate::releases::RELEASES;
 
+/// The first release in `releases.yaml`.
+const OLDEST: EtcdRelease = EtcdRelease::v3(4, 0);
 /// The first Kubernetes minor version whose probes use `/livez` and `/readyz`.
 const LIVEZ_SINCE: u32 = 31;
 
@@ -15,36 +18,49 @@ pub fn image(version: KubernetesVersion, image: &EtcdImage) -> Vec<Finding> {
         let help = "Use a tag such as 3.5.24-0 so that flags and probes can be checked.";
         return vec![Finding::warning("Unknown etcd version", detail).help(help)];
     };
-    data_safety(&etcd).into_iter().chain(probes(version, &etcd)).collect()
+    let safety = corrupts_data(&etcd).or(end_of_life(&etcd));
+    safety.into_iter().chain(too_new(version, &etcd)).chain(probes(version, &etcd)).collect()
 }
 
-/// Reports releases whose members' data can diverge after a crash (etcd issue 13766).
+/// Reports releases that must not be installed.
 pub fn corrupts_data(etcd: &EtcdVersion) -> Option<Finding> {
-    let is_unsafe = (EtcdRelease::v3(5, 0)..=EtcdRelease::v3(5, 2)).contains(&etcd.release());
-    let detail =
-        format!("etcd {etcd} can leave members with inconsistent data after a crash under load.");
-    let help = "Set the image tag to the latest 3.5 release instead of kubeadm's default.";
-    is_unsafe.then(|| Finding::error("etcd version can corrupt data", detail).help(help))
+    let (advisory, _) = etcd.release().advisories().find(|(of, _)| of.is_refused)?;
+    let detail = format!("{} in etcd {etcd} ({}).", advisory.summary, advisory.source);
+    Some(Finding::error("etcd version can corrupt data", detail).help(upgrade(etcd)))
 }
 
-/// Reports releases whose branch is no longer maintained (etcd: "Versioning").
+/// Reports releases whose branch is no longer maintained.
 pub fn end_of_life(etcd: &EtcdVersion) -> Option<Finding> {
-    let detail = format!("etcd {} no longer gets security or bug fixes.", etcd.release());
+    let release = etcd.release();
+    let detail = format!("etcd {release} no longer gets security or bug fixes.");
     let help = "Set `etcd_version` to a supported release. Upgrade an existing cluster one minor \
                 version at a time.";
     let finding = Finding::warning("etcd version is end-of-life", detail).help(help);
-    (etcd.release() < EtcdRelease::v3(5, 0)).then_some(finding)
+    release.known_minor().map_or(release < OLDEST, |of| !of.is_supported).then_some(finding)
 }
 
-/// Reports releases that lose or corrupt data (etcd issues 13766, 13514, 13654, 14139).
-fn data_safety(etcd: &EtcdVersion) -> Option<Finding> {
-    let (release, lowest) = (etcd.release(), EtcdRelease::v3(5, 6));
-    let is_old = || {
-        let detail = format!("etcd {etcd} has known bugs that are fixed in {lowest}.");
-        Finding::warning("etcd version is older than recommended", detail)
-            .help(format!("Set the image tag to {lowest} or newer."))
+/// Reports the corruption and security bugs that later patch releases fix.
+pub fn advisories(etcd: &EtcdVersion) -> Option<Finding> {
+    let all = etcd.release().advisories();
+    let rows = all.map(|(of, fixed)| format!("\n  {fixed}: {}\n    {}", of.summary, of.source));
+    let rows = Some(String::from_iter(rows)).filter(|rows| !rows.is_empty())?;
+    let detail = format!("etcd {} lacks the fixes of these releases:{rows}", etcd.release());
+    Some(Finding::warning("etcd version has known bugs", detail).help(upgrade(etcd)))
+}
+
+fn upgrade(etcd: &EtcdVersion) -> String {
+    format!("Use etcd {}, for example with `etcd_version`.", etcd.release().newest())
+}
+
+fn too_new(version: KubernetesVersion, etcd: &EtcdVersion) -> Option<Finding> {
+    let name = match etcd.release() {
+        release if release > OLDEST && release.known_minor().is_none() => format!("etcd {release}"),
+        _ if !RELEASES.kubernetes.contains_key(&version.minor()) => format!("Kubernetes {version}"),
+        _ => return None,
     };
-    corrupts_data(etcd).or_else(|| end_of_life(etcd)).or_else(|| (release < lowest).then(is_old))
+    let detail = format!("{name} is treated as the newest release that this Quorate knows.");
+    let help = "Read its upgrade guide, or upgrade Quorate.";
+    Some(Finding::warning("Release is newer than Quorate", detail).help(help))
 }
 
 /// Without `/livez` and `/readyz` (added in 3.4.29, 3.5.11 and 3.6), the kubelet kills etcd.
@@ -75,7 +91,6 @@ mod tests {
     #[test]
     fn reports_unsafe_and_incompatible_releases() {
         const CORRUPT: &str = "etcd version can corrupt data";
-        const OLD: &str = "etcd version is older than recommended";
         const END_OF_LIFE: &str = "etcd version is end-of-life";
         const PROBES: &str = "etcd version does not support the Kubernetes probes";
         for (version, tag, expected) in [
@@ -83,7 +98,7 @@ mod tests {
             ("1.20.2", "3.4.22-0", &[END_OF_LIFE]),
             ("1.22", "3.5.0-0", &[CORRUPT]),
             ("1.22", "3.5.2-0", &[CORRUPT]),
-            ("1.24.0", "3.5.3-0", &[OLD]),
+            ("1.24.0", "3.5.3-0", &[]),
             ("1.24.10", "3.5.6-0", &[]),
             ("1.30", "3.5.10-0", &[]),
             ("1.31", "3.5.10-0", &[PROBES]),
@@ -91,6 +106,10 @@ mod tests {
             ("1.31", "3.4.28-0", &[END_OF_LIFE, PROBES]),
             ("1.31", "3.4.29-0", &[END_OF_LIFE]),
             ("1.34", "3.6.0-0", &[]),
+            ("1.34", "3.5.36-0", &[]),
+            ("1.37", "3.6.17-0", &[]),
+            ("1.38", "3.7.4-0", &["Release is newer than Quorate"]),
+            ("1.37", "3.8.0-0", &["Release is newer than Quorate"]),
             ("1.34", "latest", &["Unknown etcd version"]),
         ] {
             assert_eq!(summaries(version, tag), expected, "{version} {tag}");
@@ -98,10 +117,18 @@ mod tests {
     }
 
     #[test]
-    fn recent_default_images_have_no_findings() {
-        for minor in 25..=37 {
-            let version = KubernetesVersion::new(minor, None).unwrap();
-            assert_eq!(image(version, &EtcdImage::default_of(version)), [], "{version}");
+    fn advisories_name_their_source_and_the_fixed_release() {
+        for (tag, fixed, source) in [
+            ("3.5.12", "3.5.17", "pull/18799"),
+            ("3.5.16", "3.5.23", "issues/20271"),
+            ("3.6.0", "3.6.5", "issues/20271"),
+            ("3.6.4", "3.6.5", "issues/20271"),
+            ("3.6.8", "3.6.9", "GHSA-q8m4-xhhv-38mg"),
+        ] {
+            let detail = advisories(&tag.parse().unwrap()).unwrap().detail;
+            assert!(detail.contains(fixed) && detail.contains(source), "{detail}");
+            let later = advisories(&fixed.parse().unwrap());
+            assert!(later.is_none_or(|finding| !finding.detail.contains(source)));
         }
     }
 }
