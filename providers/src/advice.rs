@@ -16,6 +16,8 @@ pub enum Advice {
     UnknownLearner(String),
     /// A member's data is unreadable.
     DamagedData,
+    /// etcd's startup check has stopped a member. Has its hash, revision and compact revision.
+    DataDiffers(Option<(u32, u64, i64)>),
     /// The database has reached its quota.
     FullDatabase,
     /// A member's data differs from that of the other members.
@@ -48,6 +50,11 @@ impl fmt::Display for Advice {
             Advice::DamagedData => f.write_str(
                 "Its data is damaged. While the other members are healthy, rebuild it from their \
                  data",
+            ),
+            Advice::DataDiffers(_) => f.write_str(
+                "Its data differs from a peer's, and either may be wrong. Rebuild the member that \
+                 `quorate status -hashkv` names, or this one if all others agree. If a majority exits \
+                 in this way, stop the members that run instead, and rebuild those.",
             ),
             Advice::FullDatabase => f.write_str(
                 "Run `quorate defrag`, which compacts the history of all keys, defragments one \

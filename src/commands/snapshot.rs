@@ -20,9 +20,8 @@ use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource};
 use quorate_providers::etcd::backup::verify::Verification;
 use quorate_providers::etcd::health::diagnosis::{age, size};
-use quorate_providers::etcd::health::status::{
-    MemberHost, clusters, detect_members, pick_snapshot_source,
-};
+use quorate_providers::etcd::health::hashkv::pick_snapshot_source;
+use quorate_providers::etcd::health::status::{MemberHost, clusters, detect_members};
 use quorate_providers::transport::Hosts;
 
 use self::catalog::Catalog;
@@ -88,7 +87,9 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
         failed.iter().for_each(|error| context.diagnostics.push(error.diagnostic().as_warning()));
         let all: Vec<_> = found.iter().filter(|cluster| cluster.id.is_some()).collect();
         let [cluster] = all[..] else { return Err(no_single_cluster(all.len()).into()) };
-        let source = pick_snapshot_source(&vantages, cluster).ok_or_else(no_healthy)?;
+        let picked = pick_snapshot_source(hosts, &vantages, cluster).await;
+        let (source, warnings) = picked.ok_or_else(no_healthy)?;
+        warnings.into_iter().for_each(|warning| context.diagnostics.push(warning.as_warning()));
         // Dropping the future removes the partial file.
         interrupts.begin_changes();
         tokio::select! {

@@ -136,6 +136,8 @@ mod slow {
                 Advice::UnknownLearner(_) => scenario.unknown_learner(),
                 Advice::DamagedData => scenario.damaged_data(),
                 Advice::FullDatabase => scenario.full_database(),
+                // `data_faults` covers this.
+                Advice::DataDiffers(_) => {}
                 // Divergent member data cannot be provoked here. Other tests, including those of
                 // `adopt`, cover the rest.
                 Advice::InconsistentData | Advice::NoQuorum(_) | Advice::AddressesChanged => {}

@@ -36,8 +36,11 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
     else {
         return WaitStatus::Pending(why);
     };
-    let advice = corruption_advice(&message.text).map_or_else(String::new, |advice| {
-        format!(". {advice}, with the `-replace` command that `quorate status` prints")
+    let advice = corruption_advice(&message.text, None).map_or_else(String::new, |of| match of {
+        Advice::DamagedData => {
+            format!(". {of}, with the `-replace` command that `quorate status` prints")
+        }
+        _ => format!(". {of}"),
     });
     let why = format!("{why}; {} on {host} logged: {}{advice}", message.source, message.text);
     match message.severity {
@@ -53,12 +56,24 @@ pub(crate) fn last_fatal_message(query: &Query, reply: &Reply) -> Option<(String
     let messages = messages(query, reply)?;
     let last =
         messages.into_iter().rev().find(|message| message.severity >= Severity::CannotBind)?;
-    Some((format!("{} logged: {}", last.source, last.text), corruption_advice(&last.text)))
+    let advice = corruption_advice(&last.text, logged_hash(reply));
+    Some((format!("{} logged: {}", last.source, last.text), advice))
+}
+
+/// Returns the hash, the revision and the compact revision from etcd's last startup check.
+fn logged_hash(reply: &Reply) -> Option<(u32, u64, i64)> {
+    let Reply::Log { unit, pod } = reply else { return None };
+    unit.iter().chain(pod).rev().find_map(|line| {
+        let json: serde_json::Value = serde_json::from_str(&line[line.find('{')?..]).ok()?;
+        let fields = ["hash", "revision", "compact-revision"];
+        serde_json::from_value(fields.map(|of| json[format!("local-member-{of}")].clone()).into())
+            .ok()
+    })
 }
 
 /// Returns a remediation if the message indicates corrupt etcd data. Each pattern was observed
 /// after part of a file was lost.
-fn corruption_advice(line_text: &str) -> Option<Advice> {
+fn corruption_advice(line_text: &str, hash: Option<(u32, u64, i64)>) -> Option<Advice> {
     const DAMAGED: [&str; 5] = [
         "failed to open database",
         "cannot open database",
@@ -69,7 +84,8 @@ fn corruption_advice(line_text: &str) -> Option<Advice> {
     ];
     const INTACT: [&str; 3] = ["permission denied", "no space left", "read-only file system"];
     let has = |patterns: &[&str]| patterns.iter().any(|pattern| line_text.contains(pattern));
-    (has(&DAMAGED) && !has(&INTACT)).then_some(Advice::DamagedData)
+    let differs = has(&["found data inconsistency"]).then_some(Advice::DataDiffers(hash));
+    differs.or((has(&DAMAGED) && !has(&INTACT)).then_some(Advice::DamagedData))
 }
 
 /// The message in a log line.
@@ -285,7 +301,10 @@ mod tests {
         let messages = last_fatal_message(&query(Some("etcd")), &Reply::Log { unit, pod }).unwrap();
         let line_text = "etcd logged: fatal error: fault".to_owned();
         assert_eq!(messages, (line_text, Some(Advice::DamagedData)));
-        assert_eq!(corruption_advice("failed to open database: open db: permission denied"), None);
+        assert_eq!(
+            corruption_advice("failed to open database: open db: permission denied", None),
+            None
+        );
     }
 
     #[test]

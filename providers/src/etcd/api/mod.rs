@@ -6,6 +6,7 @@ pub(super) mod connection;
 pub(super) mod denial;
 #[allow(clippy::all, reason = "generated from rpc.proto")]
 pub(super) mod etcdserverpb;
+pub(super) mod hashkv;
 pub(super) mod membership;
 pub(super) mod metrics;
 mod rejection;
@@ -19,7 +20,7 @@ pub(super) mod view;
 
 pub(crate) use self::denial::Denial;
 pub(crate) use self::rejection::Rejection;
-pub use self::requests::Credentials;
 pub(crate) use self::requests::*;
+pub use self::requests::{Credentials, DataHash};
 pub(crate) use self::response::{Poll, Response};
 pub(crate) use self::rpc::Rpc;

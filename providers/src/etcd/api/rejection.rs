@@ -11,6 +11,8 @@ use super::denial::Reason;
 pub(crate) enum Rejection {
     /// The revision is already compacted.
     Compacted,
+    /// The member has not reached the revision.
+    FutureRevision,
     /// The member is a learner, which serves only its status and serializable reads.
     Learner,
     /// Authentication is enabled, and the client may not send the request.
@@ -25,6 +27,9 @@ impl Rejection {
         let reason = match (Code::from(*code), message.rsplit(": ").next()?) {
             (Code::OutOfRange, "required revision has been compacted") => {
                 return Some(Rejection::Compacted);
+            }
+            (_, "required revision is a future revision") => {
+                return Some(Rejection::FutureRevision);
             }
             (_, "rpc not supported for learner") => return Some(Rejection::Learner),
             (Code::PermissionDenied, _) | (Code::Unknown, "permission denied") => Reason::NotRoot,

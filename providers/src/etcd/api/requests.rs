@@ -60,7 +60,7 @@ pub enum Call {
     Metrics,
     /// The hash of all keys up to a revision. The member reads its whole database to compute it.
     HashKv {
-        /// The last revision to include.
+        /// The last revision to include, or 0 for the current one.
         revision: u64,
     },
 }
@@ -112,9 +112,12 @@ pub struct MemberList {
 }
 
 /// The response to [`Call::HashKv`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataHash {
+    /// The CRC-32C of all keys and values.
     pub hash: u32,
+    /// The last revision that is included.
+    pub revision: u64,
     /// The last compacted revision. Hashes are comparable only if this is equal.
     pub compact_revision: i64,
 }
@@ -218,13 +221,18 @@ pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
     })
 }
 
-/// Parses the response to [`Call::HashKv`].
+/// Parses the response to [`Call::HashKv`] for this revision.
 ///
 /// # Errors
 /// The request failed.
-pub fn data_hash(reply: Option<&Reply>) -> Result<DataHash, String> {
+pub fn data_hash(reply: Option<&Reply>, revision: u64) -> Result<DataHash, String> {
     let pb::HashKvResponse { header, hash, compact_revision } = read(reply)?;
-    Header::of(header).map(|_| DataHash { hash, compact_revision })
+    let current = Header::of(header)?.revision;
+    Ok(DataHash {
+        hash,
+        revision: if revision == 0 { current } else { revision },
+        compact_revision,
+    })
 }
 
 /// Parses the response to [`Call::Members`] or [`Call::LocalMembers`].

@@ -4,9 +4,10 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 
 use self::Severity::{Failure, Recommendation, Warning};
+use super::hashkv::Hashes;
 use super::problem::Problem;
 use super::view::View;
-use super::{cluster_checks as cluster, hashkv, host_checks as host, recommendations};
+use super::{cluster_checks as cluster, host_checks as host, recommendations};
 use crate::etcd::api::alarm::Alarm;
 use crate::etcd::spec::lint;
 
@@ -110,7 +111,8 @@ pub const CHECKS: &[Check] = &[
         meaning: "The data is [inconsistent](#check-for-data-corruption), or the `CORRUPT` alarm \
                   is active.",
         run: |view| {
-            [cluster::alarm(view, Alarm::Corrupt), hashkv::mismatches(&view.hashes)].concat()
+            let mismatches = view.hashes.iter().filter_map(Hashes::mismatch);
+            mismatches.chain(cluster::alarm(view, Alarm::Corrupt)).collect()
         },
     },
     Check {
@@ -220,7 +222,7 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: false,
         meaning: "With `-hashkv`, a member returned no hash.",
-        run: |view| hashkv::failures(&view.hashes),
+        run: |view| view.hashes.iter().filter_map(Hashes::gaps).collect(),
     },
     Check {
         name: "disk_nearly_full",

@@ -1,151 +1,94 @@
-//! Checks members for data inconsistency by comparing hashes, like `etcdctl endpoint hashkv`.
-//!
-//! Hashing reads the whole database, so the check runs only on request, one member at a time.
+//! Checks members for data inconsistency. Hashing reads the whole database, so `status` does it
+//! only on request, or if a member has failed etcd's own check.
 
 use std::collections::BTreeMap;
 
-use quorate_engine::addr::InstanceAddr;
-use quorate_engine::observe::join_all;
-use quorate_engine::world::Look;
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::world::{Look, Reply};
 
 use super::problem::Problem;
-use super::status::{ClusterStatus, MemberHost, MemberStatus};
-use crate::advice::rebuild_command;
-use crate::etcd::api::{self, Call, DataHash};
+use super::status::{ClusterStatus, MemberHost};
+use crate::advice::Advice;
+use crate::etcd::api::DataHash;
+use crate::etcd::api::hashkv::Comparison;
+use crate::etcd::backup::save::Source;
+use crate::etcd::topology::exchange::ask_one;
 
-/// How often to try the comparison. A compaction between two hashes makes them incomparable.
-const ATTEMPTS: usize = 3;
-
-const SAVE_ALL: &str = "No majority shows which data is correct. Before you change anything, back \
-    up each member: `etcdctl --endpoints=URL snapshot save FILE`.";
-
-/// Each member's name and hash.
-type Hashes = Vec<(String, DataHash)>;
-
-/// The hashes of a cluster's members at one revision.
-pub(super) struct Comparison {
-    revision: u64,
-    hashes: Hashes,
+/// The comparison of one cluster's voters. Learners serve no hash.
+pub(super) struct Hashes {
+    all: Comparison,
+    stopped: Option<String>,
     /// The members' addresses in the state, by name.
-    addrs: BTreeMap<String, InstanceAddr>,
+    addrs: BTreeMap<String, String>,
 }
 
-/// Compares the data of the reachable voting members of each cluster. Learners serve no hash.
-pub(super) async fn compare_data(
-    look: &dyn Look,
-    vantages: &[MemberHost],
-    clusters: &[ClusterStatus],
-) -> Vec<Result<Comparison, String>> {
-    let compared = clusters.iter().map(async |cluster| {
-        let from = cluster.member_host(vantages)?;
-        let own = vantages.iter().filter(|host| cluster.members.iter().any(|of| host.is_of(of)));
-        let addrs = own.filter_map(|of| Some((of.name.clone(), of.addr.clone()?))).collect();
-        let compared = compare(look, from, cluster).await;
-        Some(compared.map(|(revision, hashes)| Comparison { revision, hashes, addrs }))
-    });
-    join_all(compared).await.into_iter().flatten().collect()
-}
-
-/// Compares the data at the last revision that all members have.
-///
-/// # Errors
-/// No comparable hashes could be obtained.
-async fn compare(
-    look: &dyn Look,
-    from: &MemberHost,
-    cluster: &ClusterStatus,
-) -> Result<(u64, Hashes), String> {
-    let members = cluster.members.iter().filter(|of| of.votes && !of.version.is_empty());
-    let members: Vec<&MemberStatus> = members.collect();
-    for _ in 0..ATTEMPTS {
-        let (revision, hashes) = hashes(look, from, &members).await?;
-        let first = hashes.first().map(|(_, hash)| &hash.compact_revision);
-        if hashes.iter().all(|(_, hash)| Some(&hash.compact_revision) == first) {
-            return Ok((revision, hashes));
+/// Returns a voter that etcd's startup check has stopped, and the hash that it has logged.
+pub(super) fn stopped(cluster: &ClusterStatus) -> Option<(String, DataHash)> {
+    cluster.members.iter().filter(|of| of.votes).find_map(|of| match of.exit_log.as_ref()?.1 {
+        Some(Advice::DataDiffers(Some((hash, revision, compact_revision)))) => {
+            Some((of.name.clone(), DataHash { hash, revision, compact_revision }))
         }
-    }
-    Err("a compaction ran during every attempt".to_owned())
+        _ => None,
+    })
 }
 
-/// Returns the highest revision that all members have, and each member's hash at that revision.
-async fn hashes(
-    look: &dyn Look,
-    from: &MemberHost,
-    members: &[&MemberStatus],
-) -> Result<(u64, Hashes), String> {
-    let mut revisions = Vec::new();
-    for member in members {
-        let reply = from.ask(look, Call::Status, member).await;
-        let status = api::status(reply.as_ref()).map_err(|why| format!("{} {why}", member.name))?;
-        revisions.push(status.header.revision);
-    }
-    let revision = revisions.into_iter().min().unwrap_or_default();
-    let mut hashes = Hashes::new();
-    for member in members {
-        let reply = from.ask(look, Call::HashKv { revision }, member).await;
-        let hash = api::data_hash(reply.as_ref());
-        hashes.push((member.name.clone(), hash.map_err(|why| format!("{} {why}", member.name))?));
-    }
-    Ok((revision, hashes))
-}
-
-/// Reports the members whose hash differs from the majority.
-pub(super) fn mismatches(all: &[Result<Comparison, String>]) -> Vec<Problem> {
-    all.iter().flatten().filter_map(mismatch).collect()
-}
-
-fn mismatch(Comparison { revision, hashes, addrs }: &Comparison) -> Option<Problem> {
-    let alike = |hash: &DataHash| hashes.iter().filter(|(_, other)| other == hash).count();
-    let (_, most) = hashes.iter().max_by_key(|(_, hash)| alike(hash))?;
-    let has_majority = alike(most) * 2 > hashes.len();
-    let others = hashes.iter().filter(|(_, hash)| !has_majority || hash != most);
-    let others: Vec<&str> = others.map(|(name, _)| &**name).collect();
-    let detail = match (&others[..], has_majority) {
-        ([], _) => return None,
-        (_, true) => {
-            format!(
-                "At revision {revision}, the data of {} differs from the majority.",
-                others.join(", ")
-            )
-        }
-        (_, false) => format!("At revision {revision}, {} have different data.", others.join(", ")),
-    };
-    let rebuild = |name: &&str| {
-        format!("Rebuild {name} from the data of the majority{}", rebuild_command(addrs.get(*name)))
-    };
-    let rebuild = Vec::from_iter(others.iter().map(rebuild)).join("\n");
-    let help = if has_majority { &*rebuild } else { SAVE_ALL };
-    let problem = Problem::new("etcd members have inconsistent data", detail, help);
-    Some(if let [only] = others[..] { problem.of(only) } else { problem })
-}
-
-/// Reports the clusters whose data could not be compared.
-pub(super) fn failures(all: &[Result<Comparison, String>]) -> Vec<Problem> {
-    let help = "Run `quorate status -hashkv` again once all members are healthy.";
-    let reasons = all.iter().filter_map(|result| result.as_ref().err());
-    let details = reasons.map(|why| format!("Cannot compare the data of the members: {why}."));
-    details.map(|detail| Problem::new("Data not compared", detail, help)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn member_that_differs_from_majority_is_reported() {
-        let report = |hashes: &[u32]| {
-            let names = ["a", "b", "c"].map(str::to_owned).into_iter();
-            let hash = |hash: &u32| DataHash { hash: *hash, compact_revision: -1 };
-            let hashes = names.zip(hashes.iter().map(hash)).collect();
-            let found = mismatch(&Comparison { revision: 7, hashes, addrs: BTreeMap::new() })?;
-            Some((found.member, found.diagnostic.detail))
+impl Hashes {
+    pub async fn of(
+        look: &dyn Look,
+        hosts: &[MemberHost],
+        cluster: &ClusterStatus,
+    ) -> Option<Hashes> {
+        let MemberHost { host, credentials, .. } = cluster.member_host(hosts)?;
+        let own = hosts.iter().filter(|host| cluster.members.iter().any(|of| host.is_of(of)));
+        let addrs = own.filter_map(|of| Some((of.name.clone(), of.addr.as_ref()?.to_string())));
+        let voters = cluster.members.iter().filter(|of| of.votes);
+        let voters = Vec::from_iter(voters.map(|of| (of.name.clone(), of.client_url.clone())));
+        let ask = |call, url: String| async move {
+            let query = credentials.ask(host, call, &url).query;
+            ask_one(look, host, query).await.unwrap_or_else(|error| Reply::Failed(error.detail))
         };
-        assert_eq!((report(&[5, 5, 5]), report(&[5]), report(&[])), (None, None, None));
-        let (member, detail) = report(&[5, 6, 5]).unwrap();
-        assert_eq!(member.as_deref(), Some("b"));
-        assert_eq!(detail, "At revision 7, the data of b differs from the majority.");
-        let (member, detail) = report(&[5, 6]).unwrap();
-        assert_eq!(member, None);
-        assert_eq!(detail, "At revision 7, a, b have different data.");
+        let all = Comparison::of(&voters, stopped(cluster), ask).await;
+        Some(Hashes { all, stopped: stopped(cluster).map(|of| of.0), addrs: addrs.collect() })
     }
+
+    /// Reports the members whose data differs.
+    pub fn mismatch(&self) -> Option<Problem> {
+        let error = self.all.differs(&[]).then(|| self.all.mismatch(&self.addrs))?;
+        let minority = self.all.minority();
+        let first = self.stopped.as_ref().filter(|of| self.all.confirmed(of).is_some()).map(|good| {
+            let bad = minority.join(", ");
+            format!("First stop etcd on {bad}, so that {good} can start. Writes may pause until it has. ")
+        });
+        let help = String::from_iter(first.into_iter().chain(error.help));
+        let problem = Problem::new(error.summary, error.detail, help);
+        Some(if let [only] = &minority[..] { problem.of(only) } else { problem })
+    }
+
+    /// Reports the members that were not compared.
+    pub fn gaps(&self) -> Option<Problem> {
+        let help = "Run `quorate status -hashkv` once all members are healthy.";
+        Some(Problem::new("Data not compared", self.all.gaps(&[])?, help))
+    }
+}
+
+/// Picks the source of a snapshot: a healthy voter outside any proven minority, preferably one that
+/// a majority confirms, and a follower. Also returns the warnings about the data.
+pub async fn pick_snapshot_source(
+    look: &dyn Look,
+    hosts: &[MemberHost],
+    cluster: &ClusterStatus,
+) -> Option<(Source, Vec<Diagnostic>)> {
+    let hashes = Hashes::of(look, hosts, cluster).await?;
+    let healthy = cluster.members.iter().filter(|of| of.is_healthy && of.votes);
+    let usable = healthy.filter(|of| !hashes.all.minority().contains(&of.name));
+    let member =
+        usable.min_by_key(|of| (hashes.all.confirmed(&of.name).is_none(), of.is_leader))?;
+    let own = hosts.iter().find(|host| host.is_of(member));
+    let MemberHost { host, credentials, .. } = own.or(cluster.member_host(hosts))?.clone();
+    let detail = format!("No majority has confirmed the data of {}.", member.name);
+    let unconfirmed =
+        Diagnostic::warning("Snapshot is unconfirmed", detail).maybe_help(hashes.all.gaps(&[]));
+    let mut warnings = Vec::from_iter(hashes.mismatch().map(|of| of.diagnostic));
+    warnings.extend(hashes.all.confirmed(&member.name).is_none().then_some(unconfirmed));
+    Some((Source { host, endpoint: member.client_url.clone(), credentials }, warnings))
 }

@@ -5,7 +5,7 @@ pub mod checks;
 mod cluster_checks;
 mod deadline;
 pub mod diagnosis;
-mod hashkv;
+pub mod hashkv;
 mod host_checks;
 pub mod preflight;
 mod problem;

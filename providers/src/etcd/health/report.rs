@@ -14,7 +14,7 @@ use quorate_engine::world::{Host, Look, WorldError};
 use super::checks::{CHECKS, Finding, Severity};
 use super::deadline::WithDeadline;
 use super::diagnosis::{Clocks, measure};
-use super::hashkv::compare_data;
+use super::hashkv::{Hashes, stopped};
 use super::status::{ClusterStatus, MemberHost, detect_members, survey};
 use super::view::View;
 use crate::etcd::backup::list::SnapshotLocation;
@@ -70,8 +70,9 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         }
     }
     // Hashing a large database takes minutes.
-    let hashes =
-        if request.hashkv { compare_data(patient, hosts, &clusters).await } else { Vec::new() };
+    let compared = clusters.iter().filter(|of| request.hashkv || stopped(of).is_some());
+    let hashes = join_all(Vec::from_iter(compared.map(|of| Hashes::of(patient, hosts, of)))).await;
+    let hashes = hashes.into_iter().flatten().collect();
     let (metrics, clocks, mut api_servers) = tokio::join!(
         measure(look, hosts, &clusters, *now, request.period),
         Clocks::read(look, hosts),

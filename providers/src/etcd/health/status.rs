@@ -17,7 +17,6 @@ use crate::etcd::api::alarm::Alarm;
 use crate::etcd::api::metrics::Metrics;
 use crate::etcd::api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
 use crate::etcd::backup::list::HostSnapshots;
-use crate::etcd::backup::save::Source;
 use crate::etcd::backup::snapshot_file::is_complete;
 use crate::etcd::topology::exchange::in_one_round_trip;
 pub use crate::etcd::topology::member_host::MemberHost;
@@ -147,19 +146,6 @@ impl ClusterStatus {
     pub fn fault_tolerance(&self) -> Option<usize> {
         self.healthy().checked_sub(self.voters() / 2 + 1)
     }
-}
-
-/// Picks the member to take a snapshot from: a healthy one, preferably a follower. It is reached
-/// from its own host, if that is known.
-pub fn pick_snapshot_source(
-    member_hosts: &[MemberHost],
-    cluster: &ClusterStatus,
-) -> Option<Source> {
-    let healthy = cluster.members.iter().filter(|member| member.is_healthy && member.votes);
-    let member = healthy.min_by_key(|member| member.is_leader)?;
-    let own = member_hosts.iter().find(|member_host| member_host.is_of(member));
-    let MemberHost { host, credentials, .. } = own.or(cluster.member_host(member_hosts))?.clone();
-    Some(Source { host, endpoint: member.client_url.clone(), credentials })
 }
 
 impl MemberHost {

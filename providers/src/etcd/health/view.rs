@@ -7,7 +7,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
 use super::diagnosis::{Clocks, ClusterMetrics};
-use super::hashkv::Comparison;
+use super::hashkv::Hashes;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
 use crate::etcd::api::Status;
@@ -35,7 +35,7 @@ pub(super) struct View<'a> {
     /// The etcd client certificates of the API servers, except those in `observations`.
     pub api_servers: Vec<(Host, Expiry)>,
     pub clocks: Clocks,
-    pub hashes: Vec<Result<Comparison, String>>,
+    pub hashes: Vec<Hashes>,
 }
 
 impl View<'_> {

@@ -203,7 +203,10 @@ pub(crate) fn exited(
 ) -> Diagnostic {
     let detail = format!("{name} is no longer running. {words}.");
     let finding = Diagnostic::finding("etcd member has exited", detail);
-    finding.maybe_help(advice.map(|advice| format!("{advice}{}", rebuild_command(addr))))
+    finding.maybe_help(advice.map(|advice| match advice {
+        Advice::DamagedData => format!("{advice}{}", rebuild_command(addr)),
+        _ => advice.to_string(),
+    }))
 }
 
 #[cfg(test)]
