@@ -273,8 +273,21 @@ impl EtcdMember {
         args
     }
 
+    /// Returns the startup check of a member that is not a pod, unless the user's gates set it. The
+    /// release of a package may be unknown, so the old flag is used for as long as etcd has it.
+    fn corrupt_check(&self, release: Option<EtcdRelease>) -> Option<Arg> {
+        let is_set = self.extra_args.iter().any(|arg| arg.value.contains("InitialCorruptCheck"));
+        (!is_set).then(|| match release >= Some(EtcdRelease::v3(7, 0)) {
+            true => Arg::new("feature-gates", "InitialCorruptCheck=true"),
+            false => Arg::new("experimental-initial-corrupt-check", "true"),
+        })
+    }
+
     fn safety_flags(&self) -> Vec<Arg> {
         let image: Option<EtcdVersion> = self.image.tag.parse().ok();
+        if self.tls.is_some() {
+            return Vec::from_iter(self.corrupt_check(image.map(|etcd| etcd.release())));
+        }
         let is_new = image.is_some_and(|etcd| etcd.at_least(EtcdRelease::v3(6, 0)));
         if self.version.has(&ONLY_GRADUATED_FLAGS) || is_new && self.version.has(&GRADUATED_FLAGS) {
             return vec![
