@@ -15,6 +15,7 @@ mod prepare;
 mod record_result;
 mod replacement;
 mod revalidate;
+mod safeguards;
 mod step_runner;
 mod stored;
 mod task;
@@ -36,7 +37,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::{Evaluator, Inputs};
 use crate::event::Events;
-use crate::plan::{Action, Job, Plan, Planning, Schedule, Source, Summary};
+use crate::plan::{Action, Job, Plan, Planning, Safeguards, Schedule, Source, Summary};
 use crate::quorum::ObservedMember;
 use crate::resource::Env;
 use crate::state::{Entry, LockedState, StoreError};
@@ -104,8 +105,10 @@ pub struct Outcome {
     pub outputs: BTreeMap<String, Value>,
     /// Errors from storing outputs. Sealing a sensitive output requires a recipient.
     pub output_errors: Vec<Diagnostic>,
-    /// The clusters that failed the health check after the last change.
+    /// The clusters that failed a safeguard, or the health check after the last change.
     pub unhealthy: Vec<Diagnostic>,
+    /// True if a safeguard failed before the first change.
+    pub is_blocked: bool,
 }
 
 impl Outcome {
@@ -150,11 +153,18 @@ pub async fn apply(
         run,
         state,
     };
+    let Safeguards { before, after, .. } = coordinator.plan.safeguards.clone();
+    if !coordinator.run_safeguards(&before, "Nothing was changed.").await {
+        return Outcome { is_blocked: true, ..coordinator.outcome };
+    }
     coordinator.move_objects();
     coordinator.add_tombstones();
     coordinator.drive().await;
     coordinator.check_health().await;
     coordinator.finish();
+    if coordinator.outcome.is_complete() {
+        coordinator.run_safeguards(&after, "All changes were applied.").await;
+    }
     coordinator.outcome
 }
 

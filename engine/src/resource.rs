@@ -23,7 +23,7 @@ use crate::diag::Diagnostic;
 use crate::quorum::{Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn};
 use crate::schema::Schema;
 use crate::value::Value;
-use crate::verify::Verifier;
+use crate::verify::{Safeguarder, Verifier};
 use crate::world::{Ask, Reply, Step};
 
 /// A resource type's rejection of a configuration or change.
@@ -400,7 +400,7 @@ pub fn is_tombstone(addr: &InstanceAddr) -> bool {
 /// All types that configurations can use.
 #[derive(Clone, Default)]
 pub struct Registry {
-    pub(crate) verifier: Option<Verifier>,
+    pub(crate) verifier: Option<(Verifier, Safeguarder)>,
     pub(crate) checks: Option<Arc<dyn Checks>>,
     resources: BTreeMap<&'static str, Arc<dyn Resource>>,
     data: BTreeMap<&'static str, Arc<dyn DataSource>>,
@@ -419,9 +419,9 @@ impl Registry {
         self
     }
 
-    /// Sets the check that every finished plan must pass.
-    pub fn verifier(&mut self, verifier: Verifier) -> &mut Self {
-        self.verifier = Some(verifier);
+    /// Sets the check that every finished plan must pass, and the source of its safeguards.
+    pub fn verifier(&mut self, verifier: Verifier, safeguarder: Safeguarder) -> &mut Self {
+        self.verifier = Some((verifier, safeguarder));
         self
     }
 

@@ -11,6 +11,21 @@ use crate::world::{Host, Step};
 /// Returns the errors and warnings about a plan as a whole.
 pub type Verifier = fn(&ScheduledPlan<'_>) -> Vec<Diagnostic>;
 
+/// Returns the safeguards of a plan.
+pub type Safeguarder = fn(&ScheduledPlan<'_>) -> Safeguards;
+
+/// Steps that protect the data of whole clusters, such as a backup. They leave nothing to resume,
+/// so they are not journaled. A step that replies with a text has succeeded with that warning.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+pub struct Safeguards {
+    /// The steps before the first change. If one fails, nothing changes.
+    pub before: Vec<Step>,
+    /// The steps after the final health check.
+    pub after: Vec<Step>,
+    /// Sentences about safeguards that are left out.
+    pub notes: Vec<String>,
+}
+
 /// A job of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Job {

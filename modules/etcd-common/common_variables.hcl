@@ -220,6 +220,12 @@ variable "keep_data" {
   description = "If true, a removed member's data directory is left in place. Otherwise it is renamed, and destroy deletes it."
 }
 
+variable "snapshot_before_changes" {
+  type        = bool
+  default     = true
+  description = "If true, one member's host saves a snapshot in the snapshot directory before a new etcd version, user or data directory, and before destroy. It keeps the last three."
+}
+
 variable "snapshot_password" {
   type        = string
   default     = null

@@ -24,5 +24,6 @@ locals {
   host_addresses = merge(local.control_planes, local.addresses)
   hosts          = merge(data.host.member, var.hosts)
   data_dir       = coalesce(var.data_dir, "/var/lib/${local.name}")
-  snapshots      = var.snapshots == null ? null : { directory = coalesce(var.snapshots.directory, "/var/backups/${local.name}"), unit = "${local.name}-snapshot" }
+  snapshot_dir   = coalesce(try(var.snapshots.directory, null), "/var/backups/${local.name}")
+  snapshots      = var.snapshots == null ? null : { directory = local.snapshot_dir, unit = "${local.name}-snapshot" }
 }

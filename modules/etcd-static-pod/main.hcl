@@ -187,7 +187,8 @@ resource "etcd_cluster" "this" {
   key_file  = "${local.certificates_dir}/etcd/healthcheck-client.key"
   snapshots = local.snapshots
 
-  snapshots_s3 = try(var.snapshots.s3, null)
+  snapshots_s3            = try(var.snapshots.s3, null)
+  snapshot_before_changes = var.snapshot_before_changes ? local.snapshot_dir : null
 }
 
 # Keeps a kubeadm cluster's API servers pointed at the current members.

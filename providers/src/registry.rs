@@ -6,7 +6,7 @@ use quorate_engine::resource::Registry;
 
 use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
-use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, verify};
+use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, safeguards, verify};
 use crate::host;
 use crate::kubeadm::{KubeadmConfig, KubeadmExternalEtcd, KubeadmInit, KubeadmJoin};
 use crate::kubelet::KubeletDropin;
@@ -30,7 +30,7 @@ pub fn registry() -> Registry {
         .resource(Arc::new(KubeadmInit))
         .resource(Arc::new(KubeadmJoin::default()))
         .checks(Arc::new(PlanChecks))
-        .verifier(verify);
+        .verifier(verify, safeguards);
     registry
 }
 

@@ -1,8 +1,10 @@
 //! Describes the order in which the members of a running cluster change, and the cluster's fault
 //! tolerance after each change.
 
+use quorate_engine::plan::Safeguards;
 use quorate_engine::quorum::{Cluster, MemberChangeKind, Rollout, Stage};
 
+use super::step_line;
 use crate::text::{clean, count};
 
 /// Returns the introduction to a cluster's rollout.
@@ -14,6 +16,13 @@ pub fn sentence(rollout: &Rollout) -> String {
              member must be healthy before the next change. A failure stops the rollout."
         ),
     }
+}
+
+/// Returns one sentence for each step around the changes, and for each that is left out.
+pub fn safeguards(Safeguards { before, after, notes }: &Safeguards) -> Vec<String> {
+    let before = before.iter().map(|step| format!("Before any change, on {}.", step_line(step)));
+    let after = after.iter().map(|step| format!("At the end, on {}.", step_line(step)));
+    before.chain(after).chain(notes.iter().cloned()).collect()
 }
 
 /// Describes one change: `infra0, the leader, restarts`.

@@ -57,6 +57,9 @@ fn head(plan: &Plan, origin: &Origin, notices: &[Notice], budget: usize) -> Stri
             let _ = writeln!(head, "> - {}", escape(&row));
         }
     }
+    for sentence in rollout::safeguards(&plan.safeguards) {
+        let _ = write!(head, "\n{}\n", escape(&sentence));
+    }
     write_losses(&mut head, plan);
     if plan.options.refresh == Refresh::Disabled && !plan.is_no_op() {
         let _ = write!(head, "\n> [!NOTE]\n> {}\n", escape(NOT_REFRESHED));

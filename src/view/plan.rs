@@ -36,6 +36,11 @@ fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     if plan.objects.iter().any(|object| !object.is_unchanged()) {
         write_symbols(page, plan)?;
         write_objects(page, plan)?;
+        let safeguards = rollout::safeguards(&plan.safeguards);
+        if !safeguards.is_empty() {
+            page.gap()?;
+            safeguards.iter().try_for_each(|sentence| page.prose(sentence))?;
+        }
         write_losses(page, plan)?;
         page.line_after_gap(format!("{} {}.", page.paint(Tone::Bold, "Plan:"), plan_counts(plan)))?;
     }

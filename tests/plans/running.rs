@@ -305,7 +305,7 @@ async fn a_host_replaces_a_dead_one() {
     let replaced = services.replace("infra1 = \"10.0.0.7\"", "infra3 = \"10.0.0.9\"");
     let plan = cluster.plan(&replaced, Goal::Converge, NOW).await;
     let without_messages = plan.split("\n╷").next().unwrap();
-    assert!(without_messages.lines().count() <= 130, "{plan}");
+    assert!(without_messages.lines().count() <= 135, "{plan}");
     golden("running-host-replaced", &plan);
 }
 

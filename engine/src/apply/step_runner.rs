@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use tokio::sync::watch;
 
 use super::wait::{Progress, Wait, WaitError};
-use super::{Stop, batch, stopped};
+use super::{Stop, batch, safeguards, stopped};
 use crate::activity::Activity;
 use crate::observe::join_all;
 use crate::resource::WaitStatus;
@@ -157,7 +157,8 @@ impl StepRunner<'_> {
             return Ok(());
         };
         tokio::select! {
-            done = batch::run(self.world, host, std::slice::from_ref(step), report) => {
+            done = batch::run(self.world, host, std::slice::from_ref(step), &mut report) => {
+                safeguards::warnings(&done.replies).map(Progress::Failing).for_each(report);
                 done.failed.map_or(Ok(()), |error| Err(Halt::World(error)))
             }
             () = stopped(&mut stop, cancel_at) => Err(Halt::Interrupted),

@@ -18,7 +18,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::verify::{ScheduledObject, ScheduledPlan, Verifier};
+pub use crate::verify::{Safeguarder, Safeguards, ScheduledObject, ScheduledPlan, Verifier};
 pub use cause::{Cause, Causes};
 pub(crate) use desired::Desired;
 pub use desired::configured_values;
@@ -364,6 +364,8 @@ pub struct Plan {
     pub outputs: BTreeMap<Text, OutputChange>,
     /// The ordered member changes of each running cluster that the plan affects.
     pub rollouts: Vec<Rollout>,
+    /// The steps around all changes.
+    pub safeguards: crate::verify::Safeguards,
     /// The causes of the changes that can be traced to configured attributes.
     pub causes: BTreeMap<InstanceAddr, Causes>,
     /// All known machines, with their connections.

@@ -272,12 +272,13 @@ impl<'a> Planner<'a> {
         let unprobed = self.unprobed();
         let (clusters, assumed) = self.affected_clusters();
         let Planner { plan, sources, removed_before, inputs, config_graph, state, .. } = self;
-        let planning =
+        let mut planning =
             Planning { plan, tables, sources, unprobed, removed_before, clusters, assumed };
         if is_final {
             let (visited, targeting) = (&self.visited, self.targeting);
             let scope = Scope { inputs, config_graph, recorded, state, visited, targeting };
-            let findings = scope.verify(&planning, &self.clusters);
+            let (findings, safeguards) = scope.verify(&planning, &self.clusters);
+            planning.plan.safeguards = safeguards;
             findings.into_iter().for_each(|finding| diagnostics.push(finding));
         }
         diagnostics.reported().map(|()| planning)

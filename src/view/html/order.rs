@@ -31,13 +31,15 @@ pub fn write_waves(waves: &Waves, plan: &Plan, out: &mut dyn Write) -> io::Resul
 
 /// Writes one table for each cluster whose members change.
 pub fn write_rollouts(plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
-    if plan.rollouts.is_empty() {
+    let safeguards = crate::review::rollout::safeguards(&plan.safeguards);
+    if plan.rollouts.is_empty() && safeguards.is_empty() {
         return Ok(());
     }
     writeln!(out, "<section><h2>Quorum</h2>")?;
     for (index, rollout) in plan.rollouts.iter().enumerate() {
         write_rollout(plan, rollout, index, out)?;
     }
+    safeguards.iter().try_for_each(|sentence| writeln!(out, "<p>{}</p>", escape(sentence)))?;
     writeln!(out, "</section>")
 }
 

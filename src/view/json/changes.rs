@@ -173,6 +173,6 @@ fn extensions(change: &Change) -> Json {
 }
 
 /// Converts a step and its host to JSON.
-fn step_json(step: &Step) -> Json {
+pub(super) fn step_json(step: &Step) -> Json {
     json!({ "host": step.host.as_ref().map(|host| &*host.name), "does": step.op.to_string() })
 }

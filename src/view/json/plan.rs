@@ -44,10 +44,12 @@ pub fn document(
     if only_renews_certificates(plan) {
         document["only_renews_certificates"] = json!(true);
     }
-    let parts: [(_, Json); 5] = [
+    let parts: [(_, Json); 7] = [
         ("output_changes", Json::Object(outputs.collect())),
         ("resource_changes", listed.map(|object| object_change(object)).collect()),
         ("resource_drift", drift.collect()),
+        ("steps_after", plan.safeguards.after.iter().map(super::changes::step_json).collect()),
+        ("steps_before", plan.safeguards.before.iter().map(super::changes::step_json).collect()),
         ("unreached_hosts", plan.unreached.iter().map(unreached_json).collect()),
         ("variables", Json::Object(variables.collect())),
     ];

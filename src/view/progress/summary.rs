@@ -82,6 +82,7 @@ pub fn headline(command: Command, outcome: &Outcome) -> String {
     let result = match (outcome.interrupted, outcome.is_complete()) {
         (true, _) => "interrupted.",
         (false, true) => "complete!",
+        (false, false) if outcome.is_blocked => "stopped before its first change.",
         (false, false) if !outcome.unhealthy.is_empty() => "failed its health check.",
         (false, false) => "incomplete.",
     };

@@ -13,7 +13,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::plan::{
-    Change, Job, PlannedObject, ScheduledObject, ScheduledPlan, Targeting, schedule,
+    Change, Job, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, Targeting, schedule,
 };
 use crate::quorum::{ObservedCluster, ObservedMember, ProbeResult, group_into_clusters};
 use crate::resource::Registry;
@@ -35,12 +35,17 @@ pub(super) struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Returns the verifier's errors and warnings.
-    pub fn verify(&self, planning: &Planning, clusters: &ClustersByMember) -> Vec<Diagnostic> {
+    /// Returns the verifier's errors and warnings, and the safeguards.
+    pub fn verify(
+        &self,
+        planning: &Planning,
+        clusters: &ClustersByMember,
+    ) -> (Vec<Diagnostic>, Safeguards) {
         let Scope { inputs, config_graph, recorded, state, visited, targeting } = self;
         let registry = &inputs.registry;
-        let Some(verifier) = registry.verifier.filter(|_| !planning.plan.is_no_op()) else {
-            return Vec::new();
+        let Some((verifier, safeguarder)) = registry.verifier.filter(|_| !planning.plan.is_no_op())
+        else {
+            return Default::default();
         };
         let skipped = state.objects.iter().filter(|(addr, _)| !visited.contains(*addr));
         let skipped =
@@ -73,13 +78,9 @@ impl Scope<'_> {
         };
         let clusters = all_clusters(&objects, clusters, state, registry);
         let is_lost = &|host: &Host| targeting.is_lost(host);
-        verifier(&ScheduledPlan {
-            objects,
-            clusters,
-            precedes: &precedes,
-            is_lost,
-            now: inputs.now,
-        })
+        let plan =
+            ScheduledPlan { objects, clusters, precedes: &precedes, is_lost, now: inputs.now };
+        (verifier(&plan), safeguarder(&plan))
     }
 }
 

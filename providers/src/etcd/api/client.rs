@@ -17,8 +17,9 @@ use crate::transport::services::{Caller, Files, LIMIT, ServiceApi};
 
 /// The polling interval while a change is incomplete.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The number of concurrent calls of a repeated request. etcd batches concurrent disk writes.
-const CONCURRENCY: usize = 16;
+/// The number of concurrent calls of a repeated request. They share round trips and disk writes.
+/// etcd rejects requests once 5,000 entries wait to be applied.
+const CONCURRENCY: usize = 1000;
 const PLAN_AGAIN: &str = "Run `quorate plan` again to read the current member list.";
 
 /// A client for the gRPC API that every member serves on its client port.
@@ -27,7 +28,7 @@ pub struct EtcdClient;
 
 #[async_trait::async_trait]
 impl ServiceApi for EtcdClient {
-    async fn ask(&self, caller: &Caller, request: &Json) -> Result<Reply, WorldError> {
+    pub(super) async fn ask(&self, caller: &Caller, request: &Json) -> Result<Reply, WorldError> {
         let Request { call, endpoint, credentials } = read(caller, request)?;
         Session { caller, credentials: &credentials }.ask(call, &endpoint).await
     }
@@ -35,6 +36,11 @@ impl ServiceApi for EtcdClient {
     async fn change(&self, caller: &Caller, request: &Json) -> Result<Reply, WorldError> {
         let ChangeRequest { change, endpoints, credentials } = read(caller, request)?;
         let session = Session { caller, credentials: &credentials };
+        match &change {
+            Change::CompareData(task) => return session.compare(task, &endpoints).await,
+            Change::CheckV2Store(task) => return session.check_v2_store(task).await,
+            _ => {}
+        }
         let started = Instant::now();
         loop {
             let (reply, is_last) = match session.next(&change, &endpoints).await? {

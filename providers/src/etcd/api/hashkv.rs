@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::observe::join_all;
 use quorate_engine::world::{Reply, WorldError};
 
 use super::{Call, DataHash, Rejection, requests};
@@ -12,10 +13,12 @@ use crate::transport::{error, sh};
 
 /// How often to try. A compaction between two hashes makes them incomparable.
 const ATTEMPTS: usize = 3;
+pub(crate) const MISMATCH: &str = "etcd members have inconsistent data";
 const COMPACTED: &str = "is at another compact revision";
-const NO_MAJORITY: &str = "No majority shows which data is right. Bring back any members that are \
-    down, and run `quorate status -hashkv`. Otherwise, rebuild the member that you know to be wrong \
-    with `-replace`, or restore a snapshot that `quorate snapshot verify` has proven.";
+const NO_MAJORITY: &str = "No majority shows which data is right. Run `quorate status -hashkv`, with \
+    all members started. If it names none, restore a snapshot that `quorate snapshot verify` has \
+    proven. If you know which member is right, stop the others and run `quorate restore`, with their \
+    names in -exclude-survivor.";
 
 /// The hashes of a cluster's voters at one revision.
 #[derive(Debug, Default)]
@@ -54,13 +57,23 @@ impl Comparison {
         stopped: Option<(String, DataHash)>,
         ask: impl Fn(Call, String) -> F,
     ) -> Comparison {
+        // The member with the highest revision goes first, so that no other hides missing writes.
+        let replies =
+            join_all(Vec::from_iter(voters.iter().map(|of| ask(Call::Status, of.1.clone())))).await;
+        let revisions = replies.iter().map(|of| Ok(requests::status(Some(of))?.header.revision));
+        let mut voters: Vec<(Result<u64, String>, _)> = revisions.zip(voters).collect();
+        voters.sort_by_key(|(revision, _)| std::cmp::Reverse(revision.clone().ok()));
         let mut all = Comparison::default();
         for _ in 0..ATTEMPTS {
             all = Comparison { first: stopped.as_ref().map(|of| of.1), ..Comparison::default() };
             all.hashes.extend(stopped.clone().map(|(name, own)| (name, Some(own.hash))));
-            for (name, url) in voters {
+            for (status, (name, url)) in &voters {
                 if !all.hashes.contains_key(name) {
-                    match all.hash(|call| ask(call, url.clone())).await {
+                    let hash = async {
+                        status.clone()?;
+                        all.hash(|call| ask(call, url.clone())).await
+                    };
+                    match hash.await {
                         Ok(hash) => drop(all.hashes.insert(name.clone(), hash)),
                         Err(why) => drop(all.missing.insert(name.clone(), why)),
                     }
@@ -112,26 +125,29 @@ impl Comparison {
     /// Describes a difference. `addrs` has the members' addresses in the state, by name.
     pub fn mismatch(&self, addrs: &BTreeMap<String, String>) -> WorldError {
         let (revision, minority) = (self.first.map_or(0, |of| of.revision), self.minority());
-        let summary = "etcd members have inconsistent data";
         if minority.is_empty() {
             let all = Vec::from_iter(self.hashes.keys().cloned()).join(", ");
             let detail = format!("At revision {revision}, {all} do not all have the same data.");
-            return error::world(summary, detail, NO_MAJORITY);
+            return error::world(MISMATCH, detail, NO_MAJORITY);
         }
         let (names, known) = (minority.join(", "), minority.iter().filter_map(|of| addrs.get(of)));
-        let command =
-            match String::from_iter(known.map(|of| format!(" -replace={}", sh::quote(of)))) {
-                flags if flags.is_empty() => ".".to_owned(),
-                flags => format!(", without any other change:\n  quorate apply{flags}"),
-            };
+        let command = match String::from_iter(
+            known.map(|of| format!(" -replace={}", sh::quote(of))),
+        ) {
+            flags if flags.is_empty() => ".".to_owned(),
+            flags => format!(
+                ". If the plan changes any other member, first stop etcd on {names}.\n  quorate apply{flags}"
+            ),
+        };
         let detail =
             format!("At revision {revision}, the data of {names} differs from the majority.");
-        error::world(summary, detail, &format!("Rebuild {names} from the majority{command}"))
+        error::world(MISMATCH, detail, &format!("Rebuild {names} from the majority{command}"))
     }
 
-    /// Says which members were not compared, if there are any.
-    pub fn gaps(&self) -> Option<String> {
-        let all = Vec::from_iter(self.missing.iter().map(|(name, why)| format!("{name} {why}")));
+    /// Says which members were not compared, other than those that are known to be `down`.
+    pub fn gaps(&self, down: &[String]) -> Option<String> {
+        let missing = self.missing.iter().filter(|(name, _)| !down.contains(name));
+        let all = Vec::from_iter(missing.map(|(name, why)| format!("{name} {why}")));
         (!all.is_empty())
             .then(|| format!("Cannot compare the data of all members: {}.", all.join("; ")))
     }
@@ -152,7 +168,8 @@ mod tests {
         let logged = |hash| DataHash { hash, revision: 7, compact_revision: 2 };
         let ask = async |call, url: String| match (&*url, call) {
             ("-", _) => Reply::Absent,
-            ("f", Call::HashKv { .. }) => {
+            (_, Call::Status) => requests::Header::new("1", "1", 7 - u64::from(url == "f")).reply(),
+            ("f", Call::HashKv { revision: 7 }) => {
                 rejected(tonic::Code::OutOfRange, "mvcc: required revision is a future revision")
             }
             _ => {
@@ -174,6 +191,7 @@ mod tests {
             ("121", None, true, "b", true),
             ("211", None, true, "a", false),
             ("11f", None, true, "c", true),
+            ("f11", None, true, "a", false),
             ("11c", None, false, "", true),
             ("1cc", None, false, "", false),
             ("12-", None, true, "", false),

@@ -14,6 +14,7 @@ use super::alarm::Alarm;
 use super::etcdserverpb::alarm_request::AlarmAction;
 use super::etcdserverpb::downgrade_request::DowngradeAction;
 use super::requests::{Credentials, Endpoints, ListedMember, Status, numeric_id};
+use super::safeguard::{CheckV2Store, CompareData};
 use super::{Rpc, etcdserverpb as pb};
 use crate::transport::services::LIMIT;
 
@@ -21,20 +22,41 @@ use crate::transport::services::LIMIT;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
     /// Transfers leadership to another member, so that stopping this one causes no election.
-    MoveLeader { member: String },
+    MoveLeader {
+        member: String,
+    },
     /// Adds a learner with this URL, provided the existing members are exactly `others`.
-    AddLearner { member: String, peer_url: String, others: BTreeSet<String> },
+    AddLearner {
+        member: String,
+        peer_url: String,
+        others: BTreeSet<String>,
+    },
     /// Promotes the learner with this URL.
-    Promote { member: String, peer_url: String },
+    Promote {
+        member: String,
+        peer_url: String,
+    },
     /// Removes the member with this ID, but not a replacement that has joined since. Without an ID,
     /// removes any member with this name or URL.
-    Remove { member: String, id: Option<String>, peer_url: String },
+    Remove {
+        member: String,
+        id: Option<String>,
+        peer_url: String,
+    },
     /// Removes the member with this ID, provided it has never started.
-    RemoveUnstarted { id: String, peer_url: String },
+    RemoveUnstarted {
+        id: String,
+        peer_url: String,
+    },
     /// Updates the peer URL of the member with this name.
-    SetPeerUrl { member: String, peer_url: String },
+    SetPeerUrl {
+        member: String,
+        peer_url: String,
+    },
     /// Enables a downgrade, which migrates all members' storage to a minor version such as `3.6`.
-    EnableDowngrade { to: String },
+    EnableDowngrade {
+        to: String,
+    },
     /// Ends downgrade mode. The cluster version then follows the oldest member again.
     CancelDowngrade,
     /// Persists which members are voters. Before 3.5.20, etcd 3.5 did not persist learner
@@ -43,14 +65,25 @@ pub(crate) enum Change {
     PersistVoters,
     /// Makes every etcd 3.5 member write a Raft snapshot, so that it does not replay older entries
     /// on restart. Those can include etcd 3.4 health checks, which crash 3.6 (etcd issue 20809).
-    /// etcd snapshots after `entries` entries, and each alarm list request appends a harmless one.
-    WriteSnapshots { entries: usize },
+    /// etcd snapshots after `total` entries, and each alarm list request appends a harmless one.
+    /// This step appends `entries` of them, after the `written` ones of earlier steps.
+    WriteSnapshots {
+        entries: usize,
+        written: usize,
+        total: usize,
+    },
+    CompareData(Box<CompareData>),
+    CheckV2Store(Box<CheckV2Store>),
     /// Compacts the key history up to the current revision.
     Compact,
     /// Defragments the member's database. The member serves no requests in the meantime.
-    Defragment { member: String },
+    Defragment {
+        member: String,
+    },
     /// Disarms the NOSPACE alarm, provided all databases are below `quota` bytes.
-    ClearNoSpace { quota: u64 },
+    ClearNoSpace {
+        quota: u64,
+    },
     /// Disarms the alarms that were raised for no current member. etcd stores alarms in the
     /// database, so a restored cluster inherits those of the snapshot, with the old member IDs.
     DisarmInheritedAlarms,
@@ -116,9 +149,16 @@ impl fmt::Display for Change {
             }
             Change::CancelDowngrade => f.write_str("cancel downgrade mode if it is enabled"),
             Change::PersistVoters => write!(f, "persist the voting status of every member"),
-            Change::WriteSnapshots { .. } => {
-                f.write_str("force a Raft snapshot on every member for etcd 3.6 to start from")
+            Change::WriteSnapshots { entries, written, total } => {
+                write!(f, "force a Raft snapshot ({} of {total} entries)", written + entries)
             }
+            Change::CompareData(task) => match &task.snapshot {
+                Some(to) => {
+                    write!(f, "compare the members' data, and save a snapshot in {}", to.directory)
+                }
+                None => f.write_str("compare the members' data"),
+            },
+            Change::CheckV2Store(task) => write!(f, "check that {} has no v2 keys", task.member),
             Change::Compact => f.write_str("compact the key history up to the current revision"),
             Change::DisarmInheritedAlarms => f.write_str("disarm any alarms in the snapshot"),
             Change::Defragment { member } => write!(f, "defragment the database of {member}"),
@@ -195,7 +235,9 @@ impl Change {
             Change::EnableDowngrade { to } => enable_downgrade(to, members, all),
             Change::CancelDowngrade => cancel_downgrade(members, all),
             Change::PersistVoters => persist_voters(members, status),
-            Change::WriteSnapshots { entries } => write_snapshots(*entries, members, all),
+            // The client runs these by itself.
+            Change::CompareData(_) | Change::CheckV2Store(_) => Next::Done,
+            Change::WriteSnapshots { entries, .. } => write_snapshots(*entries, members, all),
             Change::Compact => compact(members, status),
             Change::Defragment { member } => defragment(member, members, all),
             Change::ClearNoSpace { quota } => clear_alarm(*quota, members, all),
@@ -362,13 +404,10 @@ fn persist_voters(members: &[ListedMember], status: &Status) -> Next {
     finish(members, status, voters.map(|voter| update(voter, voter.peer_urls.clone())).collect())
 }
 
-/// Forces a Raft snapshot on every member. Does nothing unless all members run etcd 3.5.
+/// Does nothing unless all members run etcd 3.5. One that is down applies the entries later.
 fn write_snapshots(entries: usize, members: &[ListedMember], all: &[Status]) -> Next {
     if all.iter().any(|status| !status.version.starts_with("3.5.")) {
         return Next::Done;
-    }
-    if all.len() < members.len() {
-        return not_yet("not all members are reachable");
     }
     let list = pb::AlarmRequest { action: AlarmAction::Get.into(), ..Default::default() };
     let (rpc, times) = (Rpc::Alarm(list), entries + 1);
@@ -559,7 +598,7 @@ mod tests {
     #[test]
     fn snapshots_are_written_before_the_first_member_of_the_next_minor() {
         let members = [listed("a", "infra0", false), listed("b", "infra1", false)];
-        let change = Change::WriteSnapshots { entries: 10_000 };
+        let change = Change::WriteSnapshots { entries: 10_000, written: 0, total: 10_000 };
         let next = change.next(&members, &[status("a"), status("a")]);
         assert!(matches!(next, Next::Repeat { times: 10_001, .. }), "{next:?}");
         let first = Status { version: "3.6.17".into(), ..status("a") };

@@ -16,6 +16,8 @@ pub(super) mod replies;
 mod requests;
 mod response;
 mod rpc;
+pub(super) mod safeguard;
+pub(super) mod tool;
 pub(super) mod view;
 
 pub(crate) use self::denial::Denial;

@@ -2,12 +2,10 @@
 
 use zeroize::Zeroizing;
 
-use crate::attrs;
+use crate::etcd::api::tool::Tools;
 use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::topology::probe;
 use crate::transport::login::Login;
-use crate::transport::path::parent;
-use crate::transport::script::PATHS;
 use crate::transport::sh;
 
 /// Moves the password from the first line of the input to the environment. Any user of the host
@@ -37,16 +35,10 @@ pub fn etcdctl_script(
     let variables = defaults.map(|(name, value)| {
         format!("ETCDCTL_{}={}", name.to_uppercase(), value.replace(char::is_control, "?"))
     });
-    let text = |name| attrs::text(&member.object, name);
     let wrapper = login.iter().flat_map(|_| ["/bin/sh", "-c", READ_PASSWORD].map(str::to_owned));
-    let script = format!(
-        "directory={} image={}\nrun() {{ exec env -i {} \"$1\" {}; }}\n{PATHS}{}",
-        sh::quote(text("binary").map_or("/usr/local/bin", parent)),
-        sh::quote(text("image").unwrap_or_default()),
-        sh::join(variables.chain(wrapper)),
-        sh::join(args),
-        include_str!("etcdctl.sh"),
-    );
+    let (environment, args) = (sh::join(variables.chain(wrapper)), sh::join(args));
+    let run = format!("run() {{ exec env -i {environment} \"$1\" {args}; }}");
+    let script = Tools::of(&member.object).script("etcdctl", &run);
     let line = |login: &Login| login.password.replace('\\', r"\\").replace('\n', r"\n") + "\n";
     (script, login.map(line).map(Zeroizing::new))
 }

@@ -20,6 +20,7 @@ use crate::advice::Advice;
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::api::membership::Change;
+use crate::etcd::api::safeguard::CompareData;
 use crate::etcd::api::{self, Endpoints};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::flags::{self as model, ClusterState, EtcdMember};
@@ -396,7 +397,16 @@ fn client_urls(service: &ObservedCluster) -> BTreeSet<String> {
     known.chain(wanted.filter_map(probe::client_url)).collect()
 }
 
-pub(super) fn endpoints_from(service: &ObservedCluster, object: &Value) -> Option<Endpoints> {
+/// Returns a comparison of the data of all members.
+pub(crate) fn compare_data(service: &ObservedCluster) -> Box<CompareData> {
+    let addrs = service
+        .members
+        .iter()
+        .filter_map(|(addr, of)| Some((name_of(of)?.into(), addr.to_string())));
+    Box::new(CompareData { addrs: addrs.collect(), ..CompareData::default() })
+}
+
+pub(crate) fn endpoints_from(service: &ObservedCluster, object: &Value) -> Option<Endpoints> {
     let (host, credentials) = (attrs::host(object).ok()?, probe::credentials(object));
     Some(Endpoints { host, credentials, urls: client_urls(service) })
 }

@@ -18,8 +18,6 @@ use crate::etcd::spec::version::EtcdRelease;
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{Identity, Probe};
 
-/// The default `--snapshot-count` of etcd 3.5.
-const SNAPSHOT_COUNT: usize = 100_000;
 /// Substrings that identify the flags affecting peer connections and leader election.
 const PEER_FLAGS: [&str; 5] = ["peer-", "cipher-", "tls-", "heartbeat-", "election-"];
 
@@ -59,7 +57,7 @@ impl MemberPlan<'_> {
         let releases = releases.filter(|_| known.healthy || !self.is_last_to_change(prior));
         let first = releases.map_or_else(Vec::new, |[before, after]| {
             let cluster = membership::cluster_version(service);
-            upgrade::preparation(before, after, self.snapshot_count(service), cluster)
+            upgrade::preparation(before, after, cluster)
         });
         let mut steps = self.prepull_image(prior.object, service);
         let change = self.restart_change(Some(known), self.may_reconnect(prior));
@@ -191,7 +189,7 @@ impl MemberPlan<'_> {
         let Some(([before, after], service)) = releases.zip(self.request.cluster) else {
             return Ok(());
         };
-        let needed = upgrade::preparation(before, after, 0, membership::cluster_version(service));
+        let needed = upgrade::preparation(before, after, membership::cluster_version(service));
         let stored = service.members.values().filter_map(|peer| peer.stored.as_ref());
         let mut versions = stored.filter_map(|peer| attrs::text(peer, self.runner.version_attr()));
         let is_begun = versions.any(|other| upgrade::minor_of(other) == upgrade::minor_of(after));
@@ -208,20 +206,13 @@ impl MemberPlan<'_> {
         let diagnostic = Diagnostic::error("Cannot change the etcd minor version now", detail);
         let version = upgrade::release(before).map_or_else(|| before.to_owned(), |r| r.to_string());
         // A plan for the current version could be refused for the members that have changed.
-        let is_stuck = is_begun && !upgrade::preparation(after, before, 0, None).is_empty();
+        let is_stuck = is_begun && !upgrade::preparation(after, before, None).is_empty();
         let (help, next) = match is_stuck && service.running().is_none() {
             true if lacks_data_for_quorum(service) => (RESTORE, NextStep::Restore),
             true => (START_MIXED_VERSIONS, NextStep::Renew),
             false => (KEEP_VERSION, NextStep::IntermediateVersion { version }),
         };
         Err(Refusal::of(self.runner.version_attr(), diagnostic.help(help).next(next)))
-    }
-
-    /// Returns the number of Raft entries after which every member has written a snapshot.
-    fn snapshot_count(&self, service: &ObservedCluster) -> usize {
-        let count = |member| self.runner.known_flags(member)?.get("snapshot-count")?.parse().ok();
-        let members = service.members.values().filter_map(|peer| peer.stored.as_ref());
-        members.map(|member| count(member).unwrap_or(SNAPSHOT_COUNT)).max().unwrap_or(0)
     }
 
     /// Returns true if the new process has flags that the old one lacks.

@@ -251,14 +251,8 @@ pub(crate) fn upgraded_from_minor(before: &str, after: &str) -> Option<Option<St
     Some((before < after).then(|| format!("{}.{}", before.0, before.1)))
 }
 
-/// Returns the cluster-wide changes needed before any member runs the new image. Members write a
-/// Raft snapshot every `entries` entries.
-pub(crate) fn preparation(
-    before: &str,
-    after: &str,
-    entries: usize,
-    cluster: Option<Minor>,
-) -> Vec<Change> {
+/// Returns the cluster-wide changes needed before any member runs the new image.
+pub(crate) fn preparation(before: &str, after: &str, cluster: Option<Minor>) -> Vec<Change> {
     match (minor_of(before), minor_of(after)) {
         // The data was never migrated to the newer version.
         (Some(before), Some(after)) if after < before && cluster.is_some_and(|c| c <= after) => {
@@ -268,7 +262,7 @@ pub(crate) fn preparation(
             vec![Change::EnableDowngrade { to: format!("{}.{}", after.0, after.1) }]
         }
         (Some((3, 5)), Some(after)) if after > (3, 5) => {
-            vec![Change::PersistVoters, Change::WriteSnapshots { entries }]
+            vec![Change::PersistVoters]
         }
         _ => Vec::new(),
     }
@@ -369,16 +363,13 @@ mod tests {
         assert!(check(new, old, &others(5)).is_err());
         // All reachable members are upgraded, but one that is down holds the cluster version back.
         assert_eq!(check(new, old, &run(5, Some((3, 4)))).unwrap(), None);
-        assert_eq!(preparation(new, old, 9, Some((3, 4))), []);
+        assert_eq!(preparation(new, old, Some((3, 4))), []);
         assert!(check(new, old, &run(4, Some((3, 5)))).is_err());
         assert!(check("x/etcd:3.6.4-0", new, &PeerVersions::Directories).is_err());
-        assert_eq!(
-            preparation(new, old, 9, None),
-            [Change::EnableDowngrade { to: "3.4".to_owned() }]
-        );
-        assert_eq!(preparation(old, new, 9, None), []);
-        let for_next = [Change::PersistVoters, Change::WriteSnapshots { entries: 9 }];
-        assert_eq!(preparation(new, "x/etcd:3.6.17-0", 9, None), for_next);
+        assert_eq!(preparation(new, old, None), [Change::EnableDowngrade { to: "3.4".to_owned() }]);
+        assert_eq!(preparation(old, new, None), []);
+        let for_next = [Change::PersistVoters];
+        assert_eq!(preparation(new, "x/etcd:3.6.17-0", None), for_next);
     }
 
     #[test]

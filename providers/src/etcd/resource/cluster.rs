@@ -79,6 +79,9 @@ attributes! {
         /// The bucket that the hosts upload snapshots to. Used by `quorate snapshot list` and
         /// `quorate restore`.
         optional snapshots_s3: Option<S3> = None,
+        /// The directory on a member's host for a snapshot before a new etcd version, user or data
+        /// directory, and before `destroy`. By default, none is taken.
+        optional snapshot_before_changes: Option<String> [validated_by(no_path)] = None,
         /// The client URLs of all members, sorted by member name.
         computed endpoints: Option<Vec<String>>,
         /// The cluster ID. Null for simulated hosts.

@@ -21,6 +21,7 @@ use quorate_engine::world::{FailureEffect, Host, WorldError};
 pub use plan::{Plan, plan};
 pub use turn::{BOOT_ID, Turn, WAITS};
 
+use crate::etcd::api::hashkv::MISMATCH;
 use crate::transport::error;
 
 /// The arguments of `quorate restart` or `quorate reboot`.
@@ -109,7 +110,10 @@ impl Plan {
 
     /// Adds the member and the next step to the error of a turn.
     fn stopped_at(&self, Turn { member, host, .. }: &Turn, halt: Halt) -> Halt {
-        let Halt::World(error) = halt else { return halt };
+        let error = match halt {
+            Halt::World(error) if error.summary != MISMATCH => error,
+            other => return other,
+        };
         let detail = format!(
             "{}\nThe rolling {} stopped at {member}. The members after it were not changed.",
             error.detail,

@@ -17,7 +17,8 @@ use quorate_engine::world::{Host, Look, Step};
 use super::turn::{ListedObject, Method, Turn, before_command};
 use super::{Request, preflight, safety};
 use crate::attrs;
-use crate::etcd::plan::membership::unknown_status;
+use crate::etcd::api::membership::Change;
+use crate::etcd::plan::membership::{compare_data, endpoints_from, unknown_status};
 use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::wait;
 use crate::kubeadm::{api_servers, restart};
@@ -103,7 +104,12 @@ pub async fn plan(
     if let Some(violation) = safety::violation((state, registry), &clusters, &turns, now) {
         return Err(violation.into());
     }
-    let health_check = health_check(own(), &turns)?;
+    let mut health_check = health_check(own(), &turns)?;
+    let compare = own().find_map(Candidate::compare_data);
+    if let Some(first) = turns.iter_mut().find(|turn| !turn.is_done) {
+        first.prepare.splice(0..0, compare.clone());
+    }
+    health_check.extend(compare);
     Ok(Plan { rollout, turns, health_check, request, key, record, assumed })
 }
 
@@ -147,6 +153,13 @@ async fn candidates<'a>(
 }
 
 impl Candidate<'_> {
+    /// Returns the step that compares the members' data from this host, if there is any to compare.
+    fn compare_data(&self) -> Option<Step> {
+        self.observed.view().and(self.cluster.running()).filter(|now| now.voters() > 1)?;
+        let from = endpoints_from(self.cluster, &self.known.object)?;
+        Some(from.step(Change::CompareData(compare_data(self.cluster))))
+    }
+
     fn is_done(&self, record: &Checkpoint) -> bool {
         let both = record.previous.get(&self.known.name).zip(self.incarnation.as_ref());
         both.is_some_and(|(previous, now)| previous != now)

@@ -14,6 +14,7 @@ mod one_cluster;
 mod process;
 mod quorum;
 mod refusals;
+mod safeguards;
 #[cfg(test)]
 mod tests;
 mod warnings;
@@ -24,6 +25,7 @@ use quorate_engine::quorum::ClusterCondition;
 
 pub(crate) use self::handshakes::PEER_NAME;
 use self::model::Model;
+pub use self::safeguards::safeguards;
 
 /// Returns the violation of an invariant, if there is one.
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;

@@ -19,7 +19,7 @@ use super::error::last_lines;
 use super::sh;
 
 /// The preamble of every script, which sets the locale and `PATH`.
-pub(super) const HEAD: &str = include_str!("head.sh");
+pub(crate) const HEAD: &str = include_str!("head.sh");
 /// The functions that keep root from trusting paths that other users control.
 pub(crate) const PATHS: &str = include_str!("paths.sh");
 /// The shell command that reads a script's length and then the script from stdin, and runs it.

@@ -1,5 +1,5 @@
-# Finds etcdctl and passes it to `run`. etcdctl.rs defines `run`, `resolve`, $directory and $image.
-fail() { printf 'Error: Cannot run etcdctl on %s: %s\n' "$(uname -n)" "$1" >&2; exit 3; }
+# Finds $tool in $image or $directory, and passes it to `run`. See tool.rs.
+fail() { printf 'Error: Cannot run %s on %s: %s\n' "$tool" "$(uname -n)" "$1" >&2; exit 3; }
 cd /
 binary=
 if [ -n "$image" ] && mount=$(mktemp -d /run/quorate-etcdctl.XXXXXX); then
@@ -7,14 +7,14 @@ if [ -n "$image" ] && mount=$(mktemp -d /run/quorate-etcdctl.XXXXXX); then
   # containerd stores an image that has a digest without its tag.
   if images mount "$(printf %s "$image" | sed 's/:[^:/@]*@/@/')" "$mount"; then
     # The open file outlives the mount, so nothing is left to clean up while etcdctl runs.
-    command exec 3<"$mount/usr/local/bin/etcdctl" && binary=/proc/self/fd/3
+    command exec 3<"$mount/usr/local/bin/$tool" && binary=/proc/self/fd/3
     umount --lazy "$mount"
   fi
   images unmount --rm "$mount"
   rmdir "$mount"
 fi
 if [ -z "$binary" ]; then
-  binary=$(PATH=$directory:/usr/local/bin:/usr/bin command -v etcdctl) ||
+  binary=$(PATH=$directory:/usr/local/bin:/usr/bin command -v "$tool") ||
     fail "it is not in $directory, /usr/bin or a containerd image. Install it on that host."
   resolve "$binary" >/dev/null ||
     fail "a user other than root can replace $binary. Inspect the path with \`namei -l\`."
