@@ -246,6 +246,17 @@ impl LocalIdentity {
         Err(Box::new(Diagnostic::error("Identity not found", detail).help(help)))
     }
 
+    /// Returns the public keys of the identity, or else those in the `seal` block. Never prompts.
+    pub fn public_keys(&self) -> Vec<String> {
+        let own =
+            self.location.find().ok().flatten().and_then(|of| Unsealer::with_identities(&of).ok());
+        match (own, &self.method) {
+            (Some(own), _) => own.recipients(),
+            (None, SealMethod::Recipients(all)) => all.clone(),
+            (None, SealMethod::Passphrase) => Vec::new(),
+        }
+    }
+
     fn identity(&self) -> Result<&Unsealer, Box<Diagnostic>> {
         let found = || self.location.unsealer(&self.passphrase);
         self.identity.get_or_init(found).as_ref().map_err(Clone::clone)

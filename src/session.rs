@@ -21,6 +21,7 @@ use quorate_engine::prepare::prepare;
 use quorate_engine::resource::{Env, Registry};
 use quorate_engine::state::{Holder, Lease, LockedState, Overwrite, State, Status, sealed_texts};
 use quorate_engine::value::{Text, Value};
+use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::etcd::restore;
 use quorate_providers::modules::builtin_modules;
@@ -321,6 +322,9 @@ impl Session {
             return Err(error.clone().into());
         }
         self.releases.fetch_planned(&planning.plan, &observed)?;
+        for bucket in planning.plan.objects.iter().filter_map(|of| Bucket::of(of.change.after()?)) {
+            diagnostics.extend_with(bucket.check_recipients(&self.identity.public_keys()));
+        }
         Ok(PlanResult { planning, observed })
     }
 

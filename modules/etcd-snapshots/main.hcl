@@ -62,16 +62,49 @@ resource "host_file" "script" {
     mkdir -p -- "$directory"
     cd -- "$directory"
 
+    endpoint=${local.quoted.url}
     # Proxy settings apply only to the copy command.
     etcdctl() {
-      NO_PROXY='*' no_proxy='*' ETCDCTL_ENDPOINTS=${local.quoted.url} ETCDCTL_CACERT=${local.quoted.ca} \
+      NO_PROXY='*' no_proxy='*' ETCDCTL_ENDPOINTS=$endpoint ETCDCTL_CACERT=${local.quoted.ca} \
         ETCDCTL_CERT=${local.quoted.cert} ETCDCTL_KEY=${local.quoted.key} ${local.login}"$binary" "$@"
     }
-    db_size=$(etcdctl endpoint status -w json | grep -o '"dbSize":[0-9]*' | cut -d : -f 2)
+    number() { [[ $2 =~ \"$1\":(-?[0-9]+) ]] && echo "$${BASH_REMATCH[1]}" || echo 0; }
+    status=$(etcdctl endpoint status -w json)
+    db_size=$(number dbSize "$status")
     available=$(df -B 1 --output=avail . | tail -n 1)
     [ "$available" -ge $((2 * db_size)) ] ||
       fail "Not enough disk space in $PWD: $available bytes are free, and twice the database size of $db_size bytes is required."
-    ${local.read_header}
+
+    # Compares the voters' data, as providers/src/etcd/api/hashkv.rs does. All hosts use the same
+    # order, so that jobs which overlap do not keep all members from applying writes.
+    declare -A votes=()
+    seen=() ahead=0 voters=0 first='' request=0 own='' hashkv=''
+    printf -v own_id %x "$(number member_id "$status")"
+    while read -r id url; do
+      voters=$((voters + 1))
+      reply=$(endpoint=$url etcdctl get health --keys-only -w json) && seen+=("$(number revision "$reply")") &&
+        reply=$(endpoint=$url etcdctl endpoint hashkv --rev="$request" --command-timeout=10m -w json) || continue
+      revision=$request compacted=$(number compact_revision "$reply") hash=$(number hash "$reply")
+      [ "$revision" != 0 ] || revision=$(number revision "$reply")
+      at="\"revision\":$revision,\"compact_revision\":$compacted"
+      [ "$at" = "$${first:=$at}" ] || continue
+      [ "$revision" = "$compacted" ] || request=$revision
+      votes[$hash]=$(($${votes[$hash]-0} + 1))
+      [ "$id" != "$own_id" ] || own=$hash
+    done < <(etcdctl member list | sed -nE 's/^([0-9a-f]+), .*, ([^, ]*)[^ ]*, false$/\1 \2/p' | sort)
+    differs="<3>The data of this member differs from the majority. Run: quorate status -hashkv"
+    # A later linearizable read has a lower revision only if the member has lost writes.
+    if reply=$(etcdctl get health --keys-only -w json); then
+      for revision in "$${seen[@]}"; do ahead=$((ahead + (revision > $(number revision "$reply")))); done
+      [ $((2 * ahead)) -le $voters ] || fail "$differs"
+    fi
+    for hash in "$${!votes[@]}"; do
+      [ -n "$own" ] && [ $((2 * $${votes[$hash]})) -gt $voters ] || continue
+      [ "$own" = "$hash" ] || fail "$differs"
+      hashkv="{\"hash\":$hash,$first}"
+    done
+    [ -n "$hashkv" ] || echo "<4>No majority has confirmed the data of this member. The snapshot is unconfirmed." >&2
+
     SNAPSHOT=etcd-$(date -u +%Y%m%dT%H%M%SZ).db
     export SNAPSHOT
     partial=$PWD/$SNAPSHOT.part
@@ -79,6 +112,7 @@ resource "host_file" "script" {
     expected=$(tail -c 32 "$partial" | od -An -v -tx1 | tr -d ' \n')
     actual=$(head -c -32 "$partial" | sha256sum | cut -c 1-64)
     [ "$actual" = "$expected" ] || fail "The snapshot is corrupt: its checksum is $actual, expected $expected."
+    [ -z "$hashkv" ] || echo "$hashkv" > ".$SNAPSHOT.hashkv"
     sync "$partial"
     mv "$partial" "$SNAPSHOT"
     sync -f .
@@ -93,6 +127,8 @@ resource "host_file" "script" {
     if [ .last-success -nt "$0" ]; then
       printf '%s\0' etcd-*.db | head -z -n -${var.keep} | xargs -0r rm --
     fi
+    for file in .etcd-*.hashkv; do [ -e "$${file:1:-7}" ] || rm -f -- "$file"; done
+    [ -e .first-success ] || touch .first-success
     touch .last-success
     sync -f .
   EOT

@@ -2,9 +2,6 @@ locals {
   buckets  = var.s3 == null ? [] : [var.s3]
   packages = flatten([for s3 in local.buckets : s3.packages == null ? ["age", "rclone"] : s3.packages])
 
-  # Runs before the snapshot is saved. A linearizable read fails on a member with outdated data.
-  read_header = var.s3 == null ? "" : "header=$(etcdctl get health --keys-only -w json) || header="
-
   # Objects are named etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age, which providers/src/etcd/backup
   # relies on. "<3>" marks a line as an error in the journal, so that a failed apply quotes it.
   upload = join("", [for s3 in local.buckets : <<-EOT
@@ -12,44 +9,41 @@ locals {
     outcome="$PWD/$SNAPSHOT was saved, but uploading it failed. No older snapshot was deleted."
     export LC_ALL=C RCLONE_CONFIG=${host_file.rclone[0].path}
     remote=s3:${s3.bucket}/${s3.prefix}
-    [[ $header =~ \"cluster_id\":([0-9]+).*\"revision\":([0-9]+) ]] ||
-      fail "<3>The snapshot was not uploaded: the member failed a linearizable read, so its data may be outdated."
-    printf -v cluster %x "$${BASH_REMATCH[1]}"
-    object=$${SNAPSHOT%.db}-$cluster-r$${BASH_REMATCH[2]}.db.gz.age
+    printf -v cluster %x "$(number cluster_id "$status")"
+    revision=$(number revision "$status")
+    object=$${SNAPSHOT%.db}-$cluster-r$revision.db.gz.age
     objects=$(rclone lsf --files-only "$remote") || case $? in
       3) fail "<3>The bucket ${s3.bucket} does not exist. Create it, or correct its name." ;;
-      *) fail "<3>Cannot list the bucket ${s3.bucket}. Check the endpoint, the region and the credentials." ;;
+      *) echo "This host cannot list the bucket, so it deletes no expired objects."; objects= ;;
     esac
+    [ "$available" -ge $((3 * db_size)) ] ||
+      fail "<3>Not enough disk space in $PWD: an upload requires three times the database size of $db_size bytes."
 
-    # Newest first. Objects with other names or a time in the future are ignored.
-    name_at() { date -u -d "$1" +etcd-%Y%m%dT%H%M%SZ; }
-    objects=$(sed -En '/^etcd-[0-9]{8}T[0-9]{6}Z-[0-9a-f]+-r[0-9]+\.db\.gz\.age$/p' <<< "$objects" |
-      sort -r | awk -v limit="$(name_at '1 second')" '$0 < limit')
-    newest=$(awk -v id="Z-$cluster-" 'index($0, id) && !found++' <<< "$objects")
-
-    # The timers of all hosts fire within 11 minutes. The first run always uploads, as a test.
-    is_first_run() { ! [[ .last-success -nt $0 && .last-success -nt $RCLONE_CONFIG ]]; }
-    expired=
-    if ! is_first_run && [[ $newest > $(cat .last-upload) && $newest > $(name_at '-15 minutes') ]]; then
-      echo "Another member has just uploaded $newest."
-    else
-      [ "$available" -ge $((3 * db_size)) ] ||
-        fail "<3>Not enough disk space in $PWD: an upload requires three times the database size of $db_size bytes."
-      # A pipe to rclone would leave a truncated object if gzip or age failed.
-      partial=$PWD/$object.part
-      gzip -1 < "$SNAPSHOT" | age ${join(" ", [for recipient in s3.recipients : "-r ${recipient}"])} > "$partial"
-      rclone copyto "$partial" "$remote/$object" ||
-        fail "<3>Cannot write to the bucket ${s3.bucket}. Check the permissions of the credentials."
-      newest=$object
-      is_first_run ||
-        expired=$(awk -F - -v limit="$(name_at '-${s3.keep_days} days')" 'seen[$3]++ && $0 < limit' <<< "$objects")
-    fi
+    # The manifest is the comment in a gzip header (RFC 1952), which replaces gzip's own ten bytes.
+    # A pipe to rclone would leave a truncated object if gzip or age failed.
+    partial=$PWD/$object.part
+    {
+      printf '\037\213\010\020\0\0\0\0\0\003'
+      printf '{"endpoint":%s,"url":"%s","cluster_id":"%s","revision":%s,"sha256":"%s","hashkv":%s}\0' \
+        '${replace(jsonencode(s3.endpoint), "'", "\\u0027")}' "s3://${s3.bucket}/${s3.prefix}/$object" "$cluster" "$revision" \
+        "$(sha256sum < "$SNAPSHOT" | cut -c 1-64)" "$${hashkv:-null}"
+      gzip -1n < "$SNAPSHOT" | tail -c +11
+    } | age ${join(" ", [for recipient in s3.recipients : "-r ${recipient}"])} > "$partial"
+    rclone copyto --no-check-dest --s3-no-head --multi-thread-streams=0 "$partial" "$remote/$object" ||
+      fail "<3>Cannot write to the bucket ${s3.bucket}. Check the endpoint, the region and the credentials."
     # `quorate status` reads the modification time.
-    echo "$newest" > .last-upload
-    TZ=UTC touch -t "$${newest:5:8}$${newest:14:4}.$${newest:18:2}" .last-upload
+    touch -r "$SNAPSHOT" .last-upload
 
+    # The newest object of each cluster ID stays. Other names, and times in the future, are ignored.
     outcome="$PWD/$SNAPSHOT was saved and uploaded, but deleting expired objects failed."
-    for name in $expired; do rclone deletefile "$remote/$name"; done
+    name_at() { date -u -d "$1" +etcd-%Y%m%dT%H%M%SZ; }
+    if [[ .last-success -nt $0 && .last-success -nt $RCLONE_CONFIG ]]; then
+      expired=$(sed -En '/^etcd-[0-9]{8}T[0-9]{6}Z-[0-9a-f]+-r[0-9]+\.db\.gz\.age$/p' <<< "$objects" | sort -r |
+        awk -F - -v now="$(name_at '1 second')" -v limit="$(name_at '-${s3.keep_days} days')" '$0 < now && seen[$3]++ && $0 < limit')
+      for name in $expired; do
+        rclone deletefile "$remote/$name" || { echo "This host cannot delete expired objects."; break; }
+      done
+    fi
   EOT
   ])
 }

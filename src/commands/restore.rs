@@ -183,14 +183,19 @@ async fn fetch(
     let (hosts, inputs) = (&*session.hosts, Some(&session.inputs));
     let earlier = context.diagnostics.len();
     let mut catalog = Catalog { context, hosts, members, clusters, inputs };
-    let source = catalog.resolve(given).await?;
+    let source = catalog.resolve(given, &session.identity, false).await?;
     // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
     let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;
     ui.report(&diagnostics.split_off(earlier), sources);
     if let Some(snapshot) = catalog.inspect(&source).await? {
         return Ok((source, snapshot));
     }
-    catalog.fetch(&source, &session.identity).await.map(|snapshot| (source, snapshot))
+    let (snapshot, hash) = catalog.fetch(&source, &session.identity, source == *given).await?;
+    if matches!(source, SnapshotSource::Bucket(_)) && hash.is_none() {
+        let detail = format!("No majority of the members has confirmed the data in {source}.");
+        context.diagnostics.push(Diagnostic::warning("Snapshot is unconfirmed", detail));
+    }
+    Ok((source, snapshot))
 }
 
 impl Operator for Terminal<'_> {

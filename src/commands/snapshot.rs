@@ -4,21 +4,23 @@ pub mod catalog;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::{Subcommand, ValueHint};
+use quorate_engine::apply::Halt;
 use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::configured_values;
 use quorate_engine::state::LockedState;
 use quorate_engine::value::Value;
+use quorate_providers::etcd::api::DataHash;
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::backup::list::SnapshotLocation;
 use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource};
-use quorate_providers::etcd::backup::verify::Verification;
+use quorate_providers::etcd::backup::verify::{Restored, Verification, record};
 use quorate_providers::etcd::health::diagnosis::{age, size};
 use quorate_providers::etcd::health::hashkv::pick_snapshot_source;
 use quorate_providers::etcd::health::status::{MemberHost, clusters, detect_members};
@@ -31,7 +33,7 @@ use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
 use crate::interrupt::Interrupts;
-use crate::session::{lock_state, with_hosts};
+use crate::session::{lock_state, registry, with_hosts};
 use crate::text::{clean, rfc3339, stamp};
 use crate::view::meter::ticker;
 use crate::{backend, downloads, trust};
@@ -49,13 +51,14 @@ pub enum SnapshotCommand {
         #[arg(long)]
         host: Option<String>,
     },
-    /// List the scheduled snapshots on the hosts and in the bucket.
+    /// List the snapshots on the hosts and in the bucket.
     #[command(after_help = "Example:\n  quorate snapshot list")]
     List,
-    /// Verify a snapshot by starting a temporary, isolated etcd from it on a member's host.
+    /// Prove that a snapshot restores, with a temporary, sandboxed etcd on a member's host.
     #[command(after_help = "Example:\n  quorate snapshot verify latest")]
     Verify {
-        /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" for the newest scheduled snapshot.
+        /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" for the newest snapshot in the
+        /// bucket, or on the hosts if there is no bucket.
         #[arg(value_hint = ValueHint::FilePath)]
         snapshot: SnapshotSource,
         /// The host to use, by its name in the state (default: any member's host).
@@ -143,6 +146,7 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
     let mut clusters = recorded_clusters(state);
     if clusters.is_empty() {
         clusters.extend(configured_clusters(context).into_iter().flatten());
+        clusters.retain(|of| trust::may_connect(&context.environment, of));
     }
     clusters.retain(|of| SnapshotLocation::of(of).is_some() || Bucket::of(of).is_some());
     if clusters.is_empty() {
@@ -167,7 +171,7 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
     })
 }
 
-/// Returns the `etcd_cluster` objects of the configuration, whose buckets outlive the state.
+/// Returns the `etcd_cluster` objects of the configuration, whose snapshots outlive the state.
 fn configured_clusters(context: &Context) -> Option<Vec<Value>> {
     let inputs = trust::checkout(&context.environment)?;
     let graph = build(&inputs.config, &mut Diagnostics::default()).ok()?;
@@ -182,7 +186,11 @@ fn print_entries(context: &mut Context, entries: &[CatalogEntry]) -> std::io::Re
     row(["TIME", "AGE", "REVISION", "SIZE", "SNAPSHOT"])?;
     entries.iter().try_for_each(|entry| {
         let revision = entry.revision.map_or_else(|| "unknown".into(), |known| known.to_string());
-        let mark = if entry.is_truncated { "  damaged: truncated" } else { "" };
+        let mark = match entry {
+            CatalogEntry { is_truncated: true, .. } => "  damaged: truncated",
+            CatalogEntry { is_unconfirmed: true, .. } => "  unconfirmed",
+            _ => entry.misdating().map_or("", |_| "  suspicious: stored at another time"),
+        };
         let source = format!("{}{mark}", clean(&entry.source.to_string()));
         let age = age(now().saturating_sub(entry.saved));
         row([&rfc3339(entry.saved), &age, &revision, &size(entry.size), &source])
@@ -193,21 +201,39 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     let mut locked = lock_state(context, "snapshot verify", Duration::ZERO)?;
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
-    let counted = with_hosts(locked.lease(), async |hosts, interrupts| {
+    let begun = now();
+    let result = with_hosts(locked.lease(), async |hosts, interrupts| {
         let (state, clusters) = (locked.state(), recorded_clusters(locked.state()));
         trust::check_state(context, state, &[])?;
         let mut catalog =
             Catalog { context, hosts, members: members(state), clusters, inputs: None };
-        let source = catalog.resolve(of).await?;
-        let snapshot = catalog.fetch(&source, &identity).await?;
-        print_snapshot(context, &format!("Intact: {source}"), &snapshot)?;
+        let source = catalog.resolve(of, &identity, true).await?;
+        let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
+        print_snapshot(context, &format!("Read {source}"), &snapshot)?;
         let trial = verification(context, &locked, host)?;
         trial.check_space(hosts, &snapshot).await?;
-        load(context, hosts, interrupts, &mut locked, &trial, &snapshot).await
+        load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await
     });
     downloads::remove_all();
-    let (revision, keys) = counted?;
-    context.ui.line(format_args!("etcd loaded the snapshot: revision {revision}, {keys} keys."))?;
+    let is_undecided =
+        matches!(result, Err(Stop::Interrupted) | Ok(Restored { unconfirmed: Some(_), .. }));
+    if *of == SnapshotSource::Latest && !is_undecided {
+        let proven = result.is_ok().then(|| (now(), now() - begun));
+        if let Some(entry) = record(locked.state(), &registry(), &*identity, proven) {
+            locked.record(&[entry]).and_then(|()| locked.fold()).map_err(Halt::Store)?;
+        }
+    }
+    let Restored { revision, keys, unconfirmed } = result?;
+    context.ui.line(format_args!("The snapshot restores: revision {revision}, {keys} keys."))?;
+    match unconfirmed {
+        None => {
+            context.ui.line("Proven: its keys match those that a majority of the members had.")?
+        }
+        Some(why) => {
+            let detail = format!("{why} A changed value would go unnoticed, so this is no proof.");
+            context.diagnostics.push(Diagnostic::warning("Snapshot is unconfirmed", detail));
+        }
+    }
     Ok(Exit::Success)
 }
 
@@ -226,7 +252,7 @@ fn verification(
     Ok(trial)
 }
 
-/// Runs a temporary etcd on the snapshot. Returns its revision and key count.
+/// Restores the snapshot into a temporary etcd, and compares its keys with `hash`.
 async fn load(
     context: &mut Context,
     hosts: &Hosts,
@@ -234,13 +260,14 @@ async fn load(
     locked: &mut LockedState,
     trial: &Verification,
     snapshot: &Snapshot,
-) -> Result<(u64, u64), Stop> {
-    let host = &trial.host;
+    hash: Option<DataHash>,
+) -> Result<Restored, Stop> {
+    let (host, started) = (&trial.host, Instant::now());
     context.ui.line(format_args!("Starting a temporary etcd from the snapshot on {host}:"))?;
     let mut runner = begin(hosts, interrupts, locked, std::slice::from_ref(host)).await?;
     let counted = match runner.in_order(&trial.start(snapshot), Finish, printer(context)).await {
         Ok(()) => tokio::select! {
-            counted = trial.count(hosts) => counted.map_err(Stop::from),
+            counted = trial.check(hosts, hash, started) => counted.map_err(Stop::from),
             () = interrupts.stopped() => Err(Stop::Interrupted),
         },
         Err(halt) => Err(halt.into()),

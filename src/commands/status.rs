@@ -180,6 +180,7 @@ fn cluster_json(cluster: &ClusterStatus, now: i64) -> Json {
         "seen_from": cluster.seen_from,
         "may_fail": cluster.fault_tolerance(),
         "last_snapshot": cluster.last_snapshot().map(rfc3339),
+        "last_proven_restore": cluster.proven_restore.map(|(at, _)| rfc3339(at)),
         "last_upload": cluster.last_upload().map(rfc3339),
         "members": members.collect::<Vec<_>>(),
     })

@@ -33,6 +33,10 @@ pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> 
             Some(age) => format!("  The latest scheduled snapshot is {age} old."),
             None => "  There is no scheduled snapshot on the hosts yet.".to_owned(),
         })?;
+        let proven = cluster
+            .proven_restore
+            .map(|(at, took)| format!("{} ago, took {took} s", age(now.saturating_sub(at))));
+        page.line(format!("  Last proven restore: {}.", proven.as_deref().unwrap_or("never")))?;
     }
     if let Some(last) = cluster.last_upload() {
         page.line(format!("  The latest snapshot in the bucket is {} old.", age(now - last)))?;
@@ -211,7 +215,7 @@ Certificates have expired. Run \"quorate plan\" to see how to renew them.
                 member("b", false, None),
                 member("c", false, Some("unreachable")),
             ],
-            snapshots: Vec::new(),
+            ..ClusterStatus::default()
         };
         assert!(cells(&cluster.members[0], 15 * SECONDS_A_DAY)[7].ends_with("expired 3 days ago"));
         assert_eq!(

@@ -17,6 +17,7 @@ module "etcd" {
   host_user          = "root"
   members            = var.members
   extra_args         = var.extra_args
+  snapshots          = { schedule = "daily" }
 }
 
 output "endpoints" {

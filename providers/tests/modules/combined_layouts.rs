@@ -121,7 +121,7 @@ async fn snapshot_job_follows_the_layout_and_skips_the_learner() {
         let config = config.replace("ROOT", root.to_str().unwrap());
         bench.apply(&config.replace("address   = each.key", "")).await;
         let script = bench.read("infra0/etc/etcd-snapshot.sh");
-        assert!(script.contains("ETCDCTL_ENDPOINTS='https://infra0.example.com:4001'"), "{script}");
+        assert!(script.contains("endpoint='https://infra0.example.com:4001'"), "{script}");
         assert!(script.contains(&format!("ETCDCTL_CERT='{certificate}'")), "{script}");
         assert!(!root.join("infra3/etc/etcd-snapshot.sh").exists());
     }

@@ -7,19 +7,24 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
-use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket};
+use quorate_providers::etcd::api::DataHash;
+use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket, Opened};
 use quorate_providers::etcd::backup::download;
-use quorate_providers::etcd::backup::list::SnapshotLocation;
+use quorate_providers::etcd::backup::list::{SnapshotLocation, confirmed_hash};
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote, timestamp_in_name};
-use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, latest};
+use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, UPLOAD_TIME, latest};
 use quorate_providers::transport::Hosts;
 
 use crate::commands::init;
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
 use crate::identity::LocalIdentity;
+use crate::text::rfc3339;
 use crate::view::meter::ticker;
 use crate::{downloads, trust};
+
+const MOVED: &str = "It may be forged, or hold another cluster's secrets. Restore it by name only if \
+    you know who copied it. If the bucket has versioning, add ?versionId=ID for an earlier version.";
 
 /// The scheduled snapshots of some clusters.
 pub struct Catalog<'a> {
@@ -50,8 +55,14 @@ impl Catalog<'_> {
         bucket.list(&access_key(environment, &bucket)?).await
     }
 
-    /// Replaces `latest` with the snapshot that it stands for.
-    pub async fn resolve(&mut self, source: &SnapshotSource) -> Result<SnapshotSource, Stop> {
+    /// Replaces `latest` with the snapshot that it stands for. With `is_off_host`, the hosts
+    /// count only if the cluster has no bucket.
+    pub async fn resolve(
+        &mut self,
+        source: &SnapshotSource,
+        identity: &LocalIdentity,
+        is_off_host: bool,
+    ) -> Result<SnapshotSource, Stop> {
         if *source != SnapshotSource::Latest {
             return Ok(source.clone());
         }
@@ -59,33 +70,101 @@ impl Catalog<'_> {
             return Err(not_found("`latest` requires exactly one cluster."));
         };
         // Without the bucket, an older snapshot could pass for the latest.
-        let all = [self.in_bucket(cluster).await?, self.on_hosts(cluster).await].concat();
-        let found = latest(&all).map(|entry| entry.source.clone());
-        let detail = "Found no complete scheduled snapshot. Without a state, only the bucket is \
-                      searched, so pass a snapshot on a host as HOST:PATH.";
-        found.ok_or_else(|| not_found(detail))
+        let mut all = self.in_bucket(cluster).await?;
+        if !is_off_host || Bucket::of(cluster).is_none() {
+            all.extend(self.on_hosts(cluster).await);
+        }
+        let mut skipped = Vec::from_iter(all.iter().filter_map(CatalogEntry::misdating));
+        all.retain(|entry| entry.misdating().is_none() && !entry.is_truncated);
+        let recorded = cluster.attr("cluster_id").and_then(Value::as_str);
+        while let Some(entry) = latest(&all, recorded).cloned()
+            && let Some(why) = self.reason_to_skip(&entry, &all, identity).await?
+        {
+            skipped.push(why);
+            all.retain(|other| *other != entry);
+        }
+        self.context.diagnostics.extend_with(skipped_warning(&skipped));
+        let detail = "Found no snapshot that is complete and can be trusted.";
+        let found = latest(&all, recorded).ok_or_else(|| not_found(detail))?;
+        if is_off_host {
+            self.check_last_upload(cluster, found).await?;
+        }
+        let is_rival = |of: &&CatalogEntry| {
+            let ids = of.cluster_id().zip(found.cluster_id());
+            of.revision > found.revision && ids.is_some_and(|(a, b)| a != b && Some(b) != recorded)
+        };
+        let Some(rival) = all.iter().rfind(is_rival) else { return Ok(found.source.clone()) };
+        let detail = format!(
+            "{} is the newest, but {} is of another cluster and has a higher revision.",
+            found.source, rival.source
+        );
+        let help = "Name the snapshot that you want. `quorate snapshot list` shows them.";
+        Err(Diagnostic::error("The latest snapshot is ambiguous", detail).help(help).into())
     }
 
-    /// Verifies a resolved snapshot, which is downloaded first unless it is a local file. The
+    /// Fails if the hosts have uploaded later snapshots than the one that was found.
+    async fn check_last_upload(
+        &self,
+        cluster: &Value,
+        found: &CatalogEntry,
+    ) -> Result<(), Diagnostic> {
+        let Some(location) = SnapshotLocation::of(cluster) else { return Ok(()) };
+        let uploads =
+            location.look(self.hosts).await.into_iter().filter_map(|of| of.ok()?.uploaded);
+        let Some(last) = uploads.max().filter(|last| *last > found.saved + UPLOAD_TIME) else {
+            return Ok(());
+        };
+        let detail = format!(
+            "A host uploaded a snapshot at {}, but the newest usable one is {}.",
+            rfc3339(last),
+            found.source
+        );
+        Err(Diagnostic::external("Backups are missing", detail)
+            .help("Check who can write to the bucket, and its lifecycle rules."))
+    }
+
+    /// Rules out a moved object, and the snapshot of a member that was cut off from the others.
+    async fn reason_to_skip(
+        &self,
+        entry: &CatalogEntry,
+        all: &[CatalogEntry],
+        identity: &LocalIdentity,
+    ) -> Result<Option<String>, Stop> {
+        let (source, mut is_unconfirmed) = (&entry.source, entry.is_unconfirmed);
+        if entry.upload.is_some() {
+            let object = self.open(source).await?.1;
+            let manifest = download::decrypt(source, object, identity.for_snapshots()?)?.0;
+            if let Some(why) = manifest.displacement(entry) {
+                return Ok(Some(why));
+            }
+            is_unconfirmed = manifest.hashkv.is_none();
+        }
+        let mut own = all.iter().filter(|of| of.cluster_id() == entry.cluster_id());
+        let is_behind = is_unconfirmed && own.any(|of| of.revision > entry.revision);
+        Ok(is_behind.then(|| format!("{source} is unconfirmed, and behind an older snapshot.")))
+    }
+
+    /// Verifies a resolved snapshot, which is downloaded first unless it is a local file. Also
+    /// returns the hash that a majority has confirmed. An object with another location or time than
+    /// it claims is an error, or a warning if the command `asks` before it uses the file. The
     /// caller holds the state lock, and ends with [`downloads::remove_all`].
     pub async fn fetch(
         &mut self,
         source: &SnapshotSource,
         identity: &LocalIdentity,
-    ) -> Result<Snapshot, Stop> {
+        asks: bool,
+    ) -> Result<(Snapshot, Option<DataHash>), Stop> {
         if !matches!(source, SnapshotSource::File(_)) {
             downloads::remove_all();
         }
         match source {
-            SnapshotSource::File(path) => Ok(read_file(path)?),
+            SnapshotSource::File(path) => Ok((read_file(path)?, None)),
             SnapshotSource::Host { host, path } => {
                 let host = self.member_host(host)?;
-                download_from_host(self.context, self.hosts, &host, path).await
+                let snapshot = download_from_host(self.context, self.hosts, &host, path).await?;
+                Ok((snapshot, confirmed_hash(self.hosts, &host, path).await))
             }
-            _ => {
-                let path = self.download_object(source, identity).await?;
-                Ok(Snapshot::read_copy(&path, source.to_string().as_ref())?)
-            }
+            _ => self.download_object(source, identity, asks).await,
         }
     }
 
@@ -96,25 +175,44 @@ impl Catalog<'_> {
         Ok(found.filter(|snapshot| snapshot.has_checksum))
     }
 
+    async fn open(&self, source: &SnapshotSource) -> Result<Opened, Stop> {
+        let missing = || not_found(&format!("{source} is not a snapshot in the cluster's bucket."));
+        let (url, buckets) =
+            (source.to_string(), self.clusters.iter().filter_map(|of| Some((of, Bucket::of(of)?))));
+        let own = buckets.filter(|(_, at)| url.starts_with(&at.url()));
+        let (cluster, bucket) = own.max_by_key(|(_, at)| at.url().len()).ok_or_else(missing)?;
+        // Only the response to a listing says why access fails.
+        self.in_bucket(cluster).await?;
+        let key = access_key(&self.context.environment, &bucket)?;
+        bucket.open(&key, &url[bucket.url().len()..]).await.map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => missing(),
+            _ => download::failed(source, &error).into(),
+        })
+    }
+
     async fn download_object(
         &mut self,
         source: &SnapshotSource,
         identity: &LocalIdentity,
-    ) -> Result<PathBuf, Stop> {
-        let missing = || not_found(&format!("{source} is not a snapshot in the cluster's bucket."));
-        let mut buckets = self.clusters.iter().filter_map(|of| Some((of, Bucket::of(of)?)));
-        let directory = source.to_string().trim_end_matches(|c| c != '/').to_owned();
-        let (cluster, bucket) =
-            buckets.find(|(_, at)| at.url() == directory).ok_or_else(missing)?;
-        let entries = self.in_bucket(cluster).await?;
-        let entry = entries.iter().find(|entry| entry.source == *source).ok_or_else(missing)?;
-        let identity = identity.for_snapshots()?;
-        let object = bucket.open(&access_key(&self.context.environment, &bucket)?, entry);
-        let object = object.map_err(|error| download::failed(source, &error))?;
+        asks: bool,
+    ) -> Result<(Snapshot, Option<DataHash>), Stop> {
+        let (entry, object) = self.open(source).await?;
         let (mut file, local) = begin(self.context, source, Some(entry.saved))?;
         let object = download::measured(object, Some(entry.size), ticker());
-        download::from_bucket(source, object, identity, &mut file)?;
-        Ok(local)
+        let (manifest, plain) = download::decrypt(source, object, identity.for_snapshots()?)?;
+        for detail in manifest.displacement(&entry).into_iter().chain(entry.misdating()) {
+            let error = Diagnostic::external("Snapshot was moved or replaced", detail).help(MOVED);
+            if !asks {
+                return Err(error.into());
+            }
+            self.context.diagnostics.push(error.as_warning());
+        }
+        download::copy(source, plain, &mut file)?;
+        let snapshot = Snapshot::read_copy(&local, source.to_string().as_ref())?;
+        match snapshot.sha256 == manifest.sha256 {
+            true => Ok((snapshot, manifest.hashkv)),
+            false => Err(download::corrupt(source).into()),
+        }
     }
 
     /// Finds a member's host by its name or address.
@@ -182,6 +280,14 @@ fn read_file(path: &Path) -> Result<Snapshot, Box<Diagnostic>> {
         }
         None => error,
     })
+}
+
+fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {
+    let more = (reasons.len() > 5).then(|| format!("... and {} more.", reasons.len() - 5));
+    let lines = Vec::from_iter(reasons.iter().rev().take(5).cloned().chain(more));
+    let help = "Unless you have copied objects yourself, check who can write to the bucket.";
+    (!lines.is_empty())
+        .then(|| Diagnostic::warning("Snapshots skipped", lines.join("\n")).help(help))
 }
 
 fn not_found(detail: &str) -> Stop {

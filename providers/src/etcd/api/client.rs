@@ -28,7 +28,7 @@ pub struct EtcdClient;
 
 #[async_trait::async_trait]
 impl ServiceApi for EtcdClient {
-    pub(super) async fn ask(&self, caller: &Caller, request: &Json) -> Result<Reply, WorldError> {
+    async fn ask(&self, caller: &Caller, request: &Json) -> Result<Reply, WorldError> {
         let Request { call, endpoint, credentials } = read(caller, request)?;
         Session { caller, credentials: &credentials }.ask(call, &endpoint).await
     }
@@ -98,11 +98,15 @@ pub(crate) struct Session<'c> {
 }
 
 impl Session<'_> {
-    async fn ask(&self, call: Call, endpoint: &str) -> Result<Reply, WorldError> {
+    pub(super) async fn ask(&self, call: Call, endpoint: &str) -> Result<Reply, WorldError> {
         match call.rpc() {
             Ok(rpc) => self.call(endpoint, &rpc, call.timeout()).await,
             Err(path) => {
-                self.caller.get(&format!("{endpoint}{path}"), &self.credentials.files()).await
+                let (url, server_name) =
+                    endpoint.split_at(endpoint.find('#').unwrap_or(endpoint.len()));
+                self.caller
+                    .get(&format!("{url}{path}{server_name}"), &self.credentials.files())
+                    .await
             }
         }
     }

@@ -7,7 +7,7 @@ use quorate_engine::value::Value;
 use zeroize::Zeroizing;
 
 use super::snapshot_file::parse_timestamp;
-use super::source::{CatalogEntry, SnapshotSource};
+use super::source::{CatalogEntry, SnapshotSource, Upload};
 use crate::attrs::typed::Names;
 use crate::etcd::resource::cluster::{Cluster, S3};
 
@@ -20,6 +20,9 @@ pub struct AccessKey {
     /// The session token of temporary credentials.
     pub token: Option<Zeroizing<String>>,
 }
+
+/// An object, and its ciphertext.
+pub type Opened = (CatalogEntry, Box<dyn Read>);
 
 /// The prefix in a bucket that holds a cluster's snapshots.
 pub struct Bucket(S3);
@@ -38,7 +41,7 @@ impl Bucket {
 
     /// Returns the URL that requests are sent to, with the bucket and the prefix.
     pub fn address(&self) -> String {
-        let S3 { bucket, prefix, region, endpoint } = &self.0;
+        let S3 { bucket, prefix, region, endpoint, .. } = &self.0;
         let aws = format!("https://s3.{region}.amazonaws.com");
         format!("{}/{bucket}/{prefix}", endpoint.as_ref().unwrap_or(&aws))
     }
@@ -48,13 +51,23 @@ impl Bucket {
     /// # Errors
     /// Fails if the server is unreachable, the bucket is missing, or the key is rejected.
     pub async fn list(&self, key: &AccessKey) -> Result<Vec<CatalogEntry>, Diagnostic> {
-        let objects = self.objects(key).await.map_err(|error| self.list_error(&error))?;
-        Ok(objects.iter().filter_map(|(name, size)| self.entry(name, *size)).collect())
+        self.objects(key).await.map_err(|error| self.list_error(&error))
+    }
+
+    /// Warns if the snapshots are encrypted for none of the operator's public keys.
+    pub fn check_recipients(&self, own: &[String]) -> Option<Diagnostic> {
+        let (first, all) = (own.first()?, self.0.recipients.as_ref()?);
+        let detail = format!("The snapshots in {} are not encrypted for {first}.", self.url());
+        let help = "Add that key to `snapshots.s3.recipients`, or make sure that the owner of one of \
+                    them runs `quorate snapshot verify latest`.";
+        let warning = Diagnostic::warning("You cannot decrypt the backups", detail).help(help);
+        own.iter().all(|key| !all.contains(key)).then_some(warning)
     }
 
     /// Parses a name of the form `etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
-    fn entry(&self, name: &str, size: u64) -> Option<CatalogEntry> {
-        let parts = name.strip_prefix("etcd-")?.strip_suffix(".db.gz.age")?;
+    #[cfg_attr(not(feature = "remote-state"), allow(dead_code))]
+    fn entry(&self, name: &str, size: u64, stored: i64) -> Option<CatalogEntry> {
+        let parts = name.split('?').next()?.strip_prefix("etcd-")?.strip_suffix(".db.gz.age")?;
         let [time, cluster_id, revision] = Vec::from_iter(parts.split('-')).try_into().ok()?;
         u64::from_str_radix(cluster_id, 16).ok()?;
         Some(CatalogEntry {
@@ -63,6 +76,12 @@ impl Bucket {
             size,
             revision: Some(revision.strip_prefix('r')?.parse().ok()?),
             is_truncated: false,
+            is_unconfirmed: false,
+            upload: Some(Upload {
+                endpoint: self.0.endpoint.clone(),
+                cluster_id: cluster_id.into(),
+                stored,
+            }),
         })
     }
 
@@ -89,9 +108,9 @@ mod client {
 
     use object_store::aws::{AmazonS3, AmazonS3Builder};
     use object_store::path::Path;
-    use object_store::{ClientOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+    use object_store::{ClientOptions, GetOptions, ObjectStore as _, RetryConfig};
 
-    use super::{AccessKey, Bucket, CatalogEntry, Read, S3, io};
+    use super::{AccessKey, Bucket, CatalogEntry, Opened, Read, S3, io};
 
     /// The timeout of one request, in which a link of 100 kB/s transfers a full read buffer.
     const TIMEOUT: Duration = Duration::from_secs(60);
@@ -118,28 +137,42 @@ mod client {
             builder.build().map_err(io::Error::other)
         }
 
-        pub(super) async fn objects(&self, key: &AccessKey) -> io::Result<Vec<(String, u64)>> {
+        pub(super) async fn objects(&self, key: &AccessKey) -> io::Result<Vec<CatalogEntry>> {
             let listed =
                 self.store(key)?.list_with_delimiter(Some(&Path::from(&*self.0.prefix))).await;
             let objects = listed.map_err(io::Error::other)?.objects.into_iter();
-            Ok(objects.filter_map(|at| Some((at.location.filename()?.into(), at.size))).collect())
+            Ok(objects
+                .filter_map(|at| {
+                    self.entry(at.location.filename()?, at.size, at.last_modified.timestamp())
+                })
+                .collect())
         }
 
-        /// Returns a blocking reader of a listed object. Each read is one request, which is retried
-        /// if it fails. It must be used within a multi-threaded runtime.
+        /// Returns an object and its blocking reader. Each read is one request, which is retried if
+        /// it fails. It must be used within a multi-threaded runtime.
         ///
         /// # Errors
-        /// Fails if the bucket's settings are invalid.
-        pub fn open(&self, key: &AccessKey, entry: &CatalogEntry) -> io::Result<Box<dyn Read>> {
-            let name = entry.source.to_string().replacen(&self.url(), "", 1);
-            let path = Path::from(format!("{}/{name}", self.0.prefix));
-            Ok(Box::new(Object { store: self.store(key)?, path, unread: 0..entry.size }))
+        /// Fails with `NotFound` if the prefix has no snapshot of that name and version.
+        pub async fn open(&self, key: &AccessKey, name: &str) -> io::Result<Opened> {
+            let (file, version) = name.split_once("?versionId=").unzip();
+            let path = Path::from(format!("{}/{}", self.0.prefix, file.unwrap_or(name)));
+            let (store, options) = (self.store(key)?, GetOptions::new().with_version(version));
+            let meta = store.get_opts(&path, options.clone().with_head(true)).await?.meta;
+            let entry = self.entry(name, meta.size, meta.last_modified.timestamp());
+            // The content must be that to which the server's time belongs.
+            let (options, unread) =
+                (options.with_if_match(meta.e_tag.filter(|_| version.is_none())), 0..meta.size);
+            Ok((
+                entry.ok_or(io::ErrorKind::NotFound)?,
+                Box::new(Object { store, path, options, unread }),
+            ))
         }
     }
 
     struct Object {
         store: AmazonS3,
         path: Path,
+        options: GetOptions,
         unread: std::ops::Range<u64>,
     }
 
@@ -150,7 +183,8 @@ mod client {
             if range.is_empty() {
                 return Ok(0);
             }
-            let request = self.store.get_range(&self.path, range);
+            let options = self.options.clone().with_range(Some(range));
+            let request = async { self.store.get_opts(&self.path, options).await?.bytes().await };
             let wait = || tokio::runtime::Handle::current().block_on(request);
             let bytes = tokio::task::block_in_place(wait).map_err(io::Error::other)?;
             self.unread.start += bytes.len() as u64;
@@ -161,12 +195,12 @@ mod client {
 
 #[cfg(not(feature = "remote-state"))]
 impl Bucket {
-    async fn objects(&self, _: &AccessKey) -> io::Result<Vec<(String, u64)>> {
+    async fn objects(&self, _: &AccessKey) -> io::Result<Vec<CatalogEntry>> {
         Err(io::Error::other("this binary has no S3 client; rebuild it with the default features"))
     }
 
     /// Always fails, because this binary has no S3 client.
-    pub fn open(&self, _: &AccessKey, _: &CatalogEntry) -> io::Result<Box<dyn Read>> {
+    pub async fn open(&self, _: &AccessKey, _: &str) -> io::Result<Opened> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -178,14 +212,14 @@ mod tests {
     #[test]
     fn only_names_of_the_snapshot_job_are_listed() {
         let (bucket, prefix, region) = ("b".into(), "p/q".into(), "eu-west-1".into());
-        let bucket = Bucket(S3 { bucket, prefix, region, endpoint: None });
+        let bucket = Bucket(S3 { bucket, prefix, region, endpoint: None, recipients: None });
         assert_eq!(bucket.address(), "https://s3.eu-west-1.amazonaws.com/b/p/q");
         let name = "etcd-19700101T000100Z-cdf8-r152.db.gz.age";
-        let entry = bucket.entry(name, 7).unwrap();
+        let entry = bucket.entry(name, 7, 0).unwrap();
         assert_eq!(entry.source.to_string(), format!("s3://b/p/q/{name}"));
         assert_eq!((entry.saved, entry.revision, entry.size), (60, Some(152), 7));
         for (from, to) in [(".age", ""), ("cdf8", "prod"), ("r152", "r1-r2"), ("0101T", "1301T")] {
-            assert_eq!(bucket.entry(&name.replace(from, to), 7), None, "{to}");
+            assert_eq!(bucket.entry(&name.replace(from, to), 7, 0), None, "{to}");
         }
     }
 }

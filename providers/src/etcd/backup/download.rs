@@ -8,6 +8,7 @@ use quorate_engine::activity::Activity;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Host;
 
+use super::manifest::Manifest;
 use super::source::SnapshotSource;
 use crate::seal::{UnsealError, Unsealer};
 use crate::transport::{Hosts, error, sh};
@@ -63,16 +64,15 @@ pub async fn from_host(
     Err(failed(io::Error::other(if why.is_empty() { output.status.to_string() } else { why })))
 }
 
-/// Decrypts and decompresses an object. age detects any truncation or modification.
+/// Opens an object, and returns its manifest and its plaintext.
 ///
 /// # Errors
 /// Fails if the object is corrupt or not encrypted for the identity, or if a transfer fails.
-pub fn from_bucket(
+pub fn decrypt<'a>(
     source: &SnapshotSource,
-    object: impl Read,
-    identity: &Unsealer,
-    file: &mut impl Write,
-) -> Result<(), Diagnostic> {
+    object: impl Read + 'a,
+    identity: &'a Unsealer,
+) -> Result<(Manifest, Box<dyn Read + 'a>), Diagnostic> {
     let mut object = BufReader::with_capacity(BUFFER_SIZE, object);
     // Otherwise, a failed request would look like a corrupt header.
     object.fill_buf().map_err(|error| failed(source, &error))?;
@@ -80,8 +80,24 @@ pub fn from_bucket(
         UnsealError::WrongIdentity => wrong_identity(source, identity),
         _ => corrupt(source),
     })?;
-    let copied = io::copy(&mut MultiGzDecoder::new(compressed), file);
-    copied.map(drop).map_err(|error| match error.kind() {
+    let mut plain = MultiGzDecoder::new(compressed);
+    if plain.header().is_none() {
+        copy(source, plain.by_ref().take(1), &mut io::sink())?;
+    }
+    let manifest = plain.header().and_then(|of| serde_json::from_slice(of.comment()?).ok());
+    Ok((manifest.ok_or_else(|| corrupt(source))?, Box::new(plain)))
+}
+
+/// Copies the plaintext of an object. age detects any truncation or modification.
+///
+/// # Errors
+/// Fails if the object is corrupt, or if a transfer fails.
+pub fn copy(
+    source: &SnapshotSource,
+    mut plain: impl Read,
+    file: &mut impl Write,
+) -> Result<(), Diagnostic> {
+    io::copy(&mut plain, file).map(drop).map_err(|error| match error.kind() {
         ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
             corrupt(source)
         }
@@ -101,7 +117,8 @@ pub fn failed(source: &SnapshotSource, error: &io::Error) -> Diagnostic {
     Diagnostic::external("Cannot download snapshot", detail).help(help)
 }
 
-fn corrupt(source: &SnapshotSource) -> Diagnostic {
+/// Returns the error for an object that is not as the snapshot job wrote it.
+pub fn corrupt(source: &SnapshotSource) -> Diagnostic {
     let detail = format!("{source} is truncated or has been modified. Nothing was changed.");
     let help = "Choose another snapshot from `quorate snapshot list`, and check who can write to \
                 the bucket.";
@@ -117,7 +134,7 @@ fn wrong_identity(source: &SnapshotSource, identity: &Unsealer) -> Diagnostic {
 
 #[cfg(test)]
 mod tests {
-    use flate2::{Compression, write::GzEncoder};
+    use flate2::{Compression, GzBuilder};
 
     use super::*;
     use crate::seal::generate_identity;
@@ -136,14 +153,16 @@ mod tests {
         let [own, other] = [(); 2].map(|()| generate_identity(time::OffsetDateTime::UNIX_EPOCH));
         // Uncompressed, it takes two of age's chunks of 64 KiB.
         let content = vec![7; 70_000];
-        let mut gzip = GzEncoder::new(Vec::new(), Compression::none());
+        let manifest = r#"{"url":"","cluster_id":"","revision":1,"sha256":""}"#;
+        let mut gzip = GzBuilder::new().comment(manifest).write(Vec::new(), Compression::none());
         gzip.write_all(&content).unwrap();
         let (gzip, recipient) =
             (gzip.finish().unwrap(), own.recipient.parse::<age::x25519::Recipient>().unwrap());
         let encrypt = |bytes: &[u8]| age::encrypt(&recipient, bytes).unwrap();
         let read = |object: &mut dyn Read, identity: &str| {
             let (identity, mut file) = (Unsealer::with_identities(identity).unwrap(), Vec::new());
-            let read = from_bucket(&SnapshotSource::Latest, object, &identity, &mut file);
+            let read = decrypt(&SnapshotSource::Latest, object, &identity)
+                .and_then(|(_, plain)| copy(&SnapshotSource::Latest, plain, &mut file));
             read.map(|()| file).map_err(|error| error.summary)
         };
         let object = encrypt(&gzip);

@@ -1,27 +1,32 @@
-//! Scheduled snapshots on the hosts of a cluster. systemd records when the timer last fired and
-//! whether the snapshot succeeded.
+//! The snapshots on the hosts of a cluster. systemd records when the timer last fired and whether
+//! the scheduled snapshot succeeded.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, ListedFile, Look, Query, Reply, WorldError};
+use quorate_engine::world::{Host, ListedFile, Look, Query, Reply, WantContent, WorldError};
 
 use super::snapshot_file::{is_complete, remote, timestamp_in_name};
 use super::source::{CatalogEntry, SnapshotSource};
-use crate::etcd::resource::cluster::{self, Cluster, Snapshots};
-use crate::etcd::topology::exchange::in_one_round_trip;
+use crate::attrs;
+use crate::etcd::api::DataHash;
+use crate::etcd::resource::cluster::{Cluster, Snapshots};
+use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
+use crate::host::files::is_simulated;
 use crate::transport::Hosts;
 
 /// The directory of timer stamp files, whose mtime is when the timer last fired. (systemd.timer(5),
 /// `Persistent=`)
 const STAMPS: &str = "/var/lib/systemd/timers";
-/// The file whose mtime is the time of the newest snapshot that the job has seen in the bucket.
+/// The file whose mtime is the time of the newest snapshot that the host has uploaded.
 const LAST_UPLOAD: &str = ".last-upload";
+/// The file whose mtime is the time of the job's first success.
+const FIRST_SUCCESS: &str = ".first-success";
 
 /// Where a cluster's snapshots are stored.
 pub struct SnapshotLocation {
-    /// The cluster ID.
-    pub cluster_id: String,
+    /// The cluster ID, if the cluster is in the state and has scheduled snapshots.
+    pub cluster_id: Option<String>,
     hosts: Vec<Host>,
     directory: String,
     unit: String,
@@ -33,7 +38,11 @@ pub struct SnapshotLocation {
 pub struct HostSnapshots {
     /// The snapshot files, oldest first.
     pub files: Vec<ListedFile>,
-    /// The Unix time of the newest snapshot in the bucket, as of the host's last scheduled run.
+    /// The names of the files that hold the hashes of confirmed snapshots.
+    hashes: Vec<String>,
+    /// The Unix time since which the host saves scheduled snapshots.
+    pub since: Option<i64>,
+    /// The Unix time of the newest snapshot that the host has uploaded.
     pub uploaded: Option<i64>,
     /// Why the latest scheduled snapshot is missing, if it is.
     pub finding: Option<Diagnostic>,
@@ -43,10 +52,14 @@ impl SnapshotLocation {
     /// Reads the location from an `etcd_cluster` object.
     pub fn of(object: &Value) -> Option<SnapshotLocation> {
         let cluster = Cluster::of(object);
-        let Snapshots { directory, unit } = cluster.snapshots()?;
-        let members = cluster::members(object).into_iter().filter(cluster::Member::is_queryable);
-        let hosts = members.map(|member| member.host).collect();
-        let (cluster_id, has_bucket) = (cluster.cluster_id()?, cluster.snapshots_s3().is_some());
+        let unscheduled = |directory| Snapshots { directory, unit: String::new() };
+        let Snapshots { directory, unit } =
+            cluster.snapshots().or(cluster.snapshot_before_changes().map(unscheduled))?;
+        let members = object.attr("members")?.entries()?.values().filter(|of| !is_simulated(of));
+        let hosts = Vec::from_iter(members.filter_map(|member| attrs::host(member).ok()));
+        hosts.first()?;
+        let cluster_id = cluster.snapshots().and(cluster.cluster_id());
+        let has_bucket = cluster.snapshots_s3().is_some();
         Some(SnapshotLocation { cluster_id, hosts, directory, unit, has_bucket })
     }
 
@@ -60,9 +73,9 @@ impl SnapshotLocation {
         let (mut entries, mut warnings) = (Vec::new(), Vec::new());
         for (host, found) in self.hosts.iter().zip(self.look(hosts).await) {
             match found {
-                Ok(HostSnapshots { files, finding, .. }) => {
-                    entries.extend(self.entries(hosts, host, &files).await);
-                    warnings.extend(finding);
+                Ok(found) => {
+                    entries.extend(self.entries(hosts, host, &found).await);
+                    warnings.extend(found.finding);
                 }
                 Err(error) => warnings.push(error.diagnostic().as_warning()),
             }
@@ -70,7 +83,13 @@ impl SnapshotLocation {
         (entries, warnings)
     }
 
-    async fn entries(&self, hosts: &Hosts, host: &Host, files: &[ListedFile]) -> Vec<CatalogEntry> {
+    async fn entries(
+        &self,
+        hosts: &Hosts,
+        host: &Host,
+        found: &HostSnapshots,
+    ) -> Vec<CatalogEntry> {
+        let HostSnapshots { files, hashes, .. } = found;
         let paths =
             Vec::from_iter(files.iter().map(|of| format!("{}/{}", self.directory, of.name)));
         let mut revisions = remote::revisions(hosts, host, &paths).await.into_iter();
@@ -80,6 +99,8 @@ impl SnapshotLocation {
             size: file.size,
             revision: revisions.next().flatten(),
             is_truncated: !is_complete(&file.head, file.size),
+            is_unconfirmed: !hashes.contains(&format!(".{}.hashkv", file.name)),
+            upload: None,
         };
         files.iter().zip(paths).map(entry).collect()
     }
@@ -88,22 +109,37 @@ impl SnapshotLocation {
         let listing = |path: &str| Query::Listing { path: path.to_owned() };
         let unit = |kind: &str| Query::Unit { name: format!("{}.{kind}", self.unit) };
         let read = in_one_round_trip(look, host, |ask| {
-            let units = ["timer", "service"].map(|kind| ask(unit(kind)));
+            let units =
+                ["timer", "service"].map(|kind| self.cluster_id.as_ref().map(|_| ask(unit(kind))));
             ([&self.directory, STAMPS].map(|path| files(ask(listing(path)))), units)
         });
         let ([mut files, stamps], [timer, service]) = read.await?;
-        let uploaded = files.iter().find(|file| self.has_bucket && file.name == LAST_UPLOAD);
-        let uploaded = uploaded.map(|file| file.modified);
+        let modified = |name| files.iter().find(|of| of.name == name).map(|of| of.modified);
+        let (since, uploaded) =
+            (modified(FIRST_SUCCESS), modified(LAST_UPLOAD).filter(|_| self.has_bucket));
+        let hashes =
+            files.iter().map(|of| of.name.clone()).filter(|of| of.ends_with(".hashkv")).collect();
         files.retain(|file| file.name.ends_with(".db"));
         files.sort_by_key(|file| file.modified);
         let stamp = format!("stamp-{}.timer", self.unit);
         let due = stamps.into_iter().find(|file| file.name == stamp);
-        let last = files.last().map(|file| file.modified);
+        let last = files.iter().rfind(|of| of.name.starts_with("etcd-")).map(|file| file.modified);
         let missed = due.zip(last).is_some_and(|(due, last)| last < due.modified);
-        let failure = failure(missed, state(&timer), state(&service));
+        let failure =
+            timer.zip(service).and_then(|(timer, job)| failure(missed, state(&timer), state(&job)));
         let finding = failure.map(|why| failure_finding(host, &self.unit, why));
-        Ok(HostSnapshots { files, uploaded, finding })
+        Ok(HostSnapshots { files, hashes, since, uploaded, finding })
     }
+}
+
+/// Returns the hash that a majority reported just before a snapshot on a host, if any did.
+pub async fn confirmed_hash(look: &dyn Look, host: &Host, snapshot: &str) -> Option<DataHash> {
+    let (directory, name) = snapshot.rsplit_once('/')?;
+    let (path, content) = (format!("{directory}/.{name}.hashkv"), WantContent::Always);
+    let Ok(Reply::File(file)) = ask_one(look, host, Query::File { path, content }).await else {
+        return None;
+    };
+    serde_json::from_slice(&file.content?).ok()
 }
 
 fn files(reply: Reply) -> Vec<ListedFile> {

@@ -3,6 +3,7 @@
 pub mod bucket;
 pub mod download;
 pub mod list;
+pub mod manifest;
 pub mod save;
 pub mod snapshot_file;
 pub mod source;

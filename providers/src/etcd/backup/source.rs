@@ -4,6 +4,13 @@ use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
 
+use quorate_engine::state::rfc3339;
+
+/// How far a host's clock may be ahead of the bucket's, in seconds.
+const CLOCK_SKEW: i64 = 900;
+/// How long saving and uploading a snapshot may take, in seconds.
+pub const UPLOAD_TIME: i64 = 7200;
+
 /// The snapshot that a command is given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotSource {
@@ -16,7 +23,7 @@ pub enum SnapshotSource {
         /// The absolute path.
         path: String,
     },
-    /// An uploaded snapshot, as `s3://BUCKET/KEY`.
+    /// An uploaded snapshot, as `s3://BUCKET/KEY` or `s3://BUCKET/KEY?versionId=ID`.
     Bucket(String),
     /// The newest entry of the catalog that is not truncated.
     Latest,
@@ -35,6 +42,37 @@ pub struct CatalogEntry {
     pub revision: Option<u64>,
     /// True if the file is known to be incomplete.
     pub is_truncated: bool,
+    /// True if it is known that no majority has confirmed the data.
+    pub is_unconfirmed: bool,
+    /// `None` for a snapshot on a host.
+    pub upload: Option<Upload>,
+}
+
+/// What is known about an object without decrypting it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Upload {
+    /// The server's URL, or `None` for AWS.
+    pub endpoint: Option<String>,
+    /// The cluster ID in the name.
+    pub cluster_id: String,
+    /// The Unix time at which the server stored the object.
+    pub stored: i64,
+}
+
+impl CatalogEntry {
+    /// Returns the cluster ID of an object.
+    pub fn cluster_id(&self) -> Option<&str> {
+        Some(&self.upload.as_ref()?.cluster_id)
+    }
+
+    /// Shows both times, if the server's is far from the one in the object's name.
+    pub fn misdating(&self) -> Option<String> {
+        let stored = self.upload.as_ref()?.stored;
+        let allowed = -CLOCK_SKEW..=UPLOAD_TIME;
+        let (source, [claimed, actual]) = (&self.source, [self.saved, stored].map(rfc3339));
+        (!allowed.contains(&(stored - self.saved)))
+            .then(|| format!("{source} claims to be from {claimed}, but was stored at {actual}."))
+    }
 }
 
 /// As with `scp`, `./` marks a local file whose name would mean something else.
@@ -63,11 +101,13 @@ impl fmt::Display for SnapshotSource {
     }
 }
 
-/// Returns the newest entry that is not truncated. Of two copies, the one on a host wins, because
-/// it needs no identity.
-pub fn latest(catalog: &[CatalogEntry]) -> Option<&CatalogEntry> {
-    let complete = catalog.iter().filter(|entry| !entry.is_truncated);
-    complete.max_by_key(|entry| (entry.saved, matches!(entry.source, SnapshotSource::Host { .. })))
+/// Returns the newest entry that is not truncated, preferably of the `recorded` cluster ID. Of two
+/// copies, the one on a host wins, because it needs no identity.
+pub fn latest<'c>(catalog: &'c [CatalogEntry], recorded: Option<&str>) -> Option<&'c CatalogEntry> {
+    let own = recorded.filter(|_| catalog.iter().any(|entry| entry.cluster_id() == recorded));
+    let all =
+        catalog.iter().filter(|of| of.cluster_id().zip(own).is_none_or(|(id, own)| id == own));
+    all.filter(|of| !of.is_truncated).max_by_key(|of| (of.saved, of.upload.is_none(), of.revision))
 }
 
 #[cfg(test)]
@@ -97,18 +137,28 @@ mod tests {
 
     #[test]
     fn latest_skips_truncated_files_and_prefers_the_copy_on_a_host() {
-        let entry = |text, saved, is_truncated| CatalogEntry {
+        let entry = |text: &str, saved, is_truncated| CatalogEntry {
             source: parse(text),
             saved,
             size: 1,
             revision: None,
             is_truncated,
+            is_unconfirmed: false,
+            upload: text.strip_prefix("s3://b/").map(|id| Upload {
+                endpoint: None,
+                cluster_id: id.into(),
+                stored: 0,
+            }),
         };
         let mut catalog =
             vec![entry("a:/cut", 9, true), entry("a:/2", 2, false), entry("s3://b/2", 2, false)];
-        assert_eq!(latest(&catalog), Some(&catalog[1]));
+        assert_eq!(latest(&catalog, None), Some(&catalog[1]));
         catalog.push(entry("s3://b/3", 3, false));
-        assert_eq!(latest(&catalog), Some(&catalog[3]));
-        assert_eq!(latest(&catalog[..1]), None);
+        assert_eq!(latest(&catalog, None), Some(&catalog[3]));
+        assert_eq!(latest(&catalog[..1], None), None);
+        assert_eq!(latest(&catalog[2..], Some("2")), Some(&catalog[2]));
+        assert_eq!(latest(&catalog, Some("7")), Some(&catalog[3]));
+        let is_misdated = |saved| entry("s3://b/1", saved, false).misdating().is_some();
+        assert_eq!([-7201, -7200, 900, 901].map(is_misdated), [true, false, false, true]);
     }
 }

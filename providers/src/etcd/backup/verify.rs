@@ -1,10 +1,12 @@
-//! Verifies a snapshot by starting a standalone etcd from it, next to any member on the host. etcd
-//! loads all data before it serves metrics, so its reported counts prove the data is readable.
+//! Proves that a snapshot restores: checks its pages, restores it on a member's host, starts a
+//! temporary etcd from the result, and compares its keys with the hash from the time of the backup.
+//! The file is untrusted, so all of that runs as the member's user, in the member's sandbox.
 
 use std::time::{Duration, Instant};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::resource::{Env, Refusal, Registry};
+use quorate_engine::state::{Entry, Record, State, Stored};
 use quorate_engine::timeout::scaled;
 use quorate_engine::value::Value;
 use quorate_engine::world::{
@@ -14,44 +16,73 @@ use quorate_engine::world::{
 use super::snapshot_file::Snapshot;
 use crate::attrs;
 use crate::etcd::api::view::metric;
-use crate::etcd::api::{self, Call, Credentials};
+use crate::etcd::api::{self, Call, Credentials, DataHash};
 use crate::etcd::health::diagnosis::size;
-use crate::etcd::runner::{self, Binaries, temporary};
-use crate::etcd::spec::flags::https;
-use crate::etcd::spec::network::url;
+use crate::etcd::plan::upgrade;
+use crate::etcd::resource::cluster::Cluster;
+use crate::etcd::runner::temporary::{self, PEER_URL};
+use crate::etcd::runner::{self, Binaries, sandbox, systemd};
+use crate::etcd::spec::flags::host_of;
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::etcd::topology::probe;
 use crate::host::files::{self, WantedFile, private_dir};
 use crate::host::{steps, unit};
 use crate::transport::error;
 
-/// The temporary data directory, which only root can create. It is removed afterward.
+/// The temporary directory, which only root can create. It is removed afterward.
 const DIRECTORY: &str = "/var/lib/quorate-snapshot";
+const FILE: &str = "/var/lib/quorate-snapshot/snapshot.db";
 const UNIT: &str = "quorate-snapshot.service";
-/// The metrics port. Metrics need no leader, which etcd cannot elect from another cluster's data.
-const METRICS_PORT: u16 = 12381;
-/// A Unix socket in the temporary etcd's private directory.
-const CLIENT_URL: &str = "unix://localhost:12379";
-/// Protects the member on the host. etcd maps its database, so only the key index must fit in the
-/// limit, which is a share of the host's memory. (systemd.resource-control(5))
-const LIMITS: [&str; 2] = ["--property=MemoryMax=25%", "--property=OOMScoreAdjust=1000"];
+const UNIT_FILE: &str = "/run/systemd/system/quorate-snapshot.service";
+const CLIENT_URL: &str = "https://127.0.0.1:23791";
 /// The disk space for etcd's two preallocated WAL files, and a margin.
 const WAL_BYTES: u64 = 200_000_000;
-/// How long the temporary etcd may run.
-const LIFETIME: Duration = Duration::from_secs(900);
-/// The time limit for loading the data.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(600);
-/// The interval between polls.
+/// The time limit for each of the page check, the restore and the start.
+const TIMEOUT: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// A test start of etcd from a snapshot, using a member's host and binaries.
+/// A test restore of a snapshot, using a member's host and binaries.
 pub struct Verification {
     /// The host.
     pub host: Host,
-    programs: Binaries,
-    command: Vec<String>,
-    metrics_url: String,
+    binaries: Binaries,
+    /// The path of `etcdutl`, or of `etcdctl` up to etcd 3.5.
+    tool: String,
+    etcd: Vec<String>,
+    user: String,
+    /// The URL to query. The certificate is verified as the member's, since it may lack 127.0.0.1.
+    endpoint: String,
     credentials: Credentials,
+}
+
+/// A snapshot from which etcd has started.
+pub struct Restored {
+    /// The revision.
+    pub revision: u64,
+    /// The number of keys.
+    pub keys: u64,
+    /// Why its keys could not be compared with those of a majority. `None` if they are the same.
+    pub unconfirmed: Option<String>,
+}
+
+/// Returns the entry that records a test of the latest backup of the only cluster. A `proven` one
+/// has its Unix time and the seconds that it took.
+pub fn record(
+    state: &State,
+    registry: &Registry,
+    env: &dyn Env,
+    proven: Option<(i64, i64)>,
+) -> Option<Entry> {
+    let mut all = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
+    let (addr, stored) = all.next().filter(|_| all.next().is_none())?;
+    let object =
+        stored.value(addr, registry).filter(|of| Cluster::of(of).cluster_id().is_some())?;
+    let times =
+        proven.map(|(at, took)| [Cluster::restore_proven_at(at), Cluster::restore_seconds(took)]);
+    let new = times.into_iter().flatten().chain([Cluster::restore_failed(proven.is_none())]);
+    let ty = registry.find_resource(&addr.block.kind)?.schema().ty();
+    let record = Record::new(&attrs::with(&object, new), ty, env).ok()?;
+    Some(Entry::Became { addr: addr.clone(), object: Stored { record, ..stored.clone() }.into() })
 }
 
 impl Verification {
@@ -60,33 +91,59 @@ impl Verification {
     /// # Errors
     /// Fails if the state does not identify the binaries.
     pub fn on_host_of(member: &Value) -> Result<Verification, Refusal> {
-        let host = attrs::host(member)?;
-        let programs = runner::of(member).binaries(member, &host)?;
-        // The member's certificate is valid for its address, but not always for loopback.
-        let (address, network) = crate::etcd::spec::member::network(member)?;
-        let metrics_url = url(&network.client_host(address), METRICS_PORT);
-        let flags = [
-            format!("--data-dir={DIRECTORY}"),
-            format!("--listen-metrics-urls={}", https(address, METRICS_PORT)),
-            format!("--listen-client-urls={CLIENT_URL}"),
-            format!("--advertise-client-urls={CLIENT_URL}"),
-            "--log-level=warn".to_owned(),
-        ];
-        let etcd = temporary::Etcd { unit: UNIT, user: "root", lifetime: LIFETIME };
-        let mut command = etcd.command(member, &programs, &flags);
-        command.splice(1..1, LIMITS.map(str::to_owned));
-        let credentials = probe::credentials(member);
-        Ok(Verification { host, programs, command, metrics_url, credentials })
+        let (host, runner) = (attrs::host(member)?, runner::of(member));
+        let binaries = runner.binaries(member, &host)?;
+        let minor = attrs::text(member, runner.version_attr()).and_then(upgrade::minor_of);
+        let tool = if minor.is_some_and(|minor| minor < (3, 6)) { "etcdctl" } else { "etcdutl" };
+        let flags =
+            ["listen", "advertise"].map(|verb| format!("--{verb}-client-urls={CLIENT_URL}"));
+        Ok(Verification {
+            tool: format!("{}/{tool}", binaries.directory),
+            etcd: temporary::arguments(member, &binaries, &flags),
+            user: systemd::running_user(member),
+            endpoint: format!(
+                "{CLIENT_URL}#{}",
+                host_of(&probe::client_url(member).unwrap_or_default())
+            ),
+            credentials: probe::credentials(member),
+            host,
+            binaries,
+        })
     }
 
-    /// Checks that the copy leaves as much disk space as it takes, because a full disk would stop
-    /// the member.
+    /// etcd maps its database, so only the key index must fit in the limit that protects the
+    /// member. The keys of an adopted member that runs as root may belong to another user.
+    fn unit(&self) -> String {
+        let quote = |word: &String| format!("{word:?}").replace('%', "%%").replace('$', "$$");
+        let (tool, etcd) =
+            (quote(&self.tool), Vec::from_iter(self.etcd.iter().map(quote)).join(" "));
+        let (user, seconds) = (self.user.escape_default(), scaled(TIMEOUT).as_secs());
+        let (common, lifetime) = (sandbox::COMMON, 2 * seconds);
+        let capabilities = if self.user == "root" { "CAP_DAC_READ_SEARCH" } else { "" };
+        let own = format!(
+            "--data-dir={DIRECTORY}/data --initial-cluster=default={PEER_URL} \
+             --initial-advertise-peer-urls={PEER_URL}"
+        );
+        format!(
+            "[Unit]\nCollectMode=inactive-or-failed\n\n[Service]\nUser={user}\n\
+             ExecStartPre={tool} snapshot status {FILE}\n\
+             ExecStartPre={tool} snapshot restore {FILE} --skip-hash-check {own}\n\
+             ExecStart={etcd} {own} --log-level=warn\n\
+             TimeoutStartSec={seconds}\nRuntimeMaxSec={lifetime}\nMemoryMax=25%\nOOMScoreAdjust=1000\n\
+             RuntimeDirectory={UNIT}\nRuntimeDirectoryMode=0700\nWorkingDirectory=/run/{UNIT}\n\
+             IPAddressDeny=any\nIPAddressAllow=localhost\nReadWritePaths={DIRECTORY}\n\
+             CapabilityBoundingSet={capabilities}\n{common}\n"
+        )
+    }
+
+    /// Checks that the two copies leave as much disk space as one takes, because a full disk would
+    /// stop the member.
     ///
     /// # Errors
     /// Fails if the host is unreachable or has too little space.
     pub async fn check_space(&self, hosts: &dyn Look, of: &Snapshot) -> Result<(), Diagnostic> {
         let replies = hosts.ask(&self.host, vec![Query::Listing { path: "/var/lib".into() }]).await;
-        let needed = 2 * of.size + WAL_BYTES;
+        let needed = 3 * of.size + WAL_BYTES;
         match replies.map_err(|error| error.diagnostic())?.first() {
             Some(Reply::Listing { free, .. }) if *free < needed => {
                 let (host, free, needed) = (&self.host, size(*free), size(needed));
@@ -100,26 +157,36 @@ impl Verification {
         }
     }
 
-    /// Returns the steps that start etcd from a snapshot.
+    /// Returns the steps that restore a snapshot and start etcd.
     pub fn start(&self, snapshot: &Snapshot) -> Vec<Step> {
         let Snapshot { path, size, sha256, .. } = snapshot.clone();
-        let dir = |path| private_dir(&self.host, &format!("{DIRECTORY}{path}"));
-        let dirs = ["", "/member", "/member/snap"].map(dir);
-        let content = Content::File(LocalFile { path, size, sha256 });
-        let data = WantedFile::new(format!("{DIRECTORY}/member/snap/db"), 0o600, content);
-        let data = Step::on(&self.host, files::write(&data, Expect::Anything));
-        let start = steps::run(&self.host, &self.command, Duration::from_secs(30));
-        let before = self.programs.before.iter().cloned();
-        let first = self.clean().into_iter().chain(dirs).chain([data]);
-        // `systemd-run` does not check that only root can replace the binary. This step does.
-        let (path, args) = (format!("{}/etcd", self.programs.directory), vec!["--version".into()]);
-        let validate = Step::on(&self.host, Op::Validate { path, args, prints: None });
-        first.chain(before).chain([validate, start]).collect()
+        let write = |path, mode, content| {
+            files::write(&WantedFile::new(path, mode, content), Expect::Anything)
+        };
+        // systemd does not check that only root can replace a binary. These steps do.
+        let validate =
+            |path, word: &str| Op::Validate { path, args: vec![word.into()], prints: None };
+        let ops = [
+            validate(format!("{}/etcd", self.binaries.directory), "--version"),
+            validate(self.tool.clone(), "version"),
+            private_dir(&self.host, DIRECTORY).op,
+            write(FILE, 0o600, Content::File(LocalFile { path, size, sha256 })),
+            Op::Chown { paths: vec![DIRECTORY.to_owned()], owner: self.user.clone(), from: None },
+            write(UNIT_FILE, 0o644, Content::Plain(self.unit().as_bytes().into())),
+        ];
+        // A failure is explained from the unit's log.
+        let start = ["sh", "-c", &format!("systemctl start {UNIT} || true")];
+        let first = self.clean().into_iter().chain(self.binaries.before.iter().cloned());
+        first
+            .chain(ops.map(|op| Step::on(&self.host, op)))
+            .chain([steps::run(&self.host, &start, 2 * TIMEOUT)])
+            .collect()
     }
 
-    /// Returns the steps that stop etcd, remove its temporary data and unmount its image.
+    /// Returns the steps that stop etcd, remove its temporary files and unmount its image.
     pub fn stop(&self) -> Vec<Step> {
-        self.clean().into_iter().chain(self.programs.after.iter().cloned()).collect()
+        let unit = Op::RemoveFile { path: UNIT_FILE.to_owned(), expect: Expect::Anything };
+        [&self.clean()[..], &[Step::on(&self.host, unit)], &self.binaries.after].concat()
     }
 
     fn clean(&self) -> [Step; 2] {
@@ -129,32 +196,53 @@ impl Verification {
         [unit::unit(&self.host, UNIT, UnitVerb::Stop), remove]
     }
 
-    /// Waits until etcd has loaded the snapshot. Returns its last revision and key count.
+    /// Waits until etcd serves, and compares its keys with the `expected` hash. `started` is the
+    /// time of the first step.
     ///
     /// # Errors
-    /// Fails if the host fails or etcd does not start from the snapshot.
-    pub async fn count(&self, hosts: &dyn Look) -> Result<(u64, u64), WorldError> {
-        let started = Instant::now();
-        let metrics = self.credentials.ask(&self.host, Call::Metrics, &self.metrics_url).query;
-        let unit = Query::Unit { name: UNIT.to_owned() };
-        while started.elapsed() < scaled(LOAD_TIMEOUT) {
-            let (metrics, unit) = in_one_round_trip(hosts, &self.host, |ask| {
+    /// Fails if the host fails, etcd does not start, or the keys differ.
+    pub async fn check(
+        &self,
+        hosts: &dyn Look,
+        expected: Option<DataHash>,
+        started: Instant,
+    ) -> Result<Restored, WorldError> {
+        let (revision, keys) = self.count(hosts, started).await?;
+        let Some(expected) = expected else {
+            let why = "It has no hash that a majority of the members has confirmed.";
+            return Ok(Restored { revision, keys, unconfirmed: Some(why.to_owned()) });
+        };
+        let call = Call::HashKv { revision: expected.request() };
+        let query = self.credentials.ask(&self.host, call, &self.endpoint).query;
+        let found = expected.counterpart(&ask_one(hosts, &self.host, query).await?);
+        if found.as_ref().is_ok_and(|hash| *hash != Some(expected.hash)) {
+            let detail = format!(
+                "Its keys differ from those that a majority had at revision {}.",
+                expected.revision
+            );
+            return Err(error::world("Corrupt snapshot", detail, "Do not restore this snapshot."));
+        }
+        let unconfirmed = found.err().map(|why| format!("The restored etcd {why}."));
+        Ok(Restored { revision, keys, unconfirmed })
+    }
+
+    async fn count(&self, hosts: &dyn Look, started: Instant) -> Result<(u64, u64), WorldError> {
+        let metrics = self.credentials.ask(&self.host, Call::Metrics, &self.endpoint).query;
+        let (unit, end) = (Query::Unit { name: UNIT.to_owned() }, Instant::now() + scaled(TIMEOUT));
+        while Instant::now() < end {
+            let both = in_one_round_trip(hosts, &self.host, |ask| {
                 (ask(metrics.clone()), ask(unit.clone()))
-            })
-            .await?;
+            });
+            let (metrics, unit) = both.await?;
             let count = |name| metric(Some(&metrics), name).map(|count| count as u64);
             let revision = count("etcd_debugging_mvcc_current_revision");
-            if let Some(counted) = revision.zip(count("etcd_debugging_mvcc_keys_total")) {
-                return Ok(counted);
-            }
-            let is_running = matches!(unit, Reply::Unit(unit) if unit.active.starts_with("activ"));
-            if let Reply::Failed(why) = &metrics
-                && (api::is_certificate_error(why) || !is_running)
-            {
-                return Err(self.not_queried(why));
-            }
-            if !is_running {
-                break;
+            match (revision.zip(count("etcd_debugging_mvcc_keys_total")), &metrics, unit) {
+                (Some(counted), ..) => return Ok(counted),
+                (_, Reply::Failed(why), _) if api::is_certificate_error(why) => {
+                    return Err(self.not_queried(why));
+                }
+                (.., Reply::Unit(unit)) if unit.active.starts_with("activ") => {}
+                _ => break,
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -175,7 +263,7 @@ impl Verification {
             Ok(Reply::Log { unit, .. }) => unit.join("\n"),
             _ => String::new(),
         };
-        let detail = format!("{}: etcd did not start from the snapshot.\n{log_lines}", self.host);
+        let detail = format!("{}: the snapshot does not restore.\n{log_lines}", self.host);
         let help = "If etcd was killed for using over 25% of the host's memory, choose a larger \
                     host with -host. Otherwise, do not rely on this snapshot.";
         error::world("Unusable snapshot", detail.trim_end(), help)

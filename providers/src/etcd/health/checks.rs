@@ -218,6 +218,14 @@ pub const CHECKS: &[Check] = &[
         run: |view| view.each_cluster(cluster::member_never_started),
     },
     Check {
+        name: "restore_unproven",
+        severity: Warning,
+        in_plan: false,
+        meaning: "No [restore was proven](backup-and-restore.md#list-and-verify-snapshots) for 15 \
+                  days, or the last attempt failed.",
+        run: cluster::restore_unproven,
+    },
+    Check {
         name: "hash_unavailable",
         severity: Warning,
         in_plan: false,

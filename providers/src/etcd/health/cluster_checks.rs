@@ -144,6 +144,25 @@ pub(super) fn snapshots_failing(view: &View<'_>) -> Vec<Problem> {
     hosts.filter_map(|host| Some(host.finding.clone()?.into())).collect()
 }
 
+/// A weekly job may miss one run.
+pub(super) fn restore_unproven(view: &View<'_>) -> Vec<Problem> {
+    let problem = |cluster: &ClusterStatus| {
+        let first = cluster.snapshots.iter().filter_map(|host| host.since).min();
+        let since = cluster.proven_restore.map(|(at, _)| at).or(first).unwrap_or(view.now);
+        let detail = match view.now.saturating_sub(since) / 86_400 {
+            _ if cluster.has_failed_restore => "The last test of a backup failed.".to_owned(),
+            days @ 15.. => format!("No backup has been proven to restore for {days} days."),
+            _ => return None,
+        };
+        Some(Problem::new(
+            "Backups are not proven",
+            detail,
+            "Run `quorate snapshot verify latest`.",
+        ))
+    };
+    view.clusters.iter().filter_map(problem).collect()
+}
+
 pub(super) fn predates_restore(view: &View<'_>) -> Vec<Problem> {
     let problem = |cluster| view.restores.iter().find_map(|of| superseded(cluster, view.hosts, of));
     view.clusters.iter().filter_map(problem).collect()

@@ -63,10 +63,15 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
     let ((mut clusters, observations, failed), returned) =
         tokio::join!(survey(look, hosts.clone()), returned(look, &request.tombstones, hosts));
-    for location in request.recorded.iter().filter_map(SnapshotLocation::of) {
-        let id = Some(&location.cluster_id);
-        if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.id.as_ref() == id) {
+    for object in recorded {
+        let location = SnapshotLocation::of(object).filter(|of| of.cluster_id.is_some());
+        if let Some(location) = location
+            && let Some(cluster) = clusters.iter_mut().find(|of| of.id == location.cluster_id)
+        {
             cluster.snapshots = location.look(look).await.into_iter().flatten().collect();
+            let own = Cluster::of(object);
+            cluster.proven_restore = own.restore_proven_at().zip(own.restore_seconds());
+            cluster.has_failed_restore = own.restore_failed() == Some(true);
         }
     }
     // Hashing a large database takes minutes.

@@ -36,6 +36,10 @@ pub struct ClusterStatus {
     pub members: Vec<MemberStatus>,
     /// The scheduled snapshots on the cluster's hosts, if any.
     pub snapshots: Vec<HostSnapshots>,
+    /// The Unix time of the last proven restore, and the seconds that it took.
+    pub proven_restore: Option<(i64, i64)>,
+    /// True if the last attempt to prove a restore has failed.
+    pub has_failed_restore: bool,
 }
 
 /// The status of a member.
@@ -110,6 +114,7 @@ impl ClusterStatus {
     /// Returns the Unix time of the latest snapshot on any host.
     pub fn last_snapshot(&self) -> Option<i64> {
         let all = self.snapshots.iter().flat_map(|kept| &kept.files);
+        let all = all.filter(|file| file.name.starts_with("etcd-"));
         all.filter(|file| is_complete(&file.head, file.size)).map(|file| file.modified).max()
     }
 

@@ -7,7 +7,7 @@ use crate::transport::path::{below, parent};
 
 /// The settings that do not depend on the member. See systemd.exec(5). etcd uses netlink to find
 /// the default route. Private `/tmp` and hidden homes would hide certificates that are kept there.
-const COMMON: &str = "NoNewPrivileges=yes
+pub(crate) const COMMON: &str = "NoNewPrivileges=yes
 ProtectSystem=strict
 ProtectHome=read-only
 PrivateDevices=yes

@@ -35,13 +35,16 @@ impl Etcd<'_> {
             format!("--property=RuntimeDirectory={unit}"),
             "--property=RuntimeDirectoryMode=0700".to_owned(),
             format!("--property=WorkingDirectory=/run/{unit}"),
-            format!("{}/etcd", binaries.directory),
-            format!("--listen-peer-urls={PEER_URL}"),
-            "--client-cert-auth".to_owned(),
         ];
-        let known = super::flags_of(member);
-        let tls = ["cert-file", "key-file", "trusted-ca-file"].into_iter();
-        let tls = tls.filter_map(|flag| Some(format!("--{flag}={}", known.get(flag)?)));
-        start.into_iter().chain(tls).chain(flags.iter().cloned()).collect()
+        start.into_iter().chain(arguments(member, binaries, flags)).collect()
     }
+}
+
+/// Returns the command line of etcd, with `flags` and the TLS files of `member`.
+pub(crate) fn arguments(member: &Value, binaries: &Binaries, flags: &[String]) -> Vec<String> {
+    let (etcd, known) = (format!("{}/etcd", binaries.directory), super::flags_of(member));
+    let start = [etcd, format!("--listen-peer-urls={PEER_URL}"), "--client-cert-auth".to_owned()];
+    let tls = ["cert-file", "key-file", "trusted-ca-file"].into_iter();
+    let tls = tls.filter_map(|flag| Some(format!("--{flag}={}", known.get(flag)?)));
+    start.into_iter().chain(tls).chain(flags.iter().cloned()).collect()
 }
