@@ -198,6 +198,13 @@ class Cluster(Workspace):
     def until_healthy(self, n):
         retry(self.etcdctl, n, "--command-timeout=1s", "endpoint", "health")
 
+    def compare_data(self):
+        """Checks that the members have the same hash, one at a time, as Quorate does."""
+        reply = json.loads(self.etcdctl(1, "get", "health", "-w", "json"))
+        flags = "--command-timeout=5m", f"--rev={reply['header']['revision']}"
+        hashes = {retry(self.etcdctl, n, "endpoint", "hashkv", *flags).split()[1] for n in MEMBERS}
+        assert len(hashes) == 1, hashes
+
     def is_leader(self, n):
         status = json.loads(self.etcdctl(n, "endpoint", "status", "-w", "json"))[0]["Status"]
         return status["leader"] == status["header"]["member_id"]
@@ -317,6 +324,7 @@ def snapshot(cluster):
     flags = " ".join(f"--{flag}=/etc/etcd/{name}" for flag, name in CREDENTIALS.items())
 
     def by_hand():
+        cluster.compare_data()
         lab.on(2, f"etcdctl {flags} --endpoints={url(2)} snapshot save {DATA}/manual.db")
         lab.scp(f"h2:{DATA}/manual.db", file)
         run("sync", file)
@@ -329,10 +337,12 @@ def snapshot(cluster):
 
 def restart(cluster):
     def by_hand():
+        cluster.compare_data()
         # The leader goes last. etcd transfers leadership when it gets SIGTERM.
         for n in sorted(MEMBERS, key=cluster.is_leader):
             cluster.lab.on(n, "systemctl restart etcd")
             cluster.until_healthy(n)
+        cluster.compare_data()
 
     manual = observed(cluster, by_hand)
     quorate = observed(cluster, cluster.quorate, "restart", "-auto-approve")
@@ -344,6 +354,7 @@ def restart(cluster):
 
 def replace(cluster):
     def by_hand():
+        cluster.compare_data()
         retry(cluster.etcdctl, 1, "member", "remove", cluster.member_id(3))
         # The empty directories satisfy the unit's bootstrap guard.
         cluster.lab.on(3, f"""systemctl stop etcd; cd {DATA}; mv member member-old
@@ -352,6 +363,7 @@ def replace(cluster):
         cluster.lab.on(3, "systemctl start etcd")
         retry(cluster.etcdctl, 1, "member", "promote", cluster.member_id(3))
         cluster.until_healthy(3)
+        cluster.compare_data()
 
     def measure(*action):
         cluster.settle()

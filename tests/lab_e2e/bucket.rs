@@ -73,34 +73,29 @@ fn check_first_apply(workspace: &mut Workspace, server: &S3Server) {
 
 /// Returns the name of the newest object, which was uploaded in parts.
 fn check_uploads(server: &S3Server) -> String {
-    // After this round, the hosts know of each other's uploads during the apply.
-    run_jobs(server, &["h1", "h2", "h3", "h3", "h1", "h2"]);
     let newest = server.names().pop().unwrap();
     let own = newest.split('-').nth(2).unwrap();
     let name = |year, cluster| format!("etcd-{year}0101T000000Z-{cluster}-r1.db.gz.age");
     let expired = [name(2020, own), name(2020, "ab")];
     let kept = [name(2021, "ab"), name(2099, own), name(2020, own) + ".bak", "notes".to_owned()];
     expired.iter().chain(&kept).for_each(|name| server.put(name, b"x"));
-    assert_eq!(run_jobs(server, &["h2", "h1", "h3"]).len(), 1);
+    assert_eq!(run_jobs(server, &["h2", "h1", "h3"]).len(), 3);
     let names = server.names();
     assert!(kept.iter().chain([&newest]).all(|name| names.contains(name)), "{names:?}");
     assert!(!expired.iter().any(|name| names.contains(name)), "{names:?}");
     server.request(&["-X", "DELETE"], &format!("backups/etcd/prod/{}", kept[1])).unwrap();
 
-    // The member that uploaded last is cut off. It must not upload its outdated data.
+    // A member that is cut off still uploads, but its outdated snapshot is not the latest.
     let firewall = |verb| {
         let rule = format!("iptables -{verb} $chain -p tcp --dport 2380 -j DROP");
         lab::on("h2", &format!("for chain in INPUT OUTPUT; do {rule}; done"))
     };
     firewall("I");
     put("key/saved");
-    lab::on("h2", "! systemctl start etcd-snapshot.service");
-    assert_eq!(server.names().len(), names.len() - 1);
     lab::on("h3", "echo RCLONE_S3_UPLOAD_CUTOFF=0 >/etc/default/etcd-snapshot");
-    let [uploaded] = run_jobs(server, &["h3", "h1"]).try_into().unwrap();
+    let [uploaded, _] = run_jobs(server, &["h3", "h2"]).try_into().unwrap();
     firewall("D");
     Client::new().wait_until_healthy();
-    assert_eq!(run_jobs(server, &["h2"]), [""; 0]);
     uploaded
 }
 
@@ -120,7 +115,8 @@ fn check_catalog(workspace: &Workspace, newest: &str) {
     assert!(!listed.contains("notes") && !listed.contains(".bak"), "{listed}");
     // Nothing is restored without approval, and `latest` is resolved before it.
     let asked = workspace.run(&["restore", "latest"]).expect_exit(1);
-    assert_prints(&asked, "Restore module.etcd from infra1:/var/backups/etcd/etcd-");
+    assert_prints(&asked, "Restore module.etcd from infra2:/var/backups/etcd/etcd-");
+    assert_prints(&asked, "is unconfirmed, and behind an older snapshot");
     let asked = workspace.run(&["restore", &format!("{PREFIX}{newest}")]).expect_exit(1);
     assert_prints(&asked, "Anyone who can write to the bucket");
     assert!(downloads(workspace).is_empty());

@@ -17,14 +17,17 @@ pub struct S3Server {
 }
 
 impl S3Server {
-    /// Starts a server without buckets that accepts this access key.
+    /// Starts a server without buckets that accepts this access key. The key `uploader` has the
+    /// same secret, and may neither list nor read.
     pub fn start(access_key: &str, secret_key: &str) -> S3Server {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/seaweedfs");
         let weed = Command::new(script).stderr(Stdio::inherit()).output().unwrap();
         assert!(weed.status.success());
         let dir = tempfile::tempdir().unwrap();
         let users = serde_json::json!({ "identities": [{ "name": "backup", "actions": ["Admin"],
-            "credentials": [{ "accessKey": access_key, "secretKey": secret_key }] }] });
+            "credentials": [{ "accessKey": access_key, "secretKey": secret_key }] },
+            { "name": "uploader", "actions": ["Write"],
+              "credentials": [{ "accessKey": "uploader", "secretKey": secret_key }] }] });
         fs::write(dir.path().join("s3.json"), users.to_string()).unwrap();
         let flags = "server -dir=. -ip=10.77.0.1 -s3 -s3.config=s3.json -volume.max=100 \
                      -master.telemetry=false -master.volumeSizeLimitMB=64";

@@ -283,6 +283,10 @@ mod slow {
         let snapshot = save_snapshot(&workspace);
         let verify = ["snapshot", "verify", &snapshot];
         assert_temporary_etcd_is_private(&workspace, &verify, "quorate-snapshot.service");
+        let process = "cd /proc/$(systemctl show --value -p MainPID quorate-snapshot.service)";
+        let sandbox = "echo $(stat -c %U .; grep -E 'CapBnd|NoNewPrivs' status)";
+        let found = lab::on("h1", &format!("{process}; {sandbox}"));
+        assert_eq!(found, "etcd CapBnd: 0000000000000000 NoNewPrivs: 1\n");
         workspace.run(&verify).expect_exit(0);
 
         for host in ["h2", "h3"] {

@@ -82,7 +82,7 @@ fn check_scheduled_snapshots(workspace: &Workspace) {
     assert_prints(&list(), "cut.db damaged: truncated");
     // `latest` skips the truncated file, although it is newer.
     let verified = workspace.run(&["snapshot", "verify", "latest"]).expect_exit(0);
-    for words in ["Intact: infra0:/var/backups/etcd/etcd-", "MemoryMax=25%", ", 1 keys."] {
+    for words in ["Read infra0:/var/backups/etcd/etcd-", "Proven", ", 1 keys."] {
         assert_prints(&verified, words);
     }
     workspace.shell("test -z \"$(find .quorate -name '*.db')\"");
@@ -179,6 +179,12 @@ fn snapshot_job_is_verified_by_apply_and_trusts_only_root() {
     }
     let log = lab::on("h1", "journalctl --sync; journalctl -t bash -o cat");
     assert_eq!(log.matches("writable only by root").count(), 4, "{log}");
+
+    lab::on("h1", &format!("{SAVE}; cd /var/it*; touch -d '15 days ago' .first-success"));
+    let status = ["status", "-detailed-exitcode"];
+    assert_prints(&workspace.run(&status).expect_exit(2), "proven to restore for 15 days");
+    workspace.run(&["snapshot", "verify", "latest"]).expect_exit(0);
+    workspace.run(&status).expect_exit(0);
 
     // `snapshot verify` does not fill the disk of a member.
     workspace.run(&["snapshot", "save", "s.db"]).expect_exit(0);

@@ -14,7 +14,7 @@ fn snapshots_are_scheduled_verified_and_restored() {
     reader.follow("backup-and-restore.md#copy-backups-with-a-command");
     reader.follow("backup-and-restore.md#take-a-snapshot-now");
     reader.run("test -s ~/etcd.db");
-    assert_contains(&reader.follow("backup-and-restore.md#list-and-verify-snapshots"), "1 key");
+    assert_contains(&reader.follow("backup-and-restore.md#list-and-verify-snapshots"), "Proven");
 
     // The page restores a snapshot with this name.
     lab::on("h1", "cd /var/backups/etcd && mv $(ls *.db | tail -n 1) etcd-20261220T020000Z.db");

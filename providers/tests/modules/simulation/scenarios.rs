@@ -17,6 +17,7 @@ mod restore_safety;
 mod restore_settings;
 mod restores;
 mod rolling;
+mod safeguards;
 mod stale_plans;
 mod time;
 mod tombstones;
