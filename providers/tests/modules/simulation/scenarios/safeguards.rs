@@ -1,1 +1,53 @@
+//! Which plans compare the data, and which save a snapshot.
 
+use super::super::outages::Outage;
+use super::*;
+
+const COMPARE: &str = "compare the members' data";
+const SAVE: &str = "compare the members' data, and save a snapshot in /var/backups/etcd";
+
+/// Returns the steps before the changes, and the notes.
+async fn before(run: &Run, hcl: &str, goal: Goal) -> Vec<String> {
+    let all = run.bench.run(hcl, goal, false).await.0.safeguards;
+    all.before.iter().map(|step| step.op.to_string()).chain(all.notes).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_new_risky_change_of_a_serving_cluster_saves_a_snapshot() {
+    let mut run = Run::new(3, true, 1, SharedTrace::default());
+    assert!(before(&run, &run.hcl(), Goal::Converge).await.is_empty());
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    assert_eq!(before(&run, &run.hcl(), Goal::Destroy).await, [SAVE]);
+    let applied = run.desired.clone();
+    for (edit, expected) in [
+        ((|of| of.sans = 1) as fn(&mut Desired), &[][..]),
+        (|of| of.flag = 1, &[COMPARE]),
+        (|of| drop(of.members.insert("m3".into(), placement(3))), &[COMPARE]),
+        (|of| of.release = 2, &[SAVE]),
+        (|of| of.data_dir = 1, &[SAVE]),
+        (|of| of.user = Some("kv"), &[SAVE]),
+    ] {
+        run.desired = applied.clone();
+        edit(&mut run.desired);
+        assert_eq!(before(&run, &run.hcl(), Goal::Converge).await, expected);
+    }
+    let off = run
+        .hcl()
+        .replace("module \"etcd\" {", "module \"etcd\" {\nsnapshot_before_changes = false");
+    assert_eq!(before(&run, &off, Goal::Converge).await, [COMPARE]);
+
+    run.apply(target(&run.desired.addr_of("m0")), FOREVER).await.unwrap();
+    for user in [Some("kv"), None] {
+        run.desired.user = user;
+        let note = "No snapshot is taken, because this plan finishes or reverts an earlier change.";
+        assert_eq!(before(&run, &run.hcl(), Goal::Converge).await, [COMPARE, note]);
+    }
+    run.converge().await.unwrap();
+
+    // A recovery waits for nothing.
+    run.begin_outage(0, Outage::Stopped);
+    assert!(before(&run, &run.hcl(), Goal::Converge).await.is_empty());
+    run.begin_outage(1, Outage::Stopped);
+    let note = "No snapshot is taken, because the cluster is not known to have quorum.";
+    assert_eq!(before(&run, &run.hcl(), Goal::Destroy).await, [note]);
+}
