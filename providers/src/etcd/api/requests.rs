@@ -111,7 +111,7 @@ pub struct MemberList {
     pub members: Vec<ListedMember>,
 }
 
-/// The response to [`Call::HashKv`].
+/// The response to a `HashKV` request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataHash {
     /// The CRC-32C of all keys and values.
