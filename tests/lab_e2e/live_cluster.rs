@@ -79,10 +79,10 @@ mod slow {
         lab::reset();
         let workspace = Workspace::new();
         lab::on("h3", MOUNT);
-        partition("on");
         let waits = Some("wait until all 3 members");
         let is_applying = |pid| signal("-INT", pid);
         workspace.run(&["plan", "-out=first"]).expect_exit(0);
+        partition("on");
         assert_ne!(workspace.run_until(&["apply", "first"], waits, is_applying).code, Some(0));
         workspace.with_argument("snapshot-count = \"5000\"");
         let plan = workspace.run(&["plan", "-out=second"]).expect_exit(0);
