@@ -210,8 +210,7 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
         let source = catalog.resolve(of, &identity, true).await?;
         let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
-        let trial = verification(context, &locked, host)?;
-        trial.check_space(hosts, &snapshot).await?;
+        let trial = verification(context, hosts, &locked, host, &snapshot).await?;
         load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await
     });
     downloads::remove_all();
@@ -237,19 +236,23 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     Ok(Exit::Success)
 }
 
-/// Picks the member whose host and binaries load the snapshot.
-fn verification(
+/// Picks the first member whose host is reachable and has room for the snapshot.
+async fn verification(
     context: &Context,
+    hosts: &Hosts,
     locked: &LockedState,
     host: Option<&str>,
+    snapshot: &Snapshot,
 ) -> Result<Verification, Stop> {
-    let members = members(locked.state());
+    let (members, mut first_error) = (members(locked.state()), None);
     let trials = members.iter().filter_map(|of| Some((of, Verification::on_host_of(of).ok()?)));
-    let mut trials = trials.filter(|(_, trial)| host.is_none_or(|host| *trial.host.name == *host));
-    let (member, trial) = trials.next().ok_or_else(|| no_host(host))?;
-    trust::check_state(context, locked.state(), std::slice::from_ref(member))?;
-    trust::check_destinations(context, None, std::slice::from_ref(member), None)?;
-    Ok(trial)
+    for (member, trial) in trials.filter(|of| host.is_none_or(|host| *of.1.host.name == *host)) {
+        trust::check_state(context, locked.state(), std::slice::from_ref(member))?;
+        trust::check_destinations(context, None, std::slice::from_ref(member), None)?;
+        let Err(error) = trial.check_space(hosts, snapshot).await else { return Ok(trial) };
+        first_error.get_or_insert(error);
+    }
+    Err(first_error.unwrap_or_else(|| no_host(host)).into())
 }
 
 /// Restores the snapshot into a temporary etcd, and compares its keys with `hash`.

@@ -193,6 +193,20 @@ fn snapshot_job_is_verified_by_apply_and_trusts_only_root() {
     assert_prints(&refused, "infra0 has 105 MB free in /var/lib, but needs 200 MB");
 }
 
+#[test]
+#[ignore = "needs the lab"]
+fn snapshot_is_verified_while_the_first_host_is_off() {
+    lab::reset();
+    let workspace = Workspace::new();
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&["snapshot", "save", "s.db"]).expect_exit(0);
+    lab::lab(&["off", "h1"]);
+    let verified = workspace.run(&["snapshot", "verify", "s.db"]).expect_exit(0);
+    assert_prints(&verified, "from the snapshot on infra1");
+    let named = workspace.run(&["snapshot", "verify", "-host=infra0", "s.db"]).expect_exit(3);
+    assert_prints(&named, "Host unreachable");
+}
+
 mod slow {
     use super::*;
 
