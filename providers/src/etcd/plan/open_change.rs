@@ -20,8 +20,9 @@ fn settings(object: &Value) -> BTreeMap<&'static str, String> {
     let release = attrs::text(object, runner::of(object).version_attr()).and_then(upgrade::release);
     // The package manager installs patch releases by itself.
     let version = release.map(|of| match systemd::binary(object).as_deref() {
-        Some(systemd::PACKAGED_BINARY) => format!("{}.{}", of.major, of.minor),
-        _ => of.to_string(),
+        Some(systemd::PACKAGED_BINARY) => format!("{}.{} from a package", of.major, of.minor),
+        Some(_) => format!("{of} without a package"),
+        None => of.to_string(),
     });
     let list = |items: Vec<String>| Vec::from_iter(BTreeSet::from_iter(items)).join(", ");
     let hosts = member::network(object).map(|(ip, of)| vec![of.client_host(ip), of.peer_host(ip)]);

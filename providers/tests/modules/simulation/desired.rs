@@ -179,7 +179,15 @@ impl Desired {
     pub fn set(&mut self, member: &str, setting: &str, value: &str) {
         let index = |all: &[&str]| all.iter().position(|of| of.starts_with(value)).unwrap();
         match setting {
-            "version" => self.release = index(&RELEASES),
+            "version" => {
+                let (number, source) = value.split_once(' ').unwrap_or((value, ""));
+                self.release = RELEASES.iter().position(|of| of.starts_with(number)).unwrap();
+                self.layout = match (source, self.layout) {
+                    ("from a package", _) => Layout::Package,
+                    ("without a package", Layout::Package) => Layout::Quorate,
+                    (_, layout) => layout,
+                };
+            }
             "directories" => self.data_dir = index(&DATA_DIRS),
             "user" => self.user = ["root", "etcd", "kv"].into_iter().find(|of| *of == value),
             "address" => self.members.get_mut(member).unwrap().1 = value.to_owned(),

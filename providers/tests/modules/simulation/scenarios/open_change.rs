@@ -53,6 +53,7 @@ async fn third_value_is_refused_and_the_advice_works() {
             ("directories", "/data/etcd", "directories: /var/lib/etcd"),
             ("CAs", "etcd-ca, ca-2027", "CAs: etcd-ca"),
             ("version", "3.5.36", "version: 3.7.4"),
+            ("version", "3.7 from a package", "version: 3.7.4 without a package"),
         ] {
             let mut run = interrupted(true, has_quorum).await;
             run.desired.set("m1", setting, value);
