@@ -435,7 +435,8 @@ fn lookups(
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { continue };
         let like = desired.objects.get(addr);
         let attrs = match state.objects.get(addr) {
-            Some(stored) => stored.record.value_like(resource.schema().ty(), like).ok(),
+            Some(stored) => (stored.record.value_like(resource.schema().ty(), like).ok())
+                .map(|stored| resource.to_refresh(stored, like.unwrap_or(&Value::NULL))),
             None => desired.imports.get(addr).or(like).cloned(),
         };
         let Some(attrs) = attrs else { continue };

@@ -254,6 +254,11 @@ pub trait Resource: Send + Sync {
         Ok(seen)
     }
 
+    /// Returns a stored object with what its refresh needs from the configuration.
+    fn to_refresh(&self, stored: Value, _config: &Value) -> Value {
+        stored
+    }
+
     /// Returns the queries that observe an object. `attrs` come from the state or the configuration
     /// and may be partly unknown. Returns no queries if the object's location is unknown.
     fn look(&self, attrs: &Value) -> Vec<Ask>;
@@ -354,6 +359,19 @@ pub trait Resource: Send + Sync {
     /// Returns the object after its steps ran. For a wait step, `replies` holds the last poll.
     fn finish(&self, after: Value, _steps: &[Step], _replies: &[Vec<Reply>]) -> Value {
         after
+    }
+
+    /// Adds the secrets that the steps have read to the result of [`Resource::finish`].
+    ///
+    /// # Errors
+    /// Fails if they cannot be sealed.
+    fn seal_results(
+        &self,
+        after: Value,
+        _replies: &[Vec<Reply>],
+        _env: &dyn Env,
+    ) -> Result<Value, Diagnostic> {
+        Ok(after)
     }
 }
 

@@ -176,7 +176,7 @@ impl Schema {
     }
 
     /// Sets write-only attributes to null, because the state must never keep them.
-    pub(crate) fn without_write_only(&self, value: Value) -> Value {
+    pub fn without_write_only(&self, value: Value) -> Value {
         let stays = |attr: &Attr| !attr.is_write_only && value.attr(attr.name).is_some();
         let whole = matches!(&value, Value::Object(attrs) if attrs.len() == self.attrs.len());
         if whole && self.attrs.iter().all(stays) {

@@ -167,7 +167,7 @@ impl Task {
         };
         self.warnings = resource.step_warnings(&after, &replies);
         let value = resource.finish(after, &steps, &replies);
-        require_known(&self.addr, value)
+        require_known(&self.addr, resource.seal_results(value, &replies, &*self.env)?)
     }
 
     /// Rolls back a rejected change if the plan has rollback steps. Returns `failure` with the

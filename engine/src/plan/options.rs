@@ -187,7 +187,7 @@ impl Target {
     }
 
     /// True if the target can contain instances of a block.
-    pub(super) fn touches(&self, addr: &ConfigAddr) -> bool {
+    pub fn touches(&self, addr: &ConfigAddr) -> bool {
         let path = self.module.path();
         match &self.object {
             Some((block, _)) => addr.module == path && addr.block == *block,
