@@ -25,6 +25,8 @@ attributes! {
         computed cgroup_version: Option<i64>,
         /// The container runtime that kubelet would use.
         computed container_runtime: Option<ContainerRuntime>,
+        /// The installed kubeadm version, or null.
+        computed kubeadm_version: Option<String>,
         /// The installed kubelet version, or null.
         computed kubelet_version: Given<Option<String>>,
         /// The path of the binary that the host's own kubelet unit runs, or null.

@@ -48,6 +48,7 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
         ("init", Value::string(if values_of("init").is_empty() { "none" } else { "systemd" })),
         ("cgroup_version", cgroup.into()),
         ("container_runtime", runtime(&values_of("socket"), &files, cgroup)),
+        ("kubeadm_version", text(&version_of("kubeadm"))),
         ("kubelet_version", text(&version_of("kubelet"))),
         ("kubelet_path", text(&first("kubelet_path"))),
         ("etcd_version", text(&version_of("etcd"))),

@@ -7,7 +7,7 @@ version() {
         # Another user may be able to replace the binary.
         v=
         if [ -O / ] && ! resolve "$2" >/dev/null; then v='setpriv --reuid=65534 --regid=65534 --clear-groups'; fi
-        v=$(timeout $((20 * SCALE)) $v "$2" --version 2>/dev/null </dev/null)
+        v=$(timeout $((20 * SCALE)) $v "$2" "${3:---version}" ${4:+"$4"} 2>/dev/null </dev/null)
         if [ $? = 124 ]; then printf 'late %s --version\n' "$2"; fi
         ;;
     esac
@@ -72,6 +72,7 @@ facts() {
     kubelet
     version kubelet "$k"
     printf 'kubelet_path %s\n' "$k"
+    version kubeadm "$(command -v kubeadm)" version -oshort
     version etcd "$(command -v etcd)"
     printf 'clock %s\n' "$(date +%s%N)"
 }
