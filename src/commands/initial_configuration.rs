@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::str::FromStr;
 
@@ -39,12 +39,13 @@ pub struct EtcdArgs {
     pub etcd_package: bool,
 }
 
-/// A member given on the command line: `infra0=root@10.0.0.6`.
+/// A member given on the command line: `infra0=root@10.0.0.6`, or `root@etcd0.example.com`.
 #[derive(Clone, Debug)]
 pub struct MemberArg {
     name: String,
     user: Option<String>,
     address: IpAddr,
+    dns_name: Option<String>,
 }
 
 impl FromStr for MemberArg {
@@ -52,23 +53,34 @@ impl FromStr for MemberArg {
 
     fn from_str(text: &str) -> Result<MemberArg, String> {
         let form =
-            || "expected a member such as infra0=10.0.0.6 or infra0=root@10.0.0.6".to_owned();
-        let (name, place) = text.split_once('=').ok_or_else(form)?;
+            || "expected a member such as infra0=root@10.0.0.6 or etcd0.example.com".to_owned();
+        let (name, place) = text.split_once('=').unwrap_or(("", text));
         let (user, address) = match place.split_once('@') {
             Some((user, address)) => (Some(user.to_owned()), address),
             None => (None, place),
         };
         let in_name = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         let is_name = |text: &str| !text.is_empty() && text.chars().all(in_name);
-        match address.parse() {
-            Ok(address) if is_name(name) && user.as_deref().is_none_or(is_name) => {
-                Ok(MemberArg { name: name.to_owned(), user, address })
-            }
-            Ok(_) => Err(form()),
-            Err(_) => {
-                Err(format!("{address:?} is not an IP address; etcd cannot listen on a host name"))
-            }
-        }
+        let is_unnamed = !text.contains('=') && address.parse::<IpAddr>().is_err();
+        let name = address.split('.').next().filter(|_| is_unnamed).unwrap_or(name);
+        let (address, dns_name) = match address.parse() {
+            _ if !is_name(name) || !user.as_deref().is_none_or(is_name) => return Err(form()),
+            Ok(address) => (address, None),
+            Err(_) if is_name(address) => (resolve(address)?, Some(address.to_lowercase())),
+            Err(_) => return Err(form()),
+        };
+        Ok(MemberArg { name: name.to_owned(), user, address, dns_name })
+    }
+}
+
+/// Returns the address of a host, because etcd cannot listen on a name. IPv4 is preferred.
+fn resolve(name: &str) -> Result<IpAddr, String> {
+    let found =
+        (name, 0).to_socket_addrs().map_err(|why| format!("cannot resolve {name}: {why}"))?;
+    let mut all = BTreeSet::from_iter(found.map(|of| of.ip()).filter(|of| !of.is_loopback()));
+    match all.pop_first() {
+        Some(first) if all.iter().all(|of| of.is_ipv4() != first.is_ipv4()) => Ok(first),
+        _ => Err(format!("{name} has no single address on a network; give the address instead")),
     }
 }
 
@@ -205,7 +217,9 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
 fn configuration(members: &[MemberArg], user: Option<&str>, runner: Runner, more: &str) -> String {
     let width = members.iter().map(|member| quoted(&member.name).len()).max().unwrap_or_default();
     let row = |member: &MemberArg| {
-        format!("    {:width$} = \"{}\"\n", quoted(&member.name), member.address)
+        let name = member.dns_name.as_ref().map(|name| format!(" # {name}")).unwrap_or_default();
+        let (key, address) = (quoted(&member.name), format!("\"{}\"", member.address));
+        format!("    {key:width$} = {address}{name}\n")
     };
     let members: String = members.iter().map(row).collect();
     let user =
@@ -300,7 +314,7 @@ mod tests {
     #[test]
     fn invalid_member_arguments_are_rejected() {
         for text in
-            ["a", "a=", "=10.0.0.6", "a=host.example", "a=root@", "a=@10.0.0.6", "a\"=10.0.0.6"]
+            ["10.0.0.6", "a=", "=10.0.0.6", "a=localhost", "a=root@", "a=@10.0.0.6", "a\"=10.0.0.6"]
         {
             assert!(text.parse::<MemberArg>().is_err(), "{text}");
         }
