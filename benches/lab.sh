@@ -88,14 +88,12 @@ data "host" "node" {
 
 module "kubernetes" {
   source                  = "builtin:control-plane"
-  host                    = data.host.node["master0"]
-  control_planes          = { master1 = data.host.node["master1"] }
+  nodes                   = { master0 = "$LAB_H4", master1 = "$LAB_H5" }
+  hosts                   = data.host.node
   control_plane_endpoint  = "$LAB_H4:6443"
   ignore_preflight_errors = ["ImagePull"]
   skip_phases             = ["addon"]
-  etcd_endpoints          = module.etcd.endpoints
-  etcd_ca                 = module.etcd.ca
-  etcd_ca_certificate_pem = module.etcd.ca_certificate_pem
+  etcd                    = module.etcd
 }
 HCL
 }

@@ -16,6 +16,7 @@ mod force_unlock;
 mod graph;
 mod init;
 mod initial_configuration;
+mod kubernetes;
 mod maintenance;
 mod migrate;
 mod new_ca;
@@ -142,6 +143,9 @@ pub enum Command {
     /// Issue client certificates.
     #[command(subcommand, after_help = "Example:\n  quorate cert issue patroni")]
     Cert(cert::CertCommand),
+    /// Get the kubeconfig or the keys of the Kubernetes control plane.
+    #[command(subcommand, after_help = "Example:\n  quorate kubernetes kubeconfig ~/.kube/config")]
+    Kubernetes(kubernetes::KubernetesCommand),
     /// Inspect and modify the state.
     #[command(subcommand, after_help = "Example:\n  quorate state list")]
     State(state::StateCommand),
@@ -228,6 +232,7 @@ pub fn run(context: &mut Context, args: &Args) -> Exit {
         Command::Reboot(args) => restart::reboot(context, args),
         Command::Etcdctl(args) => etcdctl::run(context, args),
         Command::Cert(command) => cert::run(context, command),
+        Command::Kubernetes(command) => kubernetes::run(context, command),
         Command::State(command) => state::run(context, command),
         Command::Explain(args) => explain::run(context, args),
         #[cfg(feature = "console")]

@@ -11,10 +11,9 @@ data "host" "master0" {
 }
 
 module "kubernetes" {
-  source                  = "builtin:control-plane"
-  host                    = data.host.master0
-  kubernetes_version      = "1.34"
-  etcd_endpoints          = module.etcd.endpoints
-  etcd_ca                 = module.etcd.ca
-  etcd_ca_certificate_pem = module.etcd.ca_certificate_pem
+  source                 = "builtin:control-plane"
+  etcd                   = module.etcd
+  nodes                  = { master0 = "10.0.0.11" }
+  hosts                  = { master0 = data.host.master0 }
+  control_plane_endpoint = "10.0.0.100:6443"
 }

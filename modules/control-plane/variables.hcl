@@ -1,45 +1,65 @@
-variable "host" {
+variable "etcd" {
   type        = any
-  description = "The data.host of the first control plane node. Its kubelet must not run an etcd member."
+  description = "The module of the etcd cluster, such as `module.etcd`."
+
+  validation {
+    condition     = try(length(setsubtract(["endpoints", "ca", "ca_certificate_pem"], keys(var.etcd))) == 0, false)
+    error_message = "Pass the whole etcd module: etcd = module.etcd."
+  }
 }
 
-variable "etcd_endpoints" {
-  type        = list(string)
-  description = "The client URLs of all etcd members. Pass the etcd module's `endpoints` output."
+variable "nodes" {
+  type        = map(string)
+  description = "The control plane nodes, as a map from node name to the IP address of its API server. Their kubelets must not run etcd members."
+
+  validation {
+    condition     = length(var.nodes) > 0 && alltrue([for address in var.nodes : can(cidrhost("${address}/32", 0))])
+    error_message = "A control plane needs at least one node, and each needs an IP address: { cp0 = \"10.0.0.11\" }."
+  }
+  validation {
+    condition     = alltrue([for name in keys(var.nodes) : can(regex("^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", name))])
+    error_message = "A node name may contain only lowercase letters, digits, '-' and '.'."
+  }
 }
 
-variable "etcd_ca" {
-  type        = any
-  description = "The CA that signs the API server's etcd client certificate. Pass the etcd module's `ca` output."
-}
-
-variable "etcd_ca_certificate_pem" {
+variable "control_plane_endpoint" {
   type        = string
-  description = "The CA certificates used to verify etcd. Pass the etcd module's `ca_certificate_pem` output."
+  nullable    = false
+  description = "The address and port of the API servers' load balancer, or a DNS name. It must outlive the nodes, because every kubeconfig contains it."
+}
+
+variable "workers" {
+  type        = map(string)
+  default     = {}
+  description = "The worker nodes, as a map from node name to address."
+
+  validation {
+    condition     = length(setsubtract(keys(var.workers), keys(var.nodes))) == length(var.workers)
+    error_message = "A node cannot be both a worker and a control plane node."
+  }
+}
+
+variable "host_user" {
+  type        = string
+  default     = null
+  description = "The SSH user. Defaults to the user in your SSH configuration."
+}
+
+variable "hosts" {
+  type        = any
+  default     = {}
+  description = "A map from node name to data.host. By default, each host is derived from the node's address and host_user."
+
+  validation {
+    condition     = length(setsubtract(keys(var.hosts), keys(merge(var.nodes, var.workers)))) == 0
+    error_message = "Each name in hosts must be in nodes or workers."
+  }
 }
 
 variable "kubernetes_version" {
   type        = string
   default     = null
-  description = "The Kubernetes version that `kubeadm init` installs. Defaults to the version of the host's kubelet. Changing it later upgrades nothing."
-}
-
-variable "control_plane_endpoint" {
-  type        = string
-  default     = null
-  description = "The address and port of the API server load balancer. Required to add more control plane nodes."
-}
-
-variable "advertise_address" {
-  type        = string
-  default     = null
-  description = "The address that this API server advertises. Defaults to the address of the default route's interface."
-}
-
-variable "node_name" {
-  type        = string
-  default     = null
-  description = "The name of the first control plane node. Defaults to the name of its data.host. Other nodes are named after their keys in control_planes and workers."
+  description = "The Kubernetes version of a new cluster. Defaults to the version of kubeadm. Changing it later upgrades nothing."
 }
 
 variable "cri_socket" {
@@ -70,16 +90,4 @@ variable "skip_phases" {
   type        = list(string)
   default     = []
   description = "The kubeadm phases to skip, such as addon/kube-proxy."
-}
-
-variable "control_planes" {
-  type        = any
-  default     = {}
-  description = "Additional control plane nodes, as a map from node name to data.host. Requires control_plane_endpoint."
-}
-
-variable "workers" {
-  type        = any
-  default     = {}
-  description = "Worker nodes, as a map from node name to data.host."
 }

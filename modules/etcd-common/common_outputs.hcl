@@ -31,11 +31,21 @@ output "hosts" {
 output "apiserver_flags" {
   value = [
     "--etcd-servers=${join(",", etcd_cluster.this.endpoints)}",
-    "--etcd-cafile=${local.certificates_dir}/etcd/ca.crt",
-    "--etcd-certfile=${local.certificates_dir}/apiserver-etcd-client.crt",
-    "--etcd-keyfile=${local.certificates_dir}/apiserver-etcd-client.key",
+    "--etcd-cafile=${local.api_server.ca_file}",
+    "--etcd-certfile=${local.api_server.cert_file}",
+    "--etcd-keyfile=${local.api_server.key_file}",
   ]
   description = "The API server flags for using this cluster, with certificates at the paths that kubeadm uses."
+}
+
+output "kubeadm_etcd" {
+  value = yamlencode({ etcd = { external = {
+    endpoints = etcd_cluster.this.endpoints
+    caFile    = local.api_server.ca_file
+    certFile  = local.api_server.cert_file
+    keyFile   = local.api_server.key_file
+  } } })
+  description = "The `etcd.external` block of kubeadm's ClusterConfiguration, for the nodes in `control_planes`."
 }
 
 output "prometheus_scrape_config" {

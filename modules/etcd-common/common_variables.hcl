@@ -69,7 +69,7 @@ variable "snapshots" {
 variable "clients" {
   type        = list(string)
   default     = null
-  description = "The addresses and networks that may connect to etcd, in addition to the members and the `control_planes` of static pods. By default, no firewall is installed. Requires nftables on the hosts."
+  description = "The addresses and networks that may connect to etcd, in addition to the members and the `control_planes`. By default, no firewall is installed. Requires nftables on the hosts."
 
   validation {
     condition     = var.clients == null ? true : alltrue([for client in var.clients : can(cidrhost(client, 0)) || can(cidrhost("${client}/32", 0))])
@@ -103,6 +103,17 @@ variable "certificate_authorities" {
   validation {
     condition     = length(var.certificate_authorities) > 0 && length(distinct(var.certificate_authorities)) == length(var.certificate_authorities)
     error_message = "A cluster needs at least one CA, and CA names must be unique."
+  }
+}
+
+variable "capture_kubernetes_keys" {
+  type        = bool
+  default     = false
+  description = "If true, each apply seals the Kubernetes CAs, service account key, encryption configuration and kubeadm settings of the `control_planes` in the state. Turning it off deletes them from the state."
+
+  validation {
+    condition     = !var.capture_kubernetes_keys || length(var.control_planes) > 0
+    error_message = "capture_kubernetes_keys requires control_planes. The control-plane module always captures its keys."
   }
 }
 

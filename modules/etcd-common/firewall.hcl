@@ -1,7 +1,7 @@
 locals {
   filtered = { for name, address in var.members : name => address if var.clients != null }
   peers    = concat(["127.0.0.1", "::1"], values(local.addresses), compact([for member in local.members : member.peer_address]))
-  sources  = { client = distinct(concat(local.peers, values(local.control_planes), var.clients == null ? [] : var.clients)), peer = local.peers }
+  sources  = { client = distinct(concat(local.peers, values(var.control_planes), var.clients == null ? [] : var.clients)), peer = local.peers }
 
   # Each cluster on a host has its own table. The prefix keeps the name from being an nft keyword.
   table = "inet ${startswith(local.name, "etcd") ? "" : "etcd-"}${local.name}"

@@ -21,7 +21,7 @@ locals {
   voters      = { for name, member in local.members : name => coalesce(member.peer_dns_name, member.peer_address, member.dns_name, member.address) if member.learner == null }
   member_sans = { for name, member in local.members : name => concat(compact([member.peer_address, member.dns_name, member.peer_dns_name]), lookup(var.member_sans, name, [])) }
 
-  host_addresses = merge(local.control_planes, local.addresses)
+  host_addresses = merge(var.control_planes, local.addresses)
   hosts          = merge(data.host.member, var.hosts)
   data_dir       = coalesce(var.data_dir, "/var/lib/${local.name}")
   snapshot_dir   = coalesce(try(var.snapshots.directory, null), "/var/backups/${local.name}")

@@ -2,7 +2,6 @@
 locals {
   name                   = var.name
   runner_unit            = "kubelet.service"
-  control_planes         = var.control_planes
   kubernetes_version     = var.kubernetes_version
   certificates_dir       = coalesce(var.certificates_dir, var.name == "etcd" ? "/etc/kubernetes/pki" : "/etc/kubernetes/pki/${var.name}")
   restricts_new_clusters = false
@@ -195,7 +194,7 @@ resource "etcd_cluster" "this" {
 resource "kubeadm_external_etcd" "this" {
   for_each = toset(length(var.control_planes) > 0 ? ["kubeadm"] : [])
 
-  control_planes          = { for name, address in var.control_planes : name => { host = local.hosts[name], address = address } }
+  control_planes          = local.control_planes
   endpoints               = etcd_cluster.this.endpoints
   stacked                 = toset(keys(var.control_planes)) == toset(keys(var.members))
   ca_file                 = local.ca_file

@@ -14,7 +14,7 @@ variable "kubernetes_version" {
 variable "control_planes" {
   type        = map(string)
   default     = {}
-  description = "The control plane nodes of a kubeadm cluster that was set up with stacked etcd, as a map from host name to API server address. The API servers are kept pointed at the members, even if the members move to other hosts."
+  description = "The control plane nodes of a kubeadm cluster that you manage yourself, as a map from host name to API server address. Each gets the etcd CA and a client certificate, and its API server is kept pointed at the members. With stacked etcd, a node has the name of its member."
 
   validation {
     condition     = alltrue([for name, address in var.control_planes : try(var.members[name].address, var.members[name], address) == address])

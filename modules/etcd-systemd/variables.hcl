@@ -215,3 +215,16 @@ variable "peer_ca_private_key_pem" {
   sensitive   = true
   description = "Like ca_private_key_pem, for the peer CA."
 }
+
+## Kubernetes
+
+variable "control_planes" {
+  type        = map(string)
+  default     = {}
+  description = "The control plane nodes of a kubeadm cluster that you manage yourself, as a map from host name to API server address. Each gets the etcd CA and a client certificate, and its API server is kept pointed at the members."
+
+  validation {
+    condition     = alltrue([for name, address in var.control_planes : !contains(keys(var.members), name) && !contains(values(local.addresses), address)])
+    error_message = "A control plane node cannot have the name or address of a systemd member."
+  }
+}

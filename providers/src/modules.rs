@@ -26,7 +26,7 @@ macro_rules! etcd_module {
         ($name, files!(
             "etcd-common": [
                 "common_outputs.hcl", "common_variables.hcl", "firewall.hcl",
-                "members.hcl", "pki.hcl"
+                "kubernetes.hcl", "members.hcl", "pki.hcl"
             ],
             $name: [$($file),+]
         ))
@@ -39,7 +39,14 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
         module!("control-plane", "main.hcl", "outputs.hcl", "variables.hcl"),
         module!("etcd-snapshots", "main.hcl", "s3.hcl", "variables.hcl"),
         etcd_module!("etcd-static-pod", "main.hcl", "outputs.hcl", "variables.hcl"),
-        etcd_module!("etcd-systemd", "main.hcl", "peer_tls.hcl", "release.hcl", "variables.hcl"),
+        etcd_module!(
+            "etcd-systemd",
+            "control_planes.hcl",
+            "main.hcl",
+            "peer_tls.hcl",
+            "release.hcl",
+            "variables.hcl"
+        ),
         module!("host-preparation", "main.hcl", "variables.hcl"),
     ])
 }

@@ -8,7 +8,7 @@ use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, safeguards, verify};
 use crate::host;
-use crate::kubeadm::{KubeadmConfig, KubeadmExternalEtcd, KubeadmInit, KubeadmJoin};
+use crate::kubeadm::{KubeadmCluster, KubeadmConfig, KubeadmExternalEtcd, KubeadmJoin};
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate};
 
@@ -27,8 +27,8 @@ pub fn registry() -> Registry {
         .resource(Arc::new(Tombstone(quorate_engine::tombstone::schema())))
         .resource(Arc::new(KubeadmConfig))
         .resource(Arc::new(KubeadmExternalEtcd))
-        .resource(Arc::new(KubeadmInit))
-        .resource(Arc::new(KubeadmJoin::default()))
+        .resource(Arc::new(KubeadmCluster))
+        .resource(Arc::new(KubeadmJoin))
         .checks(Arc::new(PlanChecks))
         .verifier(verify, safeguards);
     registry

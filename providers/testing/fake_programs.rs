@@ -50,14 +50,7 @@ impl World {
                     set(&format!("/proc/sys/{}", name.replace('.', "/")), &format!("{value}\n"));
                 }
             }
-            ["kubeadm", "init", ..] => {
-                for file in
-                    ["pki/ca.crt", "admin.conf", "scheduler.conf", "manifests/kube-apiserver.yaml"]
-                {
-                    let text = "--etcd-servers=https://10.0.0.6:2379\n";
-                    set(&format!("/etc/kubernetes/{file}"), text);
-                }
-            }
+            ["kubeadm", verb @ ("init" | "join"), _, config, ..] => self.kubeadm(verb, config),
             ["sh", "-c", script, name] if script.contains("useradd") => {
                 self.users.insert((*name).to_owned());
             }
@@ -67,7 +60,6 @@ impl World {
                 self.files.remove(*from);
             }
             ["sed", "--in-place", change, path] => self.edit_api_server(change, path),
-            ["kubeadm", "join", ..] => set("/etc/kubernetes/kubelet.conf", "made by kubeadm"),
             [_, "snapshot", "restore", .., "--help"] => {}
             [_, "snapshot", "restore", file, flags @ ..] => self.restore_snapshot(file, flags),
             ["install", _, "--", from, to] => drop(self.copy(from, to)),
@@ -105,6 +97,31 @@ impl World {
             let (owner, group) = ("root".to_owned(), "root".to_owned());
             let file = FakeFile { mode: 0o644, owner, group, content: text.into_bytes() };
             self.put(&format!("{}/member/{name}", flag("--data-dir=")), file);
+        }
+    }
+
+    /// Simulates `kubeadm init` and `kubeadm join`, which keep existing files.
+    fn kubeadm(&mut self, verb: &str, config: &str) {
+        let is_worker =
+            verb == "join" && !self.text(config).unwrap_or_default().contains("controlPlane:");
+        let keys =
+            ["ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key", "sa.key", "sa.pub"];
+        let mut files = vec![("kubelet.conf".to_owned(), String::new())];
+        let own = format!("{:?}", self.facts.as_ref().and_then(|facts| facts.attr("machine_id")));
+        files.extend(keys.map(|name| (format!("pki/{name}"), format!("{name} of {own}"))));
+        let urls = self
+            .text(config)
+            .unwrap_or_default()
+            .split_whitespace()
+            .filter(|of| of.ends_with(":2379"));
+        let urls = Some(Vec::from_iter(urls).join(",")).filter(|_| verb == "init");
+        let manifest =
+            format!("--etcd-servers={}\n", urls.as_deref().unwrap_or("https://10.0.0.6:2379"));
+        files.push(("manifests/kube-apiserver.yaml".to_owned(), manifest));
+        for (name, text) in files.into_iter().take(if is_worker { 1 } else { usize::MAX }) {
+            let (path, owner) = (format!("/etc/kubernetes/{name}"), || "root".to_owned());
+            let content = self.text(&path).unwrap_or(&text).into();
+            self.put(&path, FakeFile { mode: 0o600, owner: owner(), group: owner(), content });
         }
     }
 

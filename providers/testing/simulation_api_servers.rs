@@ -3,6 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::world::Reply;
+use serde_json::{Value as Json, json};
+
 use super::simulation_trust::Side;
 use super::{Inner, Process, Simulation};
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
@@ -54,6 +57,29 @@ impl Simulation {
 }
 
 impl Inner {
+    /// Answers the query for a node's keys. Its API server uses `encryption.yaml` if that exists.
+    pub(super) fn keys(&self, host: &str, world: &World) -> Reply {
+        let file = |name: &str| world.text(&format!("/etc/kubernetes/{name}"));
+        let pki = world
+            .files
+            .keys()
+            .filter(|of| of.starts_with("/etc/kubernetes/pki/") && !of.contains("etcd"));
+        let encryption = file("encryption.yaml").map(|text| {
+            let config: Json = serde_saphyr::from_str(text).unwrap_or_default();
+            json!({ "path": "/etc/kubernetes/encryption.yaml", "config": config })
+        });
+        let cluster = json!({ "apiServer": { "extraArgs": { "encryption-provider-config": "" } } });
+        let manifest = world.text(API_SERVER).or(file("kube-apiserver.yaml.stopped"));
+        let reply = json!({
+            "keys": { "pki": Json::from_iter(pki.map(|of| (of, world.text(of)))), "encryption": encryption },
+            "settings": self.is_served(host).then(|| json!({ "cluster": cluster, "kubelet": {} })),
+            "manifest": manifest.map(|text| format!("{text}\nkube-apiserver:v1.34.1")),
+            "is_node": file("kubelet.conf").is_some(),
+            "is_initializing": file("quorate-init.yaml").is_some(),
+        });
+        Reply::Message(reply.to_string().as_bytes().into())
+    }
+
     /// Starts, restarts or stops the API server of a host to match its manifest.
     pub(super) fn run_api_server(&mut self, host: &str, world: &World) {
         let previous = self.api_servers.remove(host);

@@ -259,6 +259,10 @@ impl Operator for Terminal<'_> {
         Ok(page.flush()?)
     }
 
+    fn warn(&mut self, warning: Diagnostic) {
+        self.context.diagnostics.push(warning);
+    }
+
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T {
         self.work.reporter.during(jobs, work).await
     }

@@ -24,6 +24,7 @@ use quorate_providers::etcd::backup::verify::{Restored, Verification, record};
 use quorate_providers::etcd::health::diagnosis::{age, size};
 use quorate_providers::etcd::health::hashkv::pick_snapshot_source;
 use quorate_providers::etcd::health::status::{MemberHost, clusters, detect_members};
+use quorate_providers::kubeadm::{CLUSTER, recovery::check_kept};
 use quorate_providers::transport::Hosts;
 
 use self::catalog::Catalog;
@@ -210,6 +211,14 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
         let source = catalog.resolve(of, &identity, true).await?;
         let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
+        let control_planes = state.values_of(CLUSTER, &registry());
+        match check_kept(&control_planes, &snapshot.encryption_keys()?) {
+            Err(error) if control_planes.is_empty() => {
+                let help = "Back up that key yourself, or set `capture_kubernetes_keys = true`.";
+                context.diagnostics.push(error.as_warning().help(help));
+            }
+            kept => kept?,
+        }
         let trial = verification(context, hosts, &locked, host, &snapshot).await?;
         load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await
     });

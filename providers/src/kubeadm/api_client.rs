@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::node::{ADMIN_CONF, MANIFEST};
+use super::survey::NodeReply;
 use crate::host::steps;
-use crate::kube::kubeadm_config::{ClusterDocument, ExternalEtcd};
+use crate::kube::kubeadm_config::{ExternalEtcd, Settings};
 use crate::kube::pod::flag_in;
 use crate::kube::yaml;
 use crate::transport::http::Endpoint;
@@ -25,6 +26,7 @@ use crate::transport::{error, tls_client};
 
 /// kubeadm's cluster configuration, which later joins, renewals and upgrades use.
 const CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
+const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-config";
 /// The annotation that preserves the original stacked etcd configuration for a rollback.
 const PREVIOUS_ETCD: &str = "quorate/former-etcd";
 /// The number of attempts. A starting API server denies all requests until it has loaded the RBAC
@@ -42,6 +44,7 @@ pub struct ApiServerCall {
 enum Call {
     Readiness,
     Access,
+    Keys,
     SetEtcd(Option<ExternalEtcd>),
 }
 
@@ -61,6 +64,11 @@ pub(super) fn access(host: &Host) -> Ask {
     steps::ask(host, Query::Api { request: request(Call::Access) })
 }
 
+/// Queries the keys of a host and the settings of its cluster. See [`NodeReply::of`].
+pub(super) fn keys(host: &Host) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Keys) })
+}
+
 /// Returns a step that records `etcd` in kubeadm's ConfigMap. `None` means stacked etcd.
 pub(super) fn set_etcd(host: &Host, etcd: Option<ExternalEtcd>) -> Step {
     let what = match &etcd {
@@ -71,9 +79,14 @@ pub(super) fn set_etcd(host: &Host, etcd: Option<ExternalEtcd>) -> Step {
 }
 
 impl ApiServerCall {
-    /// Runs the query from [`readiness`] or [`access`].
+    /// Runs the query from [`readiness`], [`access`] or [`keys`].
     pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        let reads_keys = matches!(self.api_server, Call::Keys);
         let client = match Client::of(caller).await? {
+            Ok(client) if reads_keys => {
+                return NodeReply::read(caller, client.settings().await).await;
+            }
+            Err(_) if reads_keys => return NodeReply::read(caller, None).await,
             Ok(client) => client,
             Err(why) => return Ok(Reply::Value(why.into())),
         };
@@ -137,6 +150,13 @@ impl Client<'_> {
         self.caller.reply(&endpoint, Some(self.tls.clone()), message, LIMIT).await
     }
 
+    /// Returns `None` if the API server does not serve them.
+    async fn settings(&self) -> Option<Settings> {
+        let (cluster, kubelet) = tokio::join!(self.get(CONFIG), self.get(KUBELET_CONFIG));
+        let cluster = document_in(&cluster.ok()?, "ClusterConfiguration")?;
+        Some(Settings { cluster, kubelet: document_in(&kubelet.ok()?, "kubelet")? })
+    }
+
     async fn access(&self) -> Result<Reply, WorldError> {
         let mut denial = String::new();
         for _ in 0..MAX_ATTEMPTS {
@@ -164,9 +184,14 @@ impl Client<'_> {
 
 /// Returns the external etcd endpoints in a reply to [`access`], joined by commas.
 pub(super) fn recorded_endpoints(reply: &Reply) -> Option<String> {
-    let config = response_body(reply).ok()?;
-    let cluster = ClusterDocument::find(config["data"]["ClusterConfiguration"].as_str()?)?;
-    Some(cluster.etcd_endpoints().join(","))
+    let cluster = Json::from(document_in(reply, "ClusterConfiguration")?);
+    let all = cluster["etcd"]["external"]["endpoints"].as_array().into_iter().flatten();
+    Some(Vec::from_iter(all.filter_map(Json::as_str)).join(","))
+}
+
+/// Parses an entry of a ConfigMap.
+fn document_in(reply: &Reply, key: &str) -> Option<serde_json::Map<String, Json>> {
+    serde_saphyr::from_str(response_body(reply).ok()?["data"][key].as_str()?).ok()
 }
 
 /// Returns the URL of the API server that a manifest describes.

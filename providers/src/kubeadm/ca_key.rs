@@ -54,7 +54,8 @@ pub(super) fn fingerprint(reply: &Reply) -> Option<String> {
     PrivateKey::public_fingerprint(file.content.as_deref()?)
 }
 
-fn fingerprints(bundle: Option<String>) -> Vec<String> {
+/// Returns the digest of the public key of each certificate.
+pub(super) fn fingerprints(bundle: Option<String>) -> Vec<String> {
     let all = Certificate::bundle(&bundle.unwrap_or_default()).unwrap_or_default();
     all.iter().filter_map(|one| Some(one.info().ok()?.key_fingerprint)).collect()
 }

@@ -213,8 +213,8 @@ impl Resource for KubeadmExternalEtcd {
         let hosts: Vec<&Host> = nodes.iter().map(|(_, node)| &*node.host).collect();
         let mut planned = ca_key::plan(request, &wanted);
         // A later plan relies on this record if it cannot refresh, because a node is lost.
-        let is_new = |name| prior.as_ref().is_none_or(|old| !old.control_planes.contains_key(name));
-        let new = wanted.real_nodes().filter(|(name, _)| is_new(*name));
+        let is_new = |host| prior.as_ref().is_none_or(|old| !old.has_node_on(host));
+        let new = wanted.real_nodes().filter(|(_, node)| is_new(&node.host));
         let mut servers = found.clone();
         servers.extend(new.map(|(name, node)| (name.clone(), wanted.servers(node))));
         let mut recorded = UsedEtcd::of(seen).kubeadm_endpoints();
@@ -297,7 +297,7 @@ fn stopped_warning(nodes: &[Observed<'_>]) -> Option<Diagnostic> {
 
 impl ControlPlane {
     /// Returns true if a client URL points to this node.
-    fn serves(&self, url: &str) -> bool {
+    pub(super) fn serves(&self, url: &str) -> bool {
         let prefixes = |at| [format!("https://{at}:"), format!("https://[{at}]:")];
         self.address.iter().flat_map(prefixes).any(|prefix| url.starts_with(&prefix))
     }
@@ -312,14 +312,20 @@ impl UsedEtcd {
     /// Returns the `--etcd-servers` values in `seen`, with renamed nodes under their new names.
     fn found_servers(&self, seen: &Value) -> BTreeMap<String, String> {
         let known = UsedEtcd::of(seen).control_planes().unwrap_or_default();
-        let renamed = |(name, servers): (String, String)| {
-            let old = known.get(&name).filter(|_| !self.control_planes.contains_key(&name));
-            let is_it =
-                |node: &ControlPlane| old.is_some_and(|old| old.host.is_same_machine(&node.host));
-            let new = self.control_planes.iter().find(|(_, node)| is_it(node));
-            (new.map_or(name, |(new, _)| new.clone()), servers)
-        };
-        UsedEtcd::of(seen).etcd_servers().into_iter().flatten().map(renamed).collect()
+        let servers = UsedEtcd::of(seen).etcd_servers().unwrap_or_default();
+        let found = self.control_planes.iter().filter_map(|(name, node)| {
+            let (old, _) = known.iter().find(|(_, old)| old.host.is_same_machine(&node.host))?;
+            Some((name.clone(), servers.get(old)?.clone()))
+        });
+        let removed = servers.iter().filter(|(name, _)| {
+            known.get(*name).is_none_or(|old| !self.has_node_on(&old.host))
+                && !self.control_planes.contains_key(*name)
+        });
+        found.chain(removed.map(|(name, list)| (name.clone(), list.clone()))).collect()
+    }
+
+    fn has_node_on(&self, host: &ManagedHost) -> bool {
+        self.control_planes.values().any(|node| node.host.is_same_machine(host))
     }
 
     /// Returns the recorded CAs if they differ from the `wanted` ones, or if those are unknown.
@@ -353,7 +359,9 @@ impl UsedEtcd {
         running: &BTreeMap<String, String>,
     ) -> Option<Diagnostic> {
         let stale = self.real_nodes().filter(|(name, node)| {
-            !running.contains_key(*name) && self.servers(node) != prior.servers(node)
+            prior.has_node_on(&node.host)
+                && !running.contains_key(*name)
+                && self.servers(node) != prior.servers(node)
         });
         let names: Vec<&str> = stale.map(|(name, _)| name.as_str()).collect();
         let detail = format!(

@@ -3,17 +3,20 @@
 mod api_client;
 pub mod api_servers;
 mod ca_key;
+mod cluster;
 mod config;
 mod external_etcd;
-mod init;
 mod join;
+mod keys;
 mod node;
+pub mod recovery;
 pub(crate) mod restart;
+mod survey;
 
 pub use api_client::ApiServerCall;
+pub use cluster::{KIND as CLUSTER, KubeadmCluster};
 pub use config::KubeadmConfig;
 pub use external_etcd::KubeadmExternalEtcd;
 pub(crate) use external_etcd::UsedEtcd;
-pub use init::KubeadmInit;
 pub use join::KubeadmJoin;
 pub(crate) use node::MANIFEST as API_SERVER_MANIFEST;

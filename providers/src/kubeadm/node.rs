@@ -3,15 +3,15 @@
 //! `kubeadm reset` is never used, because it would also delete the manifests, certificates and data
 //! of an etcd member on the same host.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::WaitStatus;
-use quorate_engine::world::{
-    Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb, WantContent,
-};
+use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb};
+use zeroize::Zeroizing;
 
-use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::attributes;
 use crate::host::files::{self, WantedFile};
 use crate::host::{steps, unit};
@@ -20,6 +20,10 @@ pub(super) const DIR: &str = "/etc/kubernetes";
 const KUBELET: &str = "kubelet.service";
 /// The kubeconfig of the cluster administrator.
 pub(super) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
+/// The kubeconfig that makes a host a node.
+pub(super) const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
+/// The configuration of `kubeadm init`. It exists until that command has succeeded.
+pub(super) const INIT_CONFIG: &str = "/etc/kubernetes/quorate-init.yaml";
 pub(super) const API_SERVER: &str = "kube-apiserver";
 /// The path of the API server's manifest.
 pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
@@ -32,7 +36,7 @@ const PODS: [&str; 3] = [
     "manifests/kube-scheduler.yaml",
 ];
 /// The other files that kubeadm creates on a control plane node with external etcd.
-const CONTROL_PLANE_FILES: [&str; 16] = [
+const CONTROL_PLANE_FILES: [&str; 15] = [
     "admin.conf",
     "super-admin.conf",
     "controller-manager.conf",
@@ -48,13 +52,12 @@ const CONTROL_PLANE_FILES: [&str; 16] = [
     "pki/front-proxy-client.key",
     "pki/sa.key",
     "pki/sa.pub",
-    "pki/ca.crt",
 ];
 /// The files that every node has.
 const NODE_FILES: [&str; 5] = [
     "/var/lib/kubelet/instance-config.yaml",
     "/etc/kubernetes/bootstrap-kubelet.conf",
-    "/etc/kubernetes/kubelet.conf",
+    KUBELET_CONF,
     "/var/lib/kubelet/config.yaml",
     "/var/lib/kubelet/kubeadm-flags.env",
 ];
@@ -62,35 +65,37 @@ const NODE_FILES: [&str; 5] = [
 pub(super) const LIMIT: Duration = Duration::from_secs(900);
 
 attributes! {
-    /// The attributes shared by all resources that run kubeadm.
-    pub(super) struct Run {
-        /// The host, a `data.host`.
-        required host: ManagedHost,
+    /// How kubeadm runs on each node.
+    pub(super) struct Options {
         /// The kubeadm preflight checks whose errors are treated as warnings.
         optional ignore_preflight_errors: Vec<String> [unordered()] = [],
-        /// The kubeadm phases to skip, such as `addon/kube-proxy`.
-        optional skip_phases: Vec<String> [unordered()] = [],
-        /// True if all files that kubeadm creates exist.
-        computed complete: Option<bool>,
+        /// The container runtime socket of new nodes. Set this if kubeadm cannot detect it.
+        optional cri_socket: Option<String> = None,
     }
 }
 
-impl Run {
+impl Options {
     /// Runs kubeadm with a configuration file. A retry ignores all preflight errors.
-    pub fn kubeadm(&self, verb: &str, config: &str, is_retry: bool) -> Step {
+    pub fn kubeadm(
+        &self,
+        host: &Host,
+        [verb, config]: [&str; 2],
+        skipped: &[&str],
+        is_retry: bool,
+    ) -> Step {
         let ignored = self.ignore_preflight_errors.join(",");
         let ignored =
             format!("--ignore-preflight-errors={}", if is_retry { "all" } else { &ignored });
-        let skipped = format!("--skip-phases={}", self.skip_phases.join(","));
+        let skipped = format!("--skip-phases={}", skipped.join(","));
         let options = [&*ignored, &*skipped].into_iter().filter(|word| !word.ends_with('='));
         let words: Vec<&str> =
             ["kubeadm", verb, "--config", config].into_iter().chain(options).collect();
-        command(&self.host, &words)
+        command(host, &words)
     }
 }
 
 /// Warns that a running node ignores changed `settings`, which only `kubeadm VERB` reads.
-pub(super) fn ignored_settings(host: &Host, verb: &str, settings: &[String]) -> Option<Diagnostic> {
+pub(super) fn ignored_settings(host: &Host, verb: &str, settings: &[&str]) -> Option<Diagnostic> {
     let detail = format!(
         "These settings apply only to `kubeadm {verb}`, which has already run on {host}: {}. \
          Quorate records the new values, but does not change the node.",
@@ -102,23 +107,36 @@ pub(super) fn ignored_settings(host: &Host, verb: &str, settings: &[String]) -> 
     (!settings.is_empty()).then_some(warning)
 }
 
-/// Warns about a node that lacks one of its `files`. Regenerating a file from the initial
-/// configuration would undo upgrades and manual changes.
-pub(super) fn incomplete(host: &Host, files: &[&str]) -> Diagnostic {
-    let files = files.join(", ");
-    let detail = format!("One of these files is missing from {DIR} on {host}: {files}.");
-    let help = "Quorate does not repair a running node. Restore the file from a backup, or \
-                regenerate it with `kubeadm init phase kubeconfig`.";
-    Diagnostic::warning("Node lacks a file that kubeadm created", detail).help(help)
+/// Deletes a Node object through the control plane node `via`.
+pub(super) fn delete(via: &Host, name: &str) -> Step {
+    let name = format!("node/{name}");
+    command(via, &["kubectl", "--kubeconfig", ADMIN_CONF, "delete", &name, "--ignore-not-found"])
 }
 
-/// Queries files under [`DIR`]. Only certificates are read, because other files may contain keys.
-pub(super) fn asks(host: &Host, marker_files: &[&str]) -> Vec<Ask> {
-    let ask = |file: &&str| {
-        let content = if file.ends_with(".crt") { WantContent::Always } else { WantContent::Never };
-        steps::ask(host, Query::File { path: format!("{DIR}/{file}"), content })
-    };
-    marker_files.iter().map(ask).collect()
+/// Evicts a node's pods, and deletes it. The pods of a lost node never terminate.
+pub(super) fn drain_and_delete(via: &Host, name: &str) -> [Step; 2] {
+    // With a selector, draining succeeds even if the node never joined or was deleted.
+    let node = format!("--selector=kubernetes.io/hostname={name}");
+    let pods = ["--ignore-daemonsets", "--delete-emptydir-data", "--force"];
+    let limits = ["--skip-wait-for-delete-timeout=1", "--timeout=300s"];
+    let drain = ["kubectl", "--kubeconfig", ADMIN_CONF, "drain", &node];
+    [command(via, &[&drain[..], &pods, &limits].concat()), delete(via, name)]
+}
+
+/// Gives each planned write its content from `files`, by path.
+pub(super) fn fill(
+    steps: &mut [Step],
+    files: &BTreeMap<String, Zeroizing<String>>,
+) -> Result<(), Diagnostic> {
+    for step in steps {
+        let Op::WriteFile { path, content, .. } = &mut step.op else { continue };
+        let detail = format!("The control plane no longer uses {path}. The node was not changed.");
+        let stale =
+            Diagnostic::external("Plan is stale", detail).help("Run `quorate apply` again.");
+        *content =
+            Content::Secret(Arc::new(files.get(path).ok_or(stale)?.as_bytes().to_vec().into()));
+    }
+    Ok(())
 }
 
 /// Writes a root-only file, overwriting any existing one.

@@ -193,6 +193,13 @@ impl Caller {
         self.batcher.clone().ask(queries).await?.into_iter().map(content).collect()
     }
 
+    /// Returns true if a file exists, without reading it.
+    pub(crate) async fn exists(&self, path: &str) -> Result<bool, WorldError> {
+        let query = Query::File { path: path.to_owned(), content: WantContent::Never };
+        let reply = self.batcher.clone().ask(vec![query]).await?.pop().transpose()?;
+        Ok(matches!(reply, Some(Reply::File(_))))
+    }
+
     /// Like [`Caller::get`], with a given method, body and TLS client.
     pub(crate) async fn reply(
         &self,

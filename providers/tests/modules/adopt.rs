@@ -17,13 +17,12 @@ use crate::members::{ALL, NAMES, assert_converges, hcl as hcl_of, with_systemd};
 use crate::running::single_host;
 
 /// The attribute that holds the import ID of each resource type.
-const IDS: [(&str, &str); 15] = [
+const IDS: [(&str, &str); 14] = [
     ("host_file", "path"),
     ("host_directory", "path"),
     ("kubeadm_config", "path"),
     ("kubelet_dropin", "drop_in_path"),
     ("pki_certificate", "cert_path"),
-    ("kubeadm_init", "config_file"),
     ("kubeadm_join", "node_name"),
     ("kubeadm_external_etcd", "control_planes"),
     ("host_kernel", "files"),
@@ -94,7 +93,7 @@ async fn every_type_imports_existing_objects() {
     let before = objects(&bench);
     host.world().done.clear();
 
-    let on_host = |kind: &str| !["pki_ca", "etcd_cluster"].contains(&kind);
+    let on_host = |kind: &str| !["pki_ca", "etcd_cluster", "kubeadm_cluster"].contains(&kind);
     forget(&bench, on_host);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, on_host));
     assert_eq!(bench.apply(&with_imports).await.changes, [""; 0]);
@@ -119,7 +118,7 @@ async fn every_type_imports_existing_objects() {
     assert_eq!(known(&objects(&bench)), known(&before));
 
     // The members need not be in the state before the cluster is imported.
-    let but_ca = |kind: &str| kind != "pki_ca";
+    let but_ca = |kind: &str| !["pki_ca", "kubeadm_cluster"].contains(&kind);
     forget(&bench, but_ca);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, but_ca));
     assert_eq!(bench.apply(&with_imports).await.changes, [""; 0]);

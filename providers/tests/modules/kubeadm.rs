@@ -49,19 +49,7 @@ async fn upgrade_by_kubeadm_is_not_undone() {
 #[tokio::test(start_paused = true)]
 async fn ca_rotation_includes_the_api_servers_of_the_control_plane_module() {
     let (bench, _, simulation) = running(1).await;
-    let kubernetes = r#"
-        data "host" "master" {
-          name      = "infra4"
-          transport = "fake"
-          address   = "infra4"
-        }
-        module "kubernetes" {
-          source                  = "builtin:control-plane"
-          host                    = data.host.master
-          etcd_endpoints          = module.etcd.endpoints
-          etcd_ca                 = module.etcd.ca
-          etcd_ca_certificate_pem = module.etcd.ca_certificate_pem
-        }"#;
+    let kubernetes = &crate::control_plane::module(&[("cp0", 4)]);
     let with =
         |cas: &str| hcl(&ALL[..1], &format!("certificate_authorities = [{cas}]")) + kubernetes;
     let steps = [r#""etcd-ca", "next""#, r#""next", "etcd-ca""#, r#""next""#].map(with);

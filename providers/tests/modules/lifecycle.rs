@@ -42,16 +42,22 @@ pub(crate) fn hcl(revision: u32) -> String {
           path    = "${{host_directory.d.path}}/f"
           content = "revision {revision}"
         }}
-        resource "kubeadm_init" "first" {{
-          host        = data.host.fake
-          config_file = "/etc/kubernetes/kubeadm-config.yaml"
-          depends_on  = [module.etcd]
+        resource "kubeadm_cluster" "this" {{
+          nodes                  = {{ cp = {{ host = data.host.fake, address = "10.0.0.6" }} }}
+          endpoints              = module.etcd.endpoints
+          control_plane_endpoint = "10.0.0.9:6443"
+          depends_on             = [module.etcd]
+        }}
+        resource "kubeadm_join" "first" {{
+          host      = data.host.fake
+          node_name = "cp"
+          cluster   = kubeadm_cluster.this
         }}
         resource "kubeadm_external_etcd" "k" {{
           control_planes = {{ node1 = {{ host = data.host.node, address = "10.0.0.10" }} }}
           endpoints      = slice(["https://10.0.0.6:2379", "https://10.0.0.7:2379"], 0, {revision})
           ca             = {{ certificate_pem = null, sealed_key = null }}
-          depends_on     = [kubeadm_init.first]
+          depends_on     = [kubeadm_join.first]
         }}
         data "host" "node" {{
           name      = "node1"
@@ -60,11 +66,9 @@ pub(crate) fn hcl(revision: u32) -> String {
         }}
         resource "kubeadm_join" "node1" {{
           host               = data.host.node
-          via                = data.host.fake
           node_name          = "node1"
-          config             = "controlPlaneEndpoint: 10.0.0.9:6443\nkind: ClusterConfiguration\n"
-          ca_certificate_pem = module.etcd.ca_certificate_pem
-          depends_on         = [kubeadm_init.first]
+          cluster            = kubeadm_cluster.this
+          depends_on         = [kubeadm_join.first]
         }}
         resource "host_kernel" "k" {{
           host    = data.host.fake

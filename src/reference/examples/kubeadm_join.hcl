@@ -3,11 +3,9 @@ data "host" "worker0" {
 }
 
 resource "kubeadm_join" "worker0" {
-  host               = data.host.worker0
-  via                = data.host.infra0
-  config             = kubeadm_config.master0.content
-  ca_certificate_pem = kubeadm_init.this.ca_certificate_pem
-  node_name          = "worker0"
+  host      = data.host.worker0
+  node_name = "worker0"
+  cluster   = kubeadm_cluster.this
 }
 
 # Import by node name.

@@ -4,6 +4,7 @@
 mod bolt;
 pub mod remote;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -14,11 +15,14 @@ use quorate_engine::digest::hex;
 use quorate_engine::world::Host;
 
 use self::bolt::{Database, ReadAt};
+use crate::kube::encryption::key_name_in;
 
 /// The length of the trailing checksum.
 const CHECKSUM_LEN: u64 = 32;
 /// A database's size is always a multiple of this.
 const SECTOR: u64 = 512;
+/// Covers the key of a Kubernetes object, and the name of its encryption key.
+const RECORD_PREFIX_LEN: usize = 2048;
 /// The read buffer size.
 const CHUNK_SIZE: usize = 64 << 10;
 
@@ -91,6 +95,30 @@ impl Snapshot {
         let version = version(&database).unwrap_or_default();
         let (path, saved) = (path.to_owned(), timestamp_in_name(path));
         Ok(Snapshot { path, host: None, size, sha256, revision, saved, version, has_checksum })
+    }
+
+    /// Returns the keys with which Kubernetes has encrypted the current values of a local snapshot,
+    /// each as `PROVIDER:NAME`.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or corrupt.
+    pub fn encryption_keys(&self) -> Result<BTreeSet<String>, Diagnostic> {
+        let mut latest = BTreeMap::new();
+        let visit = |record: &[u8]| {
+            let (key, value) = key_value(record).unwrap_or_default();
+            match key_name_in(value) {
+                Some(name) => latest.insert(key.to_vec(), name),
+                None => latest.remove(key),
+            };
+        };
+        let scan = || {
+            let database = Database::open(File::open(&self.path)?)?;
+            let database = database.ok_or(io::ErrorKind::InvalidData)?;
+            let bucket = database.bucket("key")?.ok_or(io::ErrorKind::InvalidData)?;
+            database.scan(bucket, RECORD_PREFIX_LEN, visit)
+        };
+        scan().map_err(|error| *read_error(&self.path, &error))?;
+        Ok(latest.into_values().collect())
     }
 
     /// Returns the newest valid snapshot in the same directory as `path`, other than `path`.
@@ -168,6 +196,21 @@ fn revision(database: &Database<impl ReadAt>) -> io::Result<u64> {
     let last = database.last_up_to(bucket, &[0xff])?;
     let revision = last.as_ref().and_then(|entry| entry.key.first_chunk());
     Ok(revision.map_or(1, |bytes| u64::from_be_bytes(*bytes)))
+}
+
+/// Splits the start of an `mvccpb.KeyValue`: the key, three numbers and the value, which a deletion
+/// lacks.
+fn key_value(mut record: &[u8]) -> Option<(&[u8], &[u8])> {
+    use prost::encoding::{decode_key, decode_varint};
+    let mut key: &[u8] = &[];
+    while !record.is_empty() {
+        match (decode_key(&mut record).ok()?.0, decode_varint(&mut record).ok()?) {
+            (1, length) => (key, record) = record.split_at_checked(length.try_into().ok()?)?,
+            (5, _) => break,
+            _ => {}
+        }
+    }
+    Some((key, record))
 }
 
 fn version(database: &Database<impl ReadAt>) -> io::Result<Option<String>> {

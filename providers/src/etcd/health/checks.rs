@@ -314,6 +314,16 @@ pub const CHECKS: &[Check] = &[
         run: super::certificates::expiring,
     },
     Check {
+        name: "kubernetes_keys_not_captured",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The state lacks the current [keys of the control \
+                  plane](kubernetes.md#keep-the-keys-of-the-control-plane).",
+        run: |view| {
+            view.control_planes.iter().filter_map(|of| Some(of.uncaptured()?.into())).collect()
+        },
+    },
+    Check {
         name: "clock_skew",
         severity: Warning,
         in_plan: false,

@@ -21,6 +21,7 @@ use crate::etcd::backup::list::SnapshotLocation;
 use crate::etcd::resource::cluster::{Cluster, has_member};
 use crate::etcd::topology::former_member::returned;
 use crate::etcd::topology::observation::observe;
+use crate::kubeadm::recovery::ObservedControlPlane;
 
 /// What to report on.
 #[derive(Default)]
@@ -31,6 +32,8 @@ pub struct Request {
     pub recorded: Vec<Value>,
     /// The `pki_certificate` objects in the state.
     pub certificates: Vec<Value>,
+    /// The `kubeadm_cluster` objects in the state.
+    pub control_planes: Vec<Value>,
     /// The tombstones in the state.
     pub tombstones: Vec<(InstanceAddr, Value)>,
     /// The state's records of the last restores.
@@ -78,7 +81,9 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let compared = clusters.iter().filter(|of| request.hashkv || stopped(of).is_some());
     let hashes = join_all(Vec::from_iter(compared.map(|of| Hashes::of(patient, hosts, of)))).await;
     let hashes = hashes.into_iter().flatten().collect();
-    let (metrics, clocks, mut api_servers) = tokio::join!(
+    let keys = request.control_planes.iter();
+    let (control_planes, metrics, clocks, mut api_servers) = tokio::join!(
+        join_all(keys.map(|of| ObservedControlPlane::read(look, of, of.clone()))),
         measure(look, hosts, &clusters, *now, request.period),
         Clocks::read(look, hosts),
         super::certificates::of_api_servers(look, &request.certificates)
@@ -96,6 +101,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         restores,
         metrics,
         api_servers,
+        control_planes,
         clocks,
         hashes,
     };

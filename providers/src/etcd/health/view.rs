@@ -13,6 +13,7 @@ use super::status::{ClusterStatus, MemberHost};
 use crate::etcd::api::Status;
 use crate::etcd::topology::former_member::Returned;
 use crate::etcd::topology::observation::{Expiry, Observation};
+use crate::kubeadm::recovery::ObservedControlPlane;
 
 /// The members and their hosts. A plan leaves the fields after `now` empty: they take further
 /// round trips.
@@ -34,6 +35,7 @@ pub(super) struct View<'a> {
     pub metrics: Vec<ClusterMetrics<'a>>,
     /// The etcd client certificates of the API servers, except those in `observations`.
     pub api_servers: Vec<(Host, Expiry)>,
+    pub control_planes: Vec<ObservedControlPlane>,
     pub clocks: Clocks,
     pub hashes: Vec<Hashes>,
 }

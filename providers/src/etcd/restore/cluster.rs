@@ -36,6 +36,8 @@ pub struct Cluster {
     pub members: Vec<KnownMember>,
     /// False if the members are only in the configuration.
     pub is_recorded: bool,
+    /// The configuration of the `kubeadm_cluster` objects that use the cluster.
+    pub(super) control_planes: BTreeMap<InstanceAddr, Value>,
     /// The hosts on which a restore looks for API servers.
     pub(super) hosts: BTreeSet<Host>,
     /// The address in the state of each object that the configuration has renamed.
@@ -64,16 +66,13 @@ impl Cluster {
         let is_recorded = members.keys().any(|addr| is_selected(addr, targets));
         if !is_recorded {
             hosts.extend(configured.values().filter_map(|object| attrs::host(object).ok()));
-            configured.retain(|addr, _| registry.membership(addr).is_some());
+            let all = configured.iter().filter(|(addr, _)| registry.membership(addr).is_some());
             let member = |object| ObservedMember { stored: Some(object), ..<_>::default() };
-            members = configured.into_iter().map(|(addr, object)| (addr, member(object))).collect();
+            members = all.map(|(addr, of)| (addr.clone(), member(of.clone()))).collect();
         }
-        Ok(Cluster {
-            is_recorded,
-            hosts,
-            moved_from,
-            ..select(&members, &state, registry, targets)?
-        })
+        let cluster = select(&members, &state, registry, targets)?;
+        let cluster = cluster.with_control_planes(configured, config_graph);
+        Ok(Cluster { is_recorded, hosts, moved_from, ..cluster })
     }
 
     /// Returns true if an object is in one of the cluster's modules or resource blocks.
@@ -251,12 +250,13 @@ fn only_cluster(
                 name.parse().map_err(|_| Diagnostic::bug("Invalid address", name.clone()))
             };
             let targets = names.iter().map(parse).collect::<Result<_, _>>()?;
-            let (hosts, moved_from) = Default::default();
+            let (control_planes, hosts, moved_from) = Default::default();
             Ok(Cluster {
                 name: parse(&name)?,
                 targets,
                 members,
                 is_recorded: true,
+                control_planes,
                 hosts,
                 moved_from,
             })

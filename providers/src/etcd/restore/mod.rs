@@ -2,6 +2,7 @@
 
 mod cluster;
 mod force_new_cluster;
+mod kubernetes;
 mod members;
 mod operator;
 mod preflight;

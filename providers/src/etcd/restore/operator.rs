@@ -74,6 +74,9 @@ pub trait Operator {
         state: &State,
     ) -> Result<(), Self::Error>;
 
+    /// Adds a warning to the next proposal.
+    fn warn(&mut self, _warning: Diagnostic) {}
+
     /// Announces that the restored cluster serves. What remains is an ordinary apply.
     fn restored(&mut self, cluster_id: &str) -> Result<(), Self::Error>;
 

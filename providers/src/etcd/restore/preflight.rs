@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use quorate_engine::diag::{Diagnostic, NextStep, Severity};
 use quorate_engine::observe::join_all;
-use quorate_engine::plan::Plan;
 use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
@@ -74,15 +73,6 @@ pub(super) fn check_hosts_are_empty(found: &ObservedCluster) -> Result<(), Diagn
          snapshot without a state, use new or reinstalled hosts."
     );
     Err(Diagnostic::error("Existing etcd data is not in the state", detail).help(help))
-}
-
-/// Fails if a plan runs `kubeadm init`, whose new CA the restored data would not match.
-pub(super) fn check_no_kubernetes_ca(plan: &Plan) -> Result<(), Diagnostic> {
-    let mut inits = plan.objects.iter().filter(|of| &*of.addr.block.kind == "kubeadm_init");
-    let Some(init) = inits.find(|of| of.change.before().is_none()) else { return Ok(()) };
-    let detail = format!("{} would create a new Kubernetes CA. Nothing was changed.", init.addr);
-    let help = "Move the control plane out of the module that has the etcd members.";
-    Err(Diagnostic::error("A restore cannot create a control plane", detail).help(help))
 }
 
 /// Fails if the members that the restore leaves out could keep a quorum of their own. They are

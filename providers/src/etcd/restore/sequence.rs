@@ -3,7 +3,7 @@
 //! 1. Preview the whole cluster, choose the data and the member, and ask for approval.
 //! 2. Install that member's files and build its data, while the cluster still serves.
 //! 3. Switch to that member ([`super::switch`]). An interrupted switch resumes from its record.
-//! 4. Make an ordinary plan, and apply it.
+//! 4. Make an ordinary plan, and apply it. That also rebuilds a lost Kubernetes control plane.
 
 use std::collections::BTreeSet;
 
@@ -162,11 +162,10 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Plans the whole cluster, so that errors in the configuration are found before any change.
     pub(super) async fn preview(&mut self, found: Survey) -> Result<(Preview, Survey), O::Error> {
-        let (planning, observed) = self.plan_restored(self.cluster.targets.clone()).await?;
+        let (planning, observed) = self.plan_restored(self.cluster.with_dependents()).await?;
         let planned = planning.plan.objects.iter().filter(|of| self.is_member(of));
         let members = planned.filter_map(|of| KnownMember::of(&of.addr, of.change.after()?));
         let preview = Preview { members: members.collect(), planning };
-        preflight::check_no_kubernetes_ca(preview.plan())?;
         // The plan recognizes machines that have new addresses.
         let has_moved = self.cluster.refresh(&observed);
         Ok((preview, if has_moved { self.survey().await } else { found }))
@@ -201,6 +200,8 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<RestoreRecord, O::Error> {
         self.check_settings(preview, found, snapshot.version.as_deref())?;
         self.check_no_split(found, None).await?;
+        let warnings = self.check_keys(&mut snapshot, survivor.is_some()).await?;
+        warnings.into_iter().for_each(|warning| self.operator.warn(warning));
         let hosts = observe_members(&*self.run.world, &preview.members, &IgnoreEvents).await;
         let records = self.records();
         let (member, host) =

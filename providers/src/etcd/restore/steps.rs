@@ -47,7 +47,7 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Joins the other members to the restored one, with an ordinary plan.
     pub(super) async fn join(&mut self) -> Result<Outcome, O::Error> {
-        let extent = Extent::Only(self.cluster.targets.clone());
+        let extent = Extent::Only(self.cluster.with_dependents());
         let planned = self.plan(PlanOptions { extent, ..PlanOptions::default() }).await?;
         let plan = self.revalidate(planned).await?;
         plan.plan().unreached.iter().for_each(|of| self.diagnostics.push(of.error.diagnostic()));

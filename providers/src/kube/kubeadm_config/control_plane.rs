@@ -1,34 +1,18 @@
-//! The kubeadm configuration for a control plane with external etcd.
-
-use std::net::IpAddr;
+//! The kubeadm configuration of a cluster with external etcd, and the files that set up its nodes.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use zeroize::Zeroizing;
 
-use super::{KubeadmConfigError, init_configuration, kubernetes_version, two_documents};
+use super::{KubeadmConfigError, kubernetes_version, two_documents};
+use crate::kube::encryption::FLAG;
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml::{self, without_nulls};
 
-/// The `kubeadm init` settings for the first control plane node.
-#[derive(Debug, Clone)]
-pub struct ControlPlane {
-    /// The Kubernetes version to install.
-    pub version: KubernetesVersion,
-    /// The etcd cluster, and how to reach it.
-    pub etcd: ExternalEtcd,
-    /// The `host:port` of the API server load balancer.
-    pub control_plane_endpoint: Option<String>,
-    /// This API server's address. kubeadm defaults to that of the default route's interface.
-    pub advertise_address: Option<IpAddr>,
-    /// The node name. kubeadm defaults to the hostname.
-    pub node_name: Option<String>,
-    /// The container runtime socket. kubeadm detects it by default.
-    pub cri_socket: Option<String>,
-    /// Additional `ClusterConfiguration` fields, such as `networking`.
-    pub extra_fields: Map<String, Value>,
-    /// `KubeletConfiguration` fields for all kubelets. If empty, kubeadm's defaults apply.
-    pub kubelet: Map<String, Value>,
-}
+/// The bootstrap token's TTL: long enough for one join.
+const TOKEN_TTL: &str = "15m0s";
+/// Where an API server mounts an encryption configuration that kubeadm did not know of.
+const ENCRYPTION_MOUNT: &str = "/etc/kubernetes-encryption";
 
 /// The `etcd.external` section of kubeadm's configuration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -56,37 +40,124 @@ impl ExternalEtcd {
     }
 }
 
-impl ControlPlane {
-    /// Writes `InitConfiguration`, `ClusterConfiguration` and, if kubelet has settings,
-    /// `KubeletConfiguration` in one file.
-    pub fn render(&self) -> Result<String, KubeadmConfigError> {
-        let (name, socket) = (self.node_name.as_deref(), self.cri_socket.as_deref());
-        let init = init_configuration(self.version, self.advertise_address, name, socket);
-        let mut text = two_documents(init, &self.cluster()?);
-        if !self.kubelet.is_empty() {
-            let mut kubelet = Value::Object(self.kubelet.clone());
-            kubelet["apiVersion"] = "kubelet.config.k8s.io/v1beta1".into();
-            kubelet["kind"] = "KubeletConfiguration".into();
-            text = format!("{text}---\n{}", yaml::document(&kubelet));
+/// What kubeadm keeps in the ConfigMaps `kubeadm-config` and `kubelet-config`.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// The `ClusterConfiguration`, without `etcd`.
+    pub cluster: Map<String, Value>,
+    /// The `KubeletConfiguration`.
+    pub kubelet: Map<String, Value>,
+}
+
+/// The settings of one node. kubeadm detects those that are not set.
+#[derive(Default)]
+pub(crate) struct NodeSettings<'a> {
+    pub name: Option<&'a str>,
+    pub advertise_address: Option<&'a str>,
+    pub cri_socket: Option<&'a str>,
+}
+
+impl Settings {
+    /// Adds the version and the load balancer's `host:port` to the user's own fields.
+    pub fn of_new_cluster(
+        mut self,
+        version: KubernetesVersion,
+        endpoint: &str,
+    ) -> Result<Settings, KubeadmConfigError> {
+        for (field, value) in [
+            ("apiVersion", version.kubeadm_api()),
+            ("certificatesDir", crate::kube::release::CERTIFICATES_DIR),
+            ("controlPlaneEndpoint", endpoint),
+            ("etcd", ""),
+            ("kind", "ClusterConfiguration"),
+            ("kubernetesVersion", &kubernetes_version(version)),
+        ] {
+            if self.cluster.insert(field.to_owned(), value.into()).is_some() {
+                return Err(KubeadmConfigError::FieldTaken(field.to_owned()));
+            }
         }
-        Ok(text)
+        self.kubelet.insert("apiVersion".into(), "kubelet.config.k8s.io/v1beta1".into());
+        self.kubelet.insert("kind".into(), "KubeletConfiguration".into());
+        Ok(self)
     }
 
-    fn cluster(&self) -> Result<Value, KubeadmConfigError> {
-        let mut document = without_nulls(json!({
-            "apiVersion": self.version.kubeadm_api(),
-            "controlPlaneEndpoint": self.control_plane_endpoint,
-            "etcd": { "external": self.etcd },
-            "kind": "ClusterConfiguration",
-            "kubernetesVersion": kubernetes_version(self.version),
-        }));
-        for (field, value) in &self.extra_fields {
-            if !document[field].is_null() {
-                return Err(KubeadmConfigError::FieldTaken(field.clone()));
-            }
-            document[field] = value.clone();
+    /// Returns true if kubeadm gives a new API server an encryption configuration.
+    pub fn encrypts(&self) -> bool {
+        let args = self.cluster.get("apiServer").map_or(&Value::Null, |of| &of["extraArgs"]);
+        args.get(FLAG).is_some()
+            || args.as_array().into_iter().flatten().any(|of| of["name"] == FLAG)
+    }
+
+    /// Makes the API servers use the encryption configuration at `path`. The Kubernetes
+    /// documentation adds it only to their manifests, which kubeadm does not read.
+    pub fn encrypt_with(&mut self, path: &str) {
+        let (dir, file) = path.rsplit_once('/').unwrap_or_default();
+        let value = format!("{ENCRYPTION_MOUNT}/{file}");
+        let has_map = self.api_version().as_str() < Some("kubeadm.k8s.io/v1beta4");
+        let Value::Object(server) = self.cluster.entry("apiServer").or_insert(json!({})) else {
+            return;
+        };
+        match server.entry("extraArgs").or_insert(if has_map { json!({}) } else { json!([]) }) {
+            Value::Object(args) => drop(args.insert(FLAG.into(), value.into())),
+            Value::Array(args) => args.push(json!({ "name": FLAG, "value": value })),
+            _ => {}
         }
-        Ok(document)
+        if let Value::Array(volumes) = server.entry("extraVolumes").or_insert(json!([])) {
+            let (name, at) = ("kubernetes-encryption", ENCRYPTION_MOUNT);
+            volumes
+                .push(json!({ "name": name, "hostPath": dir, "mountPath": at, "readOnly": true }));
+        }
+    }
+
+    fn api_version(&self) -> &Value {
+        self.cluster.get("apiVersion").unwrap_or(&Value::Null)
+    }
+
+    /// Renders the configuration of `kubeadm init`.
+    pub fn init_config(&self, node: &NodeSettings<'_>, etcd: &ExternalEtcd) -> String {
+        let init = json!({
+            "apiVersion": self.api_version(),
+            "kind": "InitConfiguration",
+            "localAPIEndpoint": { "advertiseAddress": node.advertise_address },
+            "nodeRegistration": { "name": node.name, "criSocket": node.cri_socket },
+        });
+        let mut cluster = self.cluster.clone();
+        cluster.insert("etcd".into(), json!({ "external": etcd }));
+        let kubelet = yaml::document(&self.kubelet.clone().into());
+        format!("{}---\n{kubelet}", two_documents(init, &cluster.into()))
+    }
+
+    /// Renders the configuration of `kubeadm token create`.
+    pub fn token_config(&self, token: &str) -> Zeroizing<String> {
+        let init = json!({
+            "apiVersion": self.api_version(),
+            "kind": "InitConfiguration",
+            "bootstrapTokens": [{ "token": token, "ttl": TOKEN_TTL }],
+        });
+        two_documents(init, &self.cluster.clone().into()).into()
+    }
+
+    /// Renders the configuration of `kubeadm join`. A node with an `advertise_address` joins the
+    /// control plane. `ca_hashes` are the SHA-256 digests of the cluster CAs' public keys.
+    pub fn join_config(
+        &self,
+        node: &NodeSettings<'_>,
+        token: &str,
+        ca_hashes: &[String],
+    ) -> Zeroizing<String> {
+        let local = |address| json!({ "localAPIEndpoint": { "advertiseAddress": address } });
+        let join = json!({
+            "apiVersion": self.api_version(),
+            "kind": "JoinConfiguration",
+            "controlPlane": node.advertise_address.map(local),
+            "discovery": { "bootstrapToken": {
+                "apiServerEndpoint": self.cluster.get("controlPlaneEndpoint"),
+                "caCertHashes": Vec::from_iter(ca_hashes.iter().map(|of| format!("sha256:{of}"))),
+                "token": token,
+            } },
+            "nodeRegistration": { "name": node.name, "criSocket": node.cri_socket },
+        });
+        yaml::document(&without_nulls(join)).into()
     }
 }
 
@@ -94,82 +165,29 @@ impl ControlPlane {
 mod tests {
     use super::*;
 
-    fn control_plane(version: &str) -> ControlPlane {
-        let endpoints = ["10.0.0.6", "10.0.0.7"].map(|ip| format!("https://{ip}:2379"));
-        ControlPlane {
-            version: version.parse().unwrap(),
-            etcd: ExternalEtcd::new(endpoints.into()),
-            control_plane_endpoint: None,
-            advertise_address: None,
-            node_name: None,
-            cri_socket: None,
-            extra_fields: Map::new(),
-            kubelet: Map::new(),
-        }
-    }
-
-    #[test]
-    fn renders_minimal_config() {
-        let expected = "\
-apiVersion: kubeadm.k8s.io/v1beta2
-kind: InitConfiguration
----
-apiVersion: kubeadm.k8s.io/v1beta2
-etcd:
-  external:
-    caFile: /etc/kubernetes/pki/etcd/ca.crt
-    certFile: /etc/kubernetes/pki/apiserver-etcd-client.crt
-    endpoints:
-    - https://10.0.0.6:2379
-    - https://10.0.0.7:2379
-    keyFile: /etc/kubernetes/pki/apiserver-etcd-client.key
-kind: ClusterConfiguration
-kubernetesVersion: v1.20.2
-";
-        assert_eq!(control_plane("1.20.2").render().unwrap(), expected);
-    }
-
-    #[test]
-    fn renders_every_setting() {
-        let mut config = control_plane("1.34.1");
-        config.control_plane_endpoint = Some("10.0.0.9:6443".to_owned());
-        config.advertise_address = Some("10.0.0.10".parse().unwrap());
-        config.node_name = Some("master01".to_owned());
-        config.cri_socket = Some("unix:///run/containerd/containerd.sock".to_owned());
-        let networking = json!({"podSubnet": "10.244.0.0/16"});
-        config.extra_fields.insert("networking".to_owned(), networking);
-        config.kubelet.insert("cgroupDriver".to_owned(), "cgroupfs".into());
-        let text = config.render().unwrap();
-        let expected_init = "\
-apiVersion: kubeadm.k8s.io/v1beta4
-kind: InitConfiguration
-localAPIEndpoint:
-  advertiseAddress: 10.0.0.10
-nodeRegistration:
-  criSocket: unix:///run/containerd/containerd.sock
-  name: master01
----
-";
-        assert!(text.starts_with(expected_init), "{text}");
-        assert!(text.contains("\ncontrolPlaneEndpoint: 10.0.0.9:6443\n"));
-        let expected_end = "\
-networking:
-  podSubnet: 10.244.0.0/16
----
-apiVersion: kubelet.config.k8s.io/v1beta1
-cgroupDriver: cgroupfs
-kind: KubeletConfiguration
-";
-        assert!(text.ends_with(expected_end), "{text}");
+    fn settings(version: &str, fields: &[&str]) -> Result<Settings, KubeadmConfigError> {
+        let cluster = fields.iter().map(|field| ((*field).to_owned(), json!({}))).collect();
+        Settings { cluster, kubelet: Map::new() }
+            .of_new_cluster(version.parse().unwrap(), "lb:6443")
     }
 
     #[test]
     fn extra_fields_cannot_override_managed_fields() {
-        for field in ["etcd", "kind", "apiVersion", "kubernetesVersion"] {
-            let mut config = control_plane("1.34.1");
-            config.extra_fields.insert(field.to_owned(), json!({}));
-            let refusal = config.render().unwrap_err();
-            assert!(matches!(&refusal, KubeadmConfigError::FieldTaken(taken) if taken == field));
+        assert!(settings("1.34.1", &["networking"]).is_ok());
+        for field in ["etcd", "kind", "apiVersion", "kubernetesVersion", "certificatesDir"] {
+            assert!(settings("1.34.1", &[field]).is_err(), "{field}");
+        }
+    }
+
+    #[test]
+    fn encryption_is_added_in_the_form_of_each_api_version() {
+        for (version, field) in [("1.30.1", FLAG), ("1.34.1", "value")] {
+            let mut settings = settings(version, &[]).unwrap();
+            assert!(!settings.encrypts());
+            settings.encrypt_with("/srv/enc.yaml");
+            let text = settings.init_config(&NodeSettings::default(), &ExternalEtcd::new(vec![]));
+            assert!(text.contains(&format!("{field}: {ENCRYPTION_MOUNT}/enc.yaml\n")), "{text}");
+            assert!(settings.encrypts() && text.contains("hostPath: /srv\n"), "{text}");
         }
     }
 }

@@ -5,12 +5,10 @@
 //! `extraArgs` (a map, later a list) and `extraEnvs` (v1beta4) differ between versions.
 
 mod control_plane;
-mod joining;
 
-pub use control_plane::{ControlPlane, ExternalEtcd};
-pub use joining::{ClusterDocument, JoinSecrets, JoiningNode};
+pub use control_plane::ExternalEtcd;
+pub(crate) use control_plane::{NodeSettings, Settings};
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
@@ -30,7 +28,7 @@ pub enum KubeadmConfigError {
         what: String,
     },
     /// An extra field conflicts with a field that Quorate sets.
-    #[error("`{0}` is set by its own argument and cannot also be set as an additional field")]
+    #[error("`{0}` is set by Quorate, and cannot be an additional field")]
     FieldTaken(String),
 }
 
@@ -65,20 +63,4 @@ pub(crate) fn kubernetes_version(version: KubernetesVersion) -> String {
 /// Renders two YAML documents, omitting null fields from the first.
 pub(crate) fn two_documents(init: Value, cluster: &Value) -> String {
     format!("{}---\n{}", yaml::document(&without_nulls(init)), yaml::document(cluster))
-}
-
-/// Parses the documents of a configuration file.
-fn documents(config: &str) -> impl Iterator<Item = Value> {
-    config.split("\n---\n").filter_map(|text| serde_saphyr::from_str(text).ok())
-}
-
-/// Returns the top-level fields in which two configuration files differ, other than `etcd`.
-pub fn changed_settings(old: &str, new: &str) -> Vec<String> {
-    let fields = |config| -> BTreeSet<(String, String)> {
-        let all = documents(config).flat_map(|found| found.as_object().cloned()).flatten();
-        all.map(|(name, value)| (name, value.to_string())).collect()
-    };
-    let changed = (&fields(old) ^ &fields(new)).into_iter().map(|(name, _)| name);
-    let changed = changed.filter(|name| !["apiVersion", "etcd", "kind"].contains(&name.as_str()));
-    changed.collect::<BTreeSet<_>>().into_iter().collect()
 }

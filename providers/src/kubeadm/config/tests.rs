@@ -14,17 +14,6 @@ fn member() -> Value {
     ])
 }
 
-fn control_plane() -> Value {
-    Value::object([
-        ("host", host_value("master0")),
-        ("role", "control-plane".into()),
-        ("path", "/etc/kubernetes/kubeadm-config.yaml".into()),
-        ("kubernetes_version", "1.20.2".into()),
-        ("endpoints", Value::tuple(["https://10.0.0.6:2379".into()])),
-        ("control_plane_endpoint", "10.0.0.9:6443".into()),
-    ])
-}
-
 #[test]
 fn member_config_is_written_and_converges() {
     let resource = KubeadmConfig;
@@ -50,28 +39,6 @@ fn member_config_is_written_and_converges() {
 }
 
 #[test]
-fn control_plane_config_has_external_etcd() {
-    let planned = plan(&KubeadmConfig, &control_plane(), None).unwrap();
-    let content = attrs::text(&planned.after, "content").unwrap();
-    for line in ["controlPlaneEndpoint: 10.0.0.9:6443", "    - https://10.0.0.6:2379", "v1.20.2"] {
-        assert!(content.contains(line), "{content}");
-    }
-    let networking = "networking: {podSubnet: 10.244.0.0/16}";
-    let fields = [("cluster_configuration", networking), ("kubelet_configuration", "a: 1")];
-    let more = but(&control_plane(), fields.map(|(name, text)| (name, text.into())));
-    let planned = plan(&KubeadmConfig, &more, None).unwrap();
-    let content = attrs::text(&planned.after, "content").unwrap();
-    assert!(content.contains("podSubnet: 10.244.0.0/16") && content.contains("a: 1"), "{content}");
-    let odd = but(&control_plane(), [("kubelet_configuration", "no map".into())]);
-    let refused = plan(&KubeadmConfig, &odd, None).unwrap_err();
-    assert_eq!(refused.attr, Some("kubelet_configuration"));
-    let open = but(&control_plane(), [("endpoints", Value::unknown(Type::list(Type::String)))]);
-    let planned = plan(&KubeadmConfig, &open, None).unwrap();
-    assert!(planned.after.attr("content").unwrap().is_unknown());
-    assert_eq!(planned.steps.len(), 1);
-}
-
-#[test]
 fn san_may_be_unknown_at_plan_time() {
     let sans = Value::list(Type::String, [Value::unknown(Type::String)]);
     let planned = plan(&KubeadmConfig, &but(&member(), [("server_sans", sans)]), None).unwrap();
@@ -88,15 +55,4 @@ fn rejects_path_in_static_pod_directory() {
         assert_eq!(plan(&resource, &config, None).unwrap_err().attr, Some("path"));
     }
     assert!(resource.check(&member()).is_empty());
-    assert_eq!(resource.check(&but(&member(), [("role", "x".into())]))[0].attr, Some("role"));
-}
-
-#[test]
-fn validates_attributes_for_each_role() {
-    let refused = |config: &Value| plan(&KubeadmConfig, config, None).unwrap_err().attr;
-    assert_eq!(refused(&but(&member(), [("name", Value::NULL)])), Some("name"));
-    let none = [("endpoints", Value::tuple([]))];
-    assert_eq!(refused(&but(&control_plane(), none)), Some("endpoints"));
-    let odd = [("advertise_address", "x".into())];
-    assert_eq!(refused(&but(&control_plane(), odd)), Some("advertise_address"));
 }

@@ -120,6 +120,35 @@ impl<F: ReadAt> Database<F> {
         Err(corrupt())
     }
 
+    /// Calls `visit` with the first `limit` bytes of each value, in the order of the keys.
+    pub fn scan(
+        &self,
+        bucket: Bucket,
+        limit: usize,
+        mut visit: impl FnMut(&[u8]),
+    ) -> io::Result<()> {
+        let (mut pages, mut value) = (vec![bucket.0], Vec::new());
+        // Cycles between pages exhaust the number of elements that the file has room for.
+        let mut budget = self.size / HEADER_LEN;
+        while let Some(page) = pages.pop() {
+            let header: [u8; HEADER_LEN as usize] = self.read(page)?;
+            let (kind, count) = (u16_at(&header, 8), u64::from(u16_at(&header, 10)));
+            budget = budget.checked_sub(count).ok_or_else(corrupt)?;
+            let entry = |index| self.entry(page.saturating_add(index * HEADER_LEN), kind);
+            let entries = (1..=count).map(entry).collect::<io::Result<Vec<Entry>>>()?;
+            if kind == BRANCH {
+                pages.extend(entries.iter().rev().map(|child| child.value_at));
+                continue;
+            }
+            for entry in entries {
+                value.resize(entry.value_len.min(limit), 0);
+                self.file.read_exact_at(&mut value, entry.value_at)?;
+                visit(&value);
+            }
+        }
+        Ok(())
+    }
+
     /// Reads a page element. In a branch page, the value is the child page.
     fn entry(&self, at: u64, kind: u16) -> io::Result<Entry> {
         let element: [u8; HEADER_LEN as usize] = self.read(at)?;

@@ -131,3 +131,13 @@ fn digests_do_not_depend_on_the_size_of_the_chunks() {
         assert_eq!(digests.finish(), (true, sha256_hex(SAVED)), "{size}");
     }
 }
+
+/// etcd 3.6.17 saved this file without compacting a rewritten and a deleted value, which have other
+/// keys. Another value quotes a prefix.
+#[test]
+fn only_current_values_name_encryption_keys() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, include_bytes!("testdata/encrypted.db")).unwrap();
+    let keys = Snapshot::read(file.path()).unwrap().encryption_keys().unwrap();
+    assert_eq!(Vec::from_iter(keys), ["aescbc:current", "kms:vault"]);
+}

@@ -1,0 +1,78 @@
+//! The control planes that a restore rebuilds, and the keys that they need for its data.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::config_graph::{ConfigGraph, Node};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Target;
+use quorate_engine::value::Value;
+
+use super::{Cluster, Operator, Restoring};
+use crate::etcd::backup::snapshot_file::Snapshot;
+use crate::kubeadm::CLUSTER;
+use crate::kubeadm::recovery::{ObservedControlPlane, is_managed};
+
+const ONLY_ETCD: &str =
+    "To restore only etcd, comment out the control plane's module for this command.";
+
+impl Cluster {
+    /// Finds the `configured` control planes that refer to this cluster.
+    pub(super) fn with_control_planes(
+        mut self,
+        mut configured: BTreeMap<InstanceAddr, Value>,
+        graph: &ConfigGraph,
+    ) -> Cluster {
+        let mentioned = graph.mentioned_blocks();
+        configured.retain(|addr, _| {
+            let node = graph.find(&Node::Block(addr.module.path(), addr.block.clone()));
+            let mut used = node.into_iter().flat_map(|node| mentioned[node].iter());
+            *addr.block.kind == *CLUSTER
+                && used.any(|of| self.targets.iter().any(|t| t.touches(of)))
+        });
+        self.control_planes = configured;
+        self
+    }
+
+    /// Returns the targets of the members, and the modules of the control planes.
+    pub(super) fn with_dependents(&self) -> Vec<Target> {
+        let modules =
+            self.control_planes.keys().filter_map(|of| of.module.to_string().parse().ok());
+        self.targets.iter().cloned().chain(modules).collect()
+    }
+}
+
+impl<O: Operator> Restoring<'_, O> {
+    /// Fails if a control plane would lack a key for the data of `snapshot`, which is downloaded if
+    /// it must be read. Returns that as a warning for a control plane that the operator recovers.
+    pub(super) async fn check_keys(
+        &mut self,
+        snapshot: &mut Snapshot,
+        is_from_survivor: bool,
+    ) -> Result<Vec<Diagnostic>, O::Error> {
+        let mut warnings = Vec::new();
+        for (addr, configured) in &self.cluster.control_planes {
+            let addr = self.cluster.moved_from.get(addr).unwrap_or(addr);
+            let stored = self.state.state().objects.get(addr);
+            let stored = stored.and_then(|of| of.value(addr, &self.run.inputs.registry));
+            let stored = stored.unwrap_or(Value::NULL);
+            let found = ObservedControlPlane::read(&*self.run.world, configured, stored).await;
+            if !found.is_lost() && (is_from_survivor || !found.encrypts()) {
+                continue;
+            }
+            if let Some(host) = snapshot.host.clone() {
+                *snapshot = self.operator.download(&host, snapshot).await?;
+            }
+            let Err(mut error) = found.check_restore(&snapshot.encryption_keys()?) else {
+                continue;
+            };
+            if is_managed(configured) {
+                error.detail += " Nothing was changed.";
+                error.help = error.help.map(|help| format!("{help}\n{ONLY_ETCD}"));
+                return Err(error.into());
+            }
+            warnings.push(error.as_warning());
+        }
+        Ok(warnings)
+    }
+}

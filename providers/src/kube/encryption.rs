@@ -1,0 +1,121 @@
+//! The API server's `EncryptionConfiguration`. The first provider of a resource encrypts, and all
+//! of them decrypt. (kubernetes.io: "Encrypting Confidential Data at Rest")
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::pod::flag_in;
+
+/// The flag of the API server that names the file.
+pub(crate) const FLAG: &str = "encryption-provider-config";
+
+/// An encryption configuration. It contains keys, so it cannot be printed.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Encryption {
+    /// The path of the file on a control plane node.
+    pub path: String,
+    /// The parsed file. Null if it is missing or invalid.
+    pub config: Json,
+}
+
+impl Encryption {
+    /// Returns the names of the keys as `PROVIDER:NAME`. A KMS provider has none.
+    pub fn key_names(&self) -> BTreeSet<String> {
+        let keys = self.providers().filter_map(Json::as_object).flatten();
+        let keys = keys.flat_map(|(kind, of)| items(&of["keys"]).map(move |key| (kind, key)));
+        keys.filter_map(|(kind, key)| Some(format!("{kind}:{}", key["name"].as_str()?))).collect()
+    }
+
+    /// Appends the providers of an `earlier` configuration, which then only decrypt. A name may
+    /// repeat: the API server tries each key that has it. (k8s.io/apiserver: `prefixTransformers`)
+    pub fn decrypt_with(&mut self, earlier: &Encryption) {
+        let resources = self.config.get_mut("resources").and_then(Json::as_array_mut);
+        let lists = resources.into_iter().flatten().filter_map(|of| of.get_mut("providers"));
+        for providers in lists.filter_map(Json::as_array_mut) {
+            for provider in earlier.providers().flat_map(with_one_key) {
+                if !providers.iter().flat_map(with_one_key).any(|known| known == provider) {
+                    providers.push(provider);
+                }
+            }
+        }
+    }
+
+    fn providers(&self) -> impl Iterator<Item = &Json> {
+        items(&self.config["resources"]).flat_map(|resource| items(&resource["providers"]))
+    }
+}
+
+/// Splits a provider into one for each of its keys. `identity` stays, and `kms` is dropped.
+fn with_one_key(provider: &Json) -> impl Iterator<Item = Json> {
+    let kinds = provider.as_object().into_iter().flatten();
+    let keys = kinds.flat_map(|(kind, of)| {
+        items(&of["keys"]).map(move |key| json!({ kind: { "keys": [key] } }))
+    });
+    keys.chain(provider.get("identity").map(|_| json!({ "identity": {} })))
+}
+
+fn items(list: &Json) -> impl Iterator<Item = &Json> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Returns the host path of the encryption configuration in an API server's manifest.
+pub(crate) fn path_in(manifest: &str) -> Option<String> {
+    let pod: Json = serde_saphyr::from_str(manifest).ok()?;
+    let container = &pod["spec"]["containers"][0];
+    let mut words = items(&container["command"]).chain(items(&container["args"]));
+    let inside = words.find_map(|word| flag_in(word.as_str()?, FLAG))?;
+    let mounts = items(&container["volumeMounts"]).filter_map(|mount| {
+        let rest = inside.strip_prefix(mount["mountPath"].as_str()?.trim_end_matches('/'))?;
+        let volume = items(&pod["spec"]["volumes"]).find(|of| of["name"] == mount["name"])?;
+        let source = volume["hostPath"]["path"].as_str()?.trim_end_matches('/');
+        (rest.is_empty() || rest.starts_with('/')).then(|| (rest.len(), format!("{source}{rest}")))
+    });
+    Some(mounts.min().map_or_else(|| inside.to_owned(), |(_, path)| path))
+}
+
+/// Returns the key of a stored value that starts with `k8s:enc:PROVIDER:VERSION:NAME:`.
+pub(crate) fn key_name_in(value: &[u8]) -> Option<String> {
+    let mut parts = value.strip_prefix(b"k8s:enc:")?.split(|byte| *byte == b':');
+    let [provider, name] = [parts.next()?, parts.nth(1)?].map(String::from_utf8_lossy);
+    Some(format!("{provider}:{name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(providers: &[Json]) -> Encryption {
+        let config = json!({ "resources": [{ "resources": ["secrets"], "providers": providers }] });
+        Encryption { path: String::new(), config }
+    }
+
+    fn aescbc(keys: &[(&str, &str)]) -> Json {
+        let keys = keys.iter().map(|(name, secret)| json!({ "name": name, "secret": secret }));
+        json!({ "aescbc": { "keys": Vec::from_iter(keys) } })
+    }
+
+    #[test]
+    fn earlier_keys_are_appended_once_even_if_their_name_was_reused() {
+        let (identity, kms) = (json!({ "identity": {} }), json!({ "kms": { "name": "vault" } }));
+        let earlier = with(&[aescbc(&[("a", "1"), ("b", "2"), ("b", "0")]), kms, identity.clone()]);
+        let mut current = with(&[aescbc(&[("b", "2")])]);
+        (0..2).for_each(|_| current.decrypt_with(&earlier));
+        let [a, b, c] = [("b", "2"), ("a", "1"), ("b", "0")].map(|key| aescbc(&[key]));
+        assert_eq!(current.config, with(&[a, b, c, identity]).config);
+        assert_eq!(Vec::from_iter(current.key_names()), ["aescbc:a", "aescbc:b"]);
+    }
+
+    #[test]
+    fn path_follows_the_innermost_mount_and_ignores_comments() {
+        let manifest = "# --encryption-provider-config=/old
+spec:
+  containers:
+  - command: [--encryption-provider-config=/etc/enc/a.yaml]
+    volumeMounts: [{name: a, mountPath: /etc}, {name: b, mountPath: /etc/enc/}, {name: a, mountPath: /etc/enc/a}]
+  volumes: [{name: a, hostPath: {path: /etc}}, {name: b, hostPath: {path: /srv}}]";
+        assert_eq!(path_in(manifest).as_deref(), Some("/srv/a.yaml"));
+        assert_eq!(path_in("spec: {}"), None);
+    }
+}

@@ -1,0 +1,215 @@
+//! `kubeadm_cluster`: the keys and settings of a Kubernetes control plane, sealed in the state.
+//!
+//! kubeadm and the operator own them. Each apply captures them again if they have changed. With a
+//! `control_plane_endpoint`, the resource also runs `kubeadm init` on one node whenever there is no
+//! control plane: with the captured keys if there are any. No node is special afterward.
+
+mod plan;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::resource::{
+    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+    WaitStatus,
+};
+use quorate_engine::schema::Schema;
+use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Op, Reply, Step};
+
+pub(super) use self::plan::{blocked, check_kubeadm};
+use super::api_client;
+use super::external_etcd::ControlPlane;
+use super::keys::{CA, Capture};
+use super::node::{self, Options};
+use super::survey::{NodeReply, ObservedNode, Summary, Verdict};
+use crate::attrs::host::ManagedHost;
+use crate::attrs::typed::{Given, attributes, record};
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::{attrs, import_id};
+
+/// The name of the resource type.
+pub const KIND: &str = "kubeadm_cluster";
+
+record! {
+    /// What a plan tells the control plane nodes that join. An `obstacle` keeps them from joining.
+    pub(super) struct Joining {
+        version: Option<String>,
+        encryption_file: Option<String>,
+        obstacle: Option<String>,
+    }
+}
+
+attributes! {
+    /// A control plane.
+    pub(super) struct Cluster {
+        /// The control plane nodes by name. Each is an object with the node's `host` and the
+        /// `address` of its API server.
+        required nodes: BTreeMap<String, ControlPlane>,
+        /// The client URLs of all etcd members.
+        required endpoints: Vec<String>,
+        /// The address and port of the API servers' load balancer. If it is set, Quorate creates
+        /// the control plane. Otherwise it only captures the keys.
+        optional control_plane_endpoint: Option<String> = None,
+        /// The Kubernetes version of a new cluster. Defaults to the version of kubeadm.
+        optional kubernetes_version: Option<String> = None,
+        /// Additional `ClusterConfiguration` fields of a new cluster, as YAML.
+        optional cluster_configuration: Given<Option<String>> = None,
+        /// The `KubeletConfiguration` fields of a new cluster, as YAML. `cgroupDriver` defaults to
+        /// the driver of the container runtime.
+        optional kubelet_configuration: Given<Option<String>> = None,
+        /// The phases of `kubeadm init` to skip, such as `addon/kube-proxy`.
+        optional skip_phases: Vec<String> [unordered()] = [],
+        /// The host of the node through which other nodes join and leave.
+        computed via: Option<ManagedHost> [bookkeeping()],
+        /// What joining nodes need to know at plan time.
+        computed joining: Option<Joining> [volatile()],
+        /// The configured nodes, which a refresh queries in place of the stored ones.
+        computed queried: Option<BTreeMap<String, ControlPlane>> [volatile()],
+        /// What those nodes have. Null without a refresh.
+        computed observed: Option<BTreeMap<String, ObservedNode>> [volatile()],
+    }
+}
+
+attributes! {
+    /// The last capture.
+    pub(super) struct Captured {
+        /// The Kubernetes cluster's CA certificate.
+        computed ca_certificate_pem: Option<String>,
+        /// The encryption keys that a rebuilt control plane gets, each as `PROVIDER:NAME`.
+        computed encryption_keys: Option<Vec<String>>,
+        /// The current and all earlier keys, and the settings, encrypted with age.
+        computed sealed_keys: Option<String> [sealed()],
+        /// The digests of the current keys and settings.
+        computed summary: Option<Summary> [bookkeeping()],
+    }
+}
+
+/// The resource type `kubeadm_cluster`.
+#[derive(Debug)]
+pub struct KubeadmCluster;
+
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+    let about = "The keys and settings of a Kubernetes control plane, and `kubeadm init`.";
+    Schema::new(KIND, 0, about, [Cluster::schema(), Options::schema(), Captured::schema()].concat())
+});
+
+impl Resource for KubeadmCluster {
+    fn schema(&self) -> &Schema {
+        &SCHEMA
+    }
+
+    fn check(&self, config: &Value) -> Vec<Refusal> {
+        plan::check(config).err().into_iter().collect()
+    }
+
+    fn import(&self, _id: &str, _config: &Value) -> Result<Value, Refusal> {
+        let detail = "An apply captures the keys of a running control plane without an import.";
+        Err(import_id::refused(detail.to_owned(), "Remove the `import` block."))
+    }
+
+    /// A node that was replaced is usually unreachable, and its successor may not be empty.
+    fn to_refresh(&self, stored: Value, config: &Value) -> Value {
+        attrs::with(&stored, [Cluster::queried(Cluster::of(config).nodes())])
+    }
+
+    fn look(&self, attrs: &Value) -> Vec<Ask> {
+        real_nodes(attrs).values().map(|node| api_client::keys(&node.host)).collect()
+    }
+
+    fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
+        let observed = observe(real_nodes(attrs).into_keys(), replies);
+        Seen::Present(attrs::with(attrs, [Cluster::observed(observed), Cluster::queried(None)]))
+    }
+
+    fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        plan::plan(request)
+    }
+
+    /// The objects of the nodes remove their files.
+    fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    fn check_replace(&self, _prior: &Value) -> Result<Vec<Diagnostic>, Refusal> {
+        let detail = "This would discard the earlier keys, which older snapshots need.";
+        Err(Diagnostic::error("Cannot replace the keys of the control plane", detail).into())
+    }
+
+    fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
+        let Planned { after, mut steps, .. } = request.planned;
+        let prior = request.prior.unwrap_or(Value::NULL);
+        let (cluster, socket) = (Cluster::read(&after)?, Options::of(&after).cri_socket());
+        let first = cluster.nodes.iter().find(|(_, of)| Some(&of.host) == cluster.via.as_ref());
+        let writes = steps.iter().any(|step| matches!(step.op, Op::WriteFile { .. }));
+        if let Some((name, ControlPlane { address, .. })) = first.filter(|_| writes) {
+            let (mut files, settings) = match unseal(&prior, env)?.map(Capture::for_recovery) {
+                Some(capture) => (capture.keys.files(), capture.settings),
+                None => (BTreeMap::new(), plan::initial_settings(&request.config, name)?),
+            };
+            let (advertise_address, cri_socket) = (address.as_deref(), socket.as_deref());
+            let node = NodeSettings { name: Some(name), advertise_address, cri_socket };
+            let config = settings.init_config(&node, &ExternalEtcd::new(cluster.endpoints));
+            files.insert(node::INIT_CONFIG.into(), config.into());
+            node::fill(&mut steps, &files)?;
+        }
+        // `seal_results` adds to the earlier keys.
+        let after =
+            attrs::with(&after, [Captured::sealed_keys(Captured::of(&prior).sealed_keys())]);
+        Ok(Realized { after, steps })
+    }
+
+    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        let Op::Await { asks, .. } = &step.op else { return WaitStatus::Met };
+        let Some(nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
+            return node::has_exited(replies);
+        };
+        match Verdict::of(&nodes, None) {
+            Verdict::Pending(..) => WaitStatus::Met,
+            Verdict::Blocked(why) => WaitStatus::Pending(why),
+            Verdict::Captured => WaitStatus::Failed("no node has an API server".to_owned()),
+        }
+    }
+
+    fn seal_results(
+        &self,
+        after: Value,
+        replies: &[Vec<Reply>],
+        env: &dyn Env,
+    ) -> Result<Value, Diagnostic> {
+        let mut nodes = replies.iter().flatten().filter_map(NodeReply::of);
+        let read = nodes.find_map(|of| Some((of.observed().summary, of.keys, of.settings?)));
+        let Some((summary, keys, settings)) = read else { return Ok(after) };
+        let capture = Capture::after(unseal(&after, env)?, keys, settings);
+        let (sealed, keys) = (capture.seal(env)?, capture.for_recovery().keys);
+        let captured = [
+            Captured::ca_certificate_pem(keys.pki.get(CA).cloned()),
+            Captured::encryption_keys(Vec::from_iter(
+                keys.encryption.iter().flat_map(|of| of.key_names()),
+            )),
+            Captured::sealed_keys(sealed),
+            Captured::summary(summary),
+        ];
+        Ok(attrs::with(&after, captured))
+    }
+}
+
+/// Returns the nodes to query, without simulated hosts.
+pub(super) fn real_nodes(object: &Value) -> BTreeMap<String, ControlPlane> {
+    let nodes = Cluster::of(object).queried().or_else(|| Cluster::of(object).nodes());
+    nodes.into_iter().flatten().filter(|(_, node)| !node.host.is_dir()).collect()
+}
+
+/// Returns `None` if any reply is not one to [`api_client::keys`].
+fn observe(
+    names: impl Iterator<Item = String>,
+    replies: &[Reply],
+) -> Option<BTreeMap<String, ObservedNode>> {
+    names.zip(replies).map(|(name, of)| Some((name, NodeReply::of(of)?.observed()))).collect()
+}
+
+/// Decrypts the capture of an object, if it has one.
+pub(super) fn unseal(object: &Value, env: &dyn Env) -> Result<Option<Capture>, Diagnostic> {
+    Captured::of(object).sealed_keys().map(|sealed| Capture::unseal(&sealed, env)).transpose()
+}

@@ -1,0 +1,199 @@
+//! What `status`, `restore` and the operator need from a `kubeadm_cluster` object.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::observe::join_all;
+use quorate_engine::resource::Env;
+use quorate_engine::value::Value;
+use quorate_engine::world::{Look, Query, Reply, WantContent};
+use serde_json::{Value as Json, json};
+use zeroize::Zeroizing;
+
+use super::api_client;
+use super::cluster::{self, Captured, Cluster, real_nodes};
+use super::node::ADMIN_CONF;
+use super::survey::{NodeReply, ObservedNode, Verdict};
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kube::yaml;
+
+/// A control plane, with what its reachable nodes have.
+pub(crate) struct ObservedControlPlane {
+    object: Value,
+    nodes: BTreeMap<String, ObservedNode>,
+}
+
+impl ObservedControlPlane {
+    /// Queries the nodes of `configured`. `object` is its entry in the state, or null.
+    pub async fn read(look: &dyn Look, configured: &Value, object: Value) -> Self {
+        let nodes = real_nodes(configured).into_iter().map(async |(name, node)| {
+            let replies = look.ask(&node.host, vec![api_client::keys(&node.host).query]).await;
+            Some((name, NodeReply::of(replies.ok()?.first()?)?.observed()))
+        });
+        Self { object, nodes: join_all(nodes).await.into_iter().flatten().collect() }
+    }
+
+    /// Warns if the state lacks keys that the nodes have.
+    pub fn uncaptured(&self) -> Option<Diagnostic> {
+        match Verdict::of(&self.nodes, Captured::of(&self.object).summary().as_ref()) {
+            Verdict::Captured => None,
+            Verdict::Blocked(why) => Some(cluster::blocked(&why)),
+            Verdict::Pending(what, _) => {
+                let detail = format!("A rebuilt control plane would lack the changes to: {what}.");
+                let warning = Diagnostic::warning("Kubernetes keys are not captured", detail);
+                Some(warning.help("Run `quorate apply`, and back up the state."))
+            }
+        }
+    }
+
+    fn api_servers(&self) -> impl Iterator<Item = (&String, &ObservedNode)> {
+        self.nodes.iter().filter(|(_, node)| node.etcd_servers.is_some())
+    }
+
+    /// Returns true if no reachable node has an API server.
+    pub fn is_lost(&self) -> bool {
+        self.api_servers().next().is_none()
+    }
+
+    /// Returns true if the state has an encryption key.
+    pub fn encrypts(&self) -> bool {
+        Captured::of(&self.object).encryption_keys().is_some_and(|all| !all.is_empty())
+    }
+
+    /// Fails unless the API servers will be able to read restored data that `needs` these keys.
+    pub fn check_restore(&self, needs: &BTreeSet<String>) -> Result<(), Diagnostic> {
+        for (name, node) in self.api_servers() {
+            // A running API server may have a KMS plugin.
+            let mut needs = needs.iter().filter(|key| !key.starts_with("kms:"));
+            let Some(key) = needs.find(|key| !node.summary.encryption_keys.contains(key)) else {
+                continue;
+            };
+            let detail = format!("The snapshot needs the key {key}, which {name} does not have.");
+            let help = "Restore a newer snapshot, or add the key to the encryption configuration of \
+                        each node. `quorate kubernetes export-keys DIR` writes all captured keys.";
+            return Err(
+                Diagnostic::error("API server cannot decrypt the snapshot", detail).help(help)
+            );
+        }
+        let is_provided = self.nodes.values().any(|node| node.summary.missing().is_none());
+        match Captured::of(&self.object).sealed_keys() {
+            Some(_) if self.is_lost() => check_kept(std::slice::from_ref(&self.object), needs),
+            None if self.is_lost() && !is_provided => Err(no_keys()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns true if Quorate runs kubeadm for this control plane.
+pub(crate) fn is_managed(object: &Value) -> bool {
+    Cluster::of(object).control_plane_endpoint().is_some()
+}
+
+/// Checks that the `kubeadm_cluster` objects keep the encryption keys that a snapshot `needs`.
+///
+/// # Errors
+/// Names the first key that none of them has.
+pub fn check_kept(objects: &[Value], needs: &BTreeSet<String>) -> Result<(), Diagnostic> {
+    let kept = objects.iter().filter_map(|of| Captured::of(of).encryption_keys()).flatten();
+    let kept = BTreeSet::from_iter(kept);
+    let Some(key) = needs.difference(&kept).next() else { return Ok(()) };
+    let detail = format!(
+        "The snapshot has data that is encrypted with the key {key}, which the state does not \
+         have. A rebuilt control plane could not read that data."
+    );
+    let help = match key.starts_with("kms:") {
+        true => "KMS providers are unsupported. Back up and recover the control plane yourself.",
+        false => {
+            "If a node still has the key, capture it with `quorate apply`. Otherwise use a \
+                  newer copy of the state, or a snapshot from before the key was added."
+        }
+    };
+    Err(Diagnostic::error("Encryption key is not in the state", detail).help(help))
+}
+
+fn no_keys() -> Diagnostic {
+    let detail = "The state has no keys of the control plane. With new ones, no existing node, \
+                  kubeconfig or service account token would work.";
+    let help = "If a node still runs, capture its keys with `quorate apply`. Otherwise use a newer \
+                copy of the state, or copy a backup of the keys to /etc/kubernetes/pki on one node.";
+    Diagnostic::error("Kubernetes keys are missing", detail).help(help)
+}
+
+/// Returns the files for a manual recovery, by name.
+///
+/// # Errors
+/// Fails if no keys are captured, or if they cannot be decrypted.
+pub fn export(
+    object: &Value,
+    env: &dyn Env,
+) -> Result<Vec<(String, Zeroizing<String>)>, Diagnostic> {
+    let capture = cluster::unseal(object, env)?.ok_or_else(no_keys)?.for_recovery();
+    let etcd = ExternalEtcd::new(Cluster::of(object).endpoints().unwrap_or_default());
+    let config = capture.settings.init_config(&NodeSettings::default(), &etcd);
+    let mut files = vec![("kubeadm.yaml".to_owned(), config)];
+    let encryption = capture.keys.encryption.iter();
+    files.extend(encryption.map(|of| ("encryption.yaml".into(), yaml::document(&of.config))));
+    let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
+    files.extend(capture.keys.pki.iter().map(|(path, text)| (name(path), text.clone())));
+    for (age, keys) in (1..).zip(&capture.earlier) {
+        let changed = keys
+            .files()
+            .into_iter()
+            .filter(|(path, text)| capture.keys.pki.get(path) != Some(text));
+        files.extend(
+            changed.map(|(path, text)| (format!("{}.{age}", name(&path)), text.to_string())),
+        );
+    }
+    Ok(files.into_iter().map(|(name, text)| (name, text.into())).collect())
+}
+
+/// Returns the administrator's kubeconfig of the first node that has one.
+///
+/// # Errors
+/// Fails if no reachable node has a valid `admin.conf`.
+pub async fn kubeconfig(look: &dyn Look, object: &Value) -> Result<Zeroizing<String>, Diagnostic> {
+    let mut detail = format!("No reachable control plane node has a valid {ADMIN_CONF}.");
+    for node in real_nodes(object).values() {
+        let query = Query::File { path: ADMIN_CONF.into(), content: WantContent::Always };
+        match look.ask(&node.host, vec![query]).await.as_deref() {
+            Ok([Reply::File(file)]) => match file.content.as_deref().and_then(only_credentials) {
+                Some(config) => return Ok(yaml::document(&config).into()),
+                None => continue,
+            },
+            Ok(_) => {}
+            Err(error) => detail += &format!("\n{}", error.detail),
+        }
+    }
+    Err(Diagnostic::external("Cannot read the kubeconfig", detail).help("Run `quorate plan`."))
+}
+
+/// Drops everything that could make kubectl run a command or read a local file.
+fn only_credentials(kubeconfig: &[u8]) -> Option<Json> {
+    let config: Json = serde_saphyr::from_str(str::from_utf8(kubeconfig).ok()?).ok()?;
+    let pick = |of: &Json, fields: [&str; 2]| -> Option<Json> {
+        fields.into_iter().map(|field| Some((field, of[field].as_str()?))).collect()
+    };
+    let cluster =
+        pick(&config["clusters"][0]["cluster"], ["server", "certificate-authority-data"])?;
+    let user = pick(&config["users"][0]["user"], ["client-certificate-data", "client-key-data"])?;
+    let name = config["clusters"][0]["name"].as_str()?;
+    Some(json!({
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{ "name": name, "cluster": cluster }],
+        "users": [{ "name": name, "user": user }],
+        "contexts": [{ "name": name, "context": { "cluster": name, "user": name } }],
+        "current-context": name,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn host_cannot_make_kubectl_run_a_command() {
+        let config = "clusters: [{name: k, cluster: {server: s, certificate-authority-data: c}}]
+users: [{user: {client-certificate-data: a, client-key-data: b, exec: {command: evil}, tokenFile: evil}}]";
+        let kept = super::only_credentials(config.as_bytes()).unwrap().to_string();
+        assert!(kept.contains("client-key-data") && !kept.contains("evil"), "{kept}");
+    }
+}

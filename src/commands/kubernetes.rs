@@ -1,0 +1,74 @@
+//! `quorate kubernetes`: hands the control plane's credentials and keys to the operator.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args as ClapArgs, Subcommand};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Target;
+use quorate_engine::value::Value;
+use quorate_providers::kubeadm::{CLUSTER, recovery};
+
+use crate::atomic_file;
+use crate::context::{Context, Stop};
+use crate::exit::Exit;
+use crate::session::{registry, with_hosts};
+
+/// The subcommands of `kubernetes`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum KubernetesCommand {
+    /// Save the administrator's kubeconfig from a control plane node to a file.
+    #[command(after_help = "Example:\n  quorate kubernetes kubeconfig ~/.kube/config")]
+    Kubeconfig(Destination),
+    /// Decrypt the control plane's keys and settings into a directory, for a manual recovery.
+    #[command(after_help = "Example:\n  quorate kubernetes export-keys ~/keys")]
+    ExportKeys(Destination),
+}
+
+/// Arguments of the subcommands.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct Destination {
+    /// The path to create, which must not exist.
+    path: PathBuf,
+    /// The module of the control plane, if the state contains several.
+    #[arg(long, value_name = "NAME")]
+    target: Option<Target>,
+}
+
+/// Runs a subcommand.
+pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, Stop> {
+    let (KubernetesCommand::Kubeconfig(to) | KubernetesCommand::ExportKeys(to)) = command;
+    let (object, path) = (&control_plane(context, to.target.as_ref())?, &to.path);
+    let written = if let KubernetesCommand::Kubeconfig(_) = command {
+        let text =
+            with_hosts(None, async |hosts, _| Ok(recovery::kubeconfig(hosts, object).await?))?;
+        let parent = std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")));
+        parent.and_then(|()| atomic_file::create_new(path, text.as_bytes()))
+    } else {
+        let settings = context.config()?.settings;
+        let files = recovery::export(object, &*context.identity(&settings)?)?;
+        let files = files.iter().map(|(name, text)| (name.as_str(), text.as_str()));
+        atomic_file::create_dir(path, &Vec::from_iter(files.chain([(".gitignore", "*\n")])))
+    };
+    let path = path.display();
+    written.map_err(|error| {
+        let detail = format!("Creating {path} failed: {error}. No file was written.");
+        let help = "Existing files are never overwritten. Name a new path.";
+        Diagnostic::error("Cannot write the credentials", detail).help(help)
+    })?;
+    context.ui.line(format_args!("Wrote {path}. Anyone who can read it controls the cluster."))?;
+    Ok(Exit::Success)
+}
+
+fn control_plane(context: &mut Context, target: Option<&Target>) -> Result<Value, Stop> {
+    let state = crate::trust::peek(context)?;
+    let all = state.objects.iter().filter(|(addr, _)| *addr.block.kind == *CLUSTER);
+    let all = all.filter(|(addr, _)| target.is_none_or(|target| target.contains(addr)));
+    let all = Vec::from_iter(all.filter_map(|(addr, stored)| stored.value(addr, &registry())));
+    let help = match &all[..] {
+        [only] => return Ok(only.clone()),
+        [] => "Apply the module `builtin:control-plane`, or `capture_kubernetes_keys = true`.",
+        _ => "Select one with -target=module.NAME.",
+    };
+    let detail = format!("The state has the keys of {} matching control planes.", all.len());
+    Err(Diagnostic::error("No single control plane", detail).help(help).into())
+}
