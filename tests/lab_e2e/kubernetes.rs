@@ -28,7 +28,7 @@ pub fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 /// Waits until an API server and its etcd check are ready.
-fn wait_for_api_server(host: &str) {
+pub fn wait_for_api_server(host: &str) {
     until(&format!("the API server of {host} is ready"), || {
         let server = format!("--server=https://10.77.0.1{}:6443", &host[1..]);
         let ready = kubectl(host, &format!("{server} get --raw '/readyz?verbose'"));
@@ -40,7 +40,7 @@ fn wait_for_api_server(host: &str) {
 fn rotate_ca(workspace: &Workspace) {
     let line = |names: &str| format!("  certificate_authorities = [{names}]\n");
     let stages = ["\"etcd-ca\"", "\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\"", "\"next\""];
-    workspace.edit("  members   = local", &format!("{}  members   = local", line(stages[0])));
+    workspace.edit("  members =", &format!("{}  members =", line(stages[0])));
     for (stage, pair) in stages.windows(2).enumerate() {
         workspace.edit(&line(pair[0]), &line(pair[1]));
         workspace.run(&APPLY).expect_exit(0);
@@ -58,25 +58,21 @@ fn guide() -> Workspace {
     lab::lab(&["up", "6"]);
     lab::lab(&[&["reset"], &ALL[..]].concat());
     NODES.iter().for_each(|host| drop(lab::lab(&["kubernetes", host])));
-    let given = "hosts = { for n in range(3) : \"infra${n}\" => data.host.lab[\"1${n + 1}\"] }";
     let changes = [
-        ("host_user = \"root\"", given),
-        ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
         ("10.0.0.10", "10.77.0.14"),
         ("10.0.0.11", "10.77.0.15"),
         ("10.0.0.20", "10.77.0.16"),
         ("10.0.0.9:6443", "10.77.0.14:6443"),
-        ("  kubernetes_version      = \"1.34\"\n", ""),
         // The images of kubeadm's add-ons are not available in the lab.
         (
-            "  etcd_endpoints ",
-            "  ignore_preflight_errors = [\"ImagePull\"]\n  skip_phases = [\"addon\"]\n  etcd_endpoints ",
+            "  workers ",
+            "  ignore_preflight_errors = [\"ImagePull\"]\n  skip_phases = [\"addon\"]\n  workers ",
         ),
         ("10.0.0.6", "10.77.0.11"),
         ("10.0.0.7", "10.77.0.12"),
         ("10.0.0.8", "10.77.0.13"),
     ];
-    example("kubernetes-control-plane", 3, &changes)
+    example("kubernetes-control-plane", 0, &changes)
 }
 
 fn wait_for_nodes() {
@@ -98,7 +94,7 @@ fn check_api_serves_while_members_restart(workspace: &Workspace) {
         );
         (host, lab::begin(host, &create))
     });
-    let members = "  members   = local.members\n";
+    let members = "  members =";
     workspace.edit(members, &format!("  extra_args = {{ log-level = \"warn\" }}\n{members}"));
     workspace.run(&APPLY).expect_exit(0);
     for (host, client) in clients {
@@ -162,22 +158,13 @@ module "etcd" {
   members = local.members
 }
 
-data "host" "node" {
-  for_each = { h3 = "10.77.0.13", h4 = "10.77.0.14" }
-  name     = each.key
-  address  = each.value
-}
-
 module "kubernetes" {
   source                  = "builtin:control-plane"
-  host                    = data.host.node["h3"]
-  control_planes          = { h4 = data.host.node["h4"] }
+  nodes                   = { h3 = "10.77.0.13", h4 = "10.77.0.14" }
   control_plane_endpoint  = "10.77.0.13:6443"
   ignore_preflight_errors = ["ImagePull"]
   skip_phases             = ["addon"]
-  etcd_endpoints          = module.etcd.endpoints
-  etcd_ca                 = module.etcd.ca
-  etcd_ca_certificate_pem = module.etcd.ca_certificate_pem
+  etcd                    = module.etcd
 
   # Otherwise, open watches delay each restart by 30 seconds.
   cluster_configuration = {
@@ -237,14 +224,10 @@ mod slow {
     fn kubernetes_survives_restarts_failures_ca_rotation_and_restore() {
         let workspace = guide();
         let before = files(&ALL);
-        workspace.run_until(
-            &APPLY,
-            Some("kubeadm_join.control_plane[\"master1\"]: Creating"),
-            |pid| {
-                until("h5 joins", || lab::succeeds_on("h5", "pgrep -f 'kubeadm join'"));
-                signal("-KILL", pid);
-            },
-        );
+        workspace.run_until(&APPLY, Some("kubeadm_join.control_plane[\"cp1\"]: Creating"), |pid| {
+            until("h5 joins", || lab::succeeds_on("h5", "pgrep -f 'kubeadm join'"));
+            signal("-KILL", pid);
+        });
         workspace.run(&APPLY).expect_exit(0);
         workspace.run(&PLAN).expect_exit(0);
 

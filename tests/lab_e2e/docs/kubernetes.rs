@@ -12,44 +12,135 @@ use crate::lab;
 const WITHOUT_REGISTRY: &str =
     "ignore_preflight_errors = [\"ImagePull\"]\nskip_phases = [\"addon\"]";
 
-fn install_kubectl(reader: &Reader) {
+pub(super) fn install_kubectl(reader: &Reader) {
     let directory = script("kubernetes", &["control-plane", &lab::env("LAB_KUBERNETES")]);
     reader.terminal.install(&Path::new(directory.trim()).join("kubectl"));
 }
 
-fn wait_for_nodes(reader: &Reader, count: usize) {
+pub(super) fn wait_for_nodes(reader: &Reader, count: usize) {
     until(&format!("exactly {count} nodes exist and are ready"), || {
         let (_, nodes) = reader.terminal.run("sleep 1; kubectl get nodes --no-headers");
         nodes.matches(" Ready ").count() == count && nodes.lines().count() == count
     });
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn kubernetes_is_created_and_loses_its_first_node() {
-    let addresses = ["10.0.0.6", "10.0.0.7", "10.0.0.8", "10.0.0.11", "10.0.0.12", "10.0.0.20"];
-    let mut reader = Reader::after_quick_start(Hosts::WithKubelet, &addresses);
+/// The documented addresses of h1 to h7: three members, two nodes, a worker and a spare host.
+const ADDRESSES: [&str; 7] =
+    ["10.0.0.6", "10.0.0.7", "10.0.0.8", "10.0.0.11", "10.0.0.12", "10.0.0.20", "10.0.0.13"];
+
+/// Creates the documented cluster with this Kubernetes version, in a lab of `hosts` hosts.
+pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Balancer) {
+    let mut reader = Reader::after_quick_start(Hosts::WithKubelet, &ADDRESSES[..hosts]);
     for node in ["h4", "h5", "h6"] {
-        lab::lab(&["kubernetes", node]);
+        if version != lab::env("LAB_KUBERNETES") {
+            lab::lab(&["kubelet", node, version]);
+        }
+        lab::lab(&["kubernetes", node, version]);
     }
     install_kubectl(&reader);
-    let _balancer = Balancer::before(&["h4", "h5"]);
+    let balancer = Balancer::before(&["h4", "h5"]);
     reader.step("kubernetes.md#create-a-cluster-with-external-etcd");
-    reader.configure("kubernetes", WITHOUT_REGISTRY);
+    reader.configure("kubernetes", &format!("{WITHOUT_REGISTRY}\n{inputs}"));
     reader.follow("kubernetes.md#create-a-cluster-with-external-etcd");
     wait_for_nodes(&reader, 3);
     reader.assert_converged(&THREE);
+    (reader, balancer)
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn kubernetes_is_created_and_loses_its_first_node() {
+    let (mut reader, balancer) = create(7, &lab::env("LAB_KUBERNETES"), "");
     reader.follow("connect-clients.md#connect-an-application-in-kubernetes");
 
     lab::lab(&["off", "h4"]);
-    reader.follow("disaster-recovery.md#replace-the-first-control-plane-node");
-    wait_for_nodes(&reader, 2);
+    drop(balancer);
+    let _balancer = Balancer::before(&["h5", "h7"]);
+    lab::lab(&["kubernetes", "h7"]);
+    reader.run("rm ~/.kube/config && quorate kubernetes kubeconfig ~/.kube/config");
+    println!("{}", reader.follow_and_apply("kubernetes.md#replace-a-control-plane-node"));
+    wait_for_nodes(&reader, 3);
     reader.assert_converged(&THREE);
-    assert_contains(&reader.run("kubectl describe secret app-etcd"), "tls.key");
+    let secret = reader.run("kubectl --server=https://10.77.0.17:6443 describe secret app-etcd");
+    assert_contains(&secret, "tls.key");
 }
 
 mod slow {
     use super::*;
+    use crate::cluster::{Client, url};
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn client_that_retries_once_sees_no_failure_with_500_mb() {
+        let (reader, _balancer) = create(7, &lab::env("LAB_KUBERNETES"), "");
+        let (client, value) = (Client::new(), tempfile::NamedTempFile::new().unwrap());
+        std::fs::write(&value, "x".repeat(1_000_000)).unwrap();
+        for key in 0..500 {
+            let mut put = client.command(&[url("10.77.0.11")]);
+            put.args(["--command-timeout=60s", "put", &format!("ballast/{key}")]);
+            assert!(put.stdin(value.reopen().unwrap()).output().unwrap().status.success());
+        }
+        let writer = lab::begin(
+            "h4",
+            r#"create() { kubectl --kubeconfig=/etc/kubernetes/admin.conf create configmap "$1" 2>&1; }
+               n=0; until test -e /tmp/enough; do
+                 n=$((n + 1)); create first-$n || create retry-$n || echo FAILED; sleep 2
+               done"#,
+        );
+        reader.configure("etcd", r#"etcd_version = "3.7.4""#);
+        reader.run("quorate apply");
+        reader.run("sed -i 's/infra2 = .*/infra3 = \"10.77.0.17\"/' main.hcl; quorate apply");
+        lab::on("h4", "touch /tmp/enough");
+        let requests = String::from_utf8(writer.wait_with_output().unwrap().stdout).unwrap();
+        println!("{requests}");
+        assert!(requests.lines().count() > 10 && !requests.contains("FAILED"));
+
+        reader.run("quorate snapshot save ~/etcd.db; quorate restore ~/etcd.db");
+        wait_for_nodes(&reader, 3);
+        let objects = reader.run("kubectl get configmaps -o name");
+        let created = requests.lines().filter_map(|line| line.strip_suffix(" created"));
+        created.for_each(|name| assert!(objects.lines().any(|line| line.trim() == name), "{name}"));
+        reader.assert_converged(&["infra0", "infra1", "infra3"]);
+    }
+
+    /// The members run under systemd.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn operator_runs_kubeadm_and_recovers_from_exported_keys() {
+        let mut reader = Reader::new(Hosts::WithKubelet, &ADDRESSES[..4]);
+        let members = "infra0=ops@10.77.0.11 infra1=ops@10.77.0.12 infra2=ops@10.77.0.13";
+        reader.run(&format!(
+            "mkdir prod; cd prod; quorate init -etcd-mirror={} {members}
+             printf '%s\\n' 'apiVersion: kubelet.config.k8s.io/v1beta1' 'kind: KubeletConfiguration' \\
+               'cgroupDriver: {}' --- 'apiVersion: kubeadm.k8s.io/v1beta4' \\
+               'kind: ClusterConfiguration' 'kubernetesVersion: v{}' > kubeadm.yaml",
+            lab::mirror(),
+            lab::env("LAB_CGROUP_DRIVER"),
+            lab::env("LAB_KUBERNETES"),
+        ));
+        let init = |config: &str| {
+            lab::lab(&["kubernetes", "h4"]);
+            let flags = "--skip-phases=addon --ignore-preflight-errors=ImagePull";
+            lab::on("h4", &format!("kubeadm init {flags} --config {config}"));
+        };
+        reader.follow("kubernetes.md#run-kubeadm-yourself");
+        reader.run("ssh ops@10.77.0.14 sudo tee /root/kubeadm.yaml < kubeadm.yaml");
+        init("/root/kubeadm.yaml");
+        assert_contains(&reader.run("quorate status"), "Kubernetes keys are not captured");
+        install_kubectl(&reader);
+        reader.run(
+            "quorate apply; quorate kubernetes kubeconfig ~/.kube/config
+             kubectl create configmap kept; quorate etcdctl put first written",
+        );
+        reader.assert_converged(&THREE);
+
+        reader.reinstall(&["h4"]);
+        reader.run("quorate apply");
+        reader.follow("kubernetes.md#export-the-keys");
+        init("/etc/kubernetes/pki/kubeadm.yaml");
+        reader.run("kubectl get configmap kept");
+        reader.assert_converged(&THREE);
+    }
 
     #[test]
     #[ignore = "needs the lab"]

@@ -11,6 +11,7 @@ mod coverage;
 mod everyday;
 mod hosts;
 mod kubernetes;
+mod lost_kubernetes;
 mod page;
 mod reader;
 mod recovery;

@@ -1,0 +1,129 @@
+//! The total loss of a Kubernetes cluster's etcd and control plane.
+
+use std::time::Instant;
+
+use super::everyday::THREE;
+use super::kubernetes::{create, install_kubectl, wait_for_nodes};
+use super::reader::{Reader, assert_contains};
+use crate::kubernetes::{until, upgrade};
+use crate::lab;
+use crate::s3_server::S3Server;
+
+const NODES: [&str; 2] = ["h4", "h5"];
+/// Otherwise, open watches delay each restart of an API server by 30 seconds.
+const FAST_RESTARTS: &str = r#"cluster_configuration = {
+  apiServer = { extraArgs = [{ name = "shutdown-watch-termination-grace-period", value = "1s" }] }
+}"#;
+
+/// Restarts the API servers with these keys. Like the Kubernetes documentation, this edits the
+/// manifests and not kubeadm's ConfigMap.
+fn encrypt_with(keys: &[&str]) {
+    let keys: String =
+        keys.iter().map(|key| format!("{{name: {key}, secret: {}}},", key.repeat(8))).collect();
+    let script = format!(
+        "cd /etc/kubernetes; m=manifests/kube-apiserver.yaml; old=$(pidof kube-apiserver)
+         echo '{{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration,
+           resources: [{{resources: [secrets], providers: [aescbc: {{keys: [{keys}]}}, identity: {{}}]}}]}}' |
+           sed '1i ---' > pki/enc.yaml
+         sed -e /encryption-provider/d -e /audit-log-maxage/d \\
+           -e '/- kube-apiserver$/a\\    - --encryption-provider-config=/etc/kubernetes/pki/enc.yaml' \\
+           -e \"/- kube-apiserver$/a\\    - --audit-log-maxage=$old\" $m > next
+         mv next $m; while kill -0 $old 2>/dev/null; do sleep 1; done"
+    );
+    let restarts = NODES.map(|node| lab::begin(node, &script));
+    restarts.into_iter().for_each(|mut restart| assert!(restart.wait().unwrap().success()));
+    NODES.into_iter().for_each(crate::kubernetes::wait_for_api_server);
+}
+
+fn lose_everything_but_the_worker(reader: &Reader) {
+    reader.reinstall(&["h1", "h2", "h3", "h4", "h5"]);
+    NODES.iter().for_each(|node| drop(lab::lab(&["kubernetes", node])));
+}
+
+/// Checks each API server with the old credentials, and that the worker renews its lease.
+fn assert_recovered(reader: &Reader, token: &str) {
+    for address in ["10.77.0.14", "10.77.0.15"] {
+        let kubectl = format!("kubectl --server=https://{address}:6443");
+        assert_contains(&reader.run(&format!("{kubectl} get secret app -o yaml")), "aGlkZGVu");
+        assert_contains(&reader.run(&format!("{kubectl} version")), "Server Version: v1.34.3");
+        let as_account = "--kubeconfig=/dev/null --insecure-skip-tls-verify auth whoami --token";
+        assert_contains(&reader.run(&format!("{kubectl} {as_account} {token}")), "default:default");
+    }
+    let lease = || reader.run("sleep 2; kubectl -n kube-node-lease get lease worker0 -o yaml");
+    let restored = lease();
+    until("the worker renews its lease", || lease() != restored);
+    wait_for_nodes(reader, 3);
+    let stored = "kubectl delete secret new --ignore-not-found; kubectl create secret generic new
+                  quorate etcdctl get /registry/secrets/default/new | grep -ac k8s:enc:aescbc:v1:key2:";
+    reader.run(stored);
+    reader.assert_converged(&THREE);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn kubernetes_is_rebuilt_after_an_upgrade_and_a_key_rotation() {
+        let (mut reader, _balancer) = create(6, "1.33.4", FAST_RESTARTS);
+        upgrade("h4", "apply v1.34.3 --yes");
+        upgrade("h5", "node");
+        reader.reinstall(&["h4"]);
+        lab::lab(&["kubernetes", "h4"]);
+        reader.run("quorate apply");
+        lab::on("h4", "grep :v1.34.3 /etc/kubernetes/manifests/kube-apiserver.yaml");
+        let old_state = reader.terminal.dir().join("quorate.state.json");
+        let old_state = std::fs::read(old_state).unwrap();
+
+        encrypt_with(&["key1"]);
+        reader.run("kubectl create secret generic app --from-literal=password=hidden");
+        let token = reader.run("kubectl create token default --duration=3h");
+        assert_contains(&reader.run("quorate status"), "Kubernetes keys are not captured");
+        let unproven = "quorate snapshot save ~/a.db; quorate snapshot verify ~/a.db";
+        assert_contains(&reader.run_expecting(unproven, 1), "aescbc:key1");
+        let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
+        server.request(&["-X", "PUT"], "backups").unwrap();
+        reader.follow("backup-and-restore.md#store-backups-in-s3");
+
+        // The backup is older than this rotation.
+        encrypt_with(&["key2", "key1"]);
+        reader.run("kubectl get secrets -A -o json | kubectl replace -f -");
+        encrypt_with(&["key2"]);
+        assert_contains(&reader.run("quorate apply; quorate snapshot verify latest"), "Proven");
+        assert_contains(&reader.run_expecting("quorate restore latest", 1), "cannot decrypt");
+
+        let kubeconfig = std::fs::read(reader.terminal.home().join(".kube/config")).unwrap();
+        let worker = || lab::on("h6", "pidof kubelet; cat /etc/kubernetes/kubelet.conf");
+        let before = worker();
+        reader.move_to_new_machine();
+        install_kubectl(&reader);
+        reader.run("mkdir ~/.kube");
+        std::fs::write(reader.terminal.home().join(".kube/config"), kubeconfig).unwrap();
+        for _ in 0..3 {
+            lose_everything_but_the_worker(&reader);
+            let started = Instant::now();
+            let output = reader.follow("disaster-recovery.md#rebuild-kubernetes");
+            println!("{output}\nrebuilt in {:?}", started.elapsed());
+            assert_recovered(&reader, token.trim());
+            reader.run("mv quorate.state.json ~/backup; rm quorate.state.json*");
+        }
+        assert_eq!(worker(), before);
+
+        lose_everything_but_the_worker(&reader);
+        reader.configure("kubernetes", "workers = {}");
+        let restore = || reader.run_expecting("quorate restore latest", 1);
+        assert_contains(&restore(), "Kubernetes keys are missing");
+        std::fs::write(reader.terminal.dir().join("quorate.state.json"), old_state).unwrap();
+        let newest = server.names().pop().unwrap();
+        let object = server.request(&[], &format!("backups/etcd/prod/{newest}")).unwrap();
+        std::fs::write(reader.terminal.dir().join("a.age"), object).unwrap();
+        let outdated =
+            "age -d -i ~/backup/identity.txt a.age | gunzip > a.db; quorate restore a.db";
+        assert_contains(&reader.run_expecting(outdated, 1), "Encryption key is not in the state");
+        assert!(!lab::succeeds_on("h1", "test -e /etc/kubernetes/pki"));
+
+        let started = Instant::now();
+        reader.run("rm quorate.state.json*; quorate apply");
+        println!("created in {:?}", started.elapsed());
+    }
+}
