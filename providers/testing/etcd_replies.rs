@@ -23,7 +23,7 @@ impl Header {
 
     /// Returns the response to a read.
     pub(crate) fn reply(&self) -> Reply {
-        reply(&pb::RangeResponse { header: self.encode() })
+        reply(&pb::RangeResponse { header: self.encode(), count: 0 })
     }
 
     fn encode(&self) -> Option<pb::ResponseHeader> {

@@ -5,6 +5,7 @@
 //! control plane: with the captured keys if there are any. No node is special afterward.
 
 mod plan;
+mod unused_etcd;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -161,7 +162,10 @@ impl Resource for KubeadmCluster {
     }
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        let Op::Await { asks, .. } = &step.op else { return WaitStatus::Met };
+        let Op::Await { asks, condition, .. } = &step.op else { return WaitStatus::Met };
+        if condition == unused_etcd::CONDITION {
+            return unused_etcd::status(replies);
+        }
         let Some(nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
             return node::has_exited(replies);
         };

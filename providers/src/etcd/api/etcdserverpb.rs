@@ -18,6 +18,8 @@ pub struct RangeRequest {
 pub struct RangeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(int64, tag = "4")]
+    pub count: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompactionRequest {

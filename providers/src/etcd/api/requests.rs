@@ -48,6 +48,8 @@ pub enum Call {
     Status,
     /// A linearizable read, which requires quorum.
     Health,
+    /// A read of the ConfigMap that `kubeadm init` creates.
+    KubeadmConfig,
     /// The linearizable member list, which requires quorum.
     Members,
     /// The member's local copy of the member list, which may be stale.
@@ -182,6 +184,9 @@ impl Call {
             Call::Status => Rpc::Status,
             // The key that `etcdctl endpoint health` reads.
             Call::Health => Rpc::Range(pb::RangeRequest { key: b"health".into() }),
+            Call::KubeadmConfig => Rpc::Range(pb::RangeRequest {
+                key: b"/registry/configmaps/kube-system/kubeadm-config".into(),
+            }),
             Call::Members => Rpc::MemberList(pb::MemberListRequest { linearizable: true }),
             Call::LocalMembers => Rpc::MemberList(pb::MemberListRequest { linearizable: false }),
             Call::HashKv { revision } => {
@@ -219,6 +224,14 @@ pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
         db_size_in_use: unsigned(status.db_size_in_use),
         errors: status.errors,
     })
+}
+
+/// Parses the response to [`Call::KubeadmConfig`].
+///
+/// # Errors
+/// The request failed.
+pub fn has_key(reply: Option<&Reply>) -> Result<bool, String> {
+    read(reply).map(|range: pb::RangeResponse| range.count > 0)
 }
 
 /// Parses the response to [`Call::HashKv`] for this revision.

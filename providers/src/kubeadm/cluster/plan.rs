@@ -8,7 +8,7 @@ use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step};
 
-use super::{Captured, Cluster, Joining, SCHEMA};
+use super::{Captured, Cluster, Joining, SCHEMA, unused_etcd};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::spec::member::kubernetes;
@@ -52,7 +52,7 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let creates = case.wanted.control_plane_endpoint.is_some();
     let is_empty = case.nodes.values().all(|node| !node.is_node);
     // An interrupted `kubeadm init` continues where it has generated keys.
-    let first = case.nodes.iter().min_by_key(|(_, node)| node.summary.files.is_empty());
+    let first = case.nodes.iter().min_by_key(|(_, node)| !node.summary.files.contains_key(CA));
     match (case.foreign_node(), first) {
         (Some(error), _) if creates => return Err(Refusal::of(Names::<Cluster>::nodes, error)),
         (Some(error), _) => planned.warnings.push(error.as_warning()),
@@ -129,6 +129,9 @@ impl Case<'_> {
         let writes = [INIT_CONFIG].into_iter().chain(keys);
         let options = Options::read(self.request.proposed)?;
         planned.steps.extend(is_retry.then(|| node::wait_for_earlier_run(host, "init")));
+        if captured.is_none() && self.nodes.values().all(|of| !of.summary.files.contains_key(CA)) {
+            planned.steps.push(unused_etcd::gate(host, &self.wanted.endpoints));
+        }
         planned.steps.extend(writes.map(|path| node::write(host, path, Content::Unknown)));
         planned.steps.push(options.kubeadm(host, ["init", INIT_CONFIG], &skipped, is_retry));
         planned.steps.push(files::remove(host, INIT_CONFIG));

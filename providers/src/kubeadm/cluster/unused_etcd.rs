@@ -1,0 +1,35 @@
+//! Keeps `kubeadm init` from generating new keys for the data of an existing cluster.
+
+use std::time::Duration;
+
+use quorate_engine::resource::WaitStatus;
+use quorate_engine::world::{Host, Op, Reply, Step};
+
+use crate::etcd::api::{self, Call, Credentials};
+use crate::kube::kubeadm_config::ExternalEtcd;
+
+/// The condition of the [`gate`].
+pub(super) const CONDITION: &str = "unused etcd";
+const IN_USE: &str = "etcd has the data of a Kubernetes cluster whose keys are not in the state. Copy a \
+    backup of them to /etc/kubernetes/pki on this node. If they are lost, run `kubeadm init phase \
+    certs ca` there: no existing node, kubeconfig or token will work";
+
+/// Queries the members as the API server of `host` will.
+pub(super) fn gate(host: &Host, endpoints: &[String]) -> Step {
+    let ExternalEtcd { ca_file, cert_file, key_file, .. } = ExternalEtcd::new(Vec::new());
+    let client = Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false };
+    let asks = endpoints.iter().map(|url| client.ask(host, Call::KubeadmConfig, url)).collect();
+    let (condition, what) = (CONDITION.into(), "etcd reports no Kubernetes cluster".to_owned());
+    let limit = Duration::from_secs(60);
+    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })
+}
+
+/// Evaluates the [`gate`]. The read is linearizable, so one response is enough.
+pub(super) fn status(replies: &[Reply]) -> WaitStatus {
+    let responses = replies.iter().map(|reply| api::has_key(Some(reply)));
+    match responses.reduce(Result::or).unwrap_or_else(|| api::has_key(None)) {
+        Ok(false) => WaitStatus::Met,
+        Ok(true) => WaitStatus::Failed(IN_USE.to_owned()),
+        Err(why) => WaitStatus::Pending(format!("etcd {why}")),
+    }
+}
