@@ -62,6 +62,9 @@ pub struct RestoreArgs {
     /// Recover without the data of these members, and lose any writes that only they have.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "snapshot")]
     pub exclude_survivor: Vec<String>,
+    /// Restore etcd without rebuilding the Kubernetes control plane, which the next apply does.
+    #[arg(long)]
+    pub etcd_only: bool,
     /// The cluster to restore, if there are several.
     #[arg(long, value_name = "NAME")]
     pub target: Option<Target>,
@@ -136,7 +139,13 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         run: session.run(reporter.events(), PARALLELISM, interrupts.stop.clone()),
         state,
         cluster: cluster.clone(),
-        request: Request { snapshot, etcdutl, powered_off, excluded_survivors },
+        request: Request {
+            snapshot,
+            etcdutl,
+            powered_off,
+            excluded_survivors,
+            is_etcd_only: args.etcd_only,
+        },
         operator: Terminal { args, source, context, cluster, work, is_restored: false },
         diagnostics: Diagnostics::default(),
         stopped: Vec::new(),

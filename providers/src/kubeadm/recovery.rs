@@ -77,9 +77,9 @@ impl ObservedControlPlane {
         }
         let is_provided = self.nodes.values().any(|node| node.summary.missing().is_none());
         match Captured::of(&self.object).sealed_keys() {
-            Some(_) if self.is_lost() => check_kept(std::slice::from_ref(&self.object), needs),
-            None if self.is_lost() && !is_provided => Err(no_keys()),
-            _ => Ok(()),
+            _ if !self.is_lost() => Ok(()),
+            None if !is_provided => Err(no_keys()),
+            _ => check_kept(std::slice::from_ref(&self.object), needs),
         }
     }
 }

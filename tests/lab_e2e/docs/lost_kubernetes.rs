@@ -122,6 +122,11 @@ mod slow {
         assert_contains(&reader.run_expecting(outdated, 1), "Encryption key is not in the state");
         assert!(!lab::succeeds_on("h1", "test -e /etc/kubernetes/pki"));
 
+        reader.run("rm quorate.state.json*; quorate restore -etcd-only a.db");
+        assert_contains(&reader.run_expecting("quorate apply", 3), "whose keys");
+        assert!(!lab::succeeds_on("h4", "test -e /etc/kubernetes/pki/ca.key"));
+
+        lose_everything_but_the_worker(&reader);
         let started = Instant::now();
         reader.run("rm quorate.state.json*; quorate apply");
         println!("created in {:?}", started.elapsed());

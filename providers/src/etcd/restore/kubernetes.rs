@@ -13,8 +13,12 @@ use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::kubeadm::CLUSTER;
 use crate::kubeadm::recovery::{ObservedControlPlane, is_managed};
 
-const ONLY_ETCD: &str =
-    "To restore only etcd, comment out the control plane's module for this command.";
+/// Adds the way around an error of a control plane.
+pub(super) fn or_only_etcd(error: Diagnostic) -> Diagnostic {
+    let help = error.help.iter().map(|help| format!("{help}\n")).collect::<String>();
+    error
+        .help(help + "To restore etcd first, and leave the control plane as it is, add -etcd-only.")
+}
 
 impl Cluster {
     /// Finds the `configured` control planes that refer to this cluster.
@@ -33,16 +37,16 @@ impl Cluster {
         self.control_planes = configured;
         self
     }
-
-    /// Returns the targets of the members, and the modules of the control planes.
-    pub(super) fn with_dependents(&self) -> Vec<Target> {
-        let modules =
-            self.control_planes.keys().filter_map(|of| of.module.to_string().parse().ok());
-        self.targets.iter().cloned().chain(modules).collect()
-    }
 }
 
 impl<O: Operator> Restoring<'_, O> {
+    /// Returns the targets of the members, and the modules of the control planes.
+    pub(super) fn targets(&self) -> Vec<Target> {
+        let all = self.cluster.control_planes.keys().filter(|_| !self.request.is_etcd_only);
+        let modules = all.filter_map(|of| of.module.to_string().parse().ok());
+        self.cluster.targets.iter().cloned().chain(modules).collect()
+    }
+
     /// Fails if a control plane would lack a key for the data of `snapshot`, which is downloaded if
     /// it must be read. Returns that as a warning for a control plane that the operator recovers.
     pub(super) async fn check_keys(
@@ -66,10 +70,9 @@ impl<O: Operator> Restoring<'_, O> {
             let Err(mut error) = found.check_restore(&snapshot.encryption_keys()?) else {
                 continue;
             };
-            if is_managed(configured) {
+            if is_managed(configured) && !self.request.is_etcd_only {
                 error.detail += " Nothing was changed.";
-                error.help = error.help.map(|help| format!("{help}\n{ONLY_ETCD}"));
-                return Err(error.into());
+                return Err(or_only_etcd(error).into());
             }
             warnings.push(error.as_warning());
         }

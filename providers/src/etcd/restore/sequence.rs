@@ -49,6 +49,8 @@ pub struct Request {
     pub powered_off: BTreeSet<String>,
     /// The members whose data must not be recovered, by name.
     pub excluded_survivors: BTreeSet<String>,
+    /// True if the modules of the control planes are left to a later apply.
+    pub is_etcd_only: bool,
 }
 
 /// One run of `quorate restore`.
@@ -162,7 +164,7 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Plans the whole cluster, so that errors in the configuration are found before any change.
     pub(super) async fn preview(&mut self, found: Survey) -> Result<(Preview, Survey), O::Error> {
-        let (planning, observed) = self.plan_restored(self.cluster.with_dependents()).await?;
+        let (planning, observed) = self.plan_restored(self.targets()).await?;
         let planned = planning.plan.objects.iter().filter(|of| self.is_member(of));
         let members = planned.filter_map(|of| KnownMember::of(&of.addr, of.change.after()?));
         let preview = Preview { members: members.collect(), planning };

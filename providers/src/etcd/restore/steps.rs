@@ -12,6 +12,7 @@ use quorate_engine::refactor::in_order;
 use quorate_engine::state::Entry;
 use quorate_engine::world::{Host, Step, WorldError};
 
+use super::kubernetes::or_only_etcd;
 use super::{Operator, Proposal, Restoring, Survey};
 use crate::etcd::wait;
 
@@ -47,7 +48,7 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Joins the other members to the restored one, with an ordinary plan.
     pub(super) async fn join(&mut self) -> Result<Outcome, O::Error> {
-        let extent = Extent::Only(self.cluster.with_dependents());
+        let extent = Extent::Only(self.targets());
         let planned = self.plan(PlanOptions { extent, ..PlanOptions::default() }).await?;
         let plan = self.revalidate(planned).await?;
         plan.plan().unreached.iter().for_each(|of| self.diagnostics.push(of.error.diagnostic()));
@@ -62,7 +63,15 @@ impl<O: Operator> Restoring<'_, O> {
             found.retain(|of| {
                 of.severity == Severity::Error || of.next_step() != Some(&NextStep::Restore)
             });
-            self.diagnostics.extend(std::mem::take(&mut found));
+            let modules =
+                self.cluster.control_planes.keys().filter(|of| !self.cluster.contains(of));
+            for error in found.iter().cloned() {
+                let is_about =
+                    |of: &_| error.address.iter().any(|at| at.starts_with(&format!("{of}.")));
+                let is_optional =
+                    modules.clone().any(|of| is_about(&of.module)) && !options.restore.is_empty();
+                self.diagnostics.push(if is_optional { or_only_etcd(error) } else { error });
+            }
         })?;
         // The restore resolves the members' existing problems, and the user gave no `-target`.
         found.retain(|warning| observed.remarks.iter().all(|(_, remark)| remark != warning));

@@ -63,7 +63,12 @@ impl Run {
         };
         let powered_off = cluster.members.iter().filter(is_off).map(|of| of.name.to_string());
         let excluded_survivors = self.excluded_survivors.take().into_iter().collect();
-        Request { snapshot, etcdutl: None, powered_off: powered_off.collect(), excluded_survivors }
+        Request {
+            snapshot,
+            powered_off: powered_off.collect(),
+            excluded_survivors,
+            ..Request::default()
+        }
     }
 
     /// Returns the highest revision on the disks of the members that a request does not rule out.
