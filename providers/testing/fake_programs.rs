@@ -50,7 +50,9 @@ impl World {
                     set(&format!("/proc/sys/{}", name.replace('.', "/")), &format!("{value}\n"));
                 }
             }
-            ["kubeadm", verb @ ("init" | "join"), _, config, ..] => self.kubeadm(verb, config),
+            ["kubeadm", verb @ ("init" | "join"), "--config", config, ..] => {
+                self.kubeadm(verb, config)
+            }
             ["sh", "-c", script, name] if script.contains("useradd") => {
                 self.users.insert((*name).to_owned());
             }

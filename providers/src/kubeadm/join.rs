@@ -25,7 +25,7 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::host::facts::Facts;
 use crate::host::files;
-use crate::kube::kubeadm_config::NodeSettings;
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::tls::random_hex;
 use crate::{attrs, import_id};
 
@@ -156,7 +156,8 @@ impl Resource for KubeadmJoin {
         let capture = capture.ok_or_else(|| node.cannot_join("the keys are not captured"))?;
         let random = |bytes| random_hex(bytes).map_err(|why| node.cannot_join(&why.to_string()));
         let token = Zeroizing::new(format!("{}.{}", &*random(3)?, &*random(8)?));
-        let (nodes, socket) = (Cluster::read(object)?.nodes, Options::of(object).cri_socket());
+        let (Cluster { nodes, endpoints, .. }, socket) =
+            (Cluster::read(object)?, Options::of(object).cri_socket());
         let own = NodeSettings {
             name: Some(&node.node_name),
             advertise_address: nodes
@@ -166,7 +167,10 @@ impl Resource for KubeadmJoin {
         };
         let hashes = ca_key::fingerprints(Captured::of(object).ca_certificate_pem());
         let mut files = capture.keys.files();
-        files.insert(node.token_file(), capture.settings.token_config(&token));
+        files.insert(
+            node.token_file(),
+            capture.settings.token_config(&token, &ExternalEtcd::new(endpoints)),
+        );
         files.insert(JOIN_CONFIG.into(), capture.settings.join_config(&own, &token, &hashes));
         node::fill(&mut steps, &files)?;
         Ok(Realized { after, steps })
@@ -206,6 +210,9 @@ impl Node {
         steps.extend(was_node.then(|| node::delete(via, &self.node_name)));
         steps.push(node::write(via, token, Content::Unknown));
         steps.push(node::command(via, &["kubeadm", "token", "create", "--config", token]));
+        // The ConfigMap may lack the version or the encryption that the API servers have.
+        let upload = ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config", token];
+        steps.extend((!keys.is_empty()).then(|| node::command(via, &upload)));
         steps.push(files::remove(via, token));
         let writes = keys.iter().map(String::as_str).chain([JOIN_CONFIG]);
         steps.extend(writes.map(|path| node::write(host, path, Content::Unknown)));

@@ -36,7 +36,6 @@ record! {
         encryption_keys: Vec<String>,
         version: String,
         settings: Option<String>,
-        kubeadm_encrypts: bool,
     }
 }
 
@@ -75,6 +74,11 @@ impl NodeReply {
         let version = format!("v{}", reply.version());
         if let Some(settings) = &mut reply.settings {
             settings.cluster.remove("etcd");
+            if let Some(encryption) =
+                reply.keys.encryption.as_ref().filter(|_| !settings.encrypts())
+            {
+                settings.encrypt_with(&encryption.path);
+            }
             // A restore can roll the ConfigMap back to before an upgrade.
             settings.cluster.insert("kubernetesVersion".into(), version.into());
         }
@@ -98,7 +102,6 @@ impl NodeReply {
             encryption_keys: encryption.into_iter().flat_map(Encryption::key_names).collect(),
             version: self.version(),
             settings: self.settings.as_ref().map(digest),
-            kubeadm_encrypts: self.settings.as_ref().is_some_and(Settings::encrypts),
         };
         let manifest = self.manifest.as_deref().filter(|_| !self.is_initializing);
         let etcd_servers =

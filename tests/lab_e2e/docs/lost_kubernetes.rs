@@ -68,10 +68,7 @@ mod slow {
         let (mut reader, _balancer) = create(6, "1.33.4", FAST_RESTARTS);
         upgrade("h4", "apply v1.34.3 --yes");
         upgrade("h5", "node");
-        reader.reinstall(&["h4"]);
-        lab::lab(&["kubernetes", "h4"]);
         reader.run("quorate apply");
-        lab::on("h4", "grep :v1.34.3 /etc/kubernetes/manifests/kube-apiserver.yaml");
         let old_state = reader.terminal.dir().join("quorate.state.json");
         let old_state = std::fs::read(old_state).unwrap();
 
@@ -81,6 +78,12 @@ mod slow {
         assert_contains(&reader.run("quorate status"), "Kubernetes keys are not captured");
         let unproven = "quorate snapshot save ~/a.db; quorate snapshot verify ~/a.db";
         assert_contains(&reader.run_expecting(unproven, 1), "aescbc:key1");
+        reader.reinstall(&["h4"]);
+        lab::lab(&["kubernetes", "h4"]);
+        reader.run("quorate apply");
+        lab::on("h4", "grep :v1.34.3 /etc/kubernetes/manifests/kube-apiserver.yaml");
+        reader.run("kubectl --server=https://10.77.0.14:6443 get secret app");
+        reader.assert_converged(&THREE);
         let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
         server.request(&["-X", "PUT"], "backups").unwrap();
         reader.follow("backup-and-restore.md#store-backups-in-s3");

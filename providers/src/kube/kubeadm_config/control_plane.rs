@@ -109,6 +109,12 @@ impl Settings {
         }
     }
 
+    fn with_etcd(&self, etcd: &ExternalEtcd) -> Value {
+        let mut cluster = self.cluster.clone();
+        cluster.insert("etcd".into(), json!({ "external": etcd }));
+        cluster.into()
+    }
+
     fn api_version(&self) -> &Value {
         self.cluster.get("apiVersion").unwrap_or(&Value::Null)
     }
@@ -121,20 +127,18 @@ impl Settings {
             "localAPIEndpoint": { "advertiseAddress": node.advertise_address },
             "nodeRegistration": { "name": node.name, "criSocket": node.cri_socket },
         });
-        let mut cluster = self.cluster.clone();
-        cluster.insert("etcd".into(), json!({ "external": etcd }));
         let kubelet = yaml::document(&self.kubelet.clone().into());
-        format!("{}---\n{kubelet}", two_documents(init, &cluster.into()))
+        format!("{}---\n{kubelet}", two_documents(init, &self.with_etcd(etcd)))
     }
 
-    /// Renders the configuration of `kubeadm token create`.
-    pub fn token_config(&self, token: &str) -> Zeroizing<String> {
+    /// Renders the configuration of `kubeadm token create` and of the phase `upload-config`.
+    pub fn token_config(&self, token: &str, etcd: &ExternalEtcd) -> Zeroizing<String> {
         let init = json!({
             "apiVersion": self.api_version(),
             "kind": "InitConfiguration",
             "bootstrapTokens": [{ "token": token, "ttl": TOKEN_TTL }],
         });
-        two_documents(init, &self.cluster.clone().into()).into()
+        two_documents(init, &self.with_etcd(etcd)).into()
     }
 
     /// Renders the configuration of `kubeadm join`. A node with an `advertise_address` joins the

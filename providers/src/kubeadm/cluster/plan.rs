@@ -153,26 +153,31 @@ impl Case<'_> {
         let running = self.nodes.iter().filter(|(_, node)| node.etcd_servers.is_some());
         let running =
             running.filter_map(|(name, of)| Some((&self.wanted.nodes.get(name)?.host, of)));
-        let (current, mut obstacle) = match Verdict::of(&self.nodes, self.captured.as_ref()) {
-            Verdict::Captured => (self.captured.clone(), None),
+        let hosts = Vec::from_iter(running.clone().map(|(host, _)| &**host));
+        let is_complete = self.nodes.values().all(|node| node.is_node);
+        let creates = self.wanted.control_plane_endpoint.is_some();
+        let (current, obstacle) = match Verdict::of(&self.nodes, self.captured.as_ref()) {
+            Verdict::Captured => {
+                // A joining node needs the keys and settings as they are at the time of the apply.
+                if creates && !is_complete && !hosts.is_empty() {
+                    self.capture(&hosts, planned);
+                }
+                (self.captured.clone(), None)
+            }
             Verdict::Blocked(why) => {
                 planned.warnings.push(blocked(&why));
                 (None, Some(why))
             }
             Verdict::Pending(what, agreed) => {
                 planned.notes.push(format!("not captured yet: {what}"));
-                self.capture(&Vec::from_iter(running.clone().map(|(host, _)| &**host)), planned);
+                self.capture(&hosts, planned);
                 (Some(agreed), None)
             }
         };
-        if current.as_ref().is_some_and(|of| of.encryption_file.is_some() && !of.kubeadm_encrypts) {
-            obstacle = Some(UNKNOWN_TO_KUBEADM.to_owned());
-        }
         let known = Cluster::of(self.prior).via();
         let is_same = attrs::same(self.prior, self.request.proposed, &[Names::<Cluster>::nodes]);
         // Otherwise an API server that restarts would make the plan differ from the state.
-        let is_complete = self.nodes.values().all(|node| node.is_node) && known.is_some();
-        if is_same && is_complete && planned.steps.is_empty() {
+        if is_same && is_complete && known.is_some() && planned.steps.is_empty() {
             return;
         }
         let via = running.min_by_key(|(host, of)| {
@@ -181,7 +186,6 @@ impl Case<'_> {
         let (version, file) = current.map(|of| (of.version, of.encryption_file)).unzip();
         let joining = Joining { version, encryption_file: file.flatten(), obstacle };
         let changes = [Cluster::via(via.map(|(host, _)| host.clone())), Cluster::joining(joining)];
-        let creates = self.wanted.control_plane_endpoint.is_some();
         planned.after = attrs::with(&planned.after, changes.into_iter().filter(|_| creates));
     }
 
@@ -196,9 +200,6 @@ impl Case<'_> {
         planned.after = attrs::with_unknown(&planned.after, &SCHEMA, &Captured::NAMES);
     }
 }
-
-const UNKNOWN_TO_KUBEADM: &str = "--encryption-provider-config is only in the API servers' \
-    manifests. Add it and its volume to `apiServer` in the ConfigMap kube-system/kubeadm-config";
 
 /// Warns that the keys cannot be captured.
 pub(in crate::kubeadm) fn blocked(why: &str) -> Diagnostic {
