@@ -31,8 +31,17 @@ impl Encryption {
     /// Appends the providers of an `earlier` configuration, which then only decrypt. A name may
     /// repeat: the API server tries each key that has it. (k8s.io/apiserver: `prefixTransformers`)
     pub fn decrypt_with(&mut self, earlier: &Encryption) {
-        let resources = self.config.get_mut("resources").and_then(Json::as_array_mut);
-        let lists = resources.into_iter().flatten().filter_map(|of| of.get_mut("providers"));
+        let mut dropped = earlier.resources();
+        // The API server rejects a resource that an earlier wildcard covers.
+        let covers = |known: &String, name: &str| {
+            let group = name.split_once('.').map_or("", |(_, group)| group);
+            [name, "*.*", &format!("*.{group}")].contains(&known.as_str())
+        };
+        dropped.retain(|name| !self.resources().iter().any(|known| covers(known, name)));
+        let Some(Json::Array(entries)) = self.config.get_mut("resources") else { return };
+        let plain = |name| json!({ "resources": [name], "providers": [{ "identity": {} }] });
+        entries.extend(dropped.into_iter().map(plain));
+        let lists = entries.iter_mut().filter_map(|of| of.get_mut("providers"));
         for providers in lists.filter_map(Json::as_array_mut) {
             for provider in earlier.providers().flat_map(with_one_key) {
                 if !providers.iter().flat_map(with_one_key).any(|known| known == provider) {
@@ -40,6 +49,18 @@ impl Encryption {
                 }
             }
         }
+    }
+
+    /// Returns a configuration at the same path that encrypts nothing.
+    pub fn turned_off(&self) -> Encryption {
+        let (version, kind) = (&self.config["apiVersion"], &self.config["kind"]);
+        let config = json!({ "apiVersion": version, "kind": kind, "resources": [] });
+        Encryption { path: self.path.clone(), config }
+    }
+
+    fn resources(&self) -> Vec<String> {
+        let all = items(&self.config["resources"]).flat_map(|entry| items(&entry["resources"]));
+        all.filter_map(Json::as_str).map(str::to_owned).collect()
     }
 
     fn providers(&self) -> impl Iterator<Item = &Json> {
@@ -105,6 +126,15 @@ mod tests {
         let [a, b, c] = [("b", "2"), ("a", "1"), ("b", "0")].map(|key| aescbc(&[key]));
         assert_eq!(current.config, with(&[a, b, c, identity]).config);
         assert_eq!(Vec::from_iter(current.key_names()), ["aescbc:a", "aescbc:b"]);
+    }
+
+    #[test]
+    fn resource_that_is_no_longer_encrypted_is_still_decrypted() {
+        let earlier = with(&[aescbc(&[("a", "1")])]);
+        let mut current = earlier.turned_off();
+        current.decrypt_with(&earlier);
+        let expected = with(&[json!({ "identity": {} }), aescbc(&[("a", "1")])]);
+        assert_eq!(current.config["resources"], expected.config["resources"]);
     }
 
     #[test]

@@ -80,6 +80,8 @@ attributes! {
         computed ca_certificate_pem: Option<String>,
         /// The encryption keys that a rebuilt control plane gets, each as `PROVIDER:NAME`.
         computed encryption_keys: Option<Vec<String>>,
+        /// The path of the file in which it gets them.
+        computed encryption_file: Option<String> [bookkeeping()],
         /// The current and all earlier keys, and the settings, encrypted with age.
         computed sealed_keys: Option<String> [sealed()],
         /// The digests of the current keys and settings.
@@ -192,6 +194,7 @@ impl Resource for KubeadmCluster {
             Captured::encryption_keys(Vec::from_iter(
                 keys.encryption.iter().flat_map(|of| of.key_names()),
             )),
+            Captured::encryption_file(keys.encryption.map(|of| of.path)),
             Captured::sealed_keys(sealed),
             Captured::summary(summary),
         ];

@@ -82,6 +82,8 @@ impl Capture {
 
     /// Returns what a recovered control plane gets: it can also decrypt with the earlier keys.
     pub fn for_recovery(mut self) -> Capture {
+        let last = self.earlier.iter().find_map(|of| of.encryption.as_ref());
+        self.keys.encryption = self.keys.encryption.or(last.map(Encryption::turned_off));
         if let Some(current) = &mut self.keys.encryption {
             self.earlier
                 .iter()

@@ -18,7 +18,7 @@ use crate::kube::kubeadm_config::Settings;
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube::version::KubernetesVersion;
 use crate::kubeadm::api_client;
-use crate::kubeadm::keys::CA;
+use crate::kubeadm::keys::{CA, PKI};
 use crate::kubeadm::node::{self, INIT_CONFIG, Options};
 use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
 
@@ -125,7 +125,8 @@ impl Case<'_> {
         check_kubeadm(host, facts, version.as_deref())?;
         let mut skipped = Vec::from_iter(self.wanted.skip_phases.iter().map(String::as_str));
         skipped.extend(captured.iter().flat_map(|_| KEPT_IN_ETCD));
-        let keys = captured.into_iter().flat_map(|of| of.files.keys().map(String::as_str));
+        let encryption_file = Captured::of(self.prior).encryption_file();
+        let keys = captured.iter().flat_map(|_| PKI).chain(encryption_file.as_deref());
         let writes = [INIT_CONFIG].into_iter().chain(keys);
         let options = Options::read(self.request.proposed)?;
         planned.steps.extend(is_retry.then(|| node::wait_for_earlier_run(host, "init")));
@@ -141,7 +142,6 @@ impl Case<'_> {
             }
             None => format!("the control plane is created on {name}"),
         });
-        let encryption_file = captured.and_then(|of| of.encryption_file.clone());
         let joining = Cluster::joining(Joining { version, encryption_file, obstacle: None });
         planned.after = attrs::with(&planned.after, [Cluster::via(host.clone()), joining]);
         self.capture(&[host], planned);
