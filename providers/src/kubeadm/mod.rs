@@ -19,4 +19,4 @@ pub use config::KubeadmConfig;
 pub use external_etcd::KubeadmExternalEtcd;
 pub(crate) use external_etcd::UsedEtcd;
 pub use join::KubeadmJoin;
-pub(crate) use node::MANIFEST as API_SERVER_MANIFEST;
+pub(crate) use node::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST};

@@ -23,7 +23,7 @@ pub(super) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 /// The kubeconfig that makes a host a node.
 pub(super) const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
 /// The configuration of `kubeadm init`. It exists until that command has succeeded.
-pub(super) const INIT_CONFIG: &str = "/etc/kubernetes/quorate-init.yaml";
+pub(crate) const INIT_CONFIG: &str = "/etc/kubernetes/quorate-init.yaml";
 pub(super) const API_SERVER: &str = "kube-apiserver";
 /// The path of the API server's manifest.
 pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";

@@ -183,3 +183,12 @@ async fn restore_rebuilds_everything_at_new_addresses_unless_a_key_is_missing() 
     assert_eq!(read(&hosts[4], CA_KEY), key);
     assert_eq!(bench.plan(&moved).await.changes, [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn running_nodes_are_replaced_while_one_of_them_stays() {
+    let (bench, hosts) = created().await;
+    assert!(refusal(&bench, &[("cp2", 3)]).await.contains("Cannot replace all"));
+    converge(&bench, &[("cp0", 3), TWO[1]]).await;
+    converge(&bench, &[("cp0", 3), ("cp2", 4)]).await;
+    assert!(hosts[1..3].iter().all(|host| host.world().text(CA_KEY).is_none()));
+}

@@ -3,10 +3,12 @@
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::ClusterCondition;
+use quorate_engine::world::Op;
 
 use super::effect::Effect;
 use super::model::Model;
 use super::refusals;
+use crate::kubeadm::{API_SERVER_MANIFEST, INIT_CONFIG};
 
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     // While the cluster is down, a new member cannot have been added to it.
@@ -18,4 +20,21 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
         model.observed.is_new() && model.members().any(|of| of.object.apply.is_some());
     let bootstraps = adds_member || starts_empty;
     model.recorded_id().filter(|_| bootstraps).map(refusals::second_bootstrap)
+}
+
+/// A control plane is not rebuilt from the state while one of its nodes runs: that node may have
+/// newer keys, and the plan would delete them.
+pub(super) fn check_control_plane(model: &Model<'_>) -> Option<Diagnostic> {
+    model.clients.iter().find(|client| {
+        let removes = |file: &str| {
+            let siblings =
+                model.plan.objects.iter().filter(|of| of.addr.module == client.addr.module);
+            let mut steps = siblings.flat_map(|of| of.steps());
+            steps.any(|of| matches!(&of.1.op, Op::RemoveFile { path, .. } if path == file))
+        };
+        removes(INIT_CONFIG) && removes(API_SERVER_MANIFEST)
+    })?;
+    let detail = "No node of the running control plane would stay. Nothing was changed.";
+    let help = "Add a new node under a new name and apply. Then remove the old nodes.";
+    Some(Diagnostic::error("Cannot replace all control plane nodes at once", detail).help(help))
 }
