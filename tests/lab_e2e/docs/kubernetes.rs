@@ -57,7 +57,7 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     drop(balancer);
     let _balancer = Balancer::before(&["h5", "h7"]);
     lab::lab(&["kubernetes", "h7"]);
-    reader.run("rm ~/.kube/config && quorate kubernetes kubeconfig ~/.kube/config");
+    reader.run("rm $KUBECONFIG && quorate kubernetes kubeconfig $KUBECONFIG");
     println!("{}", reader.follow_and_apply("kubernetes.md#replace-a-control-plane-node"));
     wait_for_nodes(&reader, 3);
     reader.assert_converged(&THREE);
@@ -135,7 +135,6 @@ mod slow {
         reader.assert_converged(&THREE);
 
         reader.reinstall(&["h4"]);
-        reader.run("quorate apply");
         reader.follow("kubernetes.md#export-the-keys");
         init("/etc/kubernetes/pki/kubeadm.yaml");
         reader.run("kubectl get configmap kept");

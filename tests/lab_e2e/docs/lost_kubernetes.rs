@@ -95,7 +95,7 @@ mod slow {
         assert_contains(&reader.run("quorate apply; quorate snapshot verify latest"), "Proven");
         assert_contains(&reader.run_expecting("quorate restore latest", 1), "cannot decrypt");
 
-        let kubeconfig = std::fs::read(reader.terminal.home().join(".kube/config")).unwrap();
+        let kubeconfig = std::fs::read(reader.terminal.home().join("prod.kubeconfig")).unwrap();
         let worker = || lab::on("h6", "pidof kubelet; cat /etc/kubernetes/kubelet.conf");
         let before = worker();
         reader.move_to_new_machine();
