@@ -110,6 +110,21 @@ mod slow {
         check_membership_changes(workspace);
     }
 
+    /// The vote of an empty member could elect a leader that is behind.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn static_pod_does_not_start_without_its_data() {
+        let mut scenario = Scenario::begin(Workspace::static_pods());
+        scenario.apply_members(&[("infra0", 1), ("infra1", 2), ("infra2", 3)]);
+        lab::on("h3", "rm -rf /var/lib/etcd/member; pkill -KILL -x etcd");
+        crate::kubernetes::until("the guard stops etcd", || {
+            lab::succeeds_on("h3", "grep -rq 'member count is unequal' /var/log/pods")
+        });
+        lab::on("h3", "test ! -e /var/lib/etcd/member/wal");
+        scenario.workspace.run(&APPLY).expect_exit(0);
+        scenario.assert_healthy();
+    }
+
     /// Repeatedly swaps a member, killing Quorate five journal writes later each time, until it
     /// finishes first. `QUORATE_LAB_STEP=1` kills it at every write.
     #[test]

@@ -3,7 +3,8 @@
 //! An initial member starts with `--initial-cluster-state=new` and a unique cluster token. Once the
 //! member has written its WAL, Quorate sets the flag to `existing` and removes the token, so the
 //! member cannot form a new cluster from an empty data directory. Under systemd, a drop-in also
-//! prevents the unit from starting when the member's data is missing.
+//! prevents the unit from starting when the member's data is missing. A static pod gets an
+//! `--initial-cluster` with which it cannot join.
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::quorum::{ObservedMember, ProbeResult};
@@ -15,7 +16,7 @@ use super::{MemberPlan, Prior, plain, wanted_files};
 use crate::attrs;
 use crate::etcd::runner::{self, Runner, RunnerKind, StartupFile, bootstrap_guard};
 use crate::etcd::spec::data_dir::Data;
-use crate::etcd::spec::flags::{ClusterState, EtcdMember};
+use crate::etcd::spec::flags::EtcdMember;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
@@ -31,13 +32,29 @@ impl MemberPlan<'_> {
             first.extra_args.extend(member::args(&[(TOKEN_FLAG.to_owned(), token.clone())].into()));
         }
         let first = plain(&self.runner.render(&first, self.wanted)?);
-        self.member.initial_cluster_state = Some(ClusterState::Existing);
+        self.member.guard();
         let texts = self.runner.render(&self.member, self.wanted)?;
         let after = attrs::with(&self.planned_object(&texts), [Lifecycle::cluster_token(token)]);
         let (runner, host, parts) = (self.runner, self.host, self.parts);
         let mut planned = super::create_and_start(runner, request, host, &after, parts, first)?;
         planned.after = files::written(&planned.after, &wanted_files(parts, plain(&texts)));
         end_bootstrap(runner, host, planned, parts, plain(&texts))
+    }
+
+    /// Restarts a static pod with its guard, once it has joined and before it is promoted.
+    pub(super) fn guard_joined_pod(&mut self, planned: &mut Planned) -> Result<(), Refusal> {
+        if matches!(self.runner.kind(), RunnerKind::Systemd) || files::is_simulated(self.wanted) {
+            return Ok(());
+        }
+        planned.steps.push(self.probe(None)?.until_responding());
+        self.member.guard();
+        let texts = self.runner.render(&self.member, self.wanted)?;
+        let manifest = self.parts.iter().zip(&texts).map(|(of, text)| (of.attr, (&**text).into()));
+        let wanted = wanted_files(self.parts, plain(&texts));
+        planned.after = files::written(&attrs::with(&planned.after, manifest), &wanted);
+        let write = |file| Step::on(self.host, files::write(file, Expect::Anything));
+        planned.steps.extend(wanted.iter().map(write));
+        Ok(())
     }
 
     /// Returns the token that other initial members already have, or else a new one. etcd derives
@@ -63,7 +80,7 @@ impl MemberPlan<'_> {
             && !self.inputs.extra_args.contains_key(TOKEN_FLAG);
         let restarts = is_pod && (is_healthy || flags.is_empty()) || was_interrupted;
         if !files::is_simulated(self.wanted) && (restarts || self.is_new()) {
-            member.initial_cluster_state = Some(ClusterState::Existing);
+            member.guard();
         }
         member
     }

@@ -10,6 +10,7 @@ use crate::attrs::typed::Names;
 use crate::etcd::plan::decision_table::{Cluster, Config, Facts, Host};
 use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::{self, systemd};
+use crate::etcd::spec::flags::GUARD_URL;
 use crate::etcd::spec::member::Inputs;
 use crate::host::files;
 
@@ -137,7 +138,7 @@ impl<'r> MemberPlan<'r> {
         let running = self.request.cluster.and_then(|cluster| cluster.running());
         initial.zip(running).is_some_and(|(initial, running)| {
             let urls = initial.split(',').filter_map(|peer| Some(peer.split_once('=')?.1));
-            let urls: Vec<&str> = urls.collect();
+            let urls: Vec<&str> = urls.filter(|url| *url != GUARD_URL).collect();
             // No member can have joined since, because this one never ran.
             let is_added =
                 |of: &Member| of.is_voter && of.healthy && !urls.contains(&&*of.peer_url);

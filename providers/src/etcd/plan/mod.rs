@@ -367,10 +367,13 @@ impl MemberPlan<'_> {
 
     /// Wraps the steps on the member's host in the membership change steps.
     fn with_membership_steps(
-        &self,
+        &mut self,
         first_start: FirstStart,
-        planned: Planned,
+        mut planned: Planned,
     ) -> Result<Planned, Refusal> {
+        if first_start.state == ClusterState::Existing {
+            self.guard_joined_pod(&mut planned)?;
+        }
         let FirstStart { before, after, moves: member_changes, .. } = first_start;
         let mut steps: Vec<Step> = before.into_iter().chain(planned.steps).collect();
         if !after.is_empty() {

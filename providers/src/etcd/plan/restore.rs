@@ -8,7 +8,6 @@ use super::{MemberPlan, create_and_start, plain};
 use crate::etcd::api::Endpoints;
 use crate::etcd::api::membership::Change;
 use crate::etcd::plan::decision_table::Case;
-use crate::etcd::spec::flags::ClusterState;
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::host::files;
@@ -39,7 +38,7 @@ impl MemberPlan<'_> {
     pub(super) fn restore(mut self) -> Result<Planned, Refusal> {
         self.member.initial_cluster.retain(|peer| peer.name == self.member.name);
         // If the member loses its data later, it must not bootstrap a new cluster from its flags.
-        self.member.initial_cluster_state = Some(ClusterState::Existing);
+        self.member.guard();
         let texts = self.runner.render(&self.member, self.wanted)?;
         let after = self.planned_object(&texts);
         let mut planned = create_and_start(

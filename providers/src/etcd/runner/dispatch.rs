@@ -8,6 +8,7 @@ use super::interface::{Flags, Runner, RunnerKind};
 use crate::attrs::{self, typed::Names};
 use crate::etcd::runner::static_pod::Kubelet;
 use crate::etcd::runner::systemd::{self, Systemd};
+use crate::etcd::spec::flags::GUARD_URL;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 
 /// Returns the runner of a member.
@@ -28,15 +29,19 @@ pub(crate) fn initial_size(runner: &dyn Runner, object: &Value) -> Option<usize>
     let flags = runner.known_flags(object)?;
     let is_bootstrap = Lifecycle::of(object).cluster_token().is_some()
         || flags.get("initial-cluster-state").is_none_or(|state| state == "new");
-    flags.get("initial-cluster").filter(|_| is_bootstrap).map(|all| all.split(',').count())
+    flags
+        .get("initial-cluster")
+        .filter(|_| is_bootstrap)
+        .map(|all| all.split(',').filter(|peer| !peer.ends_with(GUARD_URL)).count())
 }
 
-/// Returns true if a member cannot form a new cluster when its data directory is empty.
+/// Returns true if a member cannot start when its data directory is empty.
 pub(crate) fn has_bootstrap_guard(object: &Value) -> bool {
     match of(object).kind() {
         RunnerKind::Systemd => bootstrap_guard::has_drop_in(object),
         RunnerKind::Kubelet => Kubelet.known_flags(object).is_some_and(|flags| {
             flags.get("initial-cluster-state").is_some_and(|state| state == "existing")
+                && flags.get("initial-cluster").is_some_and(|all| all.contains(GUARD_URL))
         }),
     }
 }

@@ -112,6 +112,11 @@ pub struct Arg {
     pub value: String,
 }
 
+/// The peer URL of a member that no cluster has. Without data, etcd compares `--initial-cluster`
+/// with the member list, and exits if they differ. With data, it ignores the flag. (etcd:
+/// `membership.ValidateClusterAndAssignIDs`)
+pub(crate) const GUARD_URL: &str = "https://bootstrap-guard.invalid:2380";
+
 /// A member of the initial cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
@@ -173,6 +178,16 @@ impl EtcdMember {
             initial_cluster_state: Some(ClusterState::New),
             listens_on_loopback: false,
             ..Self::new(version, name, address)
+        }
+    }
+
+    /// Keeps the member from forming a new cluster. A static pod, which has no other guard, also
+    /// cannot join again under its old ID, where it would vote without the writes it acknowledged.
+    pub(crate) fn guard(&mut self) {
+        self.initial_cluster_state = Some(ClusterState::Existing);
+        let is_pod = self.tls.is_none();
+        if is_pod && self.initial_cluster.iter().all(|peer| peer.url != GUARD_URL) {
+            self.initial_cluster.push(Peer::new("bootstrap-guard", GUARD_URL));
         }
     }
 

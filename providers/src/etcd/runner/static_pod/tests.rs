@@ -22,6 +22,10 @@ use crate::testing::{
 static GOLDEN: LazyLock<String> = LazyLock::new(|| {
     include_str!("../../spec/testdata/v1.20.2/guide-infra0.etcd.yaml")
         .replace("-state=new", "-state=existing")
+        .replace(
+            "10.0.0.8:2380",
+            "10.0.0.8:2380,bootstrap-guard=https://bootstrap-guard.invalid:2380",
+        )
 });
 
 fn config() -> Value {
@@ -277,6 +281,8 @@ fn new_member_joins_the_running_cluster() {
             "add infra3 (https://10.0.0.9:2380) as a learner",
             "create directory /etc/kubernetes/manifests (0700)",
             "create directory /var/lib/etcd (0700)",
+            "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
+            "wait until infra3 responds (at most 120 s without progress)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until infra3 responds (at most 120 s without progress)",
             "promote infra3 once it has caught up",
