@@ -31,8 +31,9 @@ pub use self::safeguards::safeguards;
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
 
 /// The invariants. The first violation is reported, because it often causes the later ones.
-const INVARIANTS: [Invariant; 7] = [
+const INVARIANTS: [Invariant; 8] = [
     one_cluster::check,
+    one_cluster::check_dropped,
     one_cluster::check_control_plane,
     in_use::check_files,
     handshakes::check,

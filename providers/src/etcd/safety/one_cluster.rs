@@ -2,7 +2,7 @@
 //! would find an empty database at a lower revision.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::quorum::ClusterCondition;
+use quorate_engine::quorum::{ClusterCondition, ProbeResult};
 use quorate_engine::world::Op;
 
 use super::effect::Effect;
@@ -20,6 +20,26 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
         model.observed.is_new() && model.members().any(|of| of.object.apply.is_some());
     let bootstraps = adds_member || starts_empty;
     model.recorded_id().filter(|_| bootstraps).map(refusals::second_bootstrap)
+}
+
+/// An initial member that is dropped before the cluster has formed is also stopped. It would
+/// otherwise keep waiting for the previous initial members, and could form a cluster with them.
+pub(super) fn check_dropped(model: &Model<'_>) -> Option<Diagnostic> {
+    let is_forming = matches!(model.observed.condition, ClusterCondition::Bootstrapping(_));
+    model.members().find(|of| is_forming && of.object.apply.is_some())?;
+    let is_stopped =
+        |addr| model.members().any(|of| of.object.addr == addr && of.object.destroy.is_some());
+    let (addr, _) = model.observed.members.iter().find(|(addr, of)| {
+        let has_started = of.probe.as_ref().is_some_and(|probe| *probe != ProbeResult::NoData);
+        of.desired.is_none() && has_started && !is_stopped(*addr)
+    })?;
+    let detail = format!(
+        "The cluster has not formed yet, and this plan would leave {addr} running although it is \
+         no longer configured. It could form a second cluster. Nothing was changed."
+    );
+    let help =
+        "Apply without -target, -exclude or a `removed` block, while all hosts are reachable.";
+    Some(Diagnostic::error("Dropped initial member would keep running", detail).help(help))
 }
 
 /// A control plane is not rebuilt from the state while one of its nodes runs: that node may have
