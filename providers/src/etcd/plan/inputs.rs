@@ -7,7 +7,7 @@
 use quorate_engine::quorum::{ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{Planned, Rollback, Seen};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Expect, Host, Op, Query, Step, UnitVerb, WantContent};
+use quorate_engine::world::{Ask, Expect, Host, Op, Step, UnitVerb};
 
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
@@ -38,6 +38,8 @@ enum Backup {
     /// The pair that an interrupted apply backed up before it installed a certificate that the
     /// member may now reject. If that backup is missing, the verification is skipped.
     FromEarlierRun,
+    /// That earlier backup, if the peers reject the pair in use. Otherwise the pair in use.
+    Either,
 }
 
 impl<'a> Reader<'a> {
@@ -93,9 +95,9 @@ impl<'a> Reader<'a> {
         let is_certificate =
             has(&|op| written(op).is_some_and(|of| self.is_certificate_or_key(of)));
         let is_serving = probe.is_some_and(ProbeResult::is_serving);
-        // If no member serves, all certificates may have expired, including the kept ones.
-        let is_rejecting =
-            matches!(probe, Some(ProbeResult::QueryFailed { .. })) && cluster.running().is_some();
+        // If none of several members serves, all certificates may have expired.
+        let is_rejecting = matches!(probe, Some(ProbeResult::QueryFailed { .. }))
+            && (cluster.running().is_some() || cluster.members.len() == 1);
         if is_certificate && in_flight && is_rejecting {
             self.verify_certificate(cluster, Backup::FromEarlierRun, &mut planned);
         } else if is_certificate && in_flight && !is_serving {
@@ -121,7 +123,8 @@ impl<'a> Reader<'a> {
         } else if has(&|op| self.replaces_binary(op)) {
             planned.steps.splice(0..0, self.keep_binary());
         } else if is_certificate {
-            self.verify_certificate(cluster, Backup::New, &mut planned);
+            let backup = if in_flight { Backup::Either } else { Backup::New };
+            self.verify_certificate(cluster, backup, &mut planned);
         }
         planned
     }
@@ -193,21 +196,24 @@ impl<'a> Reader<'a> {
         let first = planned.steps.iter().take_while(|step| step.host.is_none()).count();
         // The member's user may own the directory. A hard link, unlike `cp -p`, does not chown a
         // name that this user could rename another file to.
-        let taken = if backup == Backup::New { &pairs[..] } else { &[] };
-        planned.steps.splice(first..first, taken.iter().map(|[path, copy]| link(path, copy)));
-        let earlier = pairs.iter().filter(|_| backup == Backup::FromEarlierRun);
-        let earlier = earlier.map(|[_, path]| Ask {
-            host: self.host.clone(),
-            query: Query::File { path: path.clone(), content: WantContent::Never },
-        });
-        let asks = earlier.chain(self.connections(cluster)).collect();
-        planned.steps.push(self.until_accepted(asks));
-        let covers = match backup {
-            Backup::New => first + pairs.len()..planned.steps.len(),
-            // Only the wait shows that the backups exist.
-            Backup::FromEarlierRun => planned.steps.len() - 1..planned.steps.len(),
-        };
+        let links = pairs.iter().map(|[path, copy]| link(path, copy));
         let removals = pairs.iter().map(|[_, copy]| files::remove(&self.host, copy));
+        let earlier = pairs.iter().map(|[_, copy]| files::ask_secret(&self.host, copy));
+        let if_kept = self.until_accepted(earlier.chain(self.connections(cluster)).collect());
+        let always = self.until_accepted(self.connections(cluster));
+        let (before, last, start): (Vec<Step>, _, _) = match backup {
+            Backup::New => (links.collect(), always, first + pairs.len()),
+            // Only the wait shows that the backups exist.
+            Backup::FromEarlierRun => (Vec::new(), if_kept, planned.steps.len()),
+            Backup::Either => (
+                [if_kept].into_iter().chain(removals.clone()).chain(links).collect(),
+                always,
+                first,
+            ),
+        };
+        planned.steps.splice(first..first, before);
+        planned.steps.push(last);
+        let covers = start..planned.steps.len();
         planned.steps.extend(removals.clone());
         // `mv` would fail for a file that has not been replaced yet.
         let restore = pairs.iter().map(|[path, copy]| link(copy, path));

@@ -45,7 +45,10 @@ fn assert_survives_reboot(run: &mut Run) {
 
 /// Returns the content of a file on each member's host.
 fn contents(run: &Run, path: &str) -> Vec<String> {
-    run.hosts[..3].iter().map(|host| host.world().text(path).unwrap().to_owned()).collect()
+    run.hosts[..run.desired.members.len()]
+        .iter()
+        .map(|host| host.world().text(path).unwrap().to_owned())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,11 +209,21 @@ async fn certificate_that_client_ports_reject_reaches_one_member_and_is_rolled_b
 
 #[tokio::test(start_paused = true)]
 async fn rejected_certificate_is_rolled_back_after_a_kill_during_its_verification() {
-    let edit = |desired: &mut Desired| {
+    let by_clients = |desired: &mut Desired| {
         (desired.is_systemd, desired.sans) = (true, 1);
         desired.extra_args = "client-cert-allowed-hostname = \"etcd0.example.org\"";
     };
-    scenario_from(3, edit, |run| {
+    assert_rolled_back_after_a_kill(3, by_clients).await;
+    assert_rolled_back_after_a_kill(1, by_clients).await;
+    let by_peers = |desired: &mut Desired| {
+        (desired.is_systemd, desired.sans) = (true, 1);
+        desired.extra_args = "peer-cert-allowed-hostname = \"etcd0.example.org\"";
+    };
+    assert_rolled_back_after_a_kill(3, by_peers).await;
+}
+
+async fn assert_rolled_back_after_a_kill(size: usize, edit: fn(&mut Desired)) {
+    scenario_from(size, edit, |run| {
         Box::pin(async move {
             let before = (contents(run, CERTIFICATE), contents(run, KEY));
             run.desired.sans = 0;
