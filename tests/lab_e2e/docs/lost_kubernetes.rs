@@ -126,7 +126,7 @@ mod slow {
         assert!(!lab::succeeds_on("h1", "test -e /etc/kubernetes/pki"));
 
         reader.run("rm quorate.state.json*; quorate restore -etcd-only a.db");
-        assert_contains(&reader.run_expecting("quorate apply", 3), "whose keys");
+        assert_contains(&reader.run_expecting("quorate apply", 3), "kubeconfig");
         assert!(!lab::succeeds_on("h4", "test -e /etc/kubernetes/pki/ca.key"));
 
         lose_everything_but_the_worker(&reader);

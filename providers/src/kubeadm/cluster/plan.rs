@@ -31,7 +31,7 @@ const INITIAL: [&str; 5] = [
     Names::<Cluster>::skip_phases,
 ];
 /// The phases whose results are in etcd, where the operator may have changed them.
-const KEPT_IN_ETCD: [&str; 2] = ["addon", "bootstrap-token"];
+const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"];
 const CAPTURE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The inputs of a plan, parsed.
@@ -125,6 +125,7 @@ impl Case<'_> {
         check_kubeadm(host, facts, version.as_deref())?;
         let mut skipped = Vec::from_iter(self.wanted.skip_phases.iter().map(String::as_str));
         skipped.extend(captured.iter().flat_map(|_| KEPT_IN_ETCD));
+        skipped.dedup();
         let encryption_file = Captured::of(self.prior).encryption_file();
         let keys = captured.iter().flat_map(|_| PKI).chain(encryption_file.as_deref());
         let writes = [INIT_CONFIG].into_iter().chain(keys);
