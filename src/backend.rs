@@ -148,7 +148,7 @@ pub fn connect(
     settings: &Settings,
 ) -> Result<Arc<dyn Backend>, Diagnostic> {
     settings.paths().try_for_each(|path| trust::check_path(environment, path, Path::new(path)))?;
-    trust::check_backend(environment, settings.urls())?;
+    trust::check(environment, "backend", settings.urls())?;
     let text = |name: &str| environment.get(name).and_then(|value| value.into_string().ok());
     let settings = settings.clone().completed(text);
     open(&settings, JOURNAL.into()).map_err(|error| {

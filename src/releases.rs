@@ -17,7 +17,8 @@ pub fn store(environment: &Environment) -> Arc<ReleaseStore> {
     let report = move |event: DownloadEvent<'_>| {
         report(&mut ticker.lock().unwrap_or_else(PoisonError::into_inner), event);
     };
-    let permit = trust::mirror_permit(environment);
+    let environment = environment.clone();
+    let permit = move |mirror: &str| trust::check(&environment, "etcd_mirror", [mirror]);
     Arc::new(ReleaseStore::new(cache, Box::new(permit), Box::new(report)))
 }
 

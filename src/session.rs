@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::apply::{Run, Stop as StopSignal};
-use quorate_engine::config::{Builtins, Config, DiskFiles, MemoryFiles, Missing, load};
+use quorate_engine::config::{
+    Builtins, Config, DiskFiles, MemoryFiles, Missing, VarInputs, load, root_values,
+};
 use quorate_engine::config_graph::{ConfigGraph, build};
 use quorate_engine::context::Files;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
@@ -19,6 +21,7 @@ use quorate_engine::plan::saved::SavedInputs;
 use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule, schedule};
 use quorate_engine::prepare::prepare;
 use quorate_engine::resource::{Env, Registry};
+use quorate_engine::source::Sources;
 use quorate_engine::state::{Holder, Lease, LockedState, Overwrite, State, Status, sealed_texts};
 use quorate_engine::value::{Text, Value};
 use quorate_providers::etcd::backup::bucket::Bucket;
@@ -33,6 +36,7 @@ use tokio::sync::watch;
 use crate::args::{VariableArgs, WorkArgs};
 use crate::backend::{self, WORKING_DIR};
 use crate::context::{Context, Stop};
+use crate::environment::Environment;
 use crate::identity::LocalIdentity;
 use crate::interrupt::{Interrupts, runtime};
 use crate::log::Logged;
@@ -81,12 +85,14 @@ pub fn registry() -> Registry {
 /// Creates the host connection pool, which caches the versions and digests of their binaries.
 fn hosts() -> Hosts {
     let cache = Path::new(WORKING_DIR).join("host-binaries.json");
-    Hosts::new(&cache, Arc::new(ServiceClients)).with_login(etcd_login())
+    let environment: Environment = std::env::vars_os().collect();
+    let hosts = Hosts::new(&cache, Arc::new(ServiceClients)).with_login(etcd_login(&environment));
+    hosts.restricted(Box::new(move |to| trust::check_connection(&environment, to)))
 }
 
 /// Returns the etcd user and password from the environment, if either is set.
-fn etcd_login() -> Option<Login> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+fn etcd_login(environment: &Environment) -> Option<Login> {
+    let variable = |name| environment.get(name)?.into_string().ok();
     let (user, password) = (variable("QUORATE_ETCD_USER"), variable("QUORATE_ETCD_PASSWORD"));
     (user.is_some() || password.is_some())
         .then(|| Login::new(user.unwrap_or("root".to_owned()), password.unwrap_or_default()))
@@ -116,6 +122,18 @@ pub fn peek(context: &mut Context) -> Result<State, Stop> {
     });
     context.diagnostics.extend_with(unfinished);
     Ok(state)
+}
+
+/// Loads the configuration of the working directory without reporting errors. Variables that have
+/// no value are unknown.
+pub fn checkout(environment: &Environment) -> Option<Inputs> {
+    let (sources, diagnostics) = (&mut Sources::default(), &mut Diagnostics::default());
+    let files = Arc::new(environment.files());
+    let config = Arc::new(load(".", &*files, &builtin_modules(), sources, diagnostics).ok()?);
+    let given = VarInputs { environment: &environment.variables().0, command_line: &[] };
+    let variables = root_values(&config, given, Missing::Unknown, &*files, sources, diagnostics);
+    let variables = variables.unwrap_or_default();
+    Some(Inputs { config, variables, registry: registry(), files, now: 0 })
 }
 
 /// The maximum number of unfinished objects to list. The rest are counted.
@@ -183,13 +201,7 @@ impl Session {
         args: &VariableArgs,
         goal: Goal,
     ) -> Result<Session, Stop> {
-        let mut session = Session::open(context, args)?;
-        if goal == Goal::RenewOnly {
-            // The plan comes from the state alone, and sends new keys to the hosts.
-            let permit = trust::permit(&context.environment, &session.inputs, true);
-            session.hosts = Arc::new(hosts().restricted(permit));
-        }
-        session.for_goal(goal, &mut context.diagnostics)
+        Session::open(context, args)?.for_goal(goal, &mut context.diagnostics)
     }
 
     /// Reads the configuration and its variables.
@@ -241,8 +253,7 @@ impl Session {
         let (releases, mut registry) = (releases::store(&context.environment), registry());
         registry.data_source(Arc::new(EtcdReleaseData(releases.clone())));
         let inputs = Inputs { config, variables, registry, files, now };
-        let hosts =
-            Arc::new(hosts().restricted(trust::permit(&context.environment, &inputs, false)));
+        let hosts = Arc::new(hosts());
         Ok(Session { inputs, config_graph, identity, disk: Arc::default(), hosts, releases })
     }
 

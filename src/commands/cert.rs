@@ -63,7 +63,6 @@ pub fn run(context: &mut Context, CertCommand::Issue(args): &CertCommand) -> Res
     let identity = context.identity(&settings)?;
     let issued = issue((&state, &registry), &cluster, &args.name, args.valid_for, &*identity);
     let issued = issued.map_err(|refusal| refusal.diagnostic)?;
-    crate::trust::check_client(context, &issued.cas, &cluster)?;
     let (ca, certificate, key) = (&*issued.ca_bundle, &*issued.certificate, issued.key.as_str());
     let endpoints = endpoints(&cluster);
     if args.secret {

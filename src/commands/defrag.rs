@@ -36,7 +36,6 @@ pub struct DefragArgs {
 /// Defragments the clusters in the state, after showing the steps for approval.
 pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "defrag", args.lock.lock_timeout)?;
-    crate::trust::check_state(context, locked.state(), &[])?;
     let vantages = member_hosts(locked.state())?;
     with_hosts(locked.lease(), async |hosts, interrupts| {
         let steps = plan(context, hosts, &vantages, args.threshold).await?;

@@ -16,7 +16,6 @@ use super::snapshot;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{peek, registry, with_hosts};
-use crate::trust;
 
 /// Arguments of `etcdctl`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -41,9 +40,6 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
     let cluster = find_cluster(&state, &registry(), args.target.as_slice())?;
     let is_wanted = |of: &&KnownMember| args.member.as_ref().is_none_or(|name| *of.name == **name);
     let members: Vec<_> = cluster.members.iter().filter(is_wanted).collect();
-    let objects: Vec<_> = members.iter().map(|member| member.object.clone()).collect();
-    trust::check_state(context, &state, &objects)?;
-    trust::check_destinations(context, None, &objects, Some(&cluster))?;
     with_hosts(None, async |hosts, interrupts| {
         let member = first_reachable(context, hosts, &members).await?;
         context.ui.report(&context.diagnostics.split_off(0), &context.sources);

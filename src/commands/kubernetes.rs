@@ -60,7 +60,7 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
 }
 
 fn control_plane(context: &mut Context, target: Option<&Target>) -> Result<Value, Stop> {
-    let state = crate::trust::peek(context)?;
+    let state = crate::session::peek(context)?;
     let all = state.objects.iter().filter(|(addr, _)| *addr.block.kind == *CLUSTER);
     let all = all.filter(|(addr, _)| target.is_none_or(|target| target.contains(addr)));
     let all = Vec::from_iter(all.filter_map(|(addr, stored)| stored.value(addr, &registry())));

@@ -20,9 +20,8 @@ use crate::atomic_file;
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
 use crate::identity::LocalIdentity;
-use crate::session::{PlanResult, Session};
+use crate::session::{PlanResult, Session, checkout};
 use crate::text::rfc3339;
-use crate::trust;
 use crate::view::notice::{Origin, notices};
 use crate::view::progress::Command;
 
@@ -196,12 +195,11 @@ impl Replay<'_> {
 
     /// Rejects a plan whose inputs differ from the working directory, if that has a configuration.
     pub fn refuse_other_checkout(&self, environment: &Environment) -> Result<(), Diagnostic> {
-        let is_confined = environment.confinement().is_some();
-        if !is_confined && !has_configuration(".", &environment.files()) {
+        if !has_configuration(".", &environment.files()) {
             return Ok(());
         }
-        let difference = match trust::checkout(environment) {
-            Some(checkout) => self.difference_from(&checkout, is_confined),
+        let difference = match checkout(environment) {
+            Some(checkout) => self.difference_from(&checkout),
             None => Some("the configuration has errors and".to_owned()),
         };
         let Some(what) = difference else { return Ok(()) };
@@ -213,8 +211,8 @@ impl Replay<'_> {
         Err(diagnostic.help("Create and review a new plan."))
     }
 
-    /// Names the first input that differs from the checkout. Compares variables only if confined.
-    fn difference_from(&self, checkout: &Inputs, is_confined: bool) -> Option<String> {
+    /// Names the first input that differs from the checkout.
+    fn difference_from(&self, checkout: &Inputs) -> Option<String> {
         let [then, now] = [&self.session.inputs, checkout].map(|inputs| {
             let sources = inputs.config.sources.iter();
             sources.map(|source| (&source.name, &source.text)).collect::<BTreeSet<_>>()
@@ -224,9 +222,7 @@ impl Replay<'_> {
         let disk = &checkout.files;
         let files = contents.keys().filter(|at| disk.read(at).ok().as_ref() != contents.get(*at));
         let dirs = listings.keys().filter(|at| disk.list(at).ok().as_ref() != listings.get(*at));
-        let has_other_variables = is_confined && checkout.variables != self.materials.variables;
-        let variable = has_other_variables.then(|| "a variable".to_owned());
-        sources.chain(files).chain(dirs).next().cloned().or(variable)
+        sources.chain(files).chain(dirs).next().cloned()
     }
 
     /// Recomputes the plan and verifies that it is identical to the reviewed one.

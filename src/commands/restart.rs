@@ -21,7 +21,6 @@ use crate::review::rollout::downtime_warning;
 use crate::review::step_line;
 use crate::session::{lock_state, registry, with_hosts};
 use crate::text::{clean, count};
-use crate::trust;
 use crate::ui::RESTART;
 
 /// Arguments of `restart`.
@@ -74,9 +73,6 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
     let command = request.command();
     let mut locked = lock_state(context, command, args.lock.lock_timeout)?;
     let cluster = find_cluster(locked.state(), &registry, args.target.as_slice())?;
-    let objects: Vec<_> = cluster.members.iter().map(|member| member.object.clone()).collect();
-    trust::check_state(context, locked.state(), &[])?;
-    trust::check_destinations(context, None, &objects, None)?;
     with_hosts(locked.lease(), async |hosts, interrupts| {
         let plan = rolling::plan(hosts, (locked.state(), &registry), &cluster, request, now).await;
         let plan = plan.map_err(|refusal| refusal.diagnostic)?;

@@ -33,7 +33,6 @@ use crate::exit::Exit;
 use crate::interrupt::runtime;
 use crate::session::{PlanResult, Session};
 use crate::text::{shell_word, stamp};
-use crate::trust;
 use crate::ui::{JOIN, KEEP_CLUSTER, Question, READ_COPIES, RESTORE};
 use crate::view::meter::ticker;
 use crate::view::progress::Command;
@@ -189,9 +188,8 @@ async fn fetch(
     let own = objects.find(|(addr, object)| cluster.is_described_by(addr, object));
     let clusters = Vec::from_iter(own.map(|(_, object)| object));
     let members = cluster.members.iter().map(|member| member.object.clone()).collect();
-    let (hosts, inputs) = (&*session.hosts, Some(&session.inputs));
     let earlier = context.diagnostics.len();
-    let mut catalog = Catalog { context, hosts, members, clusters, inputs };
+    let mut catalog = Catalog { context, hosts: &session.hosts, members, clusters };
     let source = catalog.resolve(given, &session.identity, false).await?;
     // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
     let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;
@@ -229,14 +227,7 @@ impl Operator for Terminal<'_> {
         state: &State,
     ) -> Result<(), Stop> {
         let (preview, question) = match *proposal {
-            Proposal::ReadSurvivors { survivors, .. } => {
-                // Only the state names these hosts and binaries.
-                let sources = Vec::from_iter(survivors.iter().map(|of| of.object.clone()));
-                let inputs = Some(self.work.session.inputs.clone());
-                trust::check_state(self.context, state, &sources)?;
-                trust::check_destinations(self.context, inputs, &sources, None)?;
-                (None, &READ_COPIES)
-            }
+            Proposal::ReadSurvivors { .. } => (None, &READ_COPIES),
             Proposal::Replace { preview, .. } => (Some(preview), &RESTORE),
             Proposal::Rejoin { preview, .. } => (Some(preview), &JOIN),
             Proposal::Abandon => (None, &KEEP_CLUSTER),

@@ -34,10 +34,10 @@ use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
 use crate::interrupt::Interrupts;
-use crate::session::{lock_state, registry, with_hosts};
+use crate::session::{checkout, lock_state, peek, registry, with_hosts};
 use crate::text::{clean, rfc3339, stamp};
 use crate::view::meter::ticker;
-use crate::{backend, downloads, trust};
+use crate::{backend, downloads};
 
 /// The subcommands of `snapshot`.
 #[derive(Clone, Debug, Subcommand)]
@@ -81,7 +81,7 @@ pub fn run(context: &mut Context, command: &SnapshotCommand) -> Result<Exit, Sto
 pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> Result<Exit, Stop> {
     let vantages = match host {
         Some(name) => vec![MemberHost::unknown(ssh_host(name))],
-        None => member_hosts(&trust::peek(context)?)?,
+        None => member_hosts(&peek(context)?)?,
     };
     let now = stamp(now());
     let file = file.map_or_else(|| PathBuf::from(format!("etcd-{now}.db")), Path::to_owned);
@@ -143,11 +143,10 @@ fn no_healthy() -> Diagnostic {
 }
 
 fn list(context: &mut Context) -> Result<Exit, Stop> {
-    let state = &trust::peek(context)?;
+    let state = &peek(context)?;
     let mut clusters = recorded_clusters(state);
     if clusters.is_empty() {
         clusters.extend(configured_clusters(context).into_iter().flatten());
-        clusters.retain(|of| trust::may_connect(&context.environment, of));
     }
     clusters.retain(|of| SnapshotLocation::of(of).is_some() || Bucket::of(of).is_some());
     if clusters.is_empty() {
@@ -157,8 +156,7 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
     }
     with_hosts(None, async |hosts, _| {
-        let mut catalog =
-            Catalog { context, hosts, members: members(state), clusters, inputs: None };
+        let mut catalog = Catalog { context, hosts, members: members(state), clusters };
         for cluster in &catalog.clusters.clone() {
             let mut entries = catalog.on_hosts(cluster).await;
             match catalog.in_bucket(cluster).await {
@@ -174,7 +172,7 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
 
 /// Returns the `etcd_cluster` objects of the configuration, whose snapshots outlive the state.
 fn configured_clusters(context: &Context) -> Option<Vec<Value>> {
-    let inputs = trust::checkout(&context.environment)?;
+    let inputs = checkout(&context.environment)?;
     let graph = build(&inputs.config, &mut Diagnostics::default()).ok()?;
     let objects = configured_values(&inputs, &graph).into_iter();
     Some(objects.filter(|(addr, _)| &*addr.block.kind == "etcd_cluster").map(|of| of.1).collect())
@@ -205,9 +203,7 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     let begun = now();
     let result = with_hosts(locked.lease(), async |hosts, interrupts| {
         let (state, clusters) = (locked.state(), recorded_clusters(locked.state()));
-        trust::check_state(context, state, &[])?;
-        let mut catalog =
-            Catalog { context, hosts, members: members(state), clusters, inputs: None };
+        let mut catalog = Catalog { context, hosts, members: members(state), clusters };
         let source = catalog.resolve(of, &identity, true).await?;
         let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
@@ -219,7 +215,7 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
             }
             kept => kept?,
         }
-        let trial = verification(context, hosts, &locked, host, &snapshot).await?;
+        let trial = verification(hosts, &locked, host, &snapshot).await?;
         load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await
     });
     downloads::remove_all();
@@ -247,17 +243,14 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
 
 /// Picks the first member whose host is reachable and has room for the snapshot.
 async fn verification(
-    context: &Context,
     hosts: &Hosts,
     locked: &LockedState,
     host: Option<&str>,
     snapshot: &Snapshot,
 ) -> Result<Verification, Stop> {
     let (members, mut first_error) = (members(locked.state()), None);
-    let trials = members.iter().filter_map(|of| Some((of, Verification::on_host_of(of).ok()?)));
-    for (member, trial) in trials.filter(|of| host.is_none_or(|host| *of.1.host.name == *host)) {
-        trust::check_state(context, locked.state(), std::slice::from_ref(member))?;
-        trust::check_destinations(context, None, std::slice::from_ref(member), None)?;
+    let trials = members.iter().filter_map(|of| Verification::on_host_of(of).ok());
+    for trial in trials.filter(|of| host.is_none_or(|host| *of.host.name == *host)) {
         let Err(error) = trial.check_space(hosts, snapshot).await else { return Ok(trial) };
         first_error.get_or_insert(error);
     }

@@ -19,9 +19,8 @@ use crate::args::duration;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
-use crate::session::{registry, unfinished_restores, with_hosts};
+use crate::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::text::rfc3339;
-use crate::trust;
 use crate::view::status::{days_left, write_cluster, write_not_evaluated};
 
 /// Arguments of `status`.
@@ -50,7 +49,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let (hosts, state) = match &args.host {
         Some(name) => (vec![MemberHost::unknown(ssh_host(name))], State::default()),
         None => {
-            let state = trust::peek(context)?;
+            let state = peek(context)?;
             for error in unfinished_restores(&state) {
                 // This is an error for other commands, but only a warning for `status`.
                 let severity = Severity::Warning;
@@ -64,8 +63,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let recorded = recorded_clusters(&state);
     let control_planes = state.values_of(quorate_providers::kubeadm::CLUSTER, &registry());
     let certificates = state.values_of("pki_certificate", &registry());
-    let mut tombstones = state.tombstones(&registry());
-    tombstones.retain(|(_, object)| trust::may_connect(&context.environment, object));
+    let tombstones = state.tombstones(&registry());
     let restores = state.restores.into_values().collect();
     let request = Request {
         hosts,

@@ -131,22 +131,3 @@ fn each_step_of_a_ca_rotation_issues_from_the_signing_ca() {
         assert_eq!(read(&format!("{step}/ca.crt")), read(MEMBER_CAS));
     }
 }
-
-#[test]
-fn replayed_state_hands_out_no_retired_ca() {
-    let workspace = applied(SYSTEMD);
-    let configure = |cas: &[&str]| {
-        let config = SYSTEMD.replace("# more", &format!("certificate_authorities = {cas:?}"));
-        fs::write(path(&workspace, "main.hcl"), config).unwrap();
-    };
-    // The retired CA first signs the certificate, and then is only in the bundle.
-    for cas in [["etcd-ca", "new"], ["new", "etcd-ca"]] {
-        configure(&cas);
-        succeeds(&workspace, "quorate apply -auto-approve");
-        configure(&["new"]);
-        let why = refused(&workspace, "quorate cert issue app", 3);
-        assert!(why.contains("ca=etcd-ca is in the state"), "{why}");
-        assert!(!path(&workspace, "app").exists());
-    }
-    succeeds(&workspace, "QUORATE_ALLOW=ca=etcd-ca quorate cert issue app");
-}

@@ -9,6 +9,7 @@
 mod client_certificates;
 mod completion;
 mod deposed;
+mod hardening;
 mod identity;
 mod import_certificate;
 mod releases;
@@ -18,7 +19,6 @@ mod signals;
 mod terraform_json;
 mod unreachable_hosts;
 mod untrusted_configuration;
-mod untrusted_state;
 
 use std::fmt::Write as _;
 use std::fs;

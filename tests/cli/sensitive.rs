@@ -168,7 +168,7 @@ fn accepted_secret_is_applied_converges_and_can_be_changed() {
         }
     }
     // This command has no variables, so the settings stay sealed.
-    fs::write(path(&workspace, "s.db"), super::untrusted_state::SNAPSHOT).unwrap();
+    fs::write(path(&workspace, "s.db"), super::hardening::SNAPSHOT).unwrap();
     let verified = text(&workspace.run("quorate snapshot verify s.db"));
     assert!(verified.contains("Starting a temporary etcd"), "{verified}");
     let settings = path(&workspace, "hosts/service/etc/default/etcd");

@@ -1,4 +1,4 @@
-//! The author of a branch cannot read secrets, run commands or get an unreviewed plan applied.
+//! A confined configuration cannot read secrets or run commands.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -127,8 +127,6 @@ fn saved_plan_must_match_the_checkout() {
         assert!(why.contains(&format!("{file} differs")), "{why}");
     }
     succeeds(&workspace, "quorate plan -var=v=2 -out=saved");
-    let why = refused(&workspace, "QUORATE_CONFINE=. quorate apply saved", 1);
-    assert!(why.contains("a variable differs"), "{why}");
     succeeds(&workspace, "quorate apply saved");
 }
 

@@ -220,7 +220,6 @@ fn adopt(request: &PlanRequest<'_>, proposed: &Value) -> Result<Planned, Refusal
 /// change together with the key, because the members trust only the certificate above it.
 fn keep(prior: &Value, proposed: &Value, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     check_same_ca(prior, proposed)?;
-    check_stored_certificates(prior, request.config)?;
     let [pem, key] = [Names::<Ca>::certificate_pem, Names::<Ca>::sealed_key];
     let needs_key = attrs::is_empty(prior, key) || chain(prior) != chain(proposed);
     let gets_key = needs_key && has_key(request.config);
@@ -313,29 +312,6 @@ fn check_same_ca(prior: &Value, proposed: &Value) -> Result<(), Refusal> {
                 CA in three steps when you add a name to `certificate_authorities`.";
     let diagnostic = Diagnostic::error("Cannot change a CA in place", detail);
     Err(Refusal::of(attr, diagnostic.help(help)))
-}
-
-/// Rejects a stored PEM text with anything but the CA's own certificate and the configured ones.
-/// The members trust every certificate in that text.
-fn check_stored_certificates(prior: &Value, config: &Value) -> Result<(), Refusal> {
-    let [stored, given] = [prior, config].map(|object| Ca::of(object).certificate_pem());
-    let Some(stored) = stored.filter(|stored| Some(stored) != given.as_ref()) else {
-        return Ok(());
-    };
-    let own = Description::of(prior).fingerprint();
-    let is_expected = |certificate: &&Certificate| {
-        Some(certificate.fingerprint()) == own
-            || given.as_ref().is_some_and(|given| bundle::holds(given, &certificate.to_pem()))
-    };
-    let certificates = Certificate::bundle(&stored).unwrap_or_default();
-    if certificates.iter().filter(is_expected).count() == stored.matches("-----BEGIN").count() {
-        return Ok(());
-    }
-    let detail = "In the state, `certificate_pem` of this CA contains a certificate that is neither \
-                  the CA's own nor in the configuration. The members would trust it. Nothing was \
-                  changed.";
-    let help = "Find out who wrote the state, and restore an earlier version of it.";
-    Err(Diagnostic::error("Unexpected CA certificate in the state", detail).help(help).into())
 }
 
 /// Returns the CA's common name, after validating it.

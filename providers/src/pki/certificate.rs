@@ -187,12 +187,11 @@ impl Resource for PkiCertificate {
         let own = object.attr(Names::<Signed>::ca).filter(|own| pem(own).is_some());
         let own =
             own.ok_or_else(|| not_renewed(object, "was issued by a CA that is not in the state"))?;
-        let issuer = pem(own).zip(Made::of(seen).certificate_pem());
-        let issuer = issuer.and_then(|(cas, leaf)| bundle::issuer(&cas, &leaf));
-        let Some(issuer) = issuer.filter(|_| import::renews_signed_names(object, seen)) else {
-            return Err(not_renewed(object, "lacks names or the issuer that the state records")
+        let both = pem(own).zip(Made::of(seen).certificate_pem());
+        if !both.is_some_and(|(cas, leaf)| bundle::trusts(&cas, &leaf)) {
+            return Err(not_renewed(object, "has another issuer than the state records")
                 .next(NextStep::RestoreState));
-        };
+        }
         let renewed = import::renewable(object, seen, now)
             .ok_or_else(|| not_renewed(object, "has no matching key with the recorded owner"))?;
         // Several intermediate CAs can have the same root.
@@ -200,8 +199,6 @@ impl Resource for PkiCertificate {
         let known = known.min_by_key(|ca| renewal::other_chain(seen, ca).is_some()).cloned();
         let ca =
             known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
-        // Only the CA that signed the names may sign them again. With any other key, signing fails.
-        let ca = attrs::with(&ca, [(Names::<Ca>::certificate_pem, issuer.to_pem().into())]);
         let config = attrs::with(&renewed, [(Names::<Signed>::ca, ca)]);
         Ok(Some((renewed, config)))
     }

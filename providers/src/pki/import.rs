@@ -13,7 +13,6 @@ use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
 
 use super::certificate::located;
 use super::profile::{self, Identity, ImportedSubject, Made, Place, Signed, Signer};
-use super::renewal::is_same_ca;
 use super::{Description, validity};
 use crate::attrs::typed::Names;
 use crate::host::{files, steps};
@@ -61,7 +60,7 @@ pub(super) fn seen_key(reply: Option<&Reply>) -> Option<(&'static str, Value)> {
 }
 
 /// True if the host has the certificate's key, and a renewal would give the new key to no other
-/// user. Otherwise, editing the state would get any file overwritten, for any owner.
+/// user. An outdated state may name a user that the member no longer runs as.
 pub(super) fn holds_key(seen: &Value) -> bool {
     let (made, place) = (Made::of(seen), Place::of(seen));
     let info = made.certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok());
@@ -125,8 +124,7 @@ fn subject_of(certificate: &Certificate) -> Option<Subject> {
     Subject::new(holder.organizations, holder.common_name).ok()
 }
 
-/// Returns the imported subject, unless the configuration changes the subject. The state alone is
-/// not trusted: the certificate on the host must have that subject.
+/// Returns the imported subject, unless the configuration changes the subject.
 pub(super) fn kept_subject(prior: &Value, wanted: &Value) -> Option<ImportedSubject> {
     let names = [
         Names::<Identity>::profile,
@@ -134,13 +132,7 @@ pub(super) fn kept_subject(prior: &Value, wanted: &Value) -> Option<ImportedSubj
         Names::<Identity>::common_name,
         Names::<Identity>::organizations,
     ];
-    let (imported, pem) = (Made::of(prior).imported_subject()?, Made::of(prior).certificate_pem()?);
-    let subject =
-        Subject::new(imported.organizations.clone(), imported.common_name.clone()).ok()?;
-    let cas = Signed::of(wanted).ca().and_then(|ca| ca.certificate_pem);
-    let is_signed = !is_same_ca(prior, wanted) || cas.is_some_and(|cas| bundle::trusts(&cas, &pem));
-    let has_subject = subject_of(&Certificate::from_pem(&pem).ok()?)? == subject;
-    (attrs::same(prior, wanted, &names) && is_signed && has_subject).then_some(imported)
+    Made::of(prior).imported_subject().filter(|_| attrs::same(prior, wanted, &names))
 }
 
 /// Lists the attributes in which the certificate differs from the configuration.
@@ -214,32 +206,6 @@ fn with_found_names(prior: &Value, wanted: &Value) -> Option<Value> {
         Identity::uses(holder.uses),
     ];
     Some(attrs::with(wanted, identity))
-}
-
-/// True if renewing `object` signs only names that its CA already signed in the certificate on the
-/// host. Without this check, anyone who can edit the state could get any name signed.
-pub(super) fn renews_signed_names(object: &Value, seen: &Value) -> bool {
-    let is_signed = || {
-        let pem = Made::of(seen).certificate_pem()?;
-        let certificate = Certificate::from_pem(&pem).ok()?;
-        let (info, subject) = (certificate.info().ok()?, subject_of(&certificate)?);
-        let ca = Signed::of(object).ca()?.certificate_pem?;
-        let renewed = with_own_names(seen, object).unwrap_or_else(|| object.clone());
-        let profile =
-            profile::profile(&attrs::with(&renewed, [Made::previous_address(None)])).ok()?;
-        let is_covered = |format| {
-            let template = profile.template(format);
-            template.subject == subject
-                && template.alt_names.iter().all(|name| info.alt_names.contains(&name.to_string()))
-                && template
-                    .uses
-                    .iter()
-                    .all(|one| info.extended_key_usage.contains(&one.name().into()))
-        };
-        let formats = [CertificateFormat::Classic, CertificateFormat::Modern];
-        Some(bundle::trusts(&ca, &pem) && formats.into_iter().any(is_covered))
-    };
-    is_signed() == Some(true)
 }
 
 /// True if a certificate is the recorded one, or has the same [`differences`] because another tool

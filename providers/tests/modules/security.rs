@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use quorate_engine::plan::{Goal, PlanOptions};
-use quorate_engine::state::Entry;
 use quorate_providers::etcd::adopt::discover;
 use quorate_providers::etcd::simulation::SwappedField;
 use quorate_providers::transport::Hosts;
@@ -63,25 +62,6 @@ async fn adopt_refuses_a_member_list_that_only_one_host_reports() {
         let refused = discover(&*bench.hosts, &[NAMES[0].to_owned()], &resolve_host).await;
         assert_eq!(refused.unwrap_err().summary, "Member lists differ");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn rollback_writes_no_content_that_only_the_state_has() {
-    let (bench, hosts, simulation) = running(1).await;
-    let mut state = bench.lock();
-    let addr = "module.etcd.etcd_static_pod.member[\"infra0\"]".parse().unwrap();
-    let stored = serde_json::to_string(&state.state().objects[&addr]).unwrap();
-    assert!(stored.contains("hostNetwork: true"));
-    let planted = stored.replace("hostNetwork: true", "hostPID: true");
-    let object = serde_json::from_str(&planted).unwrap();
-    state.record(&[Entry::Became { addr, object }]).unwrap();
-    state.fold().unwrap();
-    drop(state);
-    simulation.fail_start_on("infra0", "debug");
-    let changed = hcl(&ALL[..1], "extra_args = { log-level = \"debug\" }");
-    let (_, outcome) = bench.attempt(&changed, PlanOptions::default(), true).await.unwrap();
-    assert!(!outcome.unwrap().is_complete());
-    assert!(!hosts[0].world().text(MANIFEST).unwrap().contains("hostPID"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,6 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::evaluation::Inputs;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::api::DataHash;
@@ -34,8 +33,6 @@ pub struct Catalog<'a> {
     pub members: Vec<Value>,
     /// The `etcd_cluster` objects whose snapshots count.
     pub clusters: Vec<Value>,
-    /// The configuration, if the command has loaded it.
-    pub inputs: Option<&'a Inputs>,
 }
 
 impl Catalog<'_> {
@@ -51,7 +48,7 @@ impl Catalog<'_> {
     pub async fn in_bucket(&self, cluster: &Value) -> Result<Vec<CatalogEntry>, Diagnostic> {
         let Some(bucket) = Bucket::of(cluster) else { return Ok(Vec::new()) };
         let environment = &self.context.environment;
-        trust::check_bucket(environment, self.inputs.cloned(), &bucket)?;
+        trust::check(environment, "bucket", [&*bucket.address()])?;
         bucket.list(&access_key(environment, &bucket)?).await
     }
 
@@ -217,16 +214,13 @@ impl Catalog<'_> {
 
     /// Finds a member's host by its name or address.
     fn member_host(&self, name: &str) -> Result<Host, Stop> {
-        let found = self.members.iter().cloned().find_map(|member| {
+        let found = self.members.iter().find_map(|member| {
             let host = member.attr("host")?;
             let has = |attr| host.attr(attr).and_then(Value::as_str) == Some(name);
-            let host = Host::from_value(host).filter(|_| has("name") || has("address"))?;
-            Some((member, host))
+            Host::from_value(host).filter(|_| has("name") || has("address"))
         });
         let unknown = || not_found(&format!("The cluster has no member on a host named {name}."));
-        let (member, host) = found.ok_or_else(unknown)?;
-        trust::check_destinations(self.context, self.inputs.cloned(), &[member], None)?;
-        Ok(host)
+        Ok(found.ok_or_else(unknown)?)
     }
 }
 

@@ -23,8 +23,6 @@ const PEER_FLAGS: [&str; 2] = ["peer-cert-allowed-cn", "peer-cert-allowed-hostna
 pub struct ClientCertificate {
     /// The certificates of all CAs that the members trust.
     pub ca_bundle: String,
-    /// The `pki_ca` objects in `ca_bundle`.
-    pub cas: Vec<Value>,
     /// The client certificate.
     pub certificate: String,
     /// The private key.
@@ -78,9 +76,8 @@ pub fn issue(
         let detail = format!("The certificate stops working on {end}, when its CA expires.");
         warnings.push(Diagnostic::warning("Certificate outlives its CA", detail));
     }
-    let cas: Vec<Value> = [ca].into_iter().chain(others).cloned().collect();
-    let ca_bundle = cas.iter().map(|ca| bundle::canonical(pem(ca))).collect();
-    Ok(ClientCertificate { ca_bundle, cas, certificate, key, not_after, warnings })
+    let ca_bundle = [ca].into_iter().chain(others).map(|ca| bundle::canonical(pem(ca))).collect();
+    Ok(ClientCertificate { ca_bundle, certificate, key, not_after, warnings })
 }
 
 fn pem(ca: &Value) -> &str {

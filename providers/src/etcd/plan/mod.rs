@@ -578,10 +578,7 @@ impl MemberPlan<'_> {
     fn recorded_flags(&self) -> Option<runner::Flags> {
         let has_joined = self.listed().is_some_and(|listed| !listed.client_url.is_empty());
         let recorded = self.request.member?.recorded.as_ref().filter(|_| !has_joined)?;
-        let flags = self.runner.known_flags(recorded)?;
-        // The state is untrusted.
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=,[]".contains(c);
-        flags.get("initial-cluster")?.chars().all(is_plain).then_some(flags)
+        self.runner.known_flags(recorded)
     }
 
     /// Returns the planned object with these file contents.

@@ -23,10 +23,8 @@ use quorate_engine::digest::sha256_hex;
 /// Returns the previous contents of a member's startup files, or `None` if any is unknown. An entry
 /// is `None` if the file did not exist: an adopted member may have one file where a module has two.
 fn previous_contents(parts: &[StartupFile], object: &Value) -> Option<Vec<Option<String>>> {
-    let digest = |text: Option<&str>| text.map(|text| sha256_hex(text.as_bytes()));
     let text = |part: &StartupFile| match attrs::text(object, part.attr) {
-        // The digest comes from the host. A text that does not match it comes only from the state.
-        text if digest(text) != files::known_sha256(object, &part.path) => None,
+        None if files::known_sha256(object, &part.path).is_some() => None,
         text => Some(text.map(str::to_owned)),
     };
     let texts: Option<Vec<_>> = parts.iter().map(text).collect();
