@@ -61,7 +61,7 @@ pub struct Session {
 /// What a run does with the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Writes only to upload an interrupted run's journal, which may hold a new CA key.
+    /// Never signs a remote state.
     Read,
     /// Changes the state, which needs the private signing key.
     Write,
@@ -115,7 +115,7 @@ pub fn with_hosts<T>(
 /// Reads the state of the working directory without locking it, for display.
 pub fn peek(context: &mut Context) -> Result<State, Stop> {
     let backend = backend::of_dir(context)?;
-    let state = quorate_engine::state::peek(&*backend, &signing::verifier(context, &*backend)?)?;
+    let state = quorate_engine::state::peek(&*backend, &signing::verifier(&*backend)?)?;
     let unfinished = unfinished(&state).map(|warning| match backend.holder() {
         Some(holder) => run_in_progress(&holder),
         None => warning,
@@ -300,9 +300,9 @@ impl Session {
     ) -> Result<LockedState, Stop> {
         let backend = backend::of_config(context, self.inputs.config.settings.backend.as_ref())?;
         let earlier = context.diagnostics.len();
-        let signing = match access == Access::Write || backend.journal().path().exists() {
-            true => signing::signer(context, &*backend, Some(self.identity.clone()))?,
-            false => signing::verifier(context, &*backend)?,
+        let signing = match access {
+            Access::Write => signing::signer(context, &*backend, Some(self.identity.clone()))?,
+            Access::Read => signing::verifier(&*backend)?,
         };
         let Some(timeout) = lock_timeout else {
             return backend::unlocked(context, backend, signing, operation);

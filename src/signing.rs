@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Env;
-use quorate_engine::state::{Backend, Signing, peek};
+use quorate_engine::state::{Backend, Overwrite, Signing, peek};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -57,7 +57,7 @@ impl KeyFile {
     }
 
     /// Reads the file. Returns `None` if it does not exist.
-    pub fn read() -> Result<Option<KeyFile>, Diagnostic> {
+    fn read() -> Result<Option<KeyFile>, Diagnostic> {
         KeyFile::read_from(FILE)
     }
 
@@ -74,12 +74,39 @@ fn unusable(reason: impl std::fmt::Display) -> Diagnostic {
         .help("Check the file's permissions, or restore it from version control.")
 }
 
-/// Returns the key that this directory pins for a state.
-fn pinned(backend: &dyn Backend) -> Result<Signing, Diagnostic> {
-    if !backend.is_remote() {
-        return Ok(Signing::Off);
+/// Returns the key file of a remote state, or `None` for a local state.
+fn pinned(backend: &dyn Backend) -> Result<Option<KeyFile>, Diagnostic> {
+    let missing = || {
+        let place = backend.location();
+        let detail = format!("The state {place} must be signed, but this directory has no {FILE}.");
+        Diagnostic::error("No signing key", detail).help(
+            "For a new state, run \"quorate init\" without -input=false, and commit the file. \
+             Otherwise, get it from version control. If it is lost, sign a copy of the state that \
+             you have reviewed with \"quorate state push -force FILE\".",
+        )
+    };
+    backend.is_remote().then(|| KeyFile::read()?.ok_or_else(missing)).transpose()
+}
+
+/// Returns the key for reading a state.
+pub fn verifier(backend: &dyn Backend) -> Result<Signing, Diagnostic> {
+    Ok(pinned(backend)?.map_or(Signing::Off, |file| Signing::Verify(file.public_key)))
+}
+
+/// Creates the key of a remote state, unless this directory has one. An existing state gets a key
+/// only if it is overwritten by force.
+pub fn create(
+    context: &mut Context,
+    backend: &dyn Backend,
+    overwrite: Overwrite,
+) -> Result<(), Stop> {
+    let is_free = || overwrite == Overwrite::Forced || matches!(backend.read(), Ok(None));
+    if !backend.is_remote() || KeyFile::read()?.is_some() || !is_free() {
+        return Ok(());
     }
-    Ok(KeyFile::read()?.map_or(Signing::Unpinned, |file| Signing::Verify(file.public_key)))
+    let settings = backend::settings_of_dir(context);
+    let identity = context.identity(&settings)?;
+    KeyFile::generate(&*identity, |seed| identity.seal(seed))?.0.save(context)
 }
 
 /// Returns the key for reading a state that is about to get a new key. First pins the key of an
@@ -93,23 +120,7 @@ pub fn resume(context: &mut Context, backend: &dyn Backend) -> Result<Signing, S
     {
         file.save(context)?;
     }
-    Ok(pinned(backend)?)
-}
-
-/// Returns the key for reading a state. Warns if a remote state has none.
-pub fn verifier(context: &mut Context, backend: &dyn Backend) -> Result<Signing, Stop> {
-    let key = pinned(backend)?;
-    if !matches!(key, Signing::Unpinned) {
-        return Ok(key);
-    }
-    let detail = format!(
-        "This directory has no {FILE}. Anyone who can write {} can make the hosts trust their CA, \
-         or have an apply delete files.",
-        backend.location()
-    );
-    let help = "Check that a plan shows no unexpected changes, then run \"quorate state reseal\".";
-    context.diagnostics.push(Diagnostic::warning("State is not verified", detail).help(help));
-    Ok(key)
+    Ok(verifier(backend)?)
 }
 
 /// Returns the key for writing a state. `identity` defaults to that of the working directory.
@@ -118,8 +129,7 @@ pub fn signer(
     backend: &dyn Backend,
     identity: Option<Arc<LocalIdentity>>,
 ) -> Result<Signing, Stop> {
-    let file = if backend.is_remote() { KeyFile::read()? } else { None };
-    let Some(file) = file else { return verifier(context, backend) };
+    let Some(file) = pinned(backend)? else { return Ok(Signing::Off) };
     let settings = backend::settings_of_dir(context);
     let identity = identity.map_or_else(|| context.identity(&settings), Ok)?;
     let seed = identity.unseal(&file.sealed_key).map_err(|error| {

@@ -16,7 +16,6 @@ use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::{self, Location};
 use crate::session::registry;
-use crate::signing::KeyFile;
 use crate::terraform_names;
 use crate::view::page::Tone;
 
@@ -35,7 +34,6 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
         false => Some(context.config()?),
     };
     if let Some(config) = &config {
-        migrate::init_backend(context, args, config)?;
         // Reject invalid recipients now instead of at the first encryption.
         context.identity(&config.settings)?;
     }
@@ -46,22 +44,11 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
         }
         _ => make_identity(context)?,
     }
-    // A CI job would not commit the key, and the next job could not verify the state.
-    if let Some(settings) = settings.filter(|_| args.input) {
-        make_signing_key(context, settings)?;
+    if let Some(config) = &config {
+        migrate::init_backend(context, args, config)?;
     }
     print_result(context, config.as_ref())?;
     Ok(Exit::Success)
-}
-
-/// Creates the signing key of a remote state that does not exist yet.
-fn make_signing_key(context: &mut Context, settings: &Settings) -> Result<(), Stop> {
-    let backend = backend::of_config(context, settings.backend.as_ref())?;
-    if !backend.is_remote() || KeyFile::read()?.is_some() || !matches!(backend.read(), Ok(None)) {
-        return Ok(());
-    }
-    let identity = context.identity(settings)?;
-    KeyFile::generate(&*identity, |seed| identity.seal(seed))?.0.save(context)
 }
 
 /// Fails if the directory already contains a configuration.

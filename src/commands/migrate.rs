@@ -16,6 +16,7 @@ use crate::backend::{
     SavedBackend, configured_settings, connect, lock, setting_text, verify_locking,
 };
 use crate::context::{Context, Stop};
+use crate::signing;
 use crate::ui::MIGRATE;
 
 /// Arguments of `init`.
@@ -65,8 +66,12 @@ pub fn init_backend(context: &mut Context, args: &InitArgs, config: &Config) -> 
     if !old.is(&settings) {
         verify_locking(context, &*backend)?;
         if !args.reconfigure {
-            move_state(context, args, &old, backend)?;
+            move_state(context, args, &old, backend.clone())?;
         }
+    }
+    // A CI job would not commit the key, and the next job could not verify the state.
+    if args.input {
+        signing::create(context, &*backend, Overwrite::IfNewer)?;
     }
     let untouched = old.is(&settings) && old.given == given;
     if untouched && settings == Settings::new(Kind::Local) {
@@ -144,6 +149,7 @@ fn move_state(
     }
     let overwrite = if args.force_copy { Overwrite::Forced } else { Overwrite::IfNewer };
     let source = lock(context, from, "init", Duration::ZERO)?;
+    signing::create(context, &*to, Overwrite::IfNewer)?;
     let mut target = lock(context, to, "init", Duration::ZERO)?;
     target.push(source.state().clone(), overwrite)?;
     let (from, to) = (source.location(), target.location());

@@ -40,7 +40,7 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     let config = context.config()?;
     let backend = backend::of_dir(context)?;
     let key = match args.dry_run {
-        true => signing::verifier(context, &*backend)?,
+        true => signing::verifier(&*backend)?,
         false => signing::resume(context, &*backend)?,
     };
     let timeout = args.lock.lock_timeout;

@@ -89,7 +89,7 @@ pub fn run(context: &mut Context, command: &StateCommand) -> Result<Exit, Stop> 
 
 fn pull(context: &mut Context) -> Result<Exit, Stop> {
     let backend = backend::of_dir(context)?;
-    let state = quorate_engine::state::peek(&*backend, &signing::verifier(context, &*backend)?)?;
+    let state = quorate_engine::state::peek(&*backend, &signing::verifier(&*backend)?)?;
     // Print nothing if no state has been written yet.
     if state != State::default() {
         context.ui.out.write_all(&render(&state)?)?;
@@ -115,6 +115,7 @@ fn push(
         error => state_failed(&error),
     })?;
     let backend = backend::of_dir(context)?;
+    signing::create(context, &*backend, overwrite)?;
     let signing = signing::signer(context, &*backend, None)?;
     let mut locked =
         backend::lock_with(context, backend, signing, "state push", lock_timeout, overwrite)?;

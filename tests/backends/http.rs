@@ -186,9 +186,8 @@ fn failed_unlock_suggests_force_unlock() {
 #[ignore = "needs servers; tests/run-backends"]
 fn crashed_run_is_reported_and_its_lock_can_be_forced() {
     let gitlab = Gitlab::start();
-    // The test edits the state, so it is not signed.
-    let machine = gitlab.machine_without_keys(1);
-    machine.succeeds("init -input=false");
+    let machine = gitlab.machine(1);
+    machine.succeeds("init");
     machine.succeeds("apply -auto-approve");
     // Simulate a crashed run: its lock and start marker remain, and its journal is on another
     // machine.
@@ -204,26 +203,21 @@ fn crashed_run_is_reported_and_its_lock_can_be_forced() {
     machine.fails("force-unlock -force other");
     machine.succeeds("force-unlock -force dead");
     machine.succeeds("plan");
-    let marked = gitlab.stored("state").replacen(
-        "\"outputs\"",
-        r#""runs": {"open": {"id": "dead", "who": "bob@desk", "pid": 1, "operation": "apply",
-            "since": "then", "directory": "/w"}}, "outputs""#,
-        1,
-    );
-    gitlab.store(&marked);
-    let message = machine.succeeds("plan -detailed-exitcode");
-    assert!(
-        message.contains("Earlier run did not finish") && message.contains("bob@desk"),
-        "{message}"
-    );
-    assert!(!machine.succeeds("plan").contains("bob@desk"), "the warning is shown only once");
+    gitlab.inject_fault("before 1");
+    machine.fails("state rm terraform_data.x[0]");
+    gitlab.clear_fault();
+    fs::remove_file(machine.file("quorate.journal")).unwrap();
+    let warning = "Earlier run did not finish";
+    assert!(machine.succeeds("plan -detailed-exitcode").contains(warning));
+    machine.succeeds("apply -auto-approve");
+    assert!(!machine.succeeds("plan").contains(warning));
 }
 
 #[test]
 #[ignore = "needs servers; tests/run-backends"]
 fn state_migrates_and_push_rejects_older_serials() {
     let gitlab = Gitlab::start();
-    let machine = gitlab.machine(2);
+    let machine = gitlab.machine_without_keys(2);
     let remote = fs::read_to_string(machine.file("main.hcl")).unwrap();
     let local = &remote[remote.find("resource").unwrap()..];
     fs::write(machine.file("main.hcl"), local).unwrap();

@@ -8,7 +8,6 @@ use super::{IDENTITY, Machine, SIGNING_KEY};
 const APPLY: &str = "apply -auto-approve";
 const IS_CONVERGED: &str = "plan -detailed-exitcode";
 const REJECTED: &str = "Cannot verify the state";
-const WARNING: &str = "State is not verified";
 
 const FILE: &str = r#"
 data "host" "a" { root = "hosts/a" }
@@ -139,25 +138,42 @@ fn checkout_without_the_key_file_does_not_remove_the_signature() {
     let other = gitlab.machine_without_keys(1);
     other.succeeds("init");
     for command in [APPLY, "state reseal"] {
-        assert!(other.fails(command).contains("this directory has no signing key"));
+        assert!(other.fails(command).contains("No signing key"));
     }
 }
 
 #[test]
 #[ignore = "needs servers; tests/run-backends"]
-fn unsigned_state_is_readable_with_a_warning_until_it_is_resealed() {
+fn remote_state_is_never_used_without_a_key() {
     let gitlab = Gitlab::start();
     let machine = gitlab.machine_without_keys(1);
     machine.succeeds("init -input=false");
-    assert!(machine.succeeds(APPLY).contains(WARNING));
-    let unsigned = gitlab.stored("state");
+    assert!(machine.fails(APPLY).contains("No signing key"));
     machine.succeeds("init");
-    machine.succeeds("state reseal -dry-run");
-    assert!(!machine.file(SIGNING_KEY).exists());
-    assert!(!machine.succeeds("state reseal").contains(WARNING));
-    assert!(!machine.succeeds(IS_CONVERGED).contains(WARNING));
+    machine.succeeds(APPLY);
+    let unsigned = without_signature(&gitlab.stored("state"));
     gitlab.store(&unsigned);
-    assert!(machine.fails("plan").contains("is not signed"));
+    fs::remove_file(machine.file(SIGNING_KEY)).unwrap();
+    machine.succeeds("init");
+    for command in ["plan", "status", "state reseal", APPLY] {
+        assert!(machine.fails(command).contains("No signing key"), "{command}");
+    }
+    fs::write(machine.file("reviewed.json"), unsigned).unwrap();
+    machine.succeeds("state push -force reviewed.json");
+    machine.succeeds(IS_CONVERGED);
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn plan_never_signs_a_journal_into_the_state() {
+    let gitlab = Gitlab::start();
+    let machine = applied(&gitlab);
+    gitlab.inject_fault("before 1");
+    machine.fails("state mv terraform_data.x[0] terraform_data.x[9]");
+    gitlab.clear_fault();
+    let before = gitlab.stored("state");
+    assert!(machine.succeeds("plan").contains("terraform_data.x[9]"));
+    assert_eq!(gitlab.stored("state"), before);
 }
 
 #[test]

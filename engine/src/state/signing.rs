@@ -20,8 +20,6 @@ const LENGTH: usize = 88;
 pub enum Signing {
     /// The state is trusted like the configuration, and signatures are ignored.
     Off,
-    /// No key is pinned. A signed state is rejected, because a write would remove its signature.
-    Unpinned,
     /// The state must be signed for this public key, in Base64. It cannot be written.
     Verify(String),
     /// The state is verified and signed with this key.
@@ -37,7 +35,7 @@ impl Signing {
     /// Returns the public key in Base64.
     pub fn public_key(&self) -> Option<String> {
         match self {
-            Signing::Off | Signing::Unpinned => None,
+            Signing::Off => None,
             Signing::Verify(public) => Some(public.clone()),
             Signing::Sign(pair) => Some(BASE64.encode(pair.public_key())),
         }
@@ -46,7 +44,7 @@ impl Signing {
     /// Adds the signature to a rendered state.
     pub(super) fn sign(&self, text: Vec<u8>, place: &str) -> Result<Vec<u8>, StoreError> {
         match (self, text.strip_prefix(b"{")) {
-            (Signing::Off | Signing::Unpinned, _) => Ok(text),
+            (Signing::Off, _) => Ok(text),
             (Signing::Sign(pair), Some(body)) => {
                 let signature = BASE64.encode(pair.sign(&message(place, body)));
                 Ok([format!("{PREFIX}{signature}\",").as_bytes(), body].concat())
@@ -67,9 +65,6 @@ impl Signing {
             (Some(_), None) => "is not signed",
             (Some(public), Some(signed)) if is_valid(&public, signed).is_none() => {
                 "was modified, or was signed with another key or for another location"
-            }
-            (None, Some(_)) if matches!(self, Signing::Unpinned) => {
-                "is signed, but this directory has no signing key"
             }
             _ => return Ok(()),
         };
@@ -118,7 +113,6 @@ mod tests {
     fn signature_is_valid_for_one_key_and_one_location() {
         assert!(key(1).verify(&signed(), "staging").is_err());
         assert!(key(2).verify(&signed(), "prod").is_err());
-        assert!(Signing::Unpinned.verify(&signed(), "prod").is_err());
         Signing::Off.verify(&signed(), "staging").unwrap();
     }
 }
