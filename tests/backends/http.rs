@@ -328,3 +328,14 @@ fn concurrent_apply_waits_for_the_lock() {
     assert_eq!(first.succeeds("state list").lines().count(), 20);
     first.succeeds("plan -detailed-exitcode");
 }
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn redirected_write_is_a_failure() {
+    let gitlab = Gitlab::start();
+    let machine = gitlab.machine(1);
+    machine.succeeds("init");
+    machine.succeeds("apply -auto-approve");
+    gitlab.answer(&["POST /state 301".to_owned()]);
+    assert!(machine.fails("state rm terraform_data.x[0]").contains("redirects are not followed"));
+}

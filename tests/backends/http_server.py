@@ -22,6 +22,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def answer(self, status, body=b""):
         self.send_response(status)
+        if status == 301:
+            self.send_header("Location", "/state")
         if status == 429:
             self.send_header("Retry-After", "1")
         self.send_header("Content-Length", str(len(body)))

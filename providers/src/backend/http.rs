@@ -145,6 +145,8 @@ fn client(settings: &Settings) -> Result<Client, SettingError> {
     const CERTIFICATE: &str = "client_certificate_pem";
     const KEY: &str = "client_private_key_pem";
     let mut builder = Client::builder().timeout(scaled(REQUEST_TIMEOUT)).user_agent("quorate");
+    // A redirect would turn a POST into a GET, whose success would count as a write.
+    builder = builder.redirect(reqwest::redirect::Policy::none());
     let unusable = |name| {
         move |error: reqwest::Error| invalid_setting(name, format!("is invalid: {}", chain(&error)))
     };
@@ -259,6 +261,7 @@ impl Server {
     /// Returns the error for an unexpected status code, with a hint if there is one.
     fn unexpected(&self, doing: &'static str, answer: &HttpResponse) -> StoreError {
         let hint = match answer.status.as_u16() {
+            300..400 => " (redirects are not followed: configure the final address)",
             401 => ": check the credentials in QUORATE_HTTP_USERNAME and QUORATE_HTTP_PASSWORD",
             403 => ": the user lacks permission",
             409 | 423 => ": another run has locked the state",
