@@ -1,6 +1,7 @@
 //! A confined configuration cannot read secrets or run commands.
 
 use std::fs;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::symlink;
 
 use super::Workspace;
@@ -209,4 +210,18 @@ fn confined_backend_and_seal_name_no_outside_file() {
         let variables = "QUORATE_CONFINE=. QUORATE_ALLOW=path=../granted";
         succeeds(&workspace, &format!("{variables} quorate init -reconfigure"));
     }
+}
+
+#[test]
+fn link_through_a_deleted_directory_does_not_leave_the_confinement() {
+    let workspace = applied("");
+    let gone = path(&workspace, "../gone");
+    fs::create_dir(&gone).unwrap();
+    let open = fs::File::open(&gone).unwrap();
+    fs::remove_dir(&gone).unwrap();
+    write(&workspace, "../outside", "private text");
+    let target = format!("/proc/{}/fd/{}/../outside", std::process::id(), open.as_raw_fd());
+    symlink(target, path(&workspace, "link.hcl")).unwrap();
+    assert!(refused(&workspace, "quorate validate", 1).contains("private text"));
+    assert!(!refused(&workspace, "QUORATE_CONFINE=. quorate validate", 1).contains("private text"));
 }

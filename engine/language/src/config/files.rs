@@ -147,7 +147,7 @@ impl Source for DiskFiles {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
         let real = match self.resolve(path) {
             // A pipe, as in `-var-file=<(...)`, has no canonical path.
-            Err(FileError::Absent(_)) => self.path(path),
+            Err(FileError::Absent(_)) if self.confinement.is_none() => self.path(path),
             resolved => resolved?,
         };
         let file = std::fs::File::open(real).map_err(|error| file_error(path, &error))?;
