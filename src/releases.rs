@@ -1,6 +1,6 @@
 //! Connects the store of etcd releases to the user's cache directory and terminal.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use quorate_engine::activity::Activity;
 use quorate_providers::etcd::release::{DownloadEvent, LOCK_FILE, ReleaseStore};
@@ -11,7 +11,7 @@ use crate::trust;
 use crate::view::meter::Ticker;
 
 /// Returns the store of etcd releases. It reports downloads on standard error.
-pub fn store(environment: &Environment) -> Arc<ReleaseStore> {
+pub fn store(environment: &Environment) -> ReleaseStore {
     let cache = environment.cache_home().map(|home| home.join("quorate"));
     let ticker = Mutex::<Ticker>::default();
     let report = move |event: DownloadEvent<'_>| {
@@ -19,7 +19,7 @@ pub fn store(environment: &Environment) -> Arc<ReleaseStore> {
     };
     let environment = environment.clone();
     let permit = move |mirror: &str| trust::check(&environment, "etcd_mirror", [mirror]);
-    Arc::new(ReleaseStore::new(cache, Box::new(permit), Box::new(report)))
+    ReleaseStore::new(cache, Box::new(permit), Box::new(report))
 }
 
 fn report(ticker: &mut Ticker, event: DownloadEvent<'_>) {

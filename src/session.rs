@@ -250,7 +250,8 @@ impl Session {
         let config_graph = build(&config, &mut context.diagnostics)?;
         let identity = context.identity(&config.settings)?;
         let (config, now) = (Arc::new(config), identity.now());
-        let (releases, mut registry) = (releases::store(&context.environment), registry());
+        let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
+        let (releases, mut registry) = (Arc::new(store), registry());
         registry.data_source(Arc::new(EtcdReleaseData(releases.clone())));
         let inputs = Inputs { config, variables, registry, files, now };
         let hosts = Arc::new(hosts());

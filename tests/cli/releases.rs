@@ -369,3 +369,14 @@ fn untrusted_input_cannot_choose_local_paths_or_a_mirror() {
     edit(&workspace, "main.hcl", "arm64", "../../arm64");
     assert_refused(&workspace, APPLY, 1, "is not an architecture");
 }
+
+#[test]
+fn unattended_run_trusts_only_the_lock_file() {
+    let mirror = Mirror::start();
+    let (workspace, apply) = (workspace(&mirror.url), format!("{APPLY} -input=false"));
+    let why = refused(&workspace, &apply, 1);
+    assert!(why.contains("etcd release is not locked"), "{why}");
+    assert_eq!(mirror.requests(), 0);
+    fs::write(path(&workspace, "quorate.lock"), &mirror.site.lock().unwrap().files[SUMS]).unwrap();
+    succeeds(&workspace, &apply);
+}

@@ -41,6 +41,8 @@ pub struct ReleaseStore {
     cache: Option<PathBuf>,
     permit: Permit,
     report: Report,
+    /// True if an archive must be in the lock file, because no operator would review a new entry.
+    is_frozen: bool,
     /// The errors by release, so that each host does not wait for the same timeout again. The mutex
     /// also serializes changes of the lock file.
     failed: Mutex<BTreeMap<String, Diagnostic>>,
@@ -60,7 +62,20 @@ impl ReleaseStore {
     /// Creates a store that keeps archives in `cache`, and uses only mirrors that `permit` accepts.
     pub fn new(cache: Option<PathBuf>, permit: Permit, report: Report) -> ReleaseStore {
         let (failed, extracted, has_deferred_reads) = Default::default();
-        ReleaseStore { cache, permit, report, failed, extracted, has_deferred_reads }
+        ReleaseStore {
+            cache,
+            permit,
+            report,
+            is_frozen: false,
+            failed,
+            extracted,
+            has_deferred_reads,
+        }
+    }
+
+    /// Sets whether an archive that is not in the lock file is refused.
+    pub fn frozen(self, is_frozen: bool) -> ReleaseStore {
+        ReleaseStore { is_frozen, ..self }
     }
 
     /// Fetches the default version for one architecture, and records it in the lock file.
@@ -119,6 +134,9 @@ impl ReleaseStore {
     fn add_to_lock(&self, release: &Release, mut lock: Checksums) -> Result<Pinned, Diagnostic> {
         let (name, sums) = (release.name(), release.location("SHA256SUMS"));
         if !lock.0.contains_key(&release.archive()) {
+            if self.is_frozen {
+                return Err(not_locked(release));
+            }
             let published = Checksums::parse(&self.download(release, &sums)?);
             let published = published.map_err(|reason| invalid(&sums, &reason))?.0.into_iter();
             // Pin all architectures now, so that a later host does not depend on the mirror's list.
@@ -203,6 +221,15 @@ fn read_lock() -> Result<Checksums, Diagnostic> {
         let detail = format!("Reading {LOCK_FILE} failed: {reason}. No host was changed.");
         Diagnostic::error("Invalid lock file", detail).help("Restore the file from Git.")
     })
+}
+
+fn not_locked(release: &Release) -> Diagnostic {
+    let (archive, sums) = (release.archive(), release.location("SHA256SUMS"));
+    let detail = format!("{LOCK_FILE} has no checksum for {archive}. No host was changed.");
+    Diagnostic::error("etcd release is not locked", detail).help(format!(
+        "Run \"quorate plan\" without -input=false, or copy the archive's line from {sums} to \
+         {LOCK_FILE}. Then commit the file."
+    ))
 }
 
 fn read_verified(path: &Path, sum: &str) -> Option<Vec<u8>> {
