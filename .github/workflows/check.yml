@@ -14,13 +14,19 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/cache@v4
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache/quorate-lab
           key: lab-${{ hashFiles('Cargo.lock', 'tests/lab/**') }}
           restore-keys: lab-
-      - uses: mamba-org/setup-micromamba@v2
+      - run: rustup toolchain install 1.95.0 && rustup default 1.95.0
+      - name: Install micromamba
+        run: |
+          conda create -qy -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba=2
+          sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
       # The lab needs root. The next step makes the cache readable again, so that it can be saved.
       - run: sudo --preserve-env=HOME,PATH .ci/run
       - run: sudo chown -R "$USER" ~/.cache/quorate-lab
