@@ -14,6 +14,7 @@ mod explain;
 mod fmt;
 mod force_unlock;
 mod graph;
+mod history;
 mod init;
 mod initial_configuration;
 mod kubernetes;
@@ -46,7 +47,7 @@ use quorate_engine::state::Lease as _;
 
 use crate::args::WorkArgs;
 use crate::args::completion::Shell;
-use crate::context::{Context, Stop, output_failed};
+use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::review::Detail;
 use crate::store_errors::state_failed;
@@ -140,12 +141,15 @@ pub enum Command {
     /// Run etcdctl with the cluster's endpoints and credentials, on a member's host.
     #[command(after_help = "Example:\n  quorate etcdctl endpoint status -w table")]
     Etcdctl(etcdctl::EtcdctlArgs),
-    /// Issue client certificates.
+    /// Issue client certificates, and list all certificates.
     #[command(subcommand, after_help = "Example:\n  quorate cert issue patroni")]
     Cert(cert::CertCommand),
     /// Get the kubeconfig or the keys of the Kubernetes control plane.
     #[command(subcommand, after_help = "Example:\n  quorate kubernetes kubeconfig ~/.kube/config")]
     Kubernetes(kubernetes::KubernetesCommand),
+    /// Show who changed the cluster or its state, when, and with what result.
+    #[command(after_help = "Example:\n  quorate history -json")]
+    History(history::HistoryArgs),
     /// Inspect and modify the state.
     #[command(subcommand, after_help = "Example:\n  quorate state list")]
     State(state::StateCommand),
@@ -233,6 +237,7 @@ pub fn run(context: &mut Context, args: &Args) -> Exit {
         Command::Etcdctl(args) => etcdctl::run(context, args),
         Command::Cert(command) => cert::run(context, command),
         Command::Kubernetes(command) => kubernetes::run(context, command),
+        Command::History(args) => history::run(context, args),
         Command::State(command) => state::run(context, command),
         Command::Explain(args) => explain::run(context, args),
         #[cfg(feature = "console")]
@@ -247,17 +252,7 @@ pub fn run(context: &mut Context, args: &Args) -> Exit {
         context.diagnostics.error(state_failed(&error));
     }
     let written = context.ui.out.flush().map_err(Stop::Output);
-    let exit = match outcome.and_then(|exit| written.map(|()| exit)) {
-        Ok(exit) => exit.max(Exit::of(&context.diagnostics)),
-        Err(Stop::Reported(_)) => Exit::of(&context.diagnostics),
-        Err(Stop::Failed(diagnostic)) => {
-            context.diagnostics.error(*diagnostic);
-            Exit::of(&context.diagnostics)
-        }
-        Err(Stop::Output(error)) => output_failed(context, &error),
-        Err(Stop::Interrupted) => Exit::Interrupted,
-        Err(Stop::Cancelled) => Exit::User,
-    };
+    let exit = context.exit_status(outcome.and_then(|exit| written.map(|()| exit)));
     context.ui.report(&context.diagnostics, &context.sources);
     exit
 }

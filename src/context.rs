@@ -107,6 +107,21 @@ impl Context {
         Ok(load(".", &files, &builtin_modules(), &mut self.sources, &mut self.diagnostics)?)
     }
 
+    /// Adds the error of a command to the diagnostics, and returns its exit status.
+    pub fn exit_status(&mut self, outcome: Result<Exit, Stop>) -> Exit {
+        match outcome {
+            Ok(exit) => exit.max(Exit::of(&self.diagnostics)),
+            Err(Stop::Reported(_)) => Exit::of(&self.diagnostics),
+            Err(Stop::Failed(diagnostic)) => {
+                self.diagnostics.error(*diagnostic);
+                Exit::of(&self.diagnostics)
+            }
+            Err(Stop::Output(error)) => output_failed(self, &error),
+            Err(Stop::Interrupted) => Exit::Interrupted,
+            Err(Stop::Cancelled) => Exit::User,
+        }
+    }
+
     /// Prints the warnings so far, so that the user sees them before a prompt.
     pub fn report_warnings(&mut self) {
         self.ui.report(&self.diagnostics, &self.sources);
@@ -143,7 +158,7 @@ impl Context {
 }
 
 /// Reports a write error. A broken pipe (`quorate output | head -1`) counts as success.
-pub fn output_failed(context: &mut Context, error: &io::Error) -> Exit {
+fn output_failed(context: &mut Context, error: &io::Error) -> Exit {
     if error.kind() == io::ErrorKind::BrokenPipe {
         return Exit::Success;
     }

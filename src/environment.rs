@@ -86,7 +86,8 @@ impl Environment {
     /// Returns the user and host name: `ada@laptop`.
     pub fn who(&self) -> String {
         let text = |name| Some(self.get(name)?.to_string_lossy().into_owned());
-        let user = text("USER").or_else(|| text("LOGNAME")).unwrap_or_else(|| "unknown".into());
+        let user = ["QUORATE_ACTOR", "USER", "LOGNAME"].into_iter().find_map(text);
+        let user = user.unwrap_or_else(|| "unknown".into());
         // macOS has no /etc/hostname.
         let uname =
             || String::from_utf8(Command::new("uname").arg("-n").output().ok()?.stdout).ok();

@@ -7,6 +7,7 @@
 
 mod args;
 mod atomic_file;
+mod audit;
 mod backend;
 mod commands;
 mod context;

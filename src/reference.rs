@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 19] = examples![
+const EXAMPLES: [(&str, &str); 20] = examples![
     "data.etcd_release",
     "data.host",
     "etcd_cluster",
@@ -46,6 +46,7 @@ const EXAMPLES: [(&str, &str); 19] = examples![
     "kubelet_dropin",
     "pki_ca",
     "pki_certificate",
+    "pki_crl",
     "systemd_service",
     "terraform_data"
 ];

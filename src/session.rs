@@ -28,6 +28,7 @@ use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::etcd::restore;
 use quorate_providers::modules::builtin_modules;
+use quorate_providers::pki::unknown_serials;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::login::Login;
@@ -40,7 +41,7 @@ use crate::environment::Environment;
 use crate::identity::LocalIdentity;
 use crate::interrupt::{Interrupts, runtime};
 use crate::log::Logged;
-use crate::{releases, signing, trust};
+use crate::{audit, releases, signing, trust};
 
 /// The inputs and connections of one run.
 pub struct Session {
@@ -191,7 +192,9 @@ pub fn lock_state(
     lock_timeout: Duration,
 ) -> Result<LockedState, Stop> {
     let backend = backend::of_dir(context)?;
-    backend::lock(context, backend, operation, lock_timeout)
+    let mut locked = backend::lock(context, backend, operation, lock_timeout)?;
+    audit::begin(&mut locked, None);
+    Ok(locked)
 }
 
 impl Session {
@@ -288,7 +291,11 @@ impl Session {
         operation: &str,
         args: &WorkArgs,
     ) -> Result<LockedState, Stop> {
-        self.open_state(context, operation, Access::Write, args.lock_timeout())
+        let mut locked = self.open_state(context, operation, Access::Write, args.lock_timeout())?;
+        let settings = &self.inputs.config.settings;
+        context.diagnostics.extend_with(audit::recipient_drift(locked.state(), settings));
+        audit::begin(&mut locked, Some(settings));
+        Ok(locked)
     }
 
     /// Reads the state. Locks it if there is a `lock_timeout`.
@@ -333,6 +340,7 @@ impl Session {
         if let Some(error) = observed.failed.values().find(|e| e.summary == trust::UNTRUSTED) {
             return Err(error.clone().into());
         }
+        diagnostics.extend_with(unknown_serials(&planning.plan, state));
         self.releases.fetch_planned(&planning.plan, &observed)?;
         for bucket in planning.plan.objects.iter().filter_map(|of| Bucket::of(of.change.after()?)) {
             diagnostics.extend_with(bucket.check_recipients(&self.identity.public_keys()));

@@ -127,6 +127,7 @@ pub async fn apply(
     state: &mut LockedState,
 ) -> Outcome {
     let Planning { plan, tables, sources, assumed, .. } = planning;
+    state.note_plan(&plan);
     let evaluator = Evaluator::resume(run.inputs, run.config_graph, tables);
     let waits = schedule.graph.dependency_counts();
     let ready = (0..waits.len()).filter(|job| waits[*job] == 0).collect();

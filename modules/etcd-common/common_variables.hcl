@@ -117,6 +117,23 @@ variable "capture_kubernetes_keys" {
   }
 }
 
+variable "revoked_serials" {
+  type        = set(string)
+  default     = []
+  nullable    = false
+  description = "The serial numbers of the certificates that the members reject, as `quorate cert list` shows them. A change restarts the members one at a time."
+
+  validation {
+    condition     = length(var.revoked_serials) == 0 || length(var.keep_existing_config) == 0
+    error_message = "A member in keep_existing_config would still accept revoked certificates. Remove all names from that list."
+  }
+
+  validation {
+    condition     = length(var.revoked_serials) == 0 || !anytrue([for flag in flatten([for flags in concat([var.extra_args], values(var.member_extra_args)) : keys(flags)]) : can(regex("-crl-file$", flag))])
+    error_message = "The members have their own CRL flags. Remove those flags, and add the serial numbers from their files to revoked_serials."
+  }
+}
+
 ## Hosts
 
 variable "hosts" {

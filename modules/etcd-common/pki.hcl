@@ -30,3 +30,18 @@ locals {
   peer_names     = local.restrict_peers || anytrue(local.labeled_cas) ? ["peer.etcd.invalid"] : []
   peer_flags     = { for name in local.peer_names : "peer-cert-allowed-hostname" => name if local.restrict_peers }
 }
+
+# etcd rejects every connection while this file is missing, so the members depend on it.
+resource "pki_crl" "this" {
+  for_each = { for name, address in var.members : name => address if local.revoked_serials != null }
+
+  host            = local.hosts[each.key]
+  path            = local.crl_file
+  revoked_serials = local.revoked_serials
+}
+
+locals {
+  revoked_serials = length(var.revoked_serials) == 0 ? null : sort(var.revoked_serials)
+  crl_file        = "${dirname(local.ca_file)}/revoked.crl"
+  crl_flags       = { for flag in ["client-crl-file", "peer-crl-file"] : flag => local.crl_file if local.revoked_serials != null }
+}

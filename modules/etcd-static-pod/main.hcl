@@ -129,7 +129,7 @@ resource "kubeadm_config" "member" {
   metrics_port       = var.metrics_port
   listen_on_loopback = var.listen_on_loopback || contains(keys(var.control_planes), each.key)
   metrics_urls       = var.metrics_urls
-  extra_args         = merge(var.extra_args, lookup(var.member_extra_args, each.key, {}), local.peer_flags)
+  extra_args         = merge(var.extra_args, lookup(var.member_extra_args, each.key, {}), local.peer_flags, local.crl_flags)
   extra_envs         = var.extra_envs
   override_flags     = var.override_flags
   server_sans        = concat(var.sans, local.member_sans[each.key])
@@ -153,13 +153,14 @@ resource "etcd_static_pod" "member" {
   certificates_dir     = local.certificates_dir
   trusted_cas          = var.certificate_authorities
   ca_certificate_pem   = local.ca_certificates
+  revoked_serials      = local.revoked_serials
   data_dir             = local.data_dir
   client_port          = var.client_port
   peer_port            = var.peer_port
   metrics_port         = var.metrics_port
   listen_on_loopback   = var.listen_on_loopback || contains(keys(var.control_planes), each.key)
   metrics_urls         = var.metrics_urls
-  extra_args           = merge(var.extra_args, lookup(var.member_extra_args, each.key, {}), local.peer_flags)
+  extra_args           = merge(var.extra_args, lookup(var.member_extra_args, each.key, {}), local.peer_flags, local.crl_flags)
   extra_envs           = var.extra_envs
   override_flags       = var.override_flags
   pod_name             = var.name == "etcd" ? null : var.name
@@ -175,6 +176,7 @@ resource "etcd_static_pod" "member" {
     pki_certificate.healthcheck_client,
     pki_certificate.peer,
     pki_certificate.server,
+    pki_crl.this,
     systemd_service.firewall,
   ]
 }

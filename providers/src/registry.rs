@@ -10,7 +10,7 @@ use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, safeguards
 use crate::host;
 use crate::kubeadm::{KubeadmCluster, KubeadmConfig, KubeadmExternalEtcd, KubeadmJoin};
 use crate::kubelet::KubeletDropin;
-use crate::pki::{PkiCa, PkiCertificate};
+use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 
 /// Lists every resource type and data source type.
 pub fn registry() -> Registry {
@@ -20,6 +20,7 @@ pub fn registry() -> Registry {
         .data_source(Arc::new(EtcdReleaseData::default()))
         .resource(Arc::new(PkiCa))
         .resource(Arc::new(PkiCertificate))
+        .resource(Arc::new(PkiCrl))
         .resource(Arc::new(KubeletDropin))
         .resource(Arc::new(EtcdStaticPod::default()))
         .resource(Arc::new(EtcdService::default()))

@@ -19,7 +19,7 @@ const TERRAFORM_ONLY: [(&str, &str); 9] = [
 ];
 
 /// Commands that etcd operators may guess, each with the way to perform that task.
-const ETCD_TASKS: [(&[&str], &str); 15] = [
+const ETCD_TASKS: [(&[&str], &str); 16] = [
     (&["backup", "save"], "run \"quorate snapshot save\"; see docs/backup-and-restore.md"),
     (&["snapshot restore"], "run \"quorate restore FILE\"; see docs/backup-and-restore.md"),
     (&["snapshot status", "verify"], "to check a snapshot, run \"quorate snapshot verify FILE\""),
@@ -29,7 +29,7 @@ const ETCD_TASKS: [(&[&str], &str); 15] = [
         "change the version or settings and run \"quorate apply\"; see docs/upgrade.md",
     ),
     (
-        &["rotate", "rotate-ca", "renew", "cert renew", "cert rotate", "cert revoke"],
+        &["rotate", "rotate-ca", "renew", "cert renew", "cert rotate"],
         "\"quorate apply\" renews certificates; to rotate the CA, see docs/certificates.md",
     ),
     (
@@ -48,6 +48,7 @@ const ETCD_TASKS: [(&[&str], &str); 15] = [
         &["create", "deploy", "install", "bootstrap"],
         "run \"quorate init\", then \"quorate apply\"; see docs/quick-start.md",
     ),
+    (&["revoke", "cert revoke"], "add it to \"revoked_serials\"; see docs/certificates.md"),
     (&["patch", "drain"], "run \"quorate reboot\"; see docs/restart-and-reboot.md"),
     (&["diff", "drift"], "run \"quorate plan\"; see docs/drift.md"),
     (&["unlock"], "run \"quorate force-unlock ID\"; see docs/troubleshooting.md"),

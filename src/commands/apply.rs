@@ -17,6 +17,7 @@ use tokio::runtime::Runtime;
 use super::reporter::Reporter;
 use super::{new_ca, plan_file, resume_hint};
 use crate::args::{PlanOptionArgs, WorkArgs};
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::{Interrupts, runtime};
@@ -110,6 +111,7 @@ fn apply_saved(
     let session = &replay.session;
     let (runtime, interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
     let mut locked = session.lock_for(context, command.name(), &args.work)?;
+    locked.run.iter_mut().for_each(|run| run.plan = Some(replay.sha256.clone()));
     let planning = replay.make(context, locked.state())?;
     session.releases.fetch_planned(&planning.plan, replay.observed())?;
     reporter.report_reviewed(context, &planning.plan);
@@ -228,7 +230,8 @@ impl Work<'_> {
         work.options.replace.retain(|addr| objects.get(addr).is_some_and(is_old));
         let resume_command =
             resume_hint::command(self.command, is_saved, &work, dir, config, &outcome);
-        let exit = finish(context, self, outcome, &resume_command)?;
+        let exit = finish(context, self, outcome, &resume_command);
+        let exit = audit::finish(context, locked, exit)?;
         if !args.json {
             new_ca::print_next_steps(context, self.session, locked, &cas)?;
         }

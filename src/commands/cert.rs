@@ -1,4 +1,4 @@
-//! `quorate cert issue`: issues a client certificate without changing the state.
+//! The commands `quorate cert issue` and `quorate cert list`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -6,23 +6,29 @@ use std::time::Duration;
 use clap::{Args as ClapArgs, Subcommand};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
-use quorate_providers::etcd::clients::{endpoints, issue};
+use quorate_engine::state::{Entry, IssuedCertificate, LockedState};
+use quorate_providers::etcd::clients::{certificate_status, endpoints, issue};
 use quorate_providers::etcd::restore::find_cluster;
 use serde_json::json;
 
-use crate::args::duration;
+use crate::args::{LockArgs, duration};
 use crate::atomic_file;
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
-use crate::session::{peek, registry};
-use crate::text::rfc3339;
+use crate::identity::now;
+use crate::session::{lock_state, peek, registry};
+use crate::text::{clean, rfc3339};
 
 /// The subcommands of `cert`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum CertCommand {
-    /// Issue a client certificate. It grants full access to the data and cannot be revoked.
+    /// Issue a client certificate. It grants full access to the data.
     #[command(after_help = "Example:\n  quorate cert issue patroni -valid-for=90d")]
     Issue(IssueArgs),
+    /// List the certificates that have not expired. To revoke one, add it to revoked_serials.
+    #[command(after_help = "Example:\n  quorate cert list")]
+    List,
 }
 
 /// Arguments of `cert issue`.
@@ -43,6 +49,9 @@ pub struct IssueArgs {
     /// The cluster, if the state contains several.
     #[arg(long, value_name = "NAME")]
     target: Option<Target>,
+    /// State locking options.
+    #[command(flatten)]
+    lock: LockArgs,
 }
 
 /// Accepts the names that are valid as a common name, a directory and a Kubernetes object.
@@ -55,14 +64,46 @@ fn client_name(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_owned()).ok_or(rule)
 }
 
-/// Issues the certificate, and writes or prints it.
-pub fn run(context: &mut Context, CertCommand::Issue(args): &CertCommand) -> Result<Exit, Stop> {
-    let (state, registry) = (peek(context)?, registry());
-    let cluster = find_cluster(&state, &registry, args.target.as_slice())?;
+/// Runs a subcommand.
+pub fn run(context: &mut Context, command: &CertCommand) -> Result<Exit, Stop> {
+    let CertCommand::Issue(args) = command else { return list(context) };
+    let mut locked = lock_state(context, "cert issue", args.lock.lock_timeout)?;
+    let outcome = hand_out(context, &mut locked, args);
+    audit::finish(context, &mut locked, outcome)
+}
+
+fn list(context: &mut Context) -> Result<Exit, Stop> {
+    let (state, now) = (peek(context)?, rfc3339(now()));
+    let status = certificate_status(&state, &registry());
+    let all = state.certificates.iter().filter(|of| of.not_after >= now);
+    let width = all.clone().map(|of| of.name.len()).fold(4, usize::max);
+    let mut row = |[name, serial, expiry, status]: [&str; 4]| {
+        context.ui.line(clean(&format!("{name:width$}  {serial:16}  {expiry:10.10}  {status}")))
+    };
+    row(["NAME", "SERIAL", "EXPIRES", "STATUS"])?;
+    for IssuedCertificate { name, serial, not_after } in all {
+        row([name, serial, not_after, &status(serial)])?;
+    }
+    Ok(Exit::Success)
+}
+
+/// Issues a certificate and records it. Only then is its key written or printed.
+fn hand_out(
+    context: &mut Context,
+    locked: &mut LockedState,
+    args: &IssueArgs,
+) -> Result<Exit, Stop> {
+    let (state, registry) = (locked.state(), registry());
+    let dir = args.out.as_deref().unwrap_or(Path::new(&args.name));
+    if !args.secret && dir.join("tls.key").exists() {
+        return Err(not_written(dir, &std::io::ErrorKind::AlreadyExists.into()).into());
+    }
+    let cluster = find_cluster(state, &registry, args.target.as_slice())?;
     let settings = context.config()?.settings;
     let identity = context.identity(&settings)?;
-    let issued = issue((&state, &registry), &cluster, &args.name, args.valid_for, &*identity);
+    let issued = issue((state, &registry), &cluster, &args.name, args.valid_for, &*identity);
     let issued = issued.map_err(|refusal| refusal.diagnostic)?;
+    locked.record(&[Entry::Issued(issued.record.clone())])?;
     let (ca, certificate, key) = (&*issued.ca_bundle, &*issued.certificate, issued.key.as_str());
     let endpoints = endpoints(&cluster);
     if args.secret {
@@ -77,13 +118,13 @@ pub fn run(context: &mut Context, CertCommand::Issue(args): &CertCommand) -> Res
         });
         context.ui.line(format_args!("{secret:#}"))?;
     } else {
-        let dir = args.out.as_deref().unwrap_or(Path::new(&args.name));
         let files =
             [(".gitignore", "*\n"), ("ca.crt", ca), ("tls.crt", certificate), ("tls.key", key)];
         atomic_file::create_dir(dir, &files).map_err(|error| not_written(dir, &error))?;
-        let (shown, expiry) = (dir.display(), rfc3339(issued.not_after));
+        let (shown, IssuedCertificate { serial, not_after, .. }) = (dir.display(), &issued.record);
         context.ui.line(format_args!("Wrote ca.crt, tls.crt and tls.key to {shown}."))?;
-        context.ui.line(format_args!("Expires:   {expiry}\nEndpoints: {endpoints}"))?;
+        context.ui.line(format_args!("Serial:    {serial}\nExpires:   {not_after}"))?;
+        context.ui.line(format_args!("Endpoints: {endpoints}"))?;
     }
     issued.warnings.into_iter().for_each(|warning| context.diagnostics.push(warning));
     Ok(Exit::Success)

@@ -10,6 +10,7 @@ use quorate_providers::transport::Hosts;
 use super::maintenance::{begin, printer};
 use super::status::member_hosts;
 use crate::args::LockArgs;
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
@@ -37,7 +38,7 @@ pub struct DefragArgs {
 pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "defrag", args.lock.lock_timeout)?;
     let vantages = member_hosts(locked.state())?;
-    with_hosts(locked.lease(), async |hosts, interrupts| {
+    let outcome = with_hosts(locked.lease(), async |hosts, interrupts| {
         let steps = plan(context, hosts, &vantages, args.threshold).await?;
         if steps.is_empty() {
             context.ui.line(format_args!(
@@ -52,6 +53,7 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
             return Err(Stop::Cancelled);
         }
         let all: Vec<Host> = vantages.iter().map(|vantage| vantage.host.clone()).collect();
+        locked.note_plan(&steps);
         let mut runner = begin(hosts, interrupts, &mut locked, &all).await?;
         context.ui.line("")?;
         runner.in_order(&steps, Finish, printer(context)).await.map_err(failed)?;
@@ -59,7 +61,8 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
         let (found, _) = clusters(hosts, vantages.clone()).await;
         print_status(context, &found)?;
         Ok(Exit::Success)
-    })
+    });
+    audit::finish(context, &mut locked, outcome)
 }
 
 fn print_status(context: &mut Context, found: &[ClusterStatus]) -> Result<(), Stop> {

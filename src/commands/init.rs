@@ -6,7 +6,6 @@ use std::path::Path;
 
 use quorate_engine::config::{Config, Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Env as _;
 use quorate_engine::state::{Signing, peek, sealed_texts};
 
 use super::initial_configuration;
@@ -38,14 +37,18 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
         context.identity(&config.settings)?;
     }
     let settings = config.as_ref().map(|config| &config.settings);
-    match settings.filter(|settings| !identity::uses_default(settings)) {
+    let is_new = match settings.filter(|settings| !identity::uses_default(settings)) {
         Some(settings) if Location::given(&context.environment).is_none() => {
             check_seal(context, settings);
+            false
         }
         _ => make_identity(context)?,
-    }
+    };
     if let Some(config) = &config {
         migrate::init_backend(context, args, config)?;
+    }
+    if is_new {
+        warn_of_existing_secrets(context);
     }
     print_result(context, config.as_ref())?;
     Ok(Exit::Success)
@@ -103,25 +106,21 @@ fn check_seal(context: &mut Context, settings: &Settings) {
     }
 }
 
-/// Creates the user's age identity file unless it exists.
-fn make_identity(context: &mut Context) -> Result<(), Stop> {
+/// Creates the user's age identity file unless it exists. Returns true if it did not.
+fn make_identity(context: &mut Context) -> Result<bool, Stop> {
     let path = match Location::of(&context.environment, &UnsealMethods::default()) {
         Location::File(path) => path,
-        Location::Text(_) => return Ok(()),
+        Location::Text(_) => return Ok(false),
         Location::Nowhere => {
             let detail = "HOME is not set, so there is no default location for the age identity \
                           that encrypts secrets.";
             context.diagnostics.push(Diagnostic::warning("No identity created", detail));
-            return Ok(());
+            return Ok(false);
         }
     };
     match identity::generate(&path) {
-        Ok(recipient) => {
-            print_identity(context, &path, &recipient)?;
-            warn_of_existing_secrets(context);
-            Ok(())
-        }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_file() => Ok(()),
+        Ok(recipient) => Ok(print_identity(context, &path, &recipient).map(|()| true)?),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_file() => Ok(false),
         Err(error) => {
             let detail = format!("Creating {} failed: {error}.", path.display());
             Err(Diagnostic::external("Cannot create the identity", detail).into())

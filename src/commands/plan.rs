@@ -9,6 +9,7 @@ use quorate_engine::plan::Goal;
 use super::plan_file;
 use super::reporter::Reporter;
 use crate::args::WorkArgs;
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::runtime;
@@ -67,7 +68,9 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     } else if !args.json && !plan.is_no_op() {
         print_unsaved_note(context)?;
     }
-    let changes = args.detailed_exitcode && !plan.is_no_op();
+    let drift = audit::recipient_drift(locked.state(), &session.inputs.config.settings);
+    let changes = args.detailed_exitcode && (!plan.is_no_op() || drift.is_some());
+    context.diagnostics.extend_with(drift);
     Ok(if changes { Exit::Changes } else { Exit::Success })
 }
 

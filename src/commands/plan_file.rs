@@ -7,6 +7,7 @@ use std::path::Path;
 
 use quorate_engine::config::{FileSnapshot, has_configuration};
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::digest::sha256_hex;
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::{self, Contents, PlanFileError, Saved, SavedInputs, StateChange};
@@ -109,12 +110,13 @@ pub fn refuse_flags(work: &WorkArgs, command: Command) -> Result<(), Diagnostic>
     Err(Diagnostic::error(summary, detail).help(help))
 }
 
-fn read(path: &Path) -> Result<Saved, Diagnostic> {
+/// Returns a saved plan and the SHA-256 of its file.
+fn read(path: &Path) -> Result<(Saved, String), Diagnostic> {
     let bytes = fs::read(path).map_err(|error| {
         let detail = format!("Reading the plan {} failed: {error}.", path.display());
         Diagnostic::error("Cannot read the plan file", detail)
     })?;
-    saved::read(&bytes).map_err(|reason| unusable(path, &reason))
+    Ok((saved::read(&bytes).map_err(|reason| unusable(path, &reason))?, sha256_hex(&bytes)))
 }
 
 /// Returns the error for an invalid plan file.
@@ -131,6 +133,8 @@ pub struct Replay<'p> {
     materials: SavedInputs,
     /// The session, with the configuration, variables, files and time of the plan.
     pub session: Session,
+    /// The SHA-256 of the file.
+    pub sha256: String,
 }
 
 /// Loads a saved plan and its configuration, decrypting any sensitive values.
@@ -139,7 +143,7 @@ pub fn reopen<'p>(
     path: &'p Path,
     args: &VariableArgs,
 ) -> Result<Replay<'p>, Stop> {
-    let plan = read(path)?;
+    let (plan, sha256) = read(path)?;
     crate::trust::check_seal(&context.environment, &plan.opening)?;
     let identity = LocalIdentity::opening(&context.environment, &plan.opening);
     let opened = plan.sealed.as_deref().map(|sealed| identity.unseal(sealed)).transpose();
@@ -159,7 +163,7 @@ pub fn reopen<'p>(
         return Err(Diagnostic::error(summary, detail).help(help).into());
     }
     let session = Session::reopen(context, &materials)?;
-    Ok(Replay { path, plan, materials, session })
+    Ok(Replay { path, plan, materials, session, sha256 })
 }
 
 /// Rejects a plan if the state has changed since it was created, and lists the changes.
@@ -227,7 +231,7 @@ impl Replay<'_> {
 
     /// Recomputes the plan and verifies that it is identical to the reviewed one.
     pub fn make(&self, context: &mut Context, state: &State) -> Result<Planning, Stop> {
-        let Replay { path, plan, materials, session } = self;
+        let Replay { path, plan, materials, session, .. } = self;
         refuse_stale(path, plan, state)?;
         let diagnostics = &mut context.diagnostics;
         let SavedInputs { observed, options, .. } = materials;

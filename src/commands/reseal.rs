@@ -7,6 +7,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{LockedState, Overwrite, Resealed, reseal};
 
 use crate::args::LockArgs;
+use crate::audit;
 use crate::backend;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
@@ -45,10 +46,11 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     };
     let timeout = args.lock.lock_timeout;
     let mut locked =
-        backend::lock_with(context, backend, key, "state reseal", timeout, Overwrite::IfNewer)?;
+        backend::lock_with(context, backend, key, audit::RESEAL, timeout, Overwrite::IfNewer)?;
     let ring = Keyring::gather(&context.environment, &config.settings, args.from.as_deref())?;
     let resealed = resealed(&ring, &locked)?;
-    if resealed.values + resealed.texts == 0 && !locked.is_remote() {
+    let drift = audit::recipient_drift(locked.state(), &config.settings);
+    if resealed.values + resealed.texts == 0 && !locked.is_remote() && drift.is_none() {
         context.ui.line("The state contains no encrypted secrets.")?;
         return Ok(Exit::Success);
     }
@@ -59,6 +61,8 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
         context.ui.line("Cancelled. Nothing was changed.")?;
         return Ok(Exit::User);
     }
+    audit::begin(&mut locked, Some(&config.settings));
+    locked.set_exit_status(0)?;
     if locked.is_remote() {
         let random = LocalIdentity::from_environment(&context.environment);
         let (file, key) = KeyFile::generate(&random, |seed| ring.seal(seed))?;

@@ -14,6 +14,7 @@ use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
 use super::maintenance::{begin, printer};
 use crate::args::{LockArgs, duration};
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
@@ -73,7 +74,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
     let command = request.command();
     let mut locked = lock_state(context, command, args.lock.lock_timeout)?;
     let cluster = find_cluster(locked.state(), &registry, args.target.as_slice())?;
-    with_hosts(locked.lease(), async |hosts, interrupts| {
+    let outcome = with_hosts(locked.lease(), async |hosts, interrupts| {
         let plan = rolling::plan(hosts, (locked.state(), &registry), &cluster, request, now).await;
         let plan = plan.map_err(|refusal| refusal.diagnostic)?;
         print_plan(context, &plan)?;
@@ -83,6 +84,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         }
         context.ui.line("")?;
         let members = count(plan.turns.len(), "member");
+        locked.note_plan(&Vec::from_iter(plan.turns.iter().map(|turn| turn.steps())));
         // The plan locks its hosts itself.
         let runner = begin(hosts, interrupts, &mut locked, &[]).await?;
         let result = plan.run::<Stop>(runner, &registry, printer(context)).await;
@@ -95,7 +97,8 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         result?;
         context.ui.line(format_args!("\nThe rolling {command} of {members} is complete."))?;
         Ok(Exit::Success)
-    })
+    });
+    audit::finish(context, &mut locked, outcome)
 }
 
 fn print_plan(context: &mut Context, plan: &Plan) -> Result<(), Stop> {

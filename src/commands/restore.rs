@@ -26,6 +26,7 @@ use super::reporter::Reporter;
 use super::snapshot::catalog::{self, Catalog};
 use super::{new_ca, resume_hint};
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
+use crate::audit;
 use crate::backend::WORKING_DIR;
 use crate::context::{Context, Stop};
 use crate::downloads;
@@ -169,7 +170,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     if is_restored && (exit.is_err() || context.diagnostics.has_errors()) {
         context.diagnostics.push(messages::only_apply_remains(&next));
     }
-    exit
+    audit::finish(context, state, exit)
 }
 
 /// Resolves the given snapshot among those of the cluster, and downloads it unless it can

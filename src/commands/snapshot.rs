@@ -3,7 +3,6 @@
 pub mod catalog;
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::{Subcommand, ValueHint};
@@ -30,6 +29,7 @@ use quorate_providers::transport::Hosts;
 use self::catalog::Catalog;
 use super::maintenance::{begin, printer};
 use super::status::{member_hosts, members, recorded_clusters, ssh_host};
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
@@ -109,9 +109,7 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
 /// Warns if `git add` would pick up a snapshot.
 fn not_ignored_by_git(path: &Path) -> Option<Diagnostic> {
     let path = path.canonicalize().ok()?;
-    let mut git = Command::new("git");
-    // A checkout can contain a bare repository, whose configuration would run commands.
-    git.args(["-c", "safe.bareRepository=explicit", "-c", "core.fsmonitor=false"]);
+    let mut git = audit::git();
     let checked = git.current_dir(path.parent()?).args(["check-ignore", "--"]).arg(&path).output();
     // Outside of a work tree, the status is 128.
     checked.ok().filter(|checked| checked.status.code() == Some(1))?;
@@ -227,7 +225,12 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
             locked.record(&[entry]).and_then(|()| locked.fold()).map_err(Halt::Store)?;
         }
     }
-    let Restored { revision, keys, unconfirmed } = result?;
+    let outcome = result.and_then(|restored| print_verdict(context, restored));
+    audit::finish(context, &mut locked, outcome)
+}
+
+fn print_verdict(context: &mut Context, restored: Restored) -> Result<Exit, Stop> {
+    let Restored { revision, keys, unconfirmed } = restored;
     context.ui.line(format_args!("The snapshot restores: revision {revision}, {keys} keys."))?;
     match unconfirmed {
         None => {
@@ -292,6 +295,8 @@ fn no_host(wanted: Option<&str>) -> Diagnostic {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::super::initial_configuration::IGNORED;
     use super::*;
 

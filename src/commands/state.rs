@@ -14,6 +14,7 @@ use quorate_engine::value::{Text, Type, Value};
 use super::reseal::{self, ResealArgs};
 use super::state_edit::{self, MoveArgs, RemoveArgs, not_found};
 use crate::args::LockArgs;
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{peek, registry};
@@ -123,6 +124,8 @@ fn push(
         let detail = format!("The rejected state was saved as {}.", aside.display());
         context.diagnostics.push(Diagnostic::warning("Damaged state backed up", detail));
     }
+    audit::begin(&mut locked, None);
+    locked.set_exit_status(0)?;
     locked.push(next, overwrite)?;
     Ok(Exit::Success)
 }

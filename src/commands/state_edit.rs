@@ -140,6 +140,7 @@ pub fn not_found(state: &State, address: &str) -> Diagnostic {
 
 /// Writes the entries to the state. The previous state is kept as a backup.
 pub fn record(locked: &mut LockedState, entries: &[Entry]) -> Result<(), StoreError> {
+    locked.set_exit_status(0)?;
     locked.record(entries)?;
     locked.fold()
 }

@@ -258,6 +258,7 @@ fn failed_final_write_loses_no_changes() {
     gitlab.clear_fault();
     assert_eq!(machine.succeeds("state list").lines().count(), 3);
     machine.succeeds("plan -detailed-exitcode");
+    machine.succeeds("apply -auto-approve");
     assert!(!machine.file("quorate.journal").exists(), "the journal is merged into the state");
     let stored: serde_json::Value = serde_json::from_str(&gitlab.stored("state")).unwrap();
     assert!(stored["runs"]["open"].is_null(), "{stored}");
@@ -290,6 +291,7 @@ fn a_run_that_is_killed_is_continued_on_another_machine() {
     assert!(message.contains("Earlier run did not finish"), "{message}");
     assert_eq!(other.succeeds("state list").lines().count(), 3);
     other.succeeds("apply -auto-approve");
+    assert!(other.succeeds("history").contains("unfinished"));
     machine.succeeds("plan -detailed-exitcode");
     assert!(!machine.file("quorate.journal").exists(), "the obsolete journal is deleted");
 }
@@ -298,14 +300,12 @@ fn a_run_that_is_killed_is_continued_on_another_machine() {
 #[ignore = "needs servers; tests/run-backends"]
 fn unlocked_run_that_fails_after_a_crashed_run_is_resumed() {
     let gitlab = Gitlab::start();
-    // The test edits the state, so it is not signed.
-    let (first, machine) = (gitlab.machine_without_keys(1), gitlab.machine_without_keys(3));
-    first.succeeds("init -input=false");
-    first.succeeds("apply -auto-approve");
-    let dead = r#""runs": {"recorded": 9, "open": {"id": "dead", "who": "bob@desk", "pid": 1,
-        "operation": "apply", "since": "then", "directory": "/w"}}, "outputs""#;
-    let marked = gitlab.stored("state").replacen("\"outputs\"", dead, 1);
-    gitlab.store(&marked);
+    let (first, machine) = (gitlab.machine(1), gitlab.machine(3));
+    first.succeeds("init");
+    gitlab.inject_fault("before 2");
+    first.fails("apply -auto-approve");
+    gitlab.clear_fault();
+    assert!(gitlab.stored("state").contains("\"recorded\""));
     machine.succeeds("init");
     gitlab.inject_fault("before 1");
     machine.fails("apply -auto-approve -lock=false");

@@ -176,6 +176,7 @@ fn failed_final_write_loses_no_changes() {
     other.succeeds("init");
     assert_eq!(machine.succeeds("state list").lines().count(), 3);
     machine.succeeds("plan -detailed-exitcode");
+    machine.succeeds("apply -auto-approve");
     assert!(!machine.file("quorate.journal").exists(), "the journal is merged into the state");
     other.succeeds("plan -detailed-exitcode");
 }

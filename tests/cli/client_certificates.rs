@@ -8,7 +8,7 @@ use super::Workspace;
 use super::saved::{path, refused, succeeds, text};
 use super::unreachable_hosts::applied;
 
-const SYSTEMD: &str = r#"module "etcd" {
+pub const SYSTEMD: &str = r#"module "etcd" {
   source         = "builtin:etcd-systemd"
   transport      = "directory"
   packages       = []
@@ -43,7 +43,6 @@ fn verify(workspace: &Workspace, purpose: &str, cas: &str, file: &str) -> Result
 #[test]
 fn certificate_is_client_only_private_and_causes_no_drift() {
     let workspace = applied(SYSTEMD);
-    let state = fs::read(path(&workspace, "quorate.state.json")).unwrap();
     let printed = succeeds(&workspace, "quorate cert issue app -valid-for=2h");
     assert!(printed.contains("https://10.0.0.6:2379,https://10.0.0.7:2379"), "{printed}");
     assert!(!printed.contains("Warning") && !printed.contains("PRIVATE"), "{printed}");
@@ -72,7 +71,6 @@ fn certificate_is_client_only_private_and_causes_no_drift() {
 
     let printed = succeeds(&workspace, "quorate cert issue app -out=long -valid-for=20y");
     assert!(printed.contains("Certificate outlives its CA"), "{printed}");
-    assert_eq!(fs::read(path(&workspace, "quorate.state.json")).unwrap(), state);
     succeeds(&workspace, "quorate plan -detailed-exitcode");
 }
 
@@ -104,7 +102,7 @@ fn secret_holds_a_key_pair_of_the_selected_cluster() {
 fn names_that_peers_accept_are_not_issued() {
     let flag = "extra_args = { peer-cert-allowed-cn = \"Member\" }";
     let workspace = applied(&STATIC_PODS.replace("# more", flag));
-    for name in ["member", "peer.etcd.invalid"] {
+    for name in ["member", "pod0", "peer.etcd.invalid"] {
         let why = refused(&workspace, &format!("quorate cert issue {name}"), 1);
         assert!(why.contains("Reserved certificate name"), "{why}");
     }
@@ -129,5 +127,86 @@ fn each_step_of_a_ca_rotation_issues_from_the_signing_ca() {
         assert!(issuer.unwrap().trim_end().ends_with(cas[0]), "{cas:?}");
         let read = |file: &str| fs::read_to_string(path(&workspace, file)).unwrap();
         assert_eq!(read(&format!("{step}/ca.crt")), read(MEMBER_CAS));
+    }
+}
+
+/// Returns the serial number of a certificate, in OpenSSL's upper case.
+fn serial(workspace: &Workspace, file: &str) -> String {
+    let line = openssl(workspace, &format!("x509 -noout -serial -in {file}")).unwrap();
+    line.trim().replace("serial=", "")
+}
+
+fn revoke(workspace: &Workspace, hcl: &str, serials: &[&str]) {
+    let hcl = hcl.replace("# more", &format!("revoked_serials = {serials:?}"));
+    fs::write(path(workspace, "main.hcl"), hcl).unwrap();
+}
+
+fn listed(workspace: &Workspace, serial: &str) -> String {
+    let list = succeeds(workspace, "quorate cert list");
+    list.lines().find(|line| line.contains(&serial.to_lowercase())).expect(&list).to_owned()
+}
+
+#[test]
+fn issued_certificate_is_listed_and_revoked() {
+    let workspace = applied(SYSTEMD);
+    succeeds(&workspace, "quorate cert issue app");
+    let app = serial(&workspace, "app/tls.crt");
+    assert!(listed(&workspace, &app).starts_with("app "));
+    assert!(listed(&workspace, &app).ends_with("not revoked"));
+    revoke(&workspace, SYSTEMD, &[&app, "00:ff:01", "abc"]);
+    let printed = succeeds(&workspace, "quorate apply -auto-approve");
+    assert!(printed.contains("no certificate for 00:ff:01, abc in"), "{printed}");
+    let list = "crl -inform DER -noout -text -in hosts/infra1/etc/etcd/revoked.crl";
+    let list = openssl(&workspace, list).unwrap();
+    for serial in [&app, "FF01", "0ABC"] {
+        assert!(list.contains(&format!("Serial Number: {serial}\n")), "{list}");
+    }
+    assert!(listed(&workspace, &app).ends_with("revoked on infra0, infra1"));
+    assert!(!succeeds(&workspace, "quorate plan -detailed-exitcode").contains("Unknown serial"));
+}
+
+#[test]
+fn certificate_in_use_is_revoked_only_after_its_replacement() {
+    let api_server =
+        STATIC_PODS.replace("# more", "control_planes = { cp = \"10.0.1.9\" }\n# more");
+    for (hcl, file) in [
+        (SYSTEMD, "hosts/infra1/etc/etcd/member.crt"),
+        (STATIC_PODS, "hosts/pod0/etc/kubernetes/pki/etcd/healthcheck-client.crt"),
+        (&api_server, "hosts/cp/etc/kubernetes/pki/apiserver-etcd-client.crt"),
+    ] {
+        let workspace = applied(hcl);
+        let old = serial(&workspace, file);
+        let row = listed(&workspace, &old);
+        assert!(row.ends_with("installed"), "{row}");
+        let object = row.split(' ').next().unwrap();
+        let module = object.split(".pki_").next().unwrap();
+        revoke(&workspace, hcl, &[&old]);
+        for flag in ["", &format!("-replace={object}"), &format!("-target={module}.pki_crl.this")] {
+            let why = refused(&workspace, &format!("quorate plan {flag}"), 1);
+            assert!(why.contains("Cannot revoke a certificate in use"), "{why}");
+        }
+        revoke(&workspace, hcl, &[]);
+        succeeds(&workspace, &format!("quorate apply -auto-approve -replace={object}"));
+        revoke(&workspace, hcl, &[&old]);
+        succeeds(&workspace, "quorate apply -auto-approve");
+        assert!(listed(&workspace, &old).contains("revoked on"));
+    }
+}
+
+#[test]
+fn revocation_that_etcd_would_ignore_is_refused() {
+    let workspace = applied("");
+    for (input, serial, reason) in [
+        ("", "app", "not a hexadecimal serial number"),
+        ("keep_existing_config = [\"infra0\"]", "1", "would still accept"),
+        ("extra_args = { peer-crl-file = \"/own\" }", "1", "their own CRL flags"),
+        ("settings_file = \"/etc/etcd/etcd.yml\"", "1", "no YAML key"),
+        ("extra_args = { listen-client-http-urls = \"https://127.0.0.1:2382\" }", "1", "3.5.32 or"),
+    ] {
+        let hcl =
+            SYSTEMD.replace("3.5.36", "3.5.31").replace("# more", &format!("{input}\n# more"));
+        revoke(&workspace, &hcl, &[serial]);
+        let why = refused(&workspace, "quorate plan", 1);
+        assert!(why.contains(reason), "{why}");
     }
 }

@@ -10,6 +10,7 @@ mod client_certificates;
 mod completion;
 mod deposed;
 mod hardening;
+mod history;
 mod identity;
 mod import_certificate;
 mod releases;
@@ -56,7 +57,7 @@ impl Workspace {
         let (line, input) = line.split_once(" < ").map_or((line, None), |(l, i)| (l, Some(i)));
         let mut words = line.split_whitespace().peekable();
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
-        command.env_clear().env("HOME", self.0.path().join("home"));
+        command.env_clear().env("HOSTNAME", "desk").env("HOME", self.0.path().join("home"));
         command.current_dir(self.0.path().join("work"));
         while let Some((name, value)) = words.peek().and_then(|word| word.split_once('=')) {
             command.env(name, value);

@@ -48,7 +48,11 @@ fn runs_with_a_lock_timeout_are_serialized() {
         assert!(output.status.success(), "{n}: {}", printed(output));
     }
     assert_state_matches_host(&workspace);
-    assert_eq!(workspace.state()["serial"], CONCURRENT_RUNS, "each changed the state once");
+    assert_eq!(
+        workspace.state()["history"].as_array().unwrap().len(),
+        CONCURRENT_RUNS,
+        "each changed the state once"
+    );
 }
 
 #[test]
@@ -68,8 +72,8 @@ fn runs_without_a_lock_timeout_fail() {
     }
     assert_state_matches_host(&workspace);
     assert!(done >= 3, "one run must succeed in each round");
-    let serial = workspace.state()["serial"].as_u64().unwrap();
-    assert!(serial <= done, "{serial} changes of {done} runs");
+    let changes = workspace.state()["history"].as_array().unwrap().len();
+    assert!(changes <= done, "{changes} changes of {done} runs");
 }
 
 /// Starts an apply and suspends it while it holds the lock. Returns `None` if it finishes first.

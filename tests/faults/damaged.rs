@@ -170,7 +170,9 @@ fn journal_of_another_state_is_rejected() {
     assert_eq!(fs::read(&journal).unwrap(), own);
     workspace.expect_exit(&["state", "push", "copy.json"], 3);
     workspace.expect_exit(&["state", "push", "-force", "copy.json"], 0);
-    assert_eq!(fs::read(&state).unwrap(), intact);
+    let intact: serde_json::Value = serde_json::from_slice(&intact).unwrap();
+    assert_eq!(workspace.state()["objects"], intact["objects"]);
+    assert_eq!(fs::read(&journal).unwrap(), own);
     workspace.expect_exit(&["apply", "-auto-approve"], 0);
     workspace.expect_exit(&["plan", "-detailed-exitcode"], 0);
 }

@@ -38,6 +38,7 @@ mod pki_layouts;
 mod power_cuts;
 mod release;
 mod restore;
+mod revocation;
 mod rollback;
 mod rolling;
 mod s3_server;

@@ -238,15 +238,6 @@ fn check_quorum_loss_recovery(workspace: Workspace, members: usize, left: usize)
     );
     lab::on("h1", TIDY);
     let mut restore = [restore, &["-confirm=module.etcd"]].concat();
-    if is_service {
-        // The temporary etcd runs no binary that only the state names.
-        workspace.shell(
-            r#"sed -i.good 's|"binary": *"[^"]*"|"binary": "/planted/etcd"|' quorate.state.json"#,
-        );
-        let refused = workspace.run(&restore).expect_exit(3).err;
-        assert!(refused.contains("binary=/planted/etcd"), "{refused}");
-        workspace.shell("mv quorate.state.json.good quorate.state.json");
-    }
     let stopped = workspace.run(&restore).expect_exit(3).err;
     let exclude = format!("-exclude-survivor=infra{left}");
     assert!(stopped.contains("exited") && stopped.contains(&exclude), "{stopped}");

@@ -43,12 +43,11 @@ pub trait Backend: Debug + Send + Sync {
     /// write may or may not have happened; the next [`Backend::read`] shows which.
     fn write(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError>;
 
-    /// Replaces a corrupt state. Makes no backup, because the existing backup may be the only
-    /// usable state.
+    /// Replaces the state and keeps the existing backup, which may be the only usable state.
     ///
     /// # Errors
     /// See [`Backend::write`].
-    fn replace_unusable(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError> {
+    fn write_without_backup(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError> {
         self.write(text, over)
     }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::atomic_file::Files;
 use super::disk::DiskFile;
 use super::file_format::VERSION;
-use super::{Machine, StepProgress, Stored, StoredOutput};
+use super::{IssuedCertificate, Machine, RunRecord, StepProgress, Stored, StoredOutput};
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::digest::hex;
 use crate::quorum::RestoreRecord;
@@ -25,6 +25,10 @@ use crate::value::Text;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "kind")]
 pub enum Entry {
+    /// A command makes its first change, or exits.
+    Run(Box<RunRecord>),
+    /// A certificate that belongs to no object was issued.
+    Issued(IssuedCertificate),
     /// A change to an object starts. The object's status records which kind.
     Began {
         /// The address of the object.

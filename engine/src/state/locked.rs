@@ -10,9 +10,10 @@ use super::atomic_file::{Files, failed};
 use super::journal::Journal;
 use super::load::{Loaded, read_consistent, signed_backup};
 use super::{
-    Backend, Entry, HeldLocks, Holder, JournalLocation, Lease, Runs, Seen, Signing, State,
-    StoreError, parse, render,
+    Backend, Entry, HeldLocks, Holder, JournalLocation, Lease, RunRecord, Runs, Seen, Signing,
+    State, StoreError, parse, render, version,
 };
+use crate::value::with_secrets;
 
 /// A request for the lock of a state.
 pub struct LockRequest<'a> {
@@ -60,6 +61,10 @@ pub struct LockedState {
     before: Option<Vec<u8>>,
     /// The file in which a corrupt state was saved.
     corrupt_copy: Option<PathBuf>,
+    /// The record of this run, which enters the history with the first change.
+    pub run: Option<RunRecord>,
+    /// True if the next write must not replace the backup.
+    keeps_backup: bool,
 }
 
 fn wait_for_lock(
@@ -140,8 +145,21 @@ impl LockedState {
         lease: Option<Arc<dyn Lease>>,
     ) -> LockedState {
         let (state, seen) = (State::default(), Seen::Nothing);
-        let (journal, resumed, before, corrupt_copy) = Default::default();
-        Self { backend, key, holder, state, seen, journal, resumed, lease, before, corrupt_copy }
+        let (journal, resumed, before, corrupt_copy, run, keeps_backup) = Default::default();
+        Self {
+            backend,
+            key,
+            holder,
+            state,
+            seen,
+            journal,
+            resumed,
+            lease,
+            before,
+            corrupt_copy,
+            run,
+            keeps_backup,
+        }
     }
 
     fn save_corrupt_copy(&mut self) -> Result<(), StoreError> {
@@ -149,6 +167,7 @@ impl LockedState {
         let corrupt_copy =
             self.files().write_new(self.backend.journal().damaged_paths(), &snapshot.text)?;
         (self.seen, self.corrupt_copy) = (snapshot.seen(), Some(corrupt_copy));
+        self.keeps_backup = true;
         // GitLab stores each serial only once. The limit keeps a forged serial from overflowing.
         let serial = parse(&snapshot.text, "").map_or(0, |state| state.serial.min(1 << 30));
         let backup = signed_backup(&*self.backend, &self.key);
@@ -223,6 +242,34 @@ impl LockedState {
         self.lease.clone()
     }
 
+    /// Adds the digest of a plan to the record of this run, unless it has one.
+    pub fn note_plan(&mut self, plan: &impl serde::Serialize) {
+        if let Some(run) = &mut self.run {
+            run.plan.get_or_insert_with(|| with_secrets(&mut Vec::new(), || version(plan)));
+        }
+    }
+
+    /// Sets the exit status of this run, and saves it if the run has changed the state. A command
+    /// whose change is a single write calls this first.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be replaced.
+    pub fn set_exit_status(&mut self, status: u8) -> Result<(), StoreError> {
+        let Some(run) = &mut self.run else { return Ok(()) };
+        run.exit_status = Some(status);
+        if self.state.history.last().is_none_or(|last| last.id != run.id) {
+            return Ok(());
+        }
+        self.keeps_backup = self.journal.is_none();
+        self.save(&[])
+    }
+
+    /// Returns the entry for this run, unless the state has it.
+    fn unrecorded_run(&self) -> Option<Entry> {
+        let run = self.run.as_ref().filter(|run| self.state.history.last() != Some(run))?;
+        Some(Entry::Run(run.clone().into()))
+    }
+
     /// Appends entries to the journal with one sync. They survive a crash once this returns. A
     /// remote state is updated too, because the machine with the journal may be lost.
     ///
@@ -233,6 +280,8 @@ impl LockedState {
         if entries.is_empty() {
             return Ok(());
         }
+        let with_run = self.unrecorded_run().map(|run| [&[run], entries].concat());
+        let entries = with_run.as_deref().unwrap_or(entries);
         if self.journal.is_none() {
             self.journal = Some(self.start_journal()?);
         }
@@ -255,7 +304,7 @@ impl LockedState {
     /// # Errors
     /// Fails if the state cannot be replaced.
     pub fn save(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        entries.iter().for_each(|entry| self.state.apply(entry));
+        self.unrecorded_run().iter().chain(entries).for_each(|entry| self.state.apply(entry));
         self.checkpoint()
     }
 
@@ -318,6 +367,7 @@ impl LockedState {
     /// Unless forced, fails with [`StoreError::Refused`] for an older serial or a different
     /// lineage.
     pub fn push(&mut self, mut next: State, overwrite: Overwrite) -> Result<(), StoreError> {
+        next.inherit_history(&self.state);
         let fresh = self.seen == Seen::Nothing;
         if self.corrupt_copy.is_none() {
             next.runs = self.state.runs.clone();
@@ -332,6 +382,7 @@ impl LockedState {
             // Never reuse a serial for different content.
             next.serial = next.serial.max(self.state.serial + 1);
         }
+        self.unrecorded_run().iter().for_each(|run| next.apply(run));
         self.write(next)
     }
 
@@ -341,7 +392,7 @@ impl LockedState {
     /// Fails if the state cannot be replaced.
     pub fn replace_key(&mut self, next: State, key: Signing) -> Result<(), StoreError> {
         (self.state, self.key) = (State { serial: self.state.serial, ..next }, key);
-        self.checkpoint()
+        self.save(&[])
     }
 
     fn check_successor(&self, next: &State) -> Result<(), StoreError> {
@@ -366,9 +417,9 @@ impl LockedState {
             self.files().sync_dir(&self.backup())?;
             self.before = None;
         }
-        let written = match &self.corrupt_copy {
-            Some(_) => self.backend.replace_unusable(&text, &self.seen),
-            None => self.backend.write(&text, &self.seen),
+        let written = match self.keeps_backup {
+            true => self.backend.write_without_backup(&text, &self.seen),
+            false => self.backend.write(&text, &self.seen),
         };
         self.seen = written.or_else(|error| self.written_despite_error(&text).ok_or(error))?;
         self.state = next;

@@ -12,6 +12,7 @@ mod error;
 #[path = "../../testing/faulty_disk.rs"]
 pub mod faulty_disk;
 mod file_format;
+mod history;
 mod in_progress;
 mod journal;
 mod load;
@@ -36,6 +37,7 @@ pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
+pub use history::{IssuedCertificate, RunRecord};
 pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
 pub use load::peek;
@@ -84,6 +86,12 @@ pub struct State {
     /// Each cluster's last finished restore and its unfinished ones, by restored cluster ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restores: BTreeMap<Text, RestoreRecord>,
+    /// The commands that changed the state, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<RunRecord>,
+    /// Every certificate that was issued or imported.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub certificates: BTreeSet<IssuedCertificate>,
 }
 
 /// The run that is modifying a remote state.
@@ -284,7 +292,15 @@ impl State {
 
     /// Applies a journal entry. Used both when recording and when replaying.
     pub fn apply(&mut self, entry: &Entry) {
+        if let Entry::Began { addr, object, .. } | Entry::Became { addr, object } = entry {
+            self.certificates.extend(IssuedCertificate::of(addr, object));
+        }
         match entry {
+            Entry::Run(run) => {
+                self.history.pop_if(|last| last.id == run.id);
+                self.history.push((**run).clone());
+            }
+            Entry::Issued(certificate) => drop(self.certificates.insert(certificate.clone())),
             Entry::Began { addr, object, work, deposes } => {
                 let deposed = deposes.and_then(|key| Some((key, self.objects.remove(addr)?)));
                 self.objects.extend(deposed.map(|(key, object)| (addr.with_deposed(key), object)));

@@ -45,6 +45,8 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
                 None => drop(last.remove(to)),
             },
             Entry::Step { .. }
+            | Entry::Run(_)
+            | Entry::Issued(_)
             | Entry::Outputs { .. }
             | Entry::Machines { .. }
             | Entry::Maintenance { .. }
@@ -113,7 +115,7 @@ fn affected_names(entries: &[Entry]) -> String {
         Entry::Moved { to, .. } => Some(to.to_string()),
         Entry::Restore { of, .. } => Some(of.to_string()),
         Entry::Maintenance { operation, .. } => Some(format!("quorate {operation}")),
-        Entry::Outputs { .. } | Entry::Machines { .. } => None,
+        Entry::Outputs { .. } | Entry::Machines { .. } | Entry::Run(_) | Entry::Issued(_) => None,
     });
     let names: BTreeSet<String> = names.collect();
     let first = names.iter().take(MAX_NAMES).map(String::as_str).collect::<Vec<_>>().join(", ");

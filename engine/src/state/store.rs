@@ -117,7 +117,7 @@ impl Backend for FileStore {
         self.put(text)
     }
 
-    fn replace_unusable(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError> {
+    fn write_without_backup(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError> {
         self.unchanged(over)?;
         self.put(text)
     }

@@ -261,7 +261,7 @@ impl Server {
     /// Returns the error for an unexpected status code, with a hint if there is one.
     fn unexpected(&self, doing: &'static str, answer: &HttpResponse) -> StoreError {
         let hint = match answer.status.as_u16() {
-            300..400 => " (redirects are not followed: configure the final address)",
+            300..=399 => " (redirects are not followed: configure the final address)",
             401 => ": check the credentials in QUORATE_HTTP_USERNAME and QUORATE_HTTP_PASSWORD",
             403 => ": the user lacks permission",
             409 | 423 => ": another run has locked the state",

@@ -39,8 +39,8 @@ use crate::host::files::{self, WantedFile, plan_files};
 use crate::host::keep_existing::{self, KeepExistingConfig};
 use crate::tls::bundle;
 use crate::tls::{
-    Authority, Certificate, CertificateFormat, ExtendedUse, LeafRequest, PrivateKey, Profile,
-    Subject, Template, random_serial,
+    Authority, Certificate, CertificateFormat, CertificateInfo, ExtendedUse, LeafRequest,
+    PrivateKey, Profile, Subject, Template, random_serial,
 };
 use crate::{attrs, import_id};
 
@@ -399,13 +399,13 @@ fn sign(
 }
 
 /// Generates a key and a client-only certificate without SANs, signed by a `pki_ca`. Returns the
-/// certificate, the key and the expiry time.
+/// certificate, the key and the certificate's fields.
 pub(crate) fn sign_client(
     ca: &Value,
     name: &str,
     lifetime: std::time::Duration,
     env: &dyn Env,
-) -> Result<(String, Zeroizing<String>, i64), Refusal> {
+) -> Result<(String, Zeroizing<String>, CertificateInfo), Refusal> {
     if Ca::of(ca).sealed_key().is_none() {
         let detail = "Signing a client certificate requires the CA key.";
         return Err(Diagnostic::error("The CA has no key", detail).help(WITHOUT_KEY).into());
@@ -422,7 +422,7 @@ pub(crate) fn sign_client(
     let key = PrivateKey::generate(algorithm(ca)?).map_err(|error| failed(&error))?;
     let certificate = authority(ca, env)?.issue(&request, &key).map_err(|error| failed(&error))?;
     let pem = certificate.to_pem() + &ca::chain(ca);
-    Ok((pem, key.to_pem(), (request.now + request.lifetime).unix_timestamp()))
+    Ok((pem, key.to_pem(), certificate.info().map_err(|error| failed(&error))?))
 }
 
 /// Unseals the key of a `pki_ca`.

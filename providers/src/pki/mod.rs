@@ -3,6 +3,7 @@
 
 mod ca;
 mod certificate;
+mod crl;
 mod import;
 mod preview;
 mod profile;
@@ -13,6 +14,8 @@ pub use ca::PkiCa;
 pub(crate) use ca::has_issued;
 pub use certificate::PkiCertificate;
 pub(crate) use certificate::{authority, sign_client};
+pub(crate) use crl::revoked;
+pub use crl::{PkiCrl, unknown_serials};
 pub use preview::{CertificatePreview, preview};
 pub(crate) use renewal::key_problem;
 

@@ -39,6 +39,7 @@ pub mod bundle;
 mod certificate;
 mod certificate_profile;
 pub(crate) mod constraints;
+pub(crate) mod crl;
 mod key;
 
 pub use alt_name::{AltName, AltNameError};

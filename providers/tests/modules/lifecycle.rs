@@ -32,6 +32,11 @@ pub(crate) fn hcl(revision: u32) -> String {
           key_algorithm = "ECDSA-P256"
           extra_args    = {{ snapshot-count = "1000{revision}" }}
         }}
+        resource "pki_crl" "c" {{
+          host            = data.host.fake
+          path            = "/etc/revoked.crl"
+          revoked_serials = ["a{revision}"]
+        }}
         resource "host_directory" "d" {{
           host = data.host.fake
           path = "/srv/one/two"

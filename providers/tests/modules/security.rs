@@ -182,3 +182,19 @@ async fn address_in_a_suggested_command_is_one_shell_word() {
     let word = r#"-target='module.etcd["'\'';id;'\''"].pki_certificate.server["infra0"]'"#;
     assert!(warnings.contains(word), "{warnings}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_change_of_the_revocations_restarts_every_member() {
+    for runner in [str::to_owned, with_systemd] {
+        let config = |list| runner(&hcl(&ALL[..3], &format!("revoked_serials = {list}")));
+        let (fakes, simulation) = simulated();
+        let _hosts = NAMES.map(|name| healthy_host(&fakes, name));
+        let bench = Bench::with(Hosts::with_fakes(fakes));
+        bench.apply(&config("[]")).await;
+        for list in ["[1]", "[1, 2]", "[]"] {
+            let before = simulation.started();
+            assert_converges(&bench, &simulation, &config(list), &NAMES[..3]).await;
+            assert_eq!(simulation.started(), before + 3, "{list}");
+        }
+    }
+}

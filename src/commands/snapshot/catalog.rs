@@ -220,7 +220,7 @@ impl Catalog<'_> {
             Host::from_value(host).filter(|_| has("name") || has("address"))
         });
         let unknown = || not_found(&format!("The cluster has no member on a host named {name}."));
-        Ok(found.ok_or_else(unknown)?)
+        found.ok_or_else(unknown)
     }
 }
 

@@ -1,11 +1,11 @@
-//! Issues a client certificate that is not recorded in the state.
+//! Issues client certificates, and tells whether a certificate is in use or revoked.
 
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{Env, Refusal, Registry};
-use quorate_engine::state::State;
+use quorate_engine::state::{IssuedCertificate, State, rfc3339};
 use quorate_engine::value::Value;
 use zeroize::Zeroizing;
 
@@ -14,6 +14,7 @@ use crate::etcd::runner::{self, systemd::Certificates};
 use crate::etcd::safety::PEER_NAME;
 use crate::etcd::topology::probe;
 use crate::tls::bundle;
+use crate::tls::crl::Serial;
 use crate::{attrs, pki};
 
 /// The flags with which a member restricts the certificates that its peer port accepts.
@@ -27,8 +28,8 @@ pub struct ClientCertificate {
     pub certificate: String,
     /// The private key.
     pub key: Zeroizing<String>,
-    /// The expiry time, as a Unix timestamp.
-    pub not_after: i64,
+    /// What the state must record.
+    pub record: IssuedCertificate,
     /// Limits of the certificate that the user should know.
     pub warnings: Vec<Diagnostic>,
 }
@@ -70,14 +71,35 @@ pub fn issue(
                     see docs/certificates.md.";
         warnings.push(Diagnostic::warning("CA rotation in progress", detail).help(help));
     }
-    let (certificate, key, not_after) = pki::sign_client(ca, name, lifetime, env)?;
+    let (certificate, key, info) = pki::sign_client(ca, name, lifetime, env)?;
+    let not_after = info.not_after.unix_timestamp();
     if bundle::latest_expiry(pem(ca)).is_some_and(|end| end < not_after) {
         let end = attrs::text(ca, "not_after").unwrap_or_default();
         let detail = format!("The certificate stops working on {end}, when its CA expires.");
         warnings.push(Diagnostic::warning("Certificate outlives its CA", detail));
     }
     let ca_bundle = [ca].into_iter().chain(others).map(|ca| bundle::canonical(pem(ca))).collect();
-    Ok(ClientCertificate { ca_bundle, certificate, key, not_after, warnings })
+    let record =
+        IssuedCertificate { name: name.into(), not_after: rfc3339(not_after), serial: info.serial };
+    Ok(ClientCertificate { ca_bundle, certificate, key, record, warnings })
+}
+
+/// Returns a function that describes the certificate with a serial number. A revocation counts on
+/// the members that have restarted for it.
+pub fn certificate_status(state: &State, registry: &Registry) -> impl Fn(&str) -> String + use<> {
+    let (members, installed) =
+        (state.cluster_objects(registry), state.values_of("pki_certificate", registry));
+    move |serial| {
+        let own = Serial::parse(serial);
+        let members = members.iter().map(|member| &member.attrs);
+        let rejecting = members.filter(|of| own.iter().any(|own| pki::revoked(of).contains(own)));
+        let names = Vec::from_iter(rejecting.filter_map(|of| attrs::text(of, "name")));
+        match installed.iter().any(|of| attrs::text(of, "serial") == Some(serial)) {
+            _ if !names.is_empty() => format!("revoked on {}", names.join(", ")),
+            true => "installed".to_owned(),
+            false => "not revoked".to_owned(),
+        }
+    }
 }
 
 fn pem(ca: &Value) -> &str {
@@ -111,9 +133,11 @@ fn check_peer_port(cluster: &Cluster, name: &str) -> Result<Option<Diagnostic>, 
         PEER_FLAGS.iter().filter_map(|flag| flags.remove(*flag)).collect::<Vec<_>>().join(",")
     });
     let allowed: Vec<String> = allowed.collect();
-    let mut peers = allowed.iter().flat_map(|list| list.split(',')).chain([PEER_NAME]);
+    // With authentication, a member's name is a user with the role root.
+    let own = cluster.members.iter().map(|member| &*member.name).chain([PEER_NAME]);
+    let mut peers = allowed.iter().flat_map(|list| list.split(',')).chain(own);
     if peers.any(|peer| peer.trim().eq_ignore_ascii_case(name)) {
-        let detail = format!("The name {name} identifies etcd members on the peer port.");
+        let detail = format!("The name {name} identifies an etcd member.");
         let diagnostic = Diagnostic::error("Reserved certificate name", detail);
         return Err(diagnostic.help("No certificate was issued. Choose another name.").into());
     }

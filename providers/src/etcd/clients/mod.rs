@@ -3,7 +3,7 @@
 mod certificate;
 mod etcdctl;
 
-pub use certificate::{ClientCertificate, issue};
+pub use certificate::{ClientCertificate, certificate_status, issue};
 pub use etcdctl::etcdctl_script;
 
 use super::restore::Cluster;

@@ -37,6 +37,7 @@ const FLAGS: &str = "extra_args";
 const CA_NAMES: &str = "trusted_cas";
 const CAS: &str = "ca_certificate_pem";
 const PEER_CAS: &str = "peer_ca_certificate_pem";
+const REVOKED: &str = "revoked_serials";
 const SUMMARY: &str = "A restore cannot change settings";
 
 /// Returns an error for each setting of the `planned` members that differs from the state.
@@ -56,7 +57,8 @@ pub(super) fn pending(
     for member in planned {
         let Some(before) = in_state(member).or(fallback) else { continue };
         let runner = runner::of(&member.object);
-        let all = runner.inputs().into_iter().chain([runner.version_attr(), CAS, PEER_CAS]);
+        let all =
+            runner.inputs().into_iter().chain([runner.version_attr(), CAS, PEER_CAS, REVOKED]);
         let schema = runner.schema();
         let is_own_path = |name: &str| {
             in_state(member).is_none()
@@ -119,10 +121,11 @@ fn issuer_name(member: &Value) -> Option<String> {
     attrs::texts(member, CA_NAMES).into_iter().next()
 }
 
-/// Returns a member's additional flags, without the quota and those that hold its addresses.
+/// Returns a member's additional flags, without the quota, its addresses and its managed CRL.
 fn flags(member: &Value) -> BTreeMap<String, String> {
     let mut flags = attrs::text_map(member, FLAGS);
     flags.retain(|name, _| name != quota::FLAG && !name.ends_with("-urls"));
+    flags.retain(|name, _| !name.ends_with("-crl-file") || attrs::is_empty(member, REVOKED));
     flags
 }
 

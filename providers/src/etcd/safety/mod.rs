@@ -14,6 +14,7 @@ mod one_cluster;
 mod process;
 mod quorum;
 mod refusals;
+mod revocation;
 mod safeguards;
 #[cfg(test)]
 mod tests;
@@ -31,12 +32,13 @@ pub use self::safeguards::safeguards;
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
 
 /// The invariants. The first violation is reported, because it often causes the later ones.
-const INVARIANTS: [Invariant; 8] = [
+const INVARIANTS: [Invariant; 9] = [
     one_cluster::check,
     one_cluster::check_dropped,
     one_cluster::check_control_plane,
     in_use::check_files,
     handshakes::check,
+    revocation::check,
     in_use::check_endpoints,
     data::check,
     quorum::check,

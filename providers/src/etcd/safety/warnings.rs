@@ -86,7 +86,8 @@ fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
         "The certificates of {names} are not revoked. Until they expire, any copy of their keys \
          can read and write all data."
     );
-    let help = "If a host may be compromised, rotate the CA: see docs/certificates.md.";
+    let help = "To revoke them, run `quorate cert list` after this apply, and add their serial \
+                numbers to revoked_serials.";
     let warning = Diagnostic::warning("Certificates of removed members stay valid", detail);
     (!names.is_empty()).then(|| warning.help(help))
 }

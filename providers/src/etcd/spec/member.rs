@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::digest::sha256_hex;
 use quorate_engine::quorum::ObservedCluster;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
@@ -79,11 +80,14 @@ attributes! {
 }
 
 attributes! {
-    /// The CA bundle that a member loaded when it last started.
+    /// The CA bundle and the revocations that were in effect for a member when it last started.
     pub(crate) struct LoadedCas {
         /// The content of the member's CA file. It records which CAs the process has loaded, so
         /// that no certificate is issued by another. A change of the CAs restarts the member.
         optional ca_certificate_pem: Given<Option<String>> [bookkeeping().same_when(has_same_cas)] = None,
+        /// The serial numbers in the member's `pki_crl`. A change restarts the member, because etcd
+        /// checks the list only when a connection is opened.
+        optional revoked_serials: Option<Vec<String>> = None,
     }
 }
 
@@ -260,14 +264,19 @@ fn has_same_cas(a: &Value, b: &Value) -> bool {
     a.is_some() && a == b
 }
 
-/// Returns the marker that makes the runner restart a member when its trusted CAs change. A member
-/// whose CAs never changed has no marker, so its manifest stays identical to kubeadm's.
+/// Returns the marker that makes the runner restart a member when its CAs or revocations change.
+/// Until then, a member has no marker, so its manifest stays identical to kubeadm's.
 pub(crate) fn restarted_for(prior: &Value, wanted: &Value) -> Option<String> {
     let mut names = Inputs::of(wanted).trusted_cas()?;
     names.sort_unstable();
     let [before, after] = [prior, wanted].map(|object| object.attr(Names::<Inputs>::trusted_cas));
     if before.zip(after).is_some_and(|(before, after)| !trusts_same(before, after)) {
         return Some(names.join(","));
+    }
+    let [before, after] = [prior, wanted].map(|object| LoadedCas::of(object).revoked_serials());
+    if before != after {
+        let digest = sha256_hex(after.unwrap_or_default().join(",").as_bytes());
+        return Some(format!("{},crl-{digest:.16}", names.join(",")));
     }
     // A CA was replaced under its name. The new one is unknown if this plan creates it.
     let pems =

@@ -1,4 +1,7 @@
 again=
+announce() {
+    logger -t quorate -- "run $run: $holder" 2>/dev/null 9>&- || :
+}
 locked() {
     printf '\n@quorate locked\n'
 }
@@ -22,10 +25,12 @@ if [ -w /run ] && command -v flock >/dev/null && command -v timeout >/dev/null; 
         exec 8>>/run/quorate.steps
         timeout 15 flock 8
         exec 8>&-
+        announce
     fi
     printf '%s\n' "$run" "$holder" >/run/quorate.lock
     [ "$again" ] || locked
     while [ "$(timeout 60 head -c 1 9>&-)" ]; do :; done
 else
+    announce
     printf '\n@quorate unlocked\n'
 fi

@@ -5,7 +5,7 @@
 use quorate_engine::suggest::nearest;
 
 use super::flag_table::{self, flag};
-use super::{Setting, Source, flag_relations, flag_value, settings};
+use super::{Setting, Source, flag_relations, flag_value, settings, value};
 use crate::etcd::spec::flags::{Arg, EtcdMember};
 use crate::etcd::spec::settings_file::has_yaml_key;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
@@ -59,7 +59,17 @@ pub(super) fn etcd_flags(member: &EtcdMember) -> Vec<Finding> {
     settings.retain(|setting| flag(release, &setting.name).is_some());
     findings.extend(flag_relations::conflicts(&settings));
     findings.extend(flag_relations::harmful(&settings));
+    findings.extend(release.and_then(|release| bypassed_crl(release, &settings)));
     findings
+}
+
+/// Source: <https://github.com/etcd-io/etcd/security/advisories/GHSA-3wh4-j44w-pg92>.
+fn bypassed_crl(release: EtcdRelease, settings: &[Setting]) -> Option<Finding> {
+    value(settings, "client-crl-file").and(value(settings, "listen-client-http-urls"))?;
+    let fixed = if release.minor < 6 { EtcdRelease::v3(5, 32) } else { EtcdRelease::v3(6, 13) };
+    let detail = format!("With --listen-client-http-urls, etcd {release} accepts revoked clients.");
+    let help = format!("Upgrade to etcd {fixed} or later, or remove that flag.");
+    (release < fixed).then(|| Finding::error("Revocation would have no effect", detail).help(help))
 }
 
 /// Returns the attribute that a setting comes from.

@@ -1,0 +1,104 @@
+//! `pki_crl`: the list of revoked certificates on a member's host.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Plan;
+use quorate_engine::resource::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
+use quorate_engine::schema::Schema;
+use quorate_engine::state::State;
+use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Content, Reply, Step};
+
+use super::{CERT_MODE, failed};
+use crate::attrs::host::ManagedHost;
+use crate::attrs::typed::attributes;
+use crate::host::files::{self, WantedFile, plan_files};
+use crate::rules::no_path;
+use crate::tls::crl::{self, Serial};
+use crate::{attrs, import_id};
+
+attributes! {
+    /// A revocation list and its location.
+    struct Crl {
+        /// The host, a `data.host`.
+        required host: ManagedHost,
+        /// The path of the file.
+        required path: String [validated_by(no_path).replaces()],
+        /// The serial numbers of the revoked certificates, in hexadecimal.
+        required revoked_serials: Vec<String> [validated_by(no_serials)],
+    }
+}
+
+fn no_serials(value: &Value) -> Option<String> {
+    let mut texts = value.elements()?.iter().filter_map(Value::as_str);
+    let text = texts.find(|text| Serial::parse(text).is_none())?;
+    Some(format!("{text:?} is not a hexadecimal serial number, as `quorate cert list` shows them"))
+}
+
+/// Returns the `revoked_serials` of a `pki_crl` or a member.
+pub(crate) fn revoked(object: &Value) -> BTreeSet<Serial> {
+    Crl::of(object).revoked_serials().iter().flatten().filter_map(|of| Serial::parse(of)).collect()
+}
+
+/// Warns if a plan writes serial numbers that the state does not know, because they may be mistyped.
+pub fn unknown_serials(plan: &Plan, state: &State) -> Option<Diagnostic> {
+    let planned = plan.objects.iter().filter(|of| &*of.addr.block.kind == "pki_crl");
+    let lists = planned.filter_map(|of| Crl::of(&of.change.planned()?.after).revoked_serials());
+    let known = BTreeSet::from_iter(state.certificates.iter().map(|of| Serial::parse(&of.serial)));
+    let unknown =
+        BTreeSet::from_iter(lists.flatten().filter(|of| !known.contains(&Serial::parse(of))));
+    let list = Vec::from_iter(unknown).join(", ");
+    let detail = format!("The state records no certificate for {list} in revoked_serials.");
+    let help = "Unless another tool issued it, compare the number with `quorate cert list`.";
+    (!list.is_empty()).then(|| Diagnostic::warning("Unknown serial number", detail).help(help))
+}
+
+/// The resource type `pki_crl`.
+#[derive(Debug)]
+pub struct PkiCrl;
+
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+    let doc = "A certificate revocation list for etcd, which does not require a CA's signature.";
+    Schema::new("pki_crl", 0, doc, [Crl::schema(), files::file_attrs()].concat())
+});
+
+impl Resource for PkiCrl {
+    fn schema(&self) -> &Schema {
+        &SCHEMA
+    }
+
+    fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
+        import_id::confirm(id, config, "path", &Crl::read(config)?.path)?;
+        // The file is not parsed, so every configured serial number is checked as a new one.
+        Ok(attrs::with(config, [Crl::revoked_serials(Vec::new())]))
+    }
+
+    fn look(&self, attrs: &Value) -> Vec<Ask> {
+        Vec::from_iter(Crl::read(attrs).map(|of| files::ask_secret(&of.host, &of.path)))
+    }
+
+    fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
+        files::seen(attrs, Crl::of(attrs).path().as_deref(), replies)
+            .map_or(Seen::Absent, Seen::Present)
+    }
+
+    fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        let Crl { host, path, .. } = Crl::read(request.proposed)?;
+        let der = crl::encode(revoked(request.proposed)).map_err(|error| failed(&error))?;
+        let file = WantedFile::new(path, CERT_MODE, Content::Plain(der.into()));
+        let written = plan_files(request, &host, &[file])?;
+        let replace = files::moved(request.prior, request.proposed);
+        Ok(Planned { replace, ..Planned::new(written.described(request.proposed), written.steps) })
+    }
+
+    fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
+        let remove = |of: Crl| files::remove_all(request.prior, &of.host, [&*of.path]);
+        Crl::read(request.prior).map(remove).unwrap_or_default()
+    }
+
+    fn finish(&self, after: Value, _: &[Step], replies: &[Vec<Reply>]) -> Value {
+        files::finish(after, replies)
+    }
+}

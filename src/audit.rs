@@ -1,0 +1,85 @@
+//! Describes this run for the state's history, and compares the recipients with that history.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use quorate_engine::config::Settings;
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::{Holder, LockedState, RunRecord, State};
+
+use crate::context::{Context, Stop};
+use crate::exit::Exit;
+use crate::store_errors::state_failed;
+use crate::text::shell_word;
+
+/// The operation that encrypts all secrets for the configured recipients.
+pub const RESEAL: &str = "state reseal";
+
+/// Makes the first change of a state record this run. A command that may encrypt passes `settings`.
+pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
+    let Holder { id, who, operation, since: time, .. } = locked.holder().clone();
+    let (command, commit, recipients) = (command_line(), commit(), settings.map(recipients));
+    locked.run =
+        Some(RunRecord { id, time, who, operation, command, commit, recipients, ..<_>::default() });
+}
+
+/// Records how a command ends, and passes its outcome on.
+pub fn finish(
+    context: &mut Context,
+    locked: &mut LockedState,
+    outcome: Result<Exit, Stop>,
+) -> Result<Exit, Stop> {
+    let exit = context.exit_status(outcome);
+    if let Err(error) = locked.set_exit_status(exit.code()) {
+        let help = "The history lacks the result of this command. Nothing else is affected.";
+        let warning = state_failed(&error).as_warning().help(help);
+        context.diagnostics.extend_with((exit == Exit::Success).then_some(warning));
+    }
+    Ok(exit)
+}
+
+/// Returns the arguments of this process without the values of `-var`, which may be secret.
+fn command_line() -> String {
+    let words = Vec::from_iter(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    let shown = words.iter().zip(words.iter().skip(1)).map(|(previous, word)| {
+        match (previous.trim_start_matches('-'), word.trim_start_matches('-').split_once('=')) {
+            ("var", _) => "...".to_owned(),
+            (_, Some(("var", _))) => "-var=...".to_owned(),
+            _ => shell_word(word),
+        }
+    });
+    Vec::from_iter(shown).join(" ")
+}
+
+/// Returns a `git` command that ignores an embedded bare repository, which could run commands.
+pub fn git() -> Command {
+    let mut git = Command::new("git");
+    git.args(["-c", "safe.bareRepository=explicit", "-c", "core.fsmonitor=false"]);
+    git
+}
+
+fn commit() -> Option<String> {
+    let describe = ["describe", "--always", "--dirty", "--abbrev=64", "--exclude=*"];
+    let output = git().args(describe).output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+fn recipients(settings: &Settings) -> BTreeSet<String> {
+    settings.seal.iter().flat_map(|seal| &seal.recipients).map(|(text, _)| text.clone()).collect()
+}
+
+/// Warns if a run since the last reseal had other recipients than the configuration.
+pub fn recipient_drift(state: &State, settings: &Settings) -> Option<Diagnostic> {
+    let reseal = state.history.iter().rposition(|run| run.operation == RESEAL);
+    let lists = state.history.iter().skip(reseal.unwrap_or(0)).flat_map(|run| &run.recipients);
+    let wanted = recipients(settings);
+    let differences = BTreeSet::from_iter(lists.flat_map(|used| used ^ &wanted));
+    let lines = String::from_iter(differences.iter().map(|of| match wanted.contains(of) {
+        true => format!("\n  + {of} cannot decrypt yet"),
+        false => format!("\n  - {of} can still decrypt"),
+    }));
+    let detail = format!("The state is encrypted for other recipients than configured:{lines}");
+    let help = "Run \"quorate state reseal\". A removed recipient may have a copy of the CA key: \
+                see SECURITY.md.";
+    (!lines.is_empty()).then(|| Diagnostic::warning("Recipients have changed", detail).help(help))
+}
