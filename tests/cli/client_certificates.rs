@@ -210,3 +210,10 @@ fn revocation_that_etcd_would_ignore_is_refused() {
         assert!(why.contains(reason), "{why}");
     }
 }
+
+#[test]
+fn renewal_keeps_the_outputs() {
+    let workspace = applied(&format!("{SYSTEMD}output \"x\" {{ value = 1 }}"));
+    succeeds(&workspace, "quorate apply -renew-only -auto-approve");
+    succeeds(&workspace, "quorate plan -detailed-exitcode");
+}

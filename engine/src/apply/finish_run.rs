@@ -29,7 +29,10 @@ impl Coordinator<'_> {
         self.prune_restore_records();
         self.prune_tombstones();
         self.prune_checkpoints();
-        self.record_outputs();
+        // A renewal runs without the configuration, so it declares no outputs.
+        if self.plan.options.goal != Goal::RenewOnly {
+            self.record_outputs();
+        }
         let saved = match self.flush() {
             true => self.state.fold(),
             // The journal write failed, but the state file may still be writable.
