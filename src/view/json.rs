@@ -4,7 +4,6 @@
 
 pub mod changes;
 pub mod plan;
-pub mod renewals;
 pub mod state;
 pub mod stream;
 pub mod values;

@@ -6,7 +6,6 @@ use std::io::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate::view::json::renewals::only_renews_certificates;
 use quorate::view::progress::{Command, Progress, write_summary};
 use quorate::view::{Page, ViewOptions, diagnostic, plan};
 use quorate_engine::apply::{Outcome, Run, Stop, apply, revalidate};
@@ -204,26 +203,6 @@ async fn a_rolling_upgrade_is_drawn() {
     let text = String::from_utf8(out).unwrap().replace("(fake ", "(root@");
     let picture = anstyle_svg::Term::new().render_svg(&text);
     golden_file("docs/rolling-upgrade.svg", &picture);
-}
-
-#[tokio::test]
-async fn only_pure_renewals_qualify_for_unattended_apply() {
-    let cluster = Cluster::running().await;
-    let later = NOW + 300 * DAY;
-    for (extra, now, expected) in [
-        ("", NOW, false),
-        ("", later, true),
-        ("extra_args = { quota-backend-bytes = \"8589934592\" }", later, false),
-        ("sans = [\"etcd.example\"]", later, false),
-        ("certificate_validity_hours = 1000", later, false),
-        ("certificate_authorities = [\"etcd-ca\", \"next\"]", later, false),
-    ] {
-        let planning = cluster.run(&hcl(extra), Goal::Converge, now, false).await.planning.unwrap();
-        assert_eq!(only_renews_certificates(&planning.plan), expected, "{extra} {now}");
-    }
-    cluster.fakes[0].world().files.remove("/etc/kubernetes/pki/etcd/peer.key").unwrap();
-    let planning = cluster.run(&hcl(""), Goal::Converge, later, false).await.planning.unwrap();
-    assert!(!only_renews_certificates(&planning.plan), "a key is gone");
 }
 
 #[tokio::test]

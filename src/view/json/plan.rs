@@ -8,7 +8,6 @@ use quorate_engine::value::{Text, Value};
 use serde_json::{Map, Value as Json, json};
 
 use super::changes::{object_change, object_drift, output_change};
-use super::renewals::only_renews_certificates;
 use super::values::value_json;
 use super::{TERRAFORM, object_json, root_module};
 
@@ -41,9 +40,6 @@ pub fn document(
         "terraform_version": TERRAFORM,
         "timestamp": timestamp,
     });
-    if only_renews_certificates(plan) {
-        document["only_renews_certificates"] = json!(true);
-    }
     let parts: [(_, Json); 7] = [
         ("output_changes", Json::Object(outputs.collect())),
         ("resource_changes", listed.map(|object| object_change(object)).collect()),
