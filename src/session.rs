@@ -28,7 +28,7 @@ use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::etcd::restore;
 use quorate_providers::modules::builtin_modules;
-use quorate_providers::pki::unknown_serials;
+use quorate_providers::pki::{dropped_serials, unknown_serials};
 use quorate_providers::service_clients::ServiceClients;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::login::Login;
@@ -341,6 +341,7 @@ impl Session {
             return Err(error.clone().into());
         }
         diagnostics.extend_with(unknown_serials(&planning.plan, state));
+        diagnostics.extend_with(dropped_serials(&planning.plan));
         self.releases.fetch_planned(&planning.plan, &observed)?;
         for bucket in planning.plan.objects.iter().filter_map(|of| Bucket::of(of.change.after()?)) {
             diagnostics.extend_with(bucket.check_recipients(&self.identity.public_keys()));

@@ -27,6 +27,7 @@ const STATIC_PODS: &str = r#"module "pods" {
   # more
 }
 "#;
+const ONE_LIST: &str = "quorate apply -auto-approve -target=module.etcd.pki_crl.this";
 const MEMBER_CAS: &str = "hosts/infra0/etc/etcd/ca.crt";
 
 /// Returns the output of `openssl`, as an error if it fails.
@@ -163,15 +164,41 @@ fn issued_certificate_is_listed_and_revoked() {
     }
     assert!(listed(&workspace, &app).ends_with("revoked on infra0, infra1"));
     assert!(!succeeds(&workspace, "quorate plan -detailed-exitcode").contains("Unknown serial"));
+
+    revoke(&workspace, SYSTEMD, &["abc"]);
+    let printed = succeeds(&workspace, &format!("{ONE_LIST}[\"infra1\"]"));
+    assert!(printed.contains("Revoked certificates become valid again"), "{printed}");
+    assert!(listed(&workspace, &app).ends_with("still accepted by infra1"));
+}
+
+#[test]
+fn list_of_a_future_member_does_not_hide_that_a_certificate_is_in_use() {
+    let workspace = applied(SYSTEMD);
+    let larger = SYSTEMD.replace("infra1 =", "new = \"10.0.0.8\", infra1 =");
+    revoke(&workspace, &larger, &[&serial(&workspace, "hosts/infra0/etc/etcd/member.crt")]);
+    succeeds(&workspace, &format!("{ONE_LIST}[\"new\"]"));
+    assert!(refused(&workspace, "quorate plan", 1).contains("Cannot revoke"));
+}
+
+#[test]
+fn host_cannot_prevent_a_revocation_with_a_copy_of_the_certificate() {
+    let workspace = applied(SYSTEMD);
+    succeeds(&workspace, "quorate cert issue app");
+    let [app, own] = ["app/tls.crt", "hosts/infra0/etc/etcd/member.crt"];
+    fs::copy(path(&workspace, app), path(&workspace, own)).unwrap();
+    revoke(&workspace, SYSTEMD, &[&serial(&workspace, app)]);
+    succeeds(&workspace, "quorate plan");
 }
 
 #[test]
 fn certificate_in_use_is_revoked_only_after_its_replacement() {
     let api_server =
         STATIC_PODS.replace("# more", "control_planes = { cp = \"10.0.1.9\" }\n# more");
+    let peer_ca = SYSTEMD.replace("# more", "peer_ca_file = \"/etc/etcd/peer-ca.crt\"\n# more");
     for (hcl, file) in [
         (SYSTEMD, "hosts/infra1/etc/etcd/member.crt"),
         (STATIC_PODS, "hosts/pod0/etc/kubernetes/pki/etcd/healthcheck-client.crt"),
+        (&peer_ca, "hosts/infra0/etc/etcd/peer.crt"),
         (&api_server, "hosts/cp/etc/kubernetes/pki/apiserver-etcd-client.crt"),
     ] {
         let workspace = applied(hcl);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Plan;
+use quorate_engine::plan::{Change, Plan};
 use quorate_engine::resource::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
 use quorate_engine::schema::Schema;
 use quorate_engine::state::State;
@@ -42,7 +42,23 @@ pub(crate) fn revoked(object: &Value) -> BTreeSet<Serial> {
     Crl::of(object).revoked_serials().iter().flatten().filter_map(|of| Serial::parse(of)).collect()
 }
 
-/// Warns if a plan writes serial numbers that the state does not know, because they may be mistyped.
+/// Warns if a plan ends a revocation, as it does in an outdated checkout.
+pub fn dropped_serials(plan: &Plan) -> Option<Diagnostic> {
+    let dropped = plan.objects.iter().filter_map(|object| {
+        let Change::Update { before, planned } = &object.change else { return None };
+        let (all, kept) = (Crl::of(before).revoked_serials()?, revoked(&planned.after));
+        Some(
+            all.into_iter()
+                .filter(move |of| Serial::parse(of).is_some_and(|of| !kept.contains(&of))),
+        )
+    });
+    let list = Vec::from_iter(BTreeSet::from_iter(dropped.flatten())).join(", ");
+    let detail = format!("This plan removes {list} from revoked_serials.");
+    let warning = Diagnostic::warning("Revoked certificates become valid again", detail);
+    (!list.is_empty()).then(|| warning.help("Keep each entry until its certificate has expired."))
+}
+
+/// Warns if a plan writes serial numbers that the state does not know. They may be mistyped.
 pub fn unknown_serials(plan: &Plan, state: &State) -> Option<Diagnostic> {
     let planned = plan.objects.iter().filter(|of| &*of.addr.block.kind == "pki_crl");
     let lists = planned.filter_map(|of| Crl::of(&of.change.planned()?.after).revoked_serials());

@@ -182,7 +182,7 @@ pub(super) fn unproven_names(prior: &Value, wanted: &Value) -> Option<Diagnostic
 }
 
 /// True if the certificate on the host is the recorded one, or matches the last key seen there.
-fn is_own(seen: &Value) -> bool {
+pub(crate) fn is_own(seen: &Value) -> bool {
     let found = Made::of(seen).certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok());
     holds_key(seen) || found.map(|found| found.fingerprint()) == Description::of(seen).fingerprint()
 }

@@ -15,7 +15,8 @@ pub(crate) use ca::has_issued;
 pub use certificate::PkiCertificate;
 pub(crate) use certificate::{authority, sign_client};
 pub(crate) use crl::revoked;
-pub use crl::{PkiCrl, unknown_serials};
+pub use crl::{PkiCrl, dropped_serials, unknown_serials};
+pub(crate) use import::is_own;
 pub use preview::{CertificatePreview, preview};
 pub(crate) use renewal::key_problem;
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{Env, Refusal, Registry};
 use quorate_engine::state::{IssuedCertificate, State, rfc3339};
@@ -84,20 +85,27 @@ pub fn issue(
     Ok(ClientCertificate { ca_bundle, certificate, key, record, warnings })
 }
 
-/// Returns a function that describes the certificate with a serial number. A revocation counts on
-/// the members that have restarted for it.
+/// Returns a function that describes the certificate with a serial number. A member rejects it once
+/// its host has the list, and it has restarted.
 pub fn certificate_status(state: &State, registry: &Registry) -> impl Fn(&str) -> String + use<> {
-    let (members, installed) =
-        (state.cluster_objects(registry), state.values_of("pki_certificate", registry));
+    let [installed, lists] = ["pki_certificate", "pki_crl"].map(|of| state.values_of(of, registry));
+    let members = state.cluster_objects(registry);
     move |serial| {
-        let own = Serial::parse(serial);
-        let members = members.iter().map(|member| &member.attrs);
-        let rejecting = members.filter(|of| own.iter().any(|own| pki::revoked(of).contains(own)));
-        let names = Vec::from_iter(rejecting.filter_map(|of| attrs::text(of, "name")));
-        match installed.iter().any(|of| attrs::text(of, "serial") == Some(serial)) {
-            _ if !names.is_empty() => format!("revoked on {}", names.join(", ")),
-            true => "installed".to_owned(),
-            false => "not revoked".to_owned(),
+        let has =
+            |of: &Value| Serial::parse(serial).is_some_and(|own| pki::revoked(of).contains(&own));
+        let (rejecting, mut others): (Vec<_>, Vec<_>) = members.iter().partition(|of| {
+            has(&of.attrs)
+                && lists.iter().any(|list| has(list) && attrs::same(list, &of.attrs, &["host"]))
+        });
+        others.retain(|other| rejecting.iter().any(|of| of.addr.module == other.addr.module));
+        let names = |all: Vec<&ClusterObject>| {
+            Vec::from_iter(all.iter().filter_map(|of| attrs::text(&of.attrs, "name"))).join(", ")
+        };
+        let is_installed = installed.iter().any(|of| attrs::text(of, "serial") == Some(serial));
+        match (&*names(rejecting), &*names(others)) {
+            ("", _) => if is_installed { "installed" } else { "not revoked" }.to_owned(),
+            (all, "") => format!("revoked on {all}"),
+            (_, others) => format!("still accepted by {others}"),
         }
     }
 }

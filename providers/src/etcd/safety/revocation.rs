@@ -7,20 +7,29 @@ use quorate_engine::diag::Diagnostic;
 
 use super::handshakes::{Certificates, pem};
 use super::model::Model;
-use crate::pki::revoked;
+use super::process::Setup;
+use crate::pki::{is_own, revoked};
 use crate::tls::Certificate;
 use crate::tls::crl::Serial;
 
 /// Checks only new serial numbers, so that a host with a revoked certificate can be repaired.
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
-    let setups = model.members().flat_map(|member| member.now.iter().chain(&member.next));
-    let lists = setups.flat_map(|of| model.on(&of.host)).filter(|of| of.kind() == "pki_crl");
-    let before = BTreeSet::from_iter(lists.clone().filter_map(|of| of.before).flat_map(revoked));
-    let new = &BTreeSet::from_iter(lists.filter_map(|of| of.after).flat_map(revoked)) - &before;
-    new.first()?;
+    let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
+    let lists = |of: &Setup<'_>| model.on(&of.host).iter().filter(|of| of.kind() == "pki_crl");
+    for member in model.members() {
+        old.extend(member.now.iter().flat_map(lists).filter_map(|of| of.before).flat_map(revoked));
+        new.extend(member.next.iter().flat_map(lists).filter_map(|of| of.after).flat_map(revoked));
+    }
+    let new = Some(&new - &old).filter(|new| !new.is_empty())?;
+    locked_out(model, &new).or_else(|| locked_out(&model.for_peers()?, &new))
+}
+
+fn locked_out(model: &Model<'_>, new: &BTreeSet<Serial>) -> Option<Diagnostic> {
     Certificates::of(model).in_use.iter().find_map(|object| {
+        // A host cannot prevent a revocation with a copy of another certificate.
+        let own = object.before.filter(|of| is_own(of));
         // etcd also looks up the intermediate CAs that follow a certificate.
-        let chain = Certificate::bundle(pem(object.before)?).ok()?;
+        let chain = Certificate::bundle(pem(own)?).ok()?;
         let mut serials = chain.iter().filter_map(|of| Some(of.info().ok()?.serial));
         let serial = serials.find(|of| Serial::parse(of).is_some_and(|of| new.contains(&of)))?;
         let detail = format!(
