@@ -5,7 +5,7 @@ use std::process::Command;
 
 use quorate_engine::config::Settings;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::state::{Holder, LockedState, RunRecord, State};
+use quorate_engine::state::{Holder, LockedState, Overwrite, RunRecord, State};
 
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
@@ -21,6 +21,16 @@ pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
     let (command, commit, recipients) = (command_line(), commit(), settings.map(recipients));
     locked.run =
         Some(RunRecord { id, time, who, operation, command, commit, recipients, ..<_>::default() });
+}
+
+/// Replaces a state, and records this run with the recipients that the new secrets have.
+pub fn push(locked: &mut LockedState, next: State, overwrite: Overwrite) -> Result<(), Stop> {
+    begin(locked, None);
+    if let Some(run) = &mut locked.run {
+        run.recipients = used_recipients(&next).cloned().reduce(|all, more| &all | &more);
+        run.exit_status = Some(0);
+    }
+    Ok(locked.push(next, overwrite)?)
 }
 
 /// Records how a command ends, and passes its outcome on.
@@ -68,12 +78,16 @@ fn recipients(settings: &Settings) -> BTreeSet<String> {
     settings.seal.iter().flat_map(|seal| &seal.recipients).map(|(text, _)| text.clone()).collect()
 }
 
-/// Warns if a run since the last reseal had other recipients than the configuration.
-pub fn recipient_drift(state: &State, settings: &Settings) -> Option<Diagnostic> {
+/// Returns the recipients of each run since the last reseal.
+fn used_recipients(state: &State) -> impl Iterator<Item = &BTreeSet<String>> {
     let reseal = state.history.iter().rposition(|run| run.operation == RESEAL);
-    let lists = state.history.iter().skip(reseal.unwrap_or(0)).flat_map(|run| &run.recipients);
+    state.history.iter().skip(reseal.unwrap_or(0)).flat_map(|run| &run.recipients)
+}
+
+/// Warns if secrets may be encrypted for other recipients than those in the configuration.
+pub fn recipient_drift(state: &State, settings: &Settings) -> Option<Diagnostic> {
     let wanted = recipients(settings);
-    let differences = BTreeSet::from_iter(lists.flat_map(|used| used ^ &wanted));
+    let differences = BTreeSet::from_iter(used_recipients(state).flat_map(|used| used ^ &wanted));
     let lines = String::from_iter(differences.iter().map(|of| match wanted.contains(of) {
         true => format!("\n  + {of} cannot decrypt yet"),
         false => format!("\n  - {of} can still decrypt"),

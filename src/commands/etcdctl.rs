@@ -16,6 +16,7 @@ use super::snapshot;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{peek, registry, with_hosts};
+use crate::text::shell_word;
 
 /// Arguments of `etcdctl`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -44,6 +45,7 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
         let member = first_reachable(context, hosts, &members).await?;
         context.ui.report(&context.diagnostics.split_off(0), &context.sources);
         let (script, password) = etcdctl_script(&cluster, member, &args.args, hosts.login());
+        let script = journal_command(&context.environment.who(), &args.args) + &script;
         let failed = |error| Diagnostic::external("Cannot run etcdctl", format!("{error}."));
         let stdin = password.map(stdin_after).transpose().map_err(failed)?;
         let streams = [stdin.map_or(Stdio::inherit(), Stdio::from), Stdio::inherit()];
@@ -57,6 +59,13 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
         let code = child.wait().map_err(failed)?.code().and_then(|code| u8::try_from(code).ok());
         code.map(Exit::Etcdctl).ok_or(Stop::Interrupted)
     })
+}
+
+/// Returns the command that logs this run on the host. Flags and later arguments may be secret.
+fn journal_command(who: &str, args: &[String]) -> String {
+    let command = args.first().filter(|of| !of.starts_with('-')).map_or("", String::as_str);
+    let message = shell_word(&format!("{who} runs \"quorate etcdctl {command}\""));
+    format!("logger -t quorate -- {message} 2>/dev/null\n")
 }
 
 /// Returns a pipe that delivers `line` and then the standard input.

@@ -16,8 +16,8 @@ use crate::backend::{
     SavedBackend, configured_settings, connect, lock, setting_text, verify_locking,
 };
 use crate::context::{Context, Stop};
-use crate::signing;
 use crate::ui::MIGRATE;
+use crate::{audit, signing};
 
 /// Arguments of `init`.
 #[derive(Clone, Debug, Default, ClapArgs)]
@@ -151,7 +151,7 @@ fn move_state(
     let source = lock(context, from, "init", Duration::ZERO)?;
     signing::create(context, &*to, Overwrite::IfNewer)?;
     let mut target = lock(context, to, "init", Duration::ZERO)?;
-    target.push(source.state().clone(), overwrite)?;
+    audit::push(&mut target, source.state().clone(), overwrite)?;
     let (from, to) = (source.location(), target.location());
     Ok(context.ui.line(format_args!("Copied the state from {from} to {to}.\n"))?)
 }

@@ -124,9 +124,7 @@ fn push(
         let detail = format!("The rejected state was saved as {}.", aside.display());
         context.diagnostics.push(Diagnostic::warning("Damaged state backed up", detail));
     }
-    audit::begin(&mut locked, None);
-    locked.set_exit_status(0)?;
-    locked.push(next, overwrite)?;
+    audit::push(&mut locked, next, overwrite)?;
     Ok(Exit::Success)
 }
 

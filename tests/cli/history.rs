@@ -86,4 +86,6 @@ fn changed_recipients_are_drift_until_the_state_is_resealed() {
         succeeds(&workspace, "quorate state reseal");
         succeeds(&workspace, &plan);
     }
+    succeeds(&workspace, "quorate state push -force quorate.state.json.backup");
+    assert!(succeeds(&workspace, "quorate plan").contains("Recipients have changed"));
 }

@@ -72,6 +72,7 @@ fn etcdctl_and_issued_certificate_work_behind_a_bastion() {
     workspace.run(&APPLY).expect_exit(0);
     lab::on("h1", "journalctl -u ssh | grep -q 'Accepted publickey for ops from 10.77.0.12'");
     assert_etcdctl_is_transparent(&workspace, 1);
+    lab::on("h1", "journalctl -t quorate | grep '@.* runs .quorate etcdctl put.$'");
 
     workspace.run(&["etcdctl", "snapshot", "save", "etcd.db"]).expect_exit(0);
     assert!(workspace.work().join("etcd.db").metadata().unwrap().len() > 1 << 20);

@@ -171,6 +171,7 @@ impl LockedState {
         // GitLab stores each serial only once. The limit keeps a forged serial from overflowing.
         let serial = parse(&snapshot.text, "").map_or(0, |state| state.serial.min(1 << 30));
         let backup = signed_backup(&*self.backend, &self.key);
+        backup.iter().for_each(|backup| self.state.inherit_history(backup));
         self.state.serial = backup.map_or(serial, |backup| backup.serial.max(serial));
         Ok(())
     }
