@@ -102,7 +102,9 @@ jobs:
     steps:
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
-          merge-multiple: true
+          path: artifacts
+      - name: Take only the expected files of each job
+        run: mv artifacts/{x86_64,aarch64}-{unknown-linux-musl,apple-darwin}/* artifacts/sbom/quorate_sbom.cdx.json .
       - name: Push the image
         id: image
         run: |
