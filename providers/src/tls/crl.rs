@@ -27,8 +27,8 @@ impl Serial {
     }
 }
 
-/// Returns a list in DER, the only encoding that etcd 3.6 reads. A fixed, public key signs it, so it
-/// depends only on `serials`, covers all CAs, and needs no CA key.
+/// Returns a list in DER, the only encoding that etcd 3.6 reads. A fixed, public key signs it, so
+/// it depends only on `serials`, covers all CAs, and needs no CA key.
 pub fn encode(serials: BTreeSet<Serial>) -> Result<Vec<u8>, rcgen::Error> {
     let issuer = CertificateParams::default();
     let entry = |Serial(bytes)| RevokedCertParams {

@@ -14,8 +14,7 @@ const READ_PASSWORD: &str =
     r#"IFS= read -r line; export ETCDCTL_PASSWORD="$(printf %b "$line")"; exec "$0" "$@""#;
 
 /// Returns the script that runs `etcdctl` with `args` on the host of `member`, and with a login,
-/// the line that must precede its standard input. The script runs the member's binary or image as
-/// root, so the caller must check that these are trusted.
+/// the line that must precede its standard input.
 pub fn etcdctl_script(
     cluster: &Cluster,
     member: &KnownMember,
