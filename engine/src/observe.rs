@@ -101,10 +101,7 @@ pub async fn observe(
         let targeting = Targeting::of(options, inputs, config_graph, state, &desired, &failed);
         desired.keep(&targeting);
         let import_id = !desired.imports.is_empty();
-        let mut lookups = lookups(inputs, state, &observed, desired, &targeting);
-        if options.goal == Goal::RenewOnly {
-            lookups.iter_mut().for_each(|lookup| ask_for_renewal(inputs, lookup));
-        }
+        let lookups = lookups(inputs, state, &observed, desired, &targeting);
         if lookups.is_empty() || options.refresh == Refresh::Disabled {
             break;
         }
@@ -137,16 +134,6 @@ pub async fn observe(
     }
     refuse_without_hosts(&observed, &declared, diagnostics);
     diagnostics.reported().map(|()| observed)
-}
-
-/// Extends an object's queries to what a renewal must verify on the host.
-fn ask_for_renewal(inputs: &Inputs, lookup: &mut Lookup) {
-    let resource = inputs.registry.find_resource(&lookup.addr.block.kind);
-    if let Some(resource) = resource.filter(|_| lookup.data.is_none())
-        && let Some(attrs) = resource.unverified(&lookup.attrs)
-    {
-        (lookup.asks, lookup.attrs) = (resource.look(&attrs), attrs);
-    }
 }
 
 /// Queries the hosts' clocks. A plan that ignores the configuration has no data source for this.

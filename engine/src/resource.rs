@@ -285,15 +285,9 @@ pub trait Resource: Send + Sync {
         false
     }
 
-    /// Returns a stored object without what a renewal must not take from the state, so that
-    /// [`Resource::look`] reads it from the host. `None` if the object is never renewed.
-    fn unverified(&self, _object: &Value) -> Option<Value> {
-        None
-    }
-
-    /// Reconstructs the attributes and the configuration of a stored object, if it can be renewed
+    /// Reconstructs the configuration of a stored object, if it can be renewed
     /// without the current configuration. `seen` is the object on its host, which may now be a
-    /// different machine. `used` holds its dependencies, and `now` is in Unix seconds.
+    /// different machine. `used` holds its dependencies.
     ///
     /// # Errors
     /// Returns a warning if this type supports renewal but this object cannot be renewed.
@@ -302,8 +296,7 @@ pub trait Resource: Send + Sync {
         _object: &Value,
         _seen: &Value,
         _used: &[Value],
-        _now: i64,
-    ) -> Result<Option<(Value, Value)>, Diagnostic> {
+    ) -> Result<Option<Value>, Diagnostic> {
         Ok(None)
     }
 

@@ -152,13 +152,6 @@ pub(crate) fn unread<'p>(object: &Value, paths: impl IntoIterator<Item = &'p str
     attrs::with(object, [Files::files(files.collect::<BTreeMap<_, _>>())])
 }
 
-/// Like [`unread`], but keeps the other files, whose owners a simulated host reports.
-pub(crate) fn reread(object: &Value, path: &str) -> Value {
-    let mut files = known(object);
-    files.extend(known(&unread(object, [path])));
-    attrs::with(object, [Files::files(files)])
-}
-
 /// Returns the recorded digest of a file.
 pub(crate) fn known_sha256(object: &Value, path: &str) -> Option<String> {
     known(object).remove(path)?.sha256.known
@@ -223,11 +216,6 @@ pub(crate) fn seen_text(object: &Value, name: &str, reply: Option<&Reply>) -> Va
 
 fn facts(mode: u32, owner: String, sha256: Given<String>) -> FileFacts {
     FileFacts { mode: format!("{mode:04o}"), owner, sha256 }
-}
-
-/// Returns the user who owns one of an object's files.
-pub(crate) fn known_user(object: &Value, path: &str) -> Option<String> {
-    Some(known(object).get(path)?.owner.split(':').next()?.to_owned())
 }
 
 /// True if a file still has this mode and owner; its content may differ.

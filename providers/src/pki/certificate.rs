@@ -159,12 +159,6 @@ impl Resource for PkiCertificate {
         true
     }
 
-    fn unverified(&self, object: &Value) -> Option<Value> {
-        let (_, [cert_path, _]) = place(object)?;
-        let object = attrs::with(object, [Made::public_key_fingerprint(None)]);
-        Some(files::reread(&object, &cert_path))
-    }
-
     /// Adds the CA's sealed key, which the certificate does not store. If the CA is no longer in
     /// the state, the key is null.
     fn recorded_config(
@@ -172,8 +166,7 @@ impl Resource for PkiCertificate {
         object: &Value,
         seen: &Value,
         used: &[Value],
-        now: i64,
-    ) -> Result<Option<(Value, Value)>, Diagnostic> {
+    ) -> Result<Option<Value>, Diagnostic> {
         let subject = |object: &Value| {
             let pem = Made::of(object).certificate_pem()?;
             Some(Certificate::from_pem(&pem).ok()?.info().ok()?.subject)
@@ -192,15 +185,12 @@ impl Resource for PkiCertificate {
             return Err(not_renewed(object, "has another issuer than the state records")
                 .next(NextStep::RestoreState));
         }
-        let renewed = import::renewable(object, seen, now)
-            .ok_or_else(|| not_renewed(object, "has no matching key with the recorded owner"))?;
         // Several intermediate CAs can have the same root.
         let known = used.iter().filter(|ca| pem(ca) == pem(own));
         let known = known.min_by_key(|ca| renewal::other_chain(seen, ca).is_some()).cloned();
         let ca =
             known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
-        let config = attrs::with(&renewed, [(Names::<Signed>::ca, ca)]);
-        Ok(Some((renewed, config)))
+        Ok(Some(attrs::with(object, [(Names::<Signed>::ca, ca)])))
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {

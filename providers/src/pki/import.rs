@@ -59,30 +59,6 @@ pub(super) fn seen_key(reply: Option<&Reply>) -> Option<(&'static str, Value)> {
     Some(Made::public_key_fingerprint(PrivateKey::public_fingerprint(file.content.as_deref()?)))
 }
 
-/// True if the host has the certificate's key, and a renewal would give the new key to no other
-/// user. An outdated state may name a user that the member no longer runs as.
-pub(super) fn holds_key(seen: &Value) -> bool {
-    let (made, place) = (Made::of(seen), Place::of(seen));
-    let info = made.certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok());
-    let found = place.key_path().and_then(|path| files::known_user(seen, &path));
-    info.is_some_and(|info| made.public_key_fingerprint() == Some(info.key_fingerprint))
-        && place.owner().is_none_or(|owner| owner == "root" || Some(owner) == found)
-}
-
-/// Returns the object to renew, provided that the host [`holds_key`]. During a change of user, the
-/// key does not have its recorded owner yet. An expired certificate blocks that change, so it is
-/// renewed for the key's current owner.
-pub(super) fn renewable(object: &Value, seen: &Value, now: i64) -> Option<Value> {
-    if holds_key(seen) {
-        return Some(object.clone());
-    }
-    let info = Certificate::from_pem(&Made::of(seen).certificate_pem()?).ok()?.info().ok()?;
-    let user = files::known_user(seen, &Place::of(seen).key_path()?)?;
-    let owner = [Place::owner(user), Place::group("root".to_owned())];
-    let is_expired = info.not_after.unix_timestamp() < now;
-    (is_expired && holds_key(&attrs::with(seen, owner.clone()))).then(|| attrs::with(object, owner))
-}
-
 /// Fills in an object from its certificate. Attributes that differ take the certificate's values,
 /// so that the plan shows them as changes.
 pub(super) fn described(seen: &Value) -> Result<Value, Refusal> {
@@ -184,7 +160,10 @@ pub(super) fn unproven_names(prior: &Value, wanted: &Value) -> Option<Diagnostic
 /// True if the certificate on the host is the recorded one, or matches the last key seen there.
 pub(crate) fn is_own(seen: &Value) -> bool {
     let found = Made::of(seen).certificate_pem().and_then(|pem| Certificate::from_pem(&pem).ok());
-    holds_key(seen) || found.map(|found| found.fingerprint()) == Description::of(seen).fingerprint()
+    found.and_then(|found| found.info().ok()).is_some_and(|info| {
+        Made::of(seen).public_key_fingerprint() == Some(info.key_fingerprint)
+            || Description::of(seen).fingerprint() == Some(info.fingerprint)
+    })
 }
 
 /// Returns `wanted` with the names of the certificate on the host, if the CA has signed them.

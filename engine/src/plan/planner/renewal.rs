@@ -26,8 +26,8 @@ impl Planner<'_> {
         let used: Vec<Value> = used.filter_map(|(of, stored)| stored.value(of, registry)).collect();
         let (now, in_flight) = (self.inputs.now, stored.status.is_in_flight());
         let config = |object: &Value, seen: &Value| {
-            let recorded = resource.recorded_config(object, seen, &used, now)?;
-            Ok(recorded.map(|recorded| (recorded, seen.clone())))
+            let recorded = resource.recorded_config(object, seen, &used)?;
+            Ok(recorded.map(|config| ((object.clone(), config), seen.clone())))
         };
         let recorded = config(&value, seen).or_else(|skipped: Diagnostic| {
             // What an interrupted run wrote is renewed as if it had been imported.

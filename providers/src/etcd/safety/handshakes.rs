@@ -215,8 +215,7 @@ impl<'m, 'p> Certificates<'m, 'p> {
         let stopped = self.model.members().filter(|of| of.job(Effect::Stop).is_some());
         let restarted =
             stopped.filter(|of| of.next.is_some()).flat_map(|of| presented(self.model, of));
-        // `-renew-only` skips a certificate without its key, and one that is not in the state. Only
-        // this plan can replace those.
+        // This plan may replace a certificate that has lost its key, or that is not in the state.
         let expired = changed.chain(restarted).find(|of| {
             pem(of.before).and_then(bundle::expiry).is_some_and(|end| end < self.model.plan.now)
                 && self.can_renew(of)
