@@ -37,7 +37,7 @@ resource "pki_crl" "this" {
 
   host            = local.hosts[each.key]
   path            = local.crl_file
-  revoked_serials = local.revoked_serials
+  revoked_serials = var.revoked_serials
 }
 
 locals {

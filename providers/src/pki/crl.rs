@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::digest::sha256_hex;
 use quorate_engine::plan::{Change, Plan};
 use quorate_engine::resource::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
 use quorate_engine::schema::Schema;
@@ -86,9 +87,14 @@ impl Resource for PkiCrl {
     }
 
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
-        import_id::confirm(id, config, "path", &Crl::read(config)?.path)?;
-        // The file is not parsed, so every configured serial number is checked as a new one.
-        Ok(attrs::with(config, [Crl::revoked_serials(Vec::new())]))
+        import_id::confirm(id, config, "path", &Crl::read(config)?.path).map(|()| config.clone())
+    }
+
+    /// If the file is another list, every configured serial number is checked as a new one.
+    fn complete_import(&self, seen: Value) -> Result<Value, Refusal> {
+        let expected = crl::encode(revoked(&seen)).ok().map(|der| sha256_hex(&der));
+        let differs = files::known_sha256(&seen, &Crl::read(&seen)?.path) != expected;
+        Ok(attrs::with(&seen, differs.then(|| Crl::revoked_serials(Vec::new()))))
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
