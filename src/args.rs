@@ -31,7 +31,7 @@ pub struct WorkArgs {
     /// Show only the summaries of warnings, unless there are also errors.
     #[arg(long)]
     pub compact_warnings: bool,
-    /// Show every planned change in full, including repeated and derived changes.
+    /// Show every attribute and step, also of built-in modules.
     #[arg(long)]
     pub verbose: bool,
     /// Limit the number of concurrent operations.

@@ -6,6 +6,7 @@ mod adoption_check;
 mod apply;
 mod cert;
 pub mod completion;
+mod condition;
 #[cfg(feature = "console")]
 mod console;
 mod defrag;
@@ -14,6 +15,7 @@ mod explain;
 mod fmt;
 mod force_unlock;
 mod graph;
+mod help;
 mod history;
 mod init;
 mod initial_configuration;
@@ -67,6 +69,7 @@ const LAST: usize = 900;
     infer_long_args = false,
     subcommand_required = true,
     arg_required_else_help = true,
+    help_template = help::template(),
     after_help = "Example:\n  quorate -C clusters/prod plan"
 )]
 pub struct Args {
@@ -84,7 +87,7 @@ pub struct Args {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Prepare a working directory and create an age key for encrypting secrets.
+    /// Prepare a working directory and create an age identity for encrypting secrets.
     #[command(
         after_help = "Example:\n  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8\n  quorate init -migrate-state"
     )]
@@ -198,6 +201,8 @@ impl Command {
     fn detail(&self) -> Detail {
         let is_verbose = match self {
             Command::Show(args) => args.verbose,
+            Command::Restart(args) => args.verbose,
+            Command::Reboot(args) => args.common.verbose,
             _ => self.work().is_some_and(|work| work.verbose),
         };
         if is_verbose { Detail::Full } else { Detail::Brief }
@@ -247,12 +252,22 @@ pub fn run(context: &mut Context, args: &Args) -> Exit {
         Command::Man { dir } => completion::man(Args::command(), dir),
         Command::Version(args) => version::run(context, *args),
     };
+    finish(context, outcome)
+}
+
+/// Releases the locks, and prints the diagnostics and the last page.
+fn finish(context: &mut Context, outcome: Result<Exit, Stop>) -> Exit {
     // A leftover lock would block the next run.
     while let Err(error) = context.locks.release() {
         context.diagnostics.error(state_failed(&error));
     }
     let written = context.ui.out.flush().map_err(Stop::Output);
+    let has_output = written.is_ok();
     let exit = context.exit_status(outcome.and_then(|exit| written.map(|()| exit)));
     context.ui.report(&context.diagnostics, &context.sources);
-    exit
+    let (true, Err(error)) = (has_output, context.ui.flush_last_page()) else { return exit };
+    context.diagnostics.retain(|_| false);
+    let failed = context.exit_status(Err(Stop::Output(error)));
+    context.ui.report(&context.diagnostics, &context.sources);
+    exit.max(failed)
 }

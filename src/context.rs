@@ -122,12 +122,13 @@ impl Context {
         }
     }
 
-    /// Prints the warnings so far, so that the user sees them before a prompt.
-    pub fn report_warnings(&mut self) {
+    /// Prints the warnings so far and the summary, so that the user sees them before a prompt.
+    pub fn report_warnings(&mut self) -> io::Result<()> {
         self.ui.report(&self.diagnostics, &self.sources);
         // External faults determine the exit status, so they are repeated at the end.
         let has_failed = self.diagnostics.has_errors();
         self.diagnostics.retain(|found| has_failed || found.fault == Fault::External);
+        self.ui.flush_last_page()
     }
 
     /// Returns the user's identity, with the recipients from the configuration.

@@ -19,7 +19,7 @@ mod interrupt;
 mod log;
 mod reference;
 mod releases;
-mod review;
+pub mod review;
 mod session;
 mod signing;
 mod store_errors;

@@ -48,7 +48,7 @@ pub fn count(number: usize, noun: &str) -> String {
 
 /// Returns `lead` followed by a comma-separated list, wrapped to fit the page.
 pub fn listed(lead: &str, words: &[String]) -> Vec<String> {
-    const WIDTH: usize = 76;
+    const WIDTH: usize = 92;
     let mut lines = vec![lead.to_owned()];
     for (index, word) in words.iter().enumerate() {
         let comma = if index + 1 < words.len() { "," } else { "" };
@@ -64,29 +64,15 @@ pub fn listed(lead: &str, words: &[String]) -> Vec<String> {
     lines
 }
 
-/// In lists longer than this, consecutively numbered names are collapsed into ranges.
-const MAX_LISTED: usize = 12;
-
-/// Collapses consecutively numbered names into ranges such as `h01 ... h99`.
-pub fn ranges(names: Vec<String>) -> Vec<String> {
-    if names.len() <= MAX_LISTED {
-        return names;
+/// Returns a comma-separated list of the first items, and counts the rest.
+pub fn some_of(items: impl IntoIterator<Item: ToString>) -> String {
+    const MAX_LISTED: usize = 7;
+    let mut items = items.into_iter();
+    let first = Vec::from_iter(items.by_ref().take(MAX_LISTED).map(|of| of.to_string())).join(", ");
+    match items.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
     }
-    let runs = names.chunk_by(|a, b| follows(a, b));
-    let run = |run: &[String]| match run {
-        [first, _, .., last] => vec![format!("{first} ... {last}")],
-        few => few.to_vec(),
-    };
-    runs.flat_map(run).collect()
-}
-
-/// Returns true if `next` is `name` with its number incremented, keeping any zero padding.
-fn follows(name: &str, next: &str) -> bool {
-    let (a, b) = (natural_sort_key(name), natural_sort_key(next));
-    let differing: Vec<_> = a.iter().zip(&b).filter(|(a, b)| a != b).collect();
-    let [((text, number), (other, next_number))] = differing.as_slice() else { return false };
-    let same_width = name.len() == next.len() || !name.contains('0');
-    a.len() == b.len() && text == other && same_width && number.checked_add(1) == Some(*next_number)
 }
 
 /// Formats a duration in whole seconds, as Terraform does: `10s`, `1m5s`.
@@ -122,17 +108,6 @@ mod tests {
             ["one two", "three", "  code that is much longer than the line", "", "end"]
         );
         assert_eq!(wrap("日本語 日本", 6), ["日本語", "日本"]);
-    }
-
-    #[test]
-    fn consecutive_names_collapse_into_ranges() {
-        let names = |range: std::ops::Range<u32>| range.map(|n| format!("h{n:02}"));
-        assert_eq!(ranges(names(1..100).collect()), ["h01 ... h99"]);
-        let gap = names(1..10).chain(names(20..30)).collect();
-        assert_eq!(ranges(gap), ["h01 ... h09", "h20 ... h29"]);
-        assert_eq!(ranges(names(1..3).collect()), ["h01", "h02"]);
-        let plain = (8..30).map(|n| format!("a[{n}]")).collect();
-        assert_eq!(ranges(plain), ["a[8] ... a[29]"]);
     }
 
     #[test]

@@ -9,10 +9,12 @@ use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::source::Sources;
 use zeroize::Zeroizing;
 
+use crate::review::{Detail, Field};
 use crate::terminal::Terminal;
 use crate::text::clean;
 use crate::view::json::stream::Stream;
 use crate::view::page::Tone;
+use crate::view::summary::write_fields;
 use crate::view::{Page, ViewOptions, diagnostic};
 
 /// The line width when not writing to a terminal, so that logs look the same everywhere.
@@ -31,6 +33,8 @@ pub struct Ui {
     pub compact_warnings: bool,
     /// True if standard output is a terminal that can update progress in place.
     pub is_live: bool,
+    /// The output that follows the next diagnostics.
+    last: Vec<u8>,
     err: Box<dyn Write + Send>,
     err_view: ViewOptions,
     input: Option<Box<dyn BufRead + Send>>,
@@ -53,6 +57,7 @@ impl Ui {
             compact_warnings: false,
             is_live: io::stdout().is_terminal() && can_move_cursor(),
             stream: None,
+            last: Vec::new(),
         }
     }
 
@@ -74,6 +79,7 @@ impl Ui {
             compact_warnings: false,
             is_live: false,
             stream: None,
+            last: Vec::new(),
         }
     }
 
@@ -85,6 +91,24 @@ impl Ui {
     /// Returns a page that writes to standard output.
     pub fn page(&mut self) -> Page<'_> {
         Page::new(&mut self.out, self.view)
+    }
+
+    /// Returns a page that reaches standard output after the next diagnostics, so that they cannot
+    /// push it off the screen.
+    pub fn last_page(&mut self) -> Page<'_> {
+        Page::new(&mut self.last, self.view)
+    }
+
+    /// Writes a summary to the last page, and shortens the warnings above it.
+    pub fn summarize(&mut self, fields: &[Field]) -> io::Result<()> {
+        self.err_view.has_short_warnings = !fields.is_empty() && self.view.detail == Detail::Brief;
+        write_fields(&mut self.last_page(), fields)
+    }
+
+    /// Prints the last page.
+    pub fn flush_last_page(&mut self) -> io::Result<()> {
+        self.out.write_all(&std::mem::take(&mut self.last))?;
+        self.out.flush()
     }
 
     /// Writes a line to standard output. Control characters other than line breaks are escaped,
@@ -99,6 +123,10 @@ impl Ui {
         if let Some(stream) = &self.stream {
             let all = diagnostic::ordered(diagnostics);
             return all.into_iter().for_each(|message| stream.diagnostic(message, sources));
+        }
+        self.err_view.has_short_warnings &= !diagnostics.has_errors();
+        if self.err_view.has_short_warnings && !diagnostics.is_empty() {
+            let _ = writeln!(self.err);
         }
         // Show warnings in full if there is an error, because they may explain it.
         let render = match self.compact_warnings && !diagnostics.has_errors() {
@@ -211,8 +239,7 @@ pub struct Question {
 /// The prompt for `apply`.
 pub const APPLY: Question = Question {
     title: "Do you want to perform these actions?",
-    explanation: "Quorate will perform the actions described above.\n\
-                  Only 'yes' will be accepted to approve.",
+    explanation: "Only 'yes' will be accepted to approve.",
     unattended: "Review the plan and run the command again with -auto-approve, or in a terminal.",
 };
 
@@ -259,8 +286,7 @@ pub const RESTORE: Question = Question {
 /// The prompt before `restore` inspects the data of the surviving members.
 pub const READ_COPIES: Question = Question {
     title: "Do you want to copy and inspect this data?",
-    explanation: "This does not change the members or their data.\n\
-                  You will see the result before anything is replaced.",
+    explanation: "Nothing is replaced until you have seen the result and confirmed again.",
     unattended: RESTORE.unattended,
 };
 

@@ -214,3 +214,13 @@ resource "systemd_service" "timer" {
 
   depends_on = [host_file.service]
 }
+
+# A plan shows these values instead of the resources' attributes. See ../etcd-common/README.md.
+locals {
+  review = {
+    "host_file.rclone"  = { for name in ["endpoint", "region"] : name => try(var.s3[name], null) }
+    "host_file.script"  = merge({ binaries_dir = local.binaries_dir, copy = var.copy, directory = var.directory, keep = var.keep }, { for name in ["bucket", "prefix", "keep_days", "recipients"] : name => var.s3[name] if var.s3 != null })
+    "host_file.service" = { for image in compact([var.image]) : "image" => image }
+    "host_file.timer"   = { schedule = var.schedule }
+  }
+}

@@ -231,3 +231,11 @@ module "snapshots" {
 
   depends_on = [etcd_cluster.this]
 }
+
+# A plan shows these values instead of the resources' attributes. See ../etcd-common/README.md.
+locals {
+  review = {
+    "host_file.firewall_service" = {}
+    "kubeadm_config.member"      = {}
+  }
+}

@@ -15,7 +15,7 @@ use quorate_engine::state::{LockedState, Status, Stored};
 use tokio::runtime::Runtime;
 
 use super::reporter::Reporter;
-use super::{new_ca, plan_file, resume_hint};
+use super::{condition, new_ca, plan_file, resume_hint};
 use crate::args::{PlanOptionArgs, WorkArgs};
 use crate::audit;
 use crate::context::{Context, Stop};
@@ -24,7 +24,7 @@ use crate::interrupt::{Interrupts, runtime};
 use crate::session::{PlanResult, Session};
 use crate::store_errors::state_failed;
 use crate::ui::{APPLY, DESTROY, Question, REFRESH};
-use crate::view::progress::Command;
+use crate::view::progress::{Command, write_next_command};
 
 /// How many times `-auto-approve` plans again if the cluster changes before the first step.
 const STALE_PLAN_RETRIES: usize = 2;
@@ -173,11 +173,13 @@ impl Work<'_> {
         let plan = &result.planning.plan;
         reporter.report_plan(context, plan)?;
         if let Err(error) = session.try_secrets(plan) {
+            context.ui.flush_last_page()?;
             let detail = format!("{} Nothing was changed.", error.detail);
             return Err(Diagnostic { detail, ..*error }.into());
         }
-        if !args.auto_approve {
-            context.report_warnings();
+        match args.auto_approve {
+            true => context.ui.flush_last_page()?,
+            false => context.report_warnings()?,
         }
         if !plan.is_no_op() && !args.json {
             if !approved(context, args, command)? {
@@ -203,7 +205,8 @@ impl Work<'_> {
     ) -> Result<Exit, Stop> {
         let cas = new_ca::cas(locked.state());
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
-        let outcome = runtime.block_on(async {
+        let changed = plan.plan().changed_hosts().into_iter().cloned().collect();
+        let (outcome, mut condition) = runtime.block_on(async {
             let outcome = self.apply(plan, locked, args.work.parallelism).await;
             let remarks = &observed.remarks;
             if !(outcome.interrupted || remarks.is_empty() && outcome.is_complete()) {
@@ -217,8 +220,11 @@ impl Work<'_> {
                 context.diagnostics.retain(|diagnostic| !is_previous(diagnostic));
                 now.into_iter().for_each(|remark| context.diagnostics.push(remark));
             }
+            let (hosts, state, is_ok) =
+                (&self.session.hosts, locked.state(), outcome.is_complete());
+            let condition = condition::query(hosts, state, &changed, is_ok, self.interrupts).await;
             self.close().await;
-            outcome
+            (outcome, condition)
         });
         // Tasks that are still running after an abort stop when the process exits.
         runtime.shutdown_background();
@@ -229,13 +235,18 @@ impl Work<'_> {
         let is_old = |stored: &Stored| stored.status != Status::Creating;
         work.options.replace.retain(|addr| objects.get(addr).is_some_and(is_old));
         let resume_command =
-            resume_hint::command(self.command, is_saved, &work, dir, config, &outcome);
-        let exit = finish(context, self, outcome, &resume_command);
-        let exit = audit::finish(context, locked, exit)?;
+            resume_hint::command(self.command, is_saved, &work, dir, config, Some(&outcome));
+        self.reporter.report_outcome(context, self.command, &outcome)?;
         if !args.json {
             new_ca::print_next_steps(context, self.session, locked, &cas)?;
+            if outcome.is_complete() && !changed.is_empty() {
+                condition.extend(condition::rotations(locked.state()));
+            }
+            condition::write(&mut context.ui.last_page(), &condition)?;
+            write_next_command(&mut context.ui.last_page(), &outcome, &resume_command)?;
         }
-        Ok(exit)
+        let exit = finish(context, outcome);
+        audit::finish(context, locked, Ok(exit))
     }
 
     /// Locks the plan's hosts against other runs, and checks that the plan is still safe.
@@ -291,14 +302,8 @@ impl Work<'_> {
     }
 }
 
-/// Reports the outcome of an apply. `resume_command` is suggested if it is incomplete.
-pub(super) fn finish(
-    context: &mut Context,
-    work: &Work<'_>,
-    outcome: Outcome,
-    resume_command: &str,
-) -> Result<Exit, Stop> {
-    work.reporter.report_outcome(context, work.command, &outcome, resume_command)?;
+/// Reports the errors of an apply, and returns its exit status.
+pub(super) fn finish(context: &mut Context, outcome: Outcome) -> Exit {
     let exit = match outcome.is_complete() {
         _ if outcome.interrupted => Exit::Interrupted,
         true => Exit::Success,
@@ -312,5 +317,5 @@ pub(super) fn finish(
     {
         context.diagnostics.error(diagnostic);
     }
-    Ok(exit)
+    exit
 }

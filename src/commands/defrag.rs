@@ -3,6 +3,7 @@
 use clap::Args as ClapArgs;
 use quorate_engine::apply::{Halt, Stop::Finish};
 use quorate_engine::world::{Host, Step};
+use quorate_providers::etcd::api::alarm::Alarm;
 use quorate_providers::etcd::defrag;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::transport::Hosts;
@@ -14,9 +15,10 @@ use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
+use crate::review::rollout::health;
 use crate::session::{lock_state, with_hosts};
 use crate::ui::DEFRAG;
-use crate::view::status::write_cluster;
+use crate::view::status::{condition, write_cluster};
 
 /// Arguments of `defrag`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -60,6 +62,7 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
         context.ui.line("")?;
         let (found, _) = clusters(hosts, vantages.clone()).await;
         print_status(context, &found)?;
+        found.iter().try_for_each(|cluster| context.ui.last_page().prose(&condition(cluster)))?;
         Ok(Exit::Success)
     });
     audit::finish(context, &mut locked, outcome)
@@ -86,7 +89,25 @@ async fn plan(
     for cluster in &found {
         steps.extend(defrag::steps(hosts, vantages, cluster, threshold).await?);
     }
-    steps.iter().try_for_each(|step| context.ui.line(format_args!("  - {}", step.op)))?;
+    if steps.is_empty() {
+        found.iter().try_for_each(|cluster| context.ui.last_page().prose(&condition(cluster)))?;
+        return Ok(steps);
+    }
+    let downtime = match found.iter().all(|cluster| cluster.fault_tolerance() > Some(0)) {
+        true => "None for the cluster, but each member is unavailable during its turn",
+        false => "The cluster is unavailable while a member is defragmented",
+    };
+    let loss = match found.iter().all(|cluster| !cluster.alarms().contains(&Alarm::NoSpace)) {
+        true => "None",
+        false => "Compaction discards the earlier revisions of all keys",
+    };
+    context.ui.summarize(&[
+        ("Cluster", found.iter().map(|of| health(of.healthy(), of.voters())).collect()),
+        ("Changes", steps.iter().map(|step| step.op.to_string()).collect()),
+        ("Downtime", vec![downtime.to_owned()]),
+        ("Data loss", vec![loss.to_owned()]),
+    ])?;
+    context.report_warnings()?;
     Ok(steps)
 }
 

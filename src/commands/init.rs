@@ -172,9 +172,5 @@ fn print_result(context: &mut Context, config: Option<&Config>) -> io::Result<()
         return page.line("  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8");
     }
     page.line(page.paint(Tone::Add, "Quorate has been successfully initialized!"))?;
-    page.gap()?;
-    page.prose(
-        "Try \"quorate plan\" to see any changes that are required for your hosts. All commands \
-         should now work.",
-    )
+    page.line("To see what it would change on the hosts, run: quorate plan")
 }

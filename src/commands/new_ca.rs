@@ -29,18 +29,14 @@ pub fn print_next_steps(
     if cas(locked.state()).is_subset(before) {
         return Ok(());
     }
-    let mut page = context.ui.page();
+    let mut page = context.ui.last_page();
     page.gap()?;
     page.prose(
-        "The state now contains a CA key. Back up the state and your age key separately. You need \
-         both to recover the CA key:",
+        "The state now contains a CA key. Back up the state and your age identity separately. You \
+         need both to recover the CA key:",
     )?;
     page.line(format!("  {}", locked.location()))?;
     page.line(format!("  {}", session.identity.key_location()))?;
-    page.gap()?;
-    page.prose(
-        "Next, run \"quorate status\" to check the members. Certificates are valid for one year by \
-         default. Run \"quorate apply\" at least every three months to renew them.",
-    )?;
+    page.prose("To renew the certificates, run \"quorate apply\" at least every three months.")?;
     Ok(())
 }

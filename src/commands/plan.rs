@@ -6,14 +6,17 @@ use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Goal;
 
-use super::plan_file;
 use super::reporter::Reporter;
+use super::{plan_file, resume_hint};
 use crate::args::WorkArgs;
 use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::runtime;
 use crate::session::{Access, Session};
+use crate::text::clean;
+use crate::view::notice::notices;
+use crate::view::progress::Command;
 
 /// Arguments of `plan`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -55,18 +58,25 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     })?;
     let plan = &made.planning.plan;
     reporter.report_plan(context, plan)?;
+    let notices = notices(context.diagnostics.iter());
     if let Err(error) = session.try_secrets(plan) {
         // Planning works without the identity.
         let detail = format!("{} This plan cannot be applied without it.", error.detail);
         context.diagnostics.push(Diagnostic { detail, ..*error }.as_warning());
     }
     if let Some(path) = &args.out {
-        plan_file::save(&session, path, &made, locked.state())?;
+        plan_file::save(&session, path, &made, locked.state(), &notices)?;
         if !args.json {
             print_saved_note(context, path, plan.is_no_op())?;
         }
     } else if !args.json && !plan.is_no_op() {
-        print_unsaved_note(context)?;
+        let (config, dir) = (&session.inputs.config, context.chdir.as_deref());
+        let command = if args.destroy { Command::Destroy } else { Command::Apply };
+        let next = resume_hint::command(command, false, &args.work, dir, config, None);
+        context
+            .ui
+            .last_page()
+            .line_after_gap(format!("To plan again and apply, run: {}", clean(&next)))?;
     }
     let drift = audit::recipient_drift(locked.state(), &session.inputs.config.settings);
     let changes = args.detailed_exitcode && (!plan.is_no_op() || drift.is_some());
@@ -76,7 +86,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
 
 /// Prints the path of the saved plan and the command that applies it.
 fn print_saved_note(context: &mut Context, path: &Path, quiet: bool) -> Result<(), Stop> {
-    let mut page = context.ui.page();
+    let mut page = context.ui.last_page();
     page.line_after_gap(format!("Saved the plan to: {}", path.display()))?;
     if !quiet {
         page.line_after_gap(
@@ -85,14 +95,4 @@ fn print_saved_note(context: &mut Context, path: &Path, quiet: bool) -> Result<(
         page.line(format!("    quorate apply \"{}\"", path.display()))?;
     }
     Ok(())
-}
-
-/// Notes that `apply` will create a new plan, which may differ.
-fn print_unsaved_note(context: &mut Context) -> Result<(), Stop> {
-    let mut page = context.ui.page();
-    page.gap()?;
-    Ok(page.prose(
-        "Note: This plan was not saved, so \"quorate apply\" will create a new one. To apply \
-         exactly these actions, save the plan with \"quorate plan -out=FILE\".",
-    )?)
 }

@@ -11,7 +11,7 @@ use quorate_engine::digest::sha256_hex;
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::{self, Contents, PlanFileError, Saved, SavedInputs, StateChange};
-use quorate_engine::plan::{Plan, Planning, Waves, make};
+use quorate_engine::plan::{Plan, Planning, make};
 use quorate_engine::resource::Env as _;
 use quorate_engine::state::State;
 use serde_json::json;
@@ -22,12 +22,9 @@ use crate::context::{Context, Stop};
 use crate::environment::Environment;
 use crate::identity::LocalIdentity;
 use crate::session::{PlanResult, Session, checkout};
-use crate::text::rfc3339;
-use crate::view::notice::{Origin, notices};
+use crate::text::{rfc3339, some_of};
+use crate::view::notice::{Notice, Origin};
 use crate::view::progress::Command;
-
-/// The maximum number of changed objects to list in an error.
-const MAX_LISTED: usize = 10;
 
 /// Refuses to overwrite anything but a saved plan, so that a typo cannot destroy a state file.
 pub fn refuse_overwrite(path: &Path) -> Result<(), Diagnostic> {
@@ -49,17 +46,22 @@ pub fn refuse_overwrite(path: &Path) -> Result<(), Diagnostic> {
 }
 
 /// Writes a plan atomically, with mode 0600.
-pub fn save(session: &Session, path: &Path, made: &PlanResult, state: &State) -> Result<(), Stop> {
-    let schedule = session.schedule(&made.planning, state)?;
-    let waves = Waves::of(&made.planning.plan, &schedule);
-    let review = json!({ "directory": directory(), "notices": notices(&made.planning.plan) });
+pub fn save(
+    session: &Session,
+    path: &Path,
+    made: &PlanResult,
+    state: &State,
+    notices: &[Notice],
+) -> Result<(), Stop> {
+    // A plan that cannot be scheduled is not saved.
+    session.schedule(&made.planning, state)?;
+    let review = json!({ "directory": directory(), "notices": notices });
     let contents = Contents {
         inputs: &session.inputs,
         files: &session.disk.snapshot(),
         state,
         observed: &made.observed,
         plan: &made.planning.plan,
-        waves: &waves,
         review,
     };
     let seal = |secret: &[u8]| session.identity.seal(secret);
@@ -172,7 +174,7 @@ fn refuse_stale(path: &Path, plan: &Saved, state: &State) -> Result<(), Diagnost
         None => return Ok(()),
         Some(StateChange::Lineage) => "the lineage is different".to_owned(),
         Some(StateChange::Contents(names)) => {
-            format!("these objects have changed: {}", listed(&names))
+            format!("these objects have changed: {}", some_of(&names))
         }
     };
     let detail = format!(
@@ -181,14 +183,6 @@ fn refuse_stale(path: &Path, plan: &Saved, state: &State) -> Result<(), Diagnost
         path.display()
     );
     Err(Diagnostic::error("Saved plan is stale", detail).help("Create and review a new plan."))
-}
-
-fn listed(names: &[String]) -> String {
-    let shown: Vec<&str> = names.iter().take(MAX_LISTED).map(String::as_str).collect();
-    match names.len().checked_sub(MAX_LISTED).filter(|more| *more > 0) {
-        Some(more) => format!("{} and {more} more", shown.join(", ")),
-        None => shown.join(", "),
-    }
 }
 
 impl Replay<'_> {
@@ -266,7 +260,7 @@ mod tests {
     #[test]
     fn long_lists_are_truncated() {
         let names: Vec<String> = (0..12).map(|n| format!("a.b[{n}]")).collect();
-        assert!(listed(&names).ends_with("a.b[9] and 2 more"));
-        assert_eq!(listed(&names[..2]), "a.b[0], a.b[1]");
+        assert!(some_of(&names).ends_with("a.b[6] and 5 more"));
+        assert_eq!(some_of(&names[..2]), "a.b[0], a.b[1]");
     }
 }

@@ -8,13 +8,14 @@ use quorate_engine::event::Events;
 use quorate_engine::plan::Plan;
 
 use crate::context::{Context, Stop};
+use crate::review::Summary;
 use crate::view::json::stream::Stream;
 use crate::view::plan::render;
 use crate::view::progress::{Command, Progress, write_summary};
 use crate::view::state::write_outputs;
 
-/// How often to check for long-running operations.
-const TICK: Duration = Duration::from_millis(500);
+/// How often to redraw the live rows and to check for long-running operations.
+const TICK: Duration = Duration::from_millis(200);
 
 /// The output format of a command's progress.
 #[derive(Clone)]
@@ -65,37 +66,42 @@ impl Reporter {
         if let Reporter::Text(_) = self {
             render(plan, context.ui.view, &mut context.ui.out)?;
         }
-        self.report_reviewed(context, plan);
+        let summary = self.report_reviewed(context, plan);
+        if let Reporter::Text(_) = self {
+            context.ui.summarize(&summary.fields())?;
+        }
         Ok(())
     }
 
     /// Reports a plan that has already been reviewed, without rendering it as text.
-    pub fn report_reviewed(&self, context: &mut Context, plan: &Plan) {
-        if let Reporter::Json(stream) = self {
-            stream.plan(plan);
-        }
+    pub fn report_reviewed(&self, context: &mut Context, plan: &Plan) -> Summary {
         report_unreached(context, plan);
         plan.warnings.iter().for_each(|warning| context.diagnostics.push(warning.clone()));
+        let summary = Summary::of(plan, context.diagnostics.iter().map(|found| found.summary));
+        match self {
+            Reporter::Json(stream) => stream.plan(plan, &summary),
+            Reporter::Text(progress) => progress.follow(plan),
+        }
+        summary
     }
 
-    /// Reports the outcome of an apply. `resume_command` is suggested if it is incomplete.
+    /// Reports the outcome of an apply.
     pub fn report_outcome(
         &self,
         context: &mut Context,
         command: Command,
         outcome: &Outcome,
-        resume_command: &str,
     ) -> Result<(), Stop> {
         match self {
             Reporter::Json(stream) => stream.outcome(command, outcome),
             Reporter::Text(progress) => {
-                let mut page = context.ui.page();
+                let mut page = context.ui.last_page();
                 write_summary(
                     &mut page,
                     command,
                     outcome,
                     progress.took(Instant::now()),
-                    resume_command,
+                    &|addr| progress.is_internal(addr),
                 )?;
                 if command == Command::Apply && !outcome.outputs.is_empty() {
                     let outputs = outcome.outputs.iter();

@@ -1,27 +1,28 @@
 //! The commands `quorate restart` and `quorate reboot`: their flags and output. The sequence is in
 //! [`quorate_providers::etcd::rolling`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
-use quorate_engine::apply::Stop as StopSignal;
+use quorate_engine::apply::{Progress, Stop as StopSignal};
 use quorate_engine::checks::Checks as _;
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_providers::etcd::health::report::PlanChecks;
 use quorate_providers::etcd::restore::find_cluster;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
+use super::condition;
 use super::maintenance::{begin, printer};
 use crate::args::{LockArgs, duration};
 use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
-use crate::review::rollout::downtime_warning;
-use crate::review::step_line;
+use crate::review::rollout;
+use crate::review::{Field, step_line};
 use crate::session::{lock_state, registry, with_hosts};
-use crate::text::{clean, count};
+use crate::text::{clean, count, some_of};
 use crate::ui::RESTART;
 
 /// Arguments of `restart`.
@@ -36,6 +37,9 @@ pub struct RestartArgs {
     /// Skip interactive approval.
     #[arg(long)]
     pub auto_approve: bool,
+    /// Show every step.
+    #[arg(long)]
+    pub verbose: bool,
     /// State locking options.
     #[command(flatten)]
     pub lock: LockArgs,
@@ -56,12 +60,12 @@ pub struct RebootArgs {
     pub common: RestartArgs,
 }
 
-/// Restarts the members, after showing the steps for approval.
+/// Restarts the members, after showing a summary for approval.
 pub fn restart(context: &mut Context, args: &RestartArgs) -> Result<Exit, Stop> {
     run(context, args, None)
 }
 
-/// Reboots the members' hosts, after showing the steps for approval.
+/// Reboots the members' hosts, after showing a summary for approval.
 pub fn reboot(context: &mut Context, args: &RebootArgs) -> Result<Exit, Stop> {
     let local_boot_id = std::fs::read_to_string(BOOT_ID).ok().map(|id| id.trim().into());
     let reboot = Reboot { before: args.before.clone(), timeout: args.timeout, local_boot_id };
@@ -70,6 +74,8 @@ pub fn reboot(context: &mut Context, args: &RebootArgs) -> Result<Exit, Stop> {
 
 fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Result<Exit, Stop> {
     let members = args.members.iter().map(|name| name.as_str().into()).collect();
+    let (verb, before) =
+        reboot.as_ref().map_or(("Restart", None), |of| ("Reboot the hosts of", of.before.clone()));
     let (request, registry, now) = (Request { members, reboot }, registry(), now());
     let command = request.command();
     let mut locked = lock_state(context, command, args.lock.lock_timeout)?;
@@ -77,7 +83,11 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
     let outcome = with_hosts(locked.lease(), async |hosts, interrupts| {
         let plan = rolling::plan(hosts, (locked.state(), &registry), &cluster, request, now).await;
         let plan = plan.map_err(|refusal| refusal.diagnostic)?;
-        print_plan(context, &plan)?;
+        if args.verbose {
+            print_steps(context, &plan)?;
+        }
+        context.ui.summarize(&summary(&cluster.name.to_string(), verb, before, &plan))?;
+        context.report_warnings()?;
         if !args.auto_approve && !context.ui.approve(&RESTART, true)? {
             context.ui.line(format_args!("\nThe {command} was cancelled."))?;
             return Err(Stop::Cancelled);
@@ -87,30 +97,64 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         locked.note_plan(&Vec::from_iter(plan.turns.iter().map(|turn| turn.steps())));
         // The plan locks its hosts itself.
         let runner = begin(hosts, interrupts, &mut locked, &[]).await?;
-        let result = plan.run::<Stop>(runner, &registry, printer(context)).await;
+        let changed = plan.turns.iter().map(|turn| turn.host.clone()).collect();
+        // The member of each step. A step is done once the next one starts.
+        let steps =
+            plan.turns.iter().flat_map(|turn| vec![turn.member.clone(); turn.steps().len()]);
+        let (steps, mut started, mut print) = (Vec::from_iter(steps), 0_usize, printer(context));
+        let report = |progress: Progress<'_>| {
+            started += usize::from(matches!(progress, Progress::Started(_)));
+            print(progress);
+        };
+        let result = plan.run::<Stop>(runner, &registry, report).await;
+        drop(print);
         if result.is_err() && *interrupts.stop.borrow() == StopSignal::Run {
             // The findings may explain the failure.
             let objects = locked.state().cluster_objects(&registry);
             let findings = PlanChecks.run(hosts, &objects, &[], &<_>::default(), now).await;
             findings.into_iter().for_each(|(_, finding)| context.diagnostics.push(finding));
         }
-        result?;
-        context.ui.line(format_args!("\nThe rolling {command} of {members} is complete."))?;
-        Ok(Exit::Success)
+        let mut lines =
+            condition::query(hosts, locked.state(), &changed, result.is_ok(), interrupts).await;
+        let left = BTreeSet::from_iter(steps.iter().skip(started.saturating_sub(1)));
+        match (&result, some_of(left)) {
+            (Ok(()), _) => {
+                lines.insert(0, format!("The rolling {command} of {members} is complete."))
+            }
+            (_, left) if left.is_empty() => {}
+            (_, left) => lines.push(format!("Not done: {left}. The same command continues there.")),
+        }
+        condition::write(&mut context.ui.last_page(), &lines)?;
+        result.map(|()| Exit::Success)
     });
     audit::finish(context, &mut locked, outcome)
 }
 
-fn print_plan(context: &mut Context, plan: &Plan) -> Result<(), Stop> {
-    let leader = plan.rollout.before.members.iter().find(|member| member.is_leader);
-    let turns = plan.turns.iter().zip(1..).map(|(turn, number)| {
-        let note = match leader.is_some_and(|leader| leader.name == turn.member) {
-            _ if turn.is_done => " (done by an earlier run)",
-            true => " (the leader)",
-            false => "",
-        };
-        (format!("{number}. {}{note}", clean(&turn.member)), turn.steps())
-    });
+fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Vec<Field> {
+    let (now, order) = (&plan.rollout.before, rollout::turns(&plan.rollout));
+    let names = |is_done| {
+        let turns = plan.turns.iter().filter(|turn| turn.is_done == is_done);
+        Some(some_of(turns.map(|turn| &turn.member))).filter(|names| !names.is_empty())
+    };
+    let downtime = rollout::downtime(&plan.rollout);
+    [
+        ("Cluster", Some(format!("{cluster}: {}", rollout::health(now.healthy(), now.voters())))),
+        ("Changes", names(false).map(|names| format!("{verb} {names}"))),
+        ("Command", before.map(|command| format!("As root, before each reboot: {command}"))),
+        ("Skipped", names(true).map(|names| format!("{names} (done by an earlier run)"))),
+    ]
+    .map(|(label, line)| (label, Vec::from_iter(line)))
+    .into_iter()
+    .chain([
+        ("Order", rollout::rows(&order)),
+        ("Downtime", vec![downtime.unwrap_or(rollout::no_downtime(&order).to_owned())]),
+        ("Data loss", vec!["None".to_owned()]),
+    ])
+    .collect()
+}
+
+fn print_steps(context: &mut Context, plan: &Plan) -> Result<(), Stop> {
+    let turns = plan.turns.iter().map(|turn| (clean(&turn.member).into_owned(), turn.steps()));
     let last = ("Final health check".to_owned(), plan.health_check.clone());
     for (title, steps) in turns.chain([last]).filter(|(_, steps)| !steps.is_empty()) {
         context.ui.line(title)?;
@@ -118,8 +162,5 @@ fn print_plan(context: &mut Context, plan: &Plan) -> Result<(), Stop> {
             .iter()
             .try_for_each(|step| context.ui.line(format_args!("  - {}", step_line(step))))?;
     }
-    let downtime = downtime_warning(&plan.rollout);
-    context.diagnostics.extend_with(downtime.map(|why| Diagnostic::warning("Downtime", why)));
-    context.report_warnings();
     Ok(())
 }

@@ -3,10 +3,10 @@
 
 mod messages;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueHint};
-use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
@@ -24,7 +24,7 @@ use quorate_providers::transport::local::local_file;
 use super::apply::{Work, finish};
 use super::reporter::Reporter;
 use super::snapshot::catalog::{self, Catalog};
-use super::{new_ca, resume_hint};
+use super::{condition, new_ca, resume_hint};
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::audit;
 use crate::backend::WORKING_DIR;
@@ -36,7 +36,7 @@ use crate::session::{PlanResult, Session};
 use crate::text::{shell_word, stamp};
 use crate::ui::{JOIN, KEEP_CLUSTER, Question, READ_COPIES, RESTORE};
 use crate::view::meter::ticker;
-use crate::view::progress::Command;
+use crate::view::progress::{Command, write_next_command};
 
 /// The number of concurrent operations, as in `apply`.
 const PARALLELISM: u16 = 10;
@@ -112,6 +112,8 @@ struct Terminal<'a> {
     work: &'a Work<'a>,
     /// True once the restored cluster serves.
     is_restored: bool,
+    /// The hosts of the members that the approved restore keeps.
+    hosts: BTreeSet<Host>,
 }
 
 /// Plans a restore, asks for confirmation and runs it.
@@ -146,12 +148,24 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
             excluded_survivors,
             is_etcd_only: args.etcd_only,
         },
-        operator: Terminal { args, source, context, cluster, work, is_restored: false },
+        operator: Terminal {
+            args,
+            source,
+            context,
+            cluster,
+            work,
+            is_restored: false,
+            hosts: BTreeSet::new(),
+        },
         diagnostics: Diagnostics::default(),
         stopped: Vec::new(),
     };
     let earlier = restoring.records();
     let outcome = runtime.block_on(restoring.run());
+    let (hosts, now) = (&restoring.operator.hosts, restoring.state.state());
+    let is_ok = matches!(&outcome, Ok(Some(joined)) if joined.is_complete());
+    let condition =
+        runtime.block_on(condition::query(&session.hosts, now, hosts, is_ok, &interrupts));
     runtime.block_on(work.close());
     runtime.shutdown_background();
     downloads::remove_all();
@@ -164,9 +178,16 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         .diagnostics
         .extend_with(unfinished.map(|of| of.help(format!("To resume, run: {next}"))));
     context.diagnostics.extend_with(messages::still_stopped(&stopped, &next));
-    let exit =
-        outcome.and_then(|of| of.map_or(Ok(Exit::Success), |of| finish(context, work, of, &next)));
+    let joined = outcome.as_ref().ok().and_then(Option::as_ref);
+    joined.map_or(Ok(()), |outcome| reporter.report_outcome(context, work.command, outcome))?;
     new_ca::print_next_steps(context, session, state, &cas)?;
+    // Until the restored cluster serves, the errors name the next command.
+    if is_restored {
+        let page = &mut context.ui.last_page();
+        condition::write(page, &condition)?;
+        joined.map_or(Ok(()), |outcome| write_next_command(page, outcome, &next))?;
+    }
+    let exit = outcome.map(|of| of.map_or(Exit::Success, |outcome| finish(context, outcome)));
     if is_restored && (exit.is_err() || context.diagnostics.has_errors()) {
         context.diagnostics.push(messages::only_apply_remains(&next));
     }
@@ -218,6 +239,9 @@ impl Operator for Terminal<'_> {
         let Work { session, reporter, .. } = *self.work;
         let planning = session.plan(state, options, &IgnoreEvents, diagnostics);
         let PlanResult { planning, observed } = reporter.during(0, planning).await?;
+        if let Reporter::Text(progress) = reporter {
+            progress.follow(&planning.plan);
+        }
         Ok((planning, observed))
     }
 
@@ -235,12 +259,13 @@ impl Operator for Terminal<'_> {
         };
         let warnings = preview.iter().flat_map(|preview| &preview.plan().warnings);
         warnings.for_each(|warning| self.context.diagnostics.push(warning.clone()));
-        self.context.report_warnings();
         self.print_proposal(proposal, found)?;
+        self.context.report_warnings()?;
         self.work.interrupts.end_changes();
         self.is_approved(question)?;
         if let Some(preview) = preview {
             self.work.session.prepare_secrets(self.context, state, preview.plan())?;
+            self.hosts.extend(preview.members.iter().map(|member| member.host.clone()));
         }
         self.work.interrupts.begin_changes();
         self.context.ui.line("")?;
@@ -309,8 +334,8 @@ impl Terminal<'_> {
     /// repeating a finished restore would discard all writes made since.
     fn next_command(&self) -> String {
         let (work, config) = (self.args.work(), &self.work.session.inputs.config);
-        let (dir, outcome) = (self.context.chdir.as_deref(), Outcome::default());
-        let command = |command| resume_hint::command(command, false, &work, dir, config, &outcome);
+        let dir = self.context.chdir.as_deref();
+        let command = |command| resume_hint::command(command, false, &work, dir, config, None);
         match &*self.args.powered_off.join(",") {
             _ if self.is_restored => command(Command::Apply),
             "" => command(Command::Restore),

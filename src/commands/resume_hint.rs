@@ -12,14 +12,14 @@ use crate::args::{PlanOptionArgs, WorkArgs};
 use crate::text::shell_word;
 use crate::view::progress::Command;
 
-/// Returns the command, quoted for a shell.
+/// Returns the command, quoted for a shell. `outcome` is that of the apply, if there was one.
 pub fn command(
     command: Command,
     is_saved: bool,
     work: &WorkArgs,
     chdir: Option<&Path>,
     config: &Config,
-    outcome: &Outcome,
+    outcome: Option<&Outcome>,
 ) -> String {
     let chdir_flag = chdir.map(|dir| format!("-C {}", shell_word(&dir.display().to_string())));
     // The state has changed, so the saved plan is stale.
@@ -28,13 +28,15 @@ pub fn command(
     parts.chain(options(work, config, outcome)).collect::<Vec<_>>().join(" ")
 }
 
-fn options(work: &WorkArgs, config: &Config, outcome: &Outcome) -> Vec<String> {
+fn options(work: &WorkArgs, config: &Config, outcome: Option<&Outcome>) -> Vec<String> {
     let PlanOptionArgs { target, exclude, replace, refresh_only, renew_only } = &work.options;
     // Do not replace an object twice.
-    let failed = outcome.failed.iter().map(|(addr, _)| addr);
-    let skipped = outcome.skipped.iter().map(|(addr, _)| addr);
-    let left: Vec<&InstanceAddr> = failed.chain(skipped).chain(&outcome.in_flight).collect();
-    let replace = replace.iter().filter(|addr| left.contains(addr));
+    let is_left = |addr: &InstanceAddr, outcome: &Outcome| {
+        let failed = outcome.failed.iter().map(|(addr, _)| addr);
+        let skipped = outcome.skipped.iter().map(|(addr, _)| addr);
+        failed.chain(skipped).chain(&outcome.in_flight).any(|left| left == addr)
+    };
+    let replace = replace.iter().filter(|addr| outcome.is_none_or(|of| is_left(addr, of)));
     let variables = work.variables.given.iter().map(|given| assignment(given, config));
     variables
         .chain(target.iter().map(|target| option("target", target)))

@@ -13,6 +13,7 @@ use super::plan_file;
 use super::state::{objects, outputs};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
+use crate::review::Summary;
 use crate::session::{peek, registry};
 use crate::view::plan::render;
 use crate::view::state::{write_object, write_outputs};
@@ -26,7 +27,7 @@ pub struct ShowArgs {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
-    /// Show every change of a saved plan in full, including repeated and derived changes.
+    /// Show every attribute and step of a saved plan, also of built-in modules.
     #[arg(long, requires = "file", conflicts_with_all = ["json", "markdown", "html"])]
     pub verbose: bool,
     /// Print a saved plan as Markdown for a pull request comment.
@@ -111,14 +112,16 @@ fn print_plan(
     let refused = |reason| plan_file::unusable(path, &reason);
     let plan = saved.plan().map_err(refused)?;
     let (origin, notices) = (plan_file::origin(saved, &plan), notice::saved(&saved.review));
+    let summary = Summary::of(&plan, notices.iter().map(|notice| &*notice.title));
     if args.markdown {
         let comment = markdown::render(&plan, &origin, &notices, markdown::COMMENT_LIMIT);
         context.ui.out.write_all(comment.as_bytes())?;
     } else if args.html {
-        html::render(&plan, &origin, &notices, &saved.waves, &mut context.ui.out)?;
+        html::render(&plan, &origin, &notices, &mut context.ui.out)?;
     } else if args.json {
         let variables = saved.variables().map_err(refused)?;
-        let document = json::plan::document(&plan, &variables, &origin.time, &registry());
+        let mut document = json::plan::document(&plan, &variables, &origin.time, &registry());
+        document["summary"] = serde_json::json!(summary);
         context.ui.line(document)?;
     } else {
         render(&plan, context.ui.view, &mut context.ui.out)?;
@@ -127,6 +130,7 @@ fn print_plan(
             page.gap()?;
             page.prose(&format!("Warning: {}", notice.sentence()))?;
         }
+        context.ui.summarize(&summary.fields())?;
     }
     Ok(Exit::Success)
 }

@@ -21,7 +21,10 @@ use crate::exit::Exit;
 use crate::identity::now;
 use crate::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::text::rfc3339;
-use crate::view::status::{days_left, write_cluster, write_not_evaluated};
+use crate::view::status::{condition, days_left, write_cluster, write_not_evaluated};
+
+const SIMULATED: &str = "These hosts are simulated in local directories, so no etcd is running.\n\
+                         To see a real cluster in local containers, run ./demo in Quorate's repository.";
 
 /// Arguments of `status`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -58,7 +61,11 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
             (member_hosts(&state)?, state)
         }
     };
-    let now = now();
+    if !args.json && hosts.iter().all(|host| host.is_simulated) {
+        context.ui.page().prose(SIMULATED)?;
+        return Ok(Exit::Success);
+    }
+    let (now, rotations) = (now(), super::condition::rotations(&state));
     let (period, hashkv) = (args.between, args.hashkv);
     let recorded = recorded_clusters(&state);
     let control_planes = state.values_of(quorate_providers::kubeadm::CLUSTER, &registry());
@@ -94,6 +101,8 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
                     write_not_evaluated(&mut context.ui.page(), &recently_started(cluster, now))?;
                 }
             }
+            let lines = Vec::from_iter(found.iter().map(condition).chain(rotations));
+            super::condition::write(&mut context.ui.last_page(), &lines)?;
         }
     }
     let is_healthy = |cluster: &ClusterStatus| {

@@ -29,6 +29,22 @@ pub fn of(object: &PlannedObject) -> &'static str {
     }
 }
 
+/// Names the planned action in one word.
+pub fn verb(object: &PlannedObject) -> &'static str {
+    match &object.change {
+        Change::NoOp { .. } if object.importing.is_some() => "import",
+        Change::NoOp { .. } => "move",
+        Change::Read { .. } => "read",
+        Change::Create { .. } => "create",
+        Change::Update { .. } if object.importing.is_some() => "import and update",
+        Change::Update { .. } if is_state_only(object) => "record",
+        Change::Update { .. } => "update",
+        Change::Replace { .. } => "replace",
+        Change::Delete { .. } => "destroy",
+        Change::Forget { .. } => "forget",
+    }
+}
+
 /// Returns the reasons for the action, one per line.
 pub fn reasons(object: &PlannedObject) -> Vec<String> {
     // If the object only moves, its title already shows the old address.
@@ -38,7 +54,8 @@ pub fn reasons(object: &PlannedObject) -> Vec<String> {
     moved.chain(imported).chain(change_reasons(&object.addr, &object.change)).collect()
 }
 
-fn change_reasons(addr: &InstanceAddr, change: &Change) -> Vec<String> {
+/// Returns the reasons that do not concern a move or an import.
+pub fn change_reasons(addr: &InstanceAddr, change: &Change) -> Vec<String> {
     match change {
         Change::Read { .. } => vec!["(config refers to values not yet known)".to_owned()],
         Change::Create { planned } | Change::Update { planned, .. } => planned.notes.clone(),

@@ -14,22 +14,12 @@ use super::sections::host_of;
 use super::value::{Position, brief, is_multi_line, leads};
 use super::value_diff::{names, push_difference};
 
-/// Counts of hidden attributes.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Hidden {
-    /// The number of unchanged attributes.
-    pub unchanged: usize,
-    /// The number of default or derived attributes.
-    pub derived: usize,
-}
-
 /// How an attribute is shown.
 enum Show {
     Full,
     /// Shows only the size of drifted text. The diff appears with the change that reverts it.
     Restored,
-    Unchanged,
-    Derived,
+    Hidden,
 }
 
 /// Attributes of a new certificate that its steps or summary already show, or that all certificates
@@ -48,8 +38,8 @@ const IMPLIED_CERTIFICATE_ATTRS: [&str; 11] = [
     "validity_hours",
 ];
 
-/// Returns the attribute rows of a change, and the counts of hidden attributes.
-pub fn changed(object: &PlannedObject, goal: Goal, detail: Detail) -> (Vec<Row>, Hidden) {
+/// Returns the attribute rows of a change.
+pub fn changed(object: &PlannedObject, goal: Goal, detail: Detail) -> Vec<Row> {
     let change = &object.change;
     let (before, after) = match change {
         Change::NoOp { object: value } if object.importing.is_some() => (None, Some(value)),
@@ -60,26 +50,34 @@ pub fn changed(object: &PlannedObject, goal: Goal, detail: Detail) -> (Vec<Row>,
         Change::Replace { because, .. } => because.as_slice(),
         _ => &[],
     };
-    let kind = &object.addr.block.kind;
-    let is_implied = |name: &Text| match change.action() {
-        // The steps show what is removed, unless the object exists only in the state.
-        Action::Delete => goal == Goal::Destroy || schema(kind).is_some(),
-        Action::Create => kind.starts_with("pki_") && IMPLIED_CERTIFICATE_ATTRS.contains(&&**name),
-        _ => false,
-    };
     let show = |name: &Text, before: Option<&Value>, after: Option<&Value>| match detail {
-        _ if before == after => Show::Unchanged,
-        Detail::Brief if is_implied(name) || is_derived(object, name, before, after) => {
-            Show::Derived
-        }
+        _ if before == after => Show::Hidden,
+        Detail::Brief if is_hidden(object, goal, name, [before, after]) => Show::Hidden,
         _ => Show::Full,
     };
-    let (mut rows, hidden) = differences(before, after, because, show);
+    let mut rows = differences(before, after, because, show);
     if change.action() == Action::NoOp {
         // Importing does not change the object.
         rows.iter_mut().for_each(|row| row.mark = Mark::Same);
     }
-    (rows, hidden)
+    rows
+}
+
+/// Returns true if a brief plan omits an attribute with these old and new values.
+pub fn is_hidden(
+    object: &PlannedObject,
+    goal: Goal,
+    name: &str,
+    [old, new]: [Option<&Value>; 2],
+) -> bool {
+    let kind = &object.addr.block.kind;
+    let is_implied = match object.change.action() {
+        // The steps show what is removed, unless the object exists only in the state.
+        Action::Delete => goal == Goal::Destroy || schema(kind).is_some(),
+        Action::Create => kind.starts_with("pki_") && IMPLIED_CERTIFICATE_ATTRS.contains(&name),
+        _ => false,
+    };
+    is_implied || is_derived(object, name, old, new)
 }
 
 /// Returns the attributes that drifted. If the plan changes a multi-line text again, its diff is
@@ -93,13 +91,13 @@ pub fn drifted(object: &PlannedObject, drift: &Drift) -> Vec<Row> {
         let mut texts = [before, after].into_iter().flatten().filter_map(Value::as_str);
         let stays = planned.and_then(|planned| planned.attr(name)) == after;
         match before == after {
-            true => Show::Unchanged,
-            false if is_internal => Show::Derived,
+            true => Show::Hidden,
+            false if is_internal => Show::Hidden,
             false if !stays && texts.any(is_multi_line) => Show::Restored,
             false => Show::Full,
         }
     };
-    differences(Some(stored), Some(seen), &[], show).0
+    differences(Some(stored), Some(seen), &[], show)
 }
 
 fn differences(
@@ -107,18 +105,16 @@ fn differences(
     after: Option<&Value>,
     because: &[ReplaceReason],
     show: impl Fn(&Text, Option<&Value>, Option<&Value>) -> Show,
-) -> (Vec<Row>, Hidden) {
+) -> Vec<Row> {
     // Treat null attributes as absent.
     let old = |name: &Text| before?.attr(name).filter(|value| !value.is_null());
     let new = |name: &Text| after?.attr(name).filter(|value| !value.is_null());
-    let mut hidden = Hidden::default();
     let mut shown = Vec::new();
     for name in names([before, after]) {
         match (old(name), new(name)) {
             (None, None) => {}
             (before, after) => match show(name, before, after) {
-                Show::Unchanged => hidden.unchanged += 1,
-                Show::Derived => hidden.derived += 1,
+                Show::Hidden => {}
                 how => shown.push((name, before, after, how)),
             },
         }
@@ -134,7 +130,7 @@ fn differences(
             _ => push_difference(&mut rows, at, before, after),
         }
     }
-    (rows, hidden)
+    rows
 }
 
 fn restored(at: Position<'_>, before: Option<&Value>, after: Option<&Value>) -> Row {

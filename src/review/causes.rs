@@ -7,9 +7,7 @@ use quorate_engine::schema::Role;
 use quorate_engine::value::Text;
 
 use super::schemas::attr;
-
-/// The maximum number of names to list. The rest are counted.
-const MAX_LISTED: usize = 4;
+use crate::text::some_of;
 
 /// Returns one line per cause: `(because var.members changes cluster)`.
 pub fn lines(kind: &str, causes: &Causes) -> Vec<String> {
@@ -17,7 +15,7 @@ pub fn lines(kind: &str, causes: &Causes) -> Vec<String> {
     for (cause, attrs) in causes {
         let relevant = relevant(kind, attrs);
         let was = if relevant.len() == 1 { "was" } else { "were" };
-        let names = listed(&relevant);
+        let names = some_of(&relevant);
         let line = match cause {
             Cause::Drift if relevant.is_empty() => {
                 "(because the host was changed outside of Quorate)".to_owned()
@@ -28,7 +26,7 @@ pub fn lines(kind: &str, causes: &Causes) -> Vec<String> {
             Cause::Variable(_) | Cause::Line(_) => {
                 let places = sources_of(causes, attrs);
                 let one_of = if places.len() > 1 { "one of " } else { "" };
-                format!("(because {one_of}{} changes {names})", listed(&places))
+                format!("(because {one_of}{} changes {names})", some_of(&places))
             }
         };
         // Several causes can produce the same line.
@@ -59,12 +57,6 @@ fn relevant(kind: &str, names: &BTreeSet<Text>) -> Vec<String> {
         relevant.retain(is_written);
     }
     relevant
-}
-
-fn listed(names: &[String]) -> String {
-    let more = names.len().saturating_sub(MAX_LISTED);
-    let more = (more > 0).then(|| format!("{more} more"));
-    names.iter().take(MAX_LISTED).cloned().chain(more).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

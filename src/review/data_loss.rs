@@ -1,19 +1,33 @@
-//! Finds the data that a plan deletes irrecoverably. It is repeated at the end of the plan, where
-//! it is hard to miss.
+//! Finds the data that a plan deletes irrecoverably, or takes out of use.
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::schema::Attr;
 use quorate_engine::world::Op;
 
-use super::object_diff::step_line;
 use super::schemas::schema;
-use crate::text::clean;
+use crate::text::some_of;
 
 /// Lists the directory trees and the keys that the plan permanently deletes.
-pub fn losses(plan: &Plan) -> Vec<String> {
+pub fn deleted(plan: &Plan) -> Vec<String> {
+    let trees = on_hosts(plan, |op| match op {
+        Op::RemoveTree { path, what } => Some(format!("{path} ({what})")),
+        _ => None,
+    });
+    trees.into_iter().chain(plan.objects.iter().filter_map(lost_key)).collect()
+}
+
+/// Lists the data that the plan renames.
+pub fn set_aside(plan: &Plan) -> Vec<String> {
+    on_hosts(plan, |op| match op {
+        Op::SetAside { path, .. } => Some(format!("{path} is renamed, not deleted,")),
+        _ => None,
+    })
+}
+
+fn on_hosts(plan: &Plan, describe: fn(&Op) -> Option<String>) -> Vec<String> {
     let steps = plan.objects.iter().flat_map(|object| object.change.steps());
-    let trees = steps.filter(|step| matches!(step.op, Op::RemoveTree { .. })).map(step_line);
-    trees.chain(plan.objects.iter().filter_map(lost_key)).collect()
+    let all = super::grouped(steps.filter_map(|step| describe(&step.op).zip(step.host.as_ref())));
+    all.into_iter().map(|(what, hosts)| format!("{what} on {}", some_of(hosts))).collect()
 }
 
 /// Describes the key that is lost with an object, if the state holds its only copy.
@@ -23,8 +37,5 @@ fn lost_key(object: &PlannedObject) -> Option<String> {
     let is_there = |attr: &Attr| before.attr(attr.name).is_some_and(|value| !value.is_null());
     let attrs = &schema(&object.addr.block.kind)?.attrs;
     let mut sealed = attrs.iter().filter(|attr| attr.is_sealed);
-    (is_destroyed && sealed.any(is_there)).then(|| {
-        let addr = object.addr.to_string();
-        format!("{}: its private key, which exists only in the state", clean(&addr))
-    })
+    (is_destroyed && sealed.any(is_there)).then(|| format!("the private key of {}", object.addr))
 }

@@ -2,9 +2,6 @@
 
 use quorate_engine::plan::{Action, Goal, Plan, Refresh, Summary};
 
-use super::Hidden;
-use crate::text::count;
-
 /// The note for a plan created with `-refresh=false`.
 pub const NOT_REFRESHED: &str = "The hosts were not refreshed (-refresh=false). This plan is based on \
                            the state and does not show changes made outside of Quorate.";
@@ -59,14 +56,4 @@ pub fn counts_done(summary: Summary) -> String {
     let Summary { import, add, change, destroy } = summary;
     let import = if import > 0 { format!("{import} imported, ") } else { String::new() };
     format!("{import}{add} added, {change} changed, {destroy} destroyed")
-}
-
-/// Describes the hidden attributes, if there are any.
-pub fn hidden_sentence(Hidden { unchanged, derived }: Hidden) -> Option<String> {
-    let unchanged = (unchanged > 0).then(|| count(unchanged, "unchanged attribute"));
-    let follow = (derived > 0).then(|| {
-        format!("{} (shown with -verbose)", count(derived, "default or derived attribute"))
-    });
-    let parts: Vec<String> = unchanged.into_iter().chain(follow).collect();
-    (!parts.is_empty()).then(|| format!("Hidden: {}.", parts.join(", ")))
 }

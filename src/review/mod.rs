@@ -3,38 +3,52 @@
 
 mod action;
 mod attributes;
+pub mod ca_rotation;
 mod causes;
+mod changes;
 mod data_loss;
-mod groups;
+mod folded;
 mod headline;
 mod object_diff;
+mod pem;
+mod pieces;
 pub mod rollout;
 mod row;
 mod schemas;
 mod sections;
-mod summaries;
+mod summary;
 mod text_diff;
 mod unreached;
 mod value;
 mod value_diff;
 
-pub use attributes::Hidden;
-pub use data_loss::losses;
-pub use groups::pieces;
-pub use headline::{
-    NOT_REFRESHED, counts, counts_done, hidden_sentence, no_changes_sentence, plan_counts,
-};
+pub use folded::is_folded;
+pub use headline::{NOT_REFRESHED, counts, counts_done, no_changes_sentence, plan_counts};
 pub use object_diff::{Object, drift, drift_title, mark, outputs, step_line, title};
+pub use pieces::{Piece, pieces};
 pub use row::{Kind, Mark, Row};
+pub use schemas::is_member;
 pub use sections::{Place, Section, host_of, sections};
+pub use summary::{Field, Summary};
 pub use unreached::unreached;
 pub use value::attribute_rows;
 
 /// The level of detail of a rendered plan. Neither level omits a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
-    /// Collapses repeated changes and hides derived attributes.
+    /// Folds the resources of built-in modules, and hides derived attributes.
     Brief,
     /// Shows every object in full.
     Full,
+}
+
+/// Groups values by key, in the order in which the keys first appear.
+pub fn grouped<K: Ord + Clone, V>(pairs: impl IntoIterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let (mut index, mut groups) = (std::collections::BTreeMap::new(), Vec::new());
+    for (key, value) in pairs {
+        let at = *index.entry(key.clone()).or_insert(groups.len());
+        groups.extend((at == groups.len()).then(|| (key, Vec::new())));
+        groups[at].1.push(value);
+    }
+    groups
 }

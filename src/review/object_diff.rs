@@ -3,12 +3,13 @@
 use quorate_engine::addr::{InstanceAddr, Mode};
 use quorate_engine::plan::{Action, Change, Drift, Plan, PlannedObject, ReplaceOrder};
 use quorate_engine::resource::Rollback;
-use quorate_engine::world::{Op, Step};
+use quorate_engine::world::Step;
 
-use super::attributes::{Hidden, changed, drifted};
+use super::attributes::{changed, drifted};
+use super::folded::flat_diff;
+use super::pem::planned_certificate;
 use super::row::{Kind, Mark, Row};
 use super::sections::{host_of, is_shown_elsewhere};
-use super::summaries::planned_certificate;
 use super::value::{Position, leads};
 use super::value_diff::push_difference;
 use super::{Detail, action, causes};
@@ -18,8 +19,6 @@ use crate::text::clean;
 pub struct Object<'p> {
     /// The object in the plan.
     pub planned: &'p PlannedObject,
-    /// The counts of hidden attributes.
-    pub hidden: Hidden,
     /// The reasons for the change and a summary of the planned certificate, one line each.
     reasons: Vec<String>,
     /// The attribute diff.
@@ -35,8 +34,8 @@ impl<'p> Object<'p> {
         let certificate = object.change.after().map(|after| planned_certificate(kind, after));
         let mut reasons = action::reasons(object);
         reasons.extend([causes, certificate].into_iter().flatten().flatten());
-        let (attributes, hidden) = changed(object, plan.options.goal, detail);
-        Object { planned: object, hidden, reasons, attributes, detail }
+        let attributes = changed(object, plan.options.goal, detail);
+        Object { planned: object, reasons, attributes, detail }
     }
 
     /// Returns true if the object needs only a title line, with any deletion reason, and its steps.
@@ -68,10 +67,7 @@ impl<'p> Object<'p> {
 
     fn steps(&self) -> impl Iterator<Item = Row> {
         let steps = self.planned.change.steps().into_iter();
-        // Removals of empty directories are listed once per section.
-        let is_repeated = |step: &Step| {
-            matches!(step.op, Op::RemoveDir { .. }) || is_shown_elsewhere(self.planned, step)
-        };
+        let is_repeated = |step: &Step| is_shown_elsewhere(self.planned, step);
         let shown = steps.filter(move |step| self.detail == Detail::Full || !is_repeated(step));
         let shown = shown.map(|step| Row::of(Kind::Step, format!("→ {}", step_line(step))));
         shown.chain(self.planned.change.rollback().map(rollback_row))
@@ -132,10 +128,10 @@ fn previous_addr(object: &PlannedObject) -> &InstanceAddr {
 
 /// Returns the rows for the drift between the state and the hosts.
 pub fn drift(plan: &Plan) -> Vec<Row> {
-    let mut rows = Vec::new();
+    let mut rows: Vec<Row> = Vec::new();
     for object in &plan.objects {
         let Some(drift) = &object.drift else { continue };
-        rows.push(Row::gap());
+        rows.extend(rows.last().is_none_or(|row| row.kind != Kind::Title).then(Row::gap));
         rows.push(Row::of(Kind::Title, format!("# {}", drift_title(object, drift))));
         push_block(&mut rows, Mark::Change, previous_addr(object), &drifted(object, drift));
     }
@@ -156,9 +152,15 @@ pub fn drift_title(object: &PlannedObject, drift: &Drift) -> String {
 pub fn outputs(plan: &Plan) -> Vec<Row> {
     let changed = || plan.outputs.iter().filter(|(_, output)| output.before != output.after);
     let mut rows = Vec::new();
-    for ((_, output), lead) in changed().zip(&leads(changed().map(|(name, _)| name))) {
+    for ((name, output), lead) in changed().zip(&leads(changed().map(|(name, _)| name))) {
+        let (old, new) = (output.before.as_ref(), output.after.as_ref());
+        let is_list = old.into_iter().chain(new).all(|value| value.elements().is_some());
+        if is_list && !plan.builtin.is_empty() {
+            rows.extend(flat_diff(0, name, old, new).concat());
+            continue;
+        }
         let at = Position { level: 0, mark: Mark::Same, lead, tail: "" };
-        push_difference(&mut rows, at, output.before.as_ref(), output.after.as_ref());
+        push_difference(&mut rows, at, old, new);
     }
     rows
 }

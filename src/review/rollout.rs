@@ -2,31 +2,54 @@
 //! tolerance after each change.
 
 use quorate_engine::plan::Safeguards;
-use quorate_engine::quorum::{Cluster, MemberChangeKind, Rollout, Stage};
+use quorate_engine::quorum::{MemberChangeKind, Rollout, Stage};
+use quorate_engine::world::Step;
+use serde::Serialize;
 
-use super::step_line;
+use super::grouped;
 use crate::text::{clean, count};
 
-/// Returns the introduction to a cluster's rollout.
-pub fn sentence(rollout: &Rollout) -> String {
-    match rollout.stages.len() {
-        1 => "One member of a running cluster will change.".to_owned(),
-        members => format!(
-            "{members} member changes will be rolled out to a running cluster, one at a time. Each \
-             member must be healthy before the next change. A failure stops the rollout."
-        ),
-    }
+/// One member change, with the number of failures that the cluster tolerates.
+#[derive(Serialize)]
+pub struct Turn {
+    member: String,
+    description: String,
+    voters: usize,
+    tolerance_during: usize,
+    tolerance_after: usize,
 }
 
-/// Returns one sentence for each step around the changes, and for each that is left out.
+/// Returns the changes in order.
+pub fn turns(rollout: &Rollout) -> Vec<Turn> {
+    let befores = [&rollout.before].into_iter().chain(rollout.stages.iter().map(|of| &of.after));
+    let turns = rollout.stages.iter().zip(befores).map(|(stage, before)| {
+        let Stage { change, after, .. } = stage;
+        let stops = change.kind == MemberChangeKind::Restart
+            && before.find(&change.member).is_some_and(|of| of.is_voter && of.healthy);
+        let during = before.failure_tolerance().saturating_sub(stops.into());
+        Turn {
+            member: change.member.to_string(),
+            description: describe_change(rollout, stage),
+            voters: after.voters(),
+            tolerance_during: during.min(after.failure_tolerance()),
+            tolerance_after: after.failure_tolerance(),
+        }
+    });
+    turns.collect()
+}
+
+/// Describes the steps around the changes, and those that are left out.
 pub fn safeguards(Safeguards { before, after, notes }: &Safeguards) -> Vec<String> {
-    let before = before.iter().map(|step| format!("Before any change, on {}.", step_line(step)));
-    let after = after.iter().map(|step| format!("At the end, on {}.", step_line(step)));
-    before.chain(after).chain(notes.iter().cloned()).collect()
+    let line = |when: &str, steps: &[Step]| {
+        let ops = grouped(steps.iter().map(|step| (step.op.to_string(), ())));
+        let ops = Vec::from_iter(ops.into_iter().map(|(op, _)| op)).join("; ");
+        steps.first().map(|_| format!("{when}: {ops}"))
+    };
+    line("First", before).into_iter().chain(line("Last", after)).chain(notes.clone()).collect()
 }
 
 /// Describes one change: `infra0, the leader, restarts`.
-pub fn describe_change(rollout: &Rollout, stage: &Stage) -> String {
+fn describe_change(rollout: &Rollout, stage: &Stage) -> String {
     let before = rollout.before.find(&stage.change.member);
     let role = match before {
         // A member that was removed earlier joins as a new member.
@@ -42,18 +65,31 @@ pub fn describe_change(rollout: &Rollout, stage: &Stage) -> String {
     format!("{}{role} {action}", clean(&stage.change.member))
 }
 
-/// Describes the cluster after a change: `3 voting members, tolerates 1 failure`.
-pub fn describe_quorum(cluster: &Cluster) -> String {
-    let voters = count(cluster.voters(), "voting member");
-    match cluster.failure_tolerance() {
-        0 => format!("{voters}, tolerates no failures"),
-        spare => format!("{voters}, tolerates {}", count(spare, "failure")),
+/// `3 of 3 voting members healthy, tolerates 1 failure`
+pub fn health(healthy: usize, voters: usize) -> String {
+    let spare = healthy.checked_sub(voters / 2 + 1).map_or("no quorum".to_owned(), tolerates);
+    format!("{healthy} of {} healthy, {spare}", count(voters, "voting member"))
+}
+
+/// `tolerates 1 failure`
+pub fn tolerates(failures: usize) -> String {
+    match failures {
+        0 => "tolerates no failures".to_owned(),
+        spare => format!("tolerates {}", count(spare, "failure")),
+    }
+}
+
+/// Explains why these changes cause no downtime.
+pub fn no_downtime(turns: &[Turn]) -> &'static str {
+    match turns {
+        [] => "None for etcd",
+        _ => "None for etcd: one member at a time, and a failure stops the rollout",
     }
 }
 
 /// Returns a warning if a restart makes the cluster unavailable, which is unavoidable with one or
 /// two voting members.
-pub fn downtime_warning(rollout: &Rollout) -> Option<String> {
+pub fn downtime(rollout: &Rollout) -> Option<String> {
     let restarts =
         rollout.stages.iter().filter(|stage| stage.change.kind == MemberChangeKind::Restart);
     let paused = restarts.filter(|stage| stage.after.loses_quorum_without(&stage.change.member));
@@ -63,19 +99,20 @@ pub fn downtime_warning(rollout: &Rollout) -> Option<String> {
     let voters = count(rollout.before.voters(), "voting member");
     (!names.is_empty()).then(|| {
         format!(
-            "The cluster has {voters}, so it is unavailable while {} restarts.",
+            "The cluster has {voters}, so it is unavailable while {} restarts",
             names.join(" or ")
         )
     })
 }
 
-/// Returns the changes in order, each with the fault tolerance after it.
-pub fn rows(rollout: &Rollout) -> Vec<String> {
-    let actions: Vec<String> =
-        rollout.stages.iter().map(|stage| describe_change(rollout, stage)).collect();
-    let width = actions.iter().map(|action| action.chars().count()).max().unwrap_or(0);
-    let row = |(index, (stage, action)): (usize, (&Stage, &String))| {
-        format!("{}. {action:width$}   {}", index + 1, describe_quorum(&stage.after))
+/// Returns a table of the changes, each with the fault tolerance after and during it.
+pub fn rows(turns: &[Turn]) -> Vec<String> {
+    let width = turns.iter().map(|turn| turn.description.chars().count()).max().unwrap_or(0);
+    let row = |(turn, number): (&Turn, usize)| {
+        let Turn { description, tolerance_during: during, tolerance_after: after, .. } = turn;
+        let during = if during < after { format!(" ({during} meanwhile)") } else { String::new() };
+        let voters = count(turn.voters, "voter");
+        format!("{number}. {description:width$}   {voters}, {}{during}", tolerates(*after))
     };
-    rollout.stages.iter().zip(&actions).enumerate().map(row).collect()
+    turns.iter().zip(1..).map(row).collect()
 }

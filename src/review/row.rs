@@ -40,7 +40,7 @@ impl Mark {
 }
 
 /// The kind of a row, which determines its style.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// An empty line between objects.
     Gap,
@@ -57,7 +57,7 @@ pub enum Kind {
 }
 
 /// One line of a rendered plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Row {
     /// The nesting depth.
     pub level: usize,

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::resource::Registry;
 use quorate_engine::schema::{Attr, Schema};
 
@@ -15,4 +16,9 @@ pub fn schema(kind: &str) -> Option<&'static Schema> {
 /// Returns an attribute of a resource type, if both exist.
 pub fn attr(kind: &str, name: &str) -> Option<&'static Attr> {
     schema(kind)?.attr(name)
+}
+
+/// Returns true if the object is a member of a cluster.
+pub fn is_member(addr: &InstanceAddr) -> bool {
+    REGISTRY.membership(addr).is_some()
 }

@@ -1,17 +1,18 @@
 //! Groups a plan's objects into sections: local objects first, then each host, then objects that
 //! span several hosts, and finally state-only updates.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
-use quorate_engine::plan::{Action, Change, Plan, PlannedObject};
+use quorate_engine::plan::{Change, Plan, PlannedObject};
 use quorate_engine::world::{Op, Step};
 
 use super::schemas::schema;
 use super::value::connection;
+use super::{Detail, action, grouped, is_folded};
 use crate::text::{clean, natural_sort_key};
 
 /// Where a change takes effect.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
     /// No host: the state and the machine that runs Quorate.
     Local,
@@ -43,18 +44,12 @@ pub struct Section<'p> {
     pub objects: Vec<&'p PlannedObject>,
 }
 
-/// Returns the sections of a plan, with hosts sorted by name.
-pub fn sections(plan: &Plan) -> Vec<Section<'_>> {
-    let mut sections: Vec<Section<'_>> = Vec::new();
-    let mut index: HashMap<Place, usize> = HashMap::new();
-    for object in plan.objects.iter().filter(|object| !object.is_unchanged()) {
-        let place = place(object);
-        let at = *index.entry(place.clone()).or_insert_with(|| {
-            sections.push(Section { place, objects: Vec::new() });
-            sections.len() - 1
-        });
-        sections[at].objects.push(object);
-    }
+/// Returns the sections of a plan, with hosts sorted by name, and without folded objects.
+pub fn sections(plan: &Plan, detail: Detail) -> Vec<Section<'_>> {
+    let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
+    let shown = changed.filter(|object| detail == Detail::Full || !is_folded(plan, object));
+    let places = grouped(shown.map(|object| (place(object), object))).into_iter();
+    let mut sections = Vec::from_iter(places.map(|(place, objects)| Section { place, objects }));
     sections.sort_by_cached_key(|section| match &section.place {
         Place::Local => (0, Vec::new()),
         Place::Host(label) => (1, natural_sort_key(label)),
@@ -67,6 +62,11 @@ pub fn sections(plan: &Plan) -> Vec<Section<'_>> {
 /// Returns the name of an object's host.
 pub fn host_of(object: &PlannedObject) -> Option<&str> {
     object.host()?.attr("name")?.as_str()
+}
+
+/// `infra0 (ssh root@10.0.0.6)`
+pub fn host_label(object: &PlannedObject) -> Option<String> {
+    Some(format!("{} ({})", host_of(object)?, connection(object.host()?)?))
 }
 
 /// Returns true if the change affects only the state.
@@ -85,10 +85,7 @@ pub fn place(object: &PlannedObject) -> Place {
     let mut hosts = host_of(object).into_iter().chain(stepped).collect::<BTreeSet<_>>().into_iter();
     match (hosts.next(), hosts.next()) {
         (None, _) => Place::Local,
-        (Some(name), None) => Place::Host(match object.host().and_then(connection) {
-            Some(connection) => clean(&format!("{name} ({connection})")).into_owned(),
-            None => clean(name).into_owned(),
-        }),
+        (Some(name), None) => Place::Host(clean(&host_label(object).unwrap_or(name.into())).into()),
         (Some(_), Some(_)) => Place::Several,
     }
 }
@@ -113,28 +110,9 @@ fn hosts_of(step: &Step) -> impl Iterator<Item = &str> {
 impl Section<'_> {
     /// Returns the heading with the change counts: `infra0 (ssh 10.0.0.6) · 2 to update`.
     pub fn title(&self) -> String {
-        format!("{} · {}", self.place.label(), self.counts())
-    }
-
-    /// Formats the number of objects per action.
-    pub fn counts(&self) -> String {
-        let count =
-            |is: &dyn Fn(&PlannedObject) -> bool| self.objects.iter().filter(|o| is(o)).count();
-        let imported = count(&|object| object.importing.is_some());
-        let of = |action| {
-            count(&|object| object.importing.is_none() && object.change.action() == action)
-        };
-        let all = [
-            (imported, "to import"),
-            (of(Action::Create), "to create"),
-            (of(Action::Update), "to update"),
-            (of(Action::Replace), "to replace"),
-            (of(Action::Delete), "to destroy"),
-            (of(Action::Read), "to read"),
-            (of(Action::Forget), "to forget"),
-            (of(Action::NoOp), "moved"),
-        ];
-        let parts = all.iter().filter(|(number, _)| *number > 0);
-        parts.map(|(number, words)| format!("{number} {words}")).collect::<Vec<_>>().join(", ")
+        let verbs = grouped(self.objects.iter().map(|object| (action::verb(object), ())));
+        let counts =
+            Vec::from_iter(verbs.iter().map(|(verb, all)| format!("{} to {verb}", all.len())));
+        format!("{} · {}", self.place.label(), counts.join(", "))
     }
 }

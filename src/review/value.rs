@@ -4,8 +4,8 @@ use quorate_engine::addr::quoted;
 use quorate_engine::value::{Text, Value};
 use unicode_width::UnicodeWidthStr as _;
 
+use super::pem::summary;
 use super::row::{Mark, Row};
-use super::summaries::summary;
 
 /// The position of a value: its nesting level, symbol, prefix (`name = `) and suffix (`,`).
 #[derive(Clone, Copy, Debug)]

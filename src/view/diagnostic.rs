@@ -19,7 +19,7 @@ pub use compact::render_compact;
 pub use json::{diagnostic_json, validation_json};
 
 use super::page::{Page, Tone, ViewOptions};
-use crate::text::{clean, natural_sort_key, wrap};
+use crate::text::{clean, natural_sort_key, some_of, wrap};
 use source_line::Snippet;
 
 /// The width of the box's left border.
@@ -95,13 +95,17 @@ fn render_group(
         Severity::Error => Tone::Remove,
         Severity::Warning => Tone::Change,
     };
+    let mut shown = HashSet::new();
+    let details = group.iter().map(|repeat| &*repeat.detail).filter(|detail| shown.insert(*detail));
+    let details = details.collect::<Vec<_>>().join("\n");
     let mut frame = MessageFrame { page: Page::new(out, options), color: color.into() };
+    if options.has_short_warnings && diagnostic.severity == Severity::Warning {
+        return frame.short(group, &details, sources);
+    }
     frame.corner("╷")?;
     frame.title(diagnostic)?;
     frame.place(group, sources)?;
-    let mut shown = HashSet::new();
-    let details = group.iter().map(|repeat| &*repeat.detail).filter(|detail| shown.insert(*detail));
-    frame.paragraph(&details.collect::<Vec<_>>().join("\n"))?;
+    frame.paragraph(&details)?;
     if let Some(help) = &diagnostic.help {
         frame.paragraph(help)?;
     }
@@ -124,6 +128,19 @@ struct MessageFrame<'a> {
 }
 
 impl MessageFrame<'_> {
+    /// Writes a warning as one paragraph.
+    fn short(&mut self, group: &[&Diagnostic], details: &str, sources: &Sources) -> io::Result<()> {
+        let [Diagnostic { summary, span, help, .. }, ..] = group else { return Ok(()) };
+        let objects = || some_of(group.iter().filter_map(|repeat| repeat.address.as_ref()));
+        let place = span.map_or_else(objects, |span| sources.location(span));
+        let place = if place.is_empty() { place } else { format!(" ({place})") };
+        let gap = if details.contains('\n') { '\n' } else { ' ' };
+        let text =
+            format!("Warning: {summary}{place}. {details}{gap}{}", help.as_deref().unwrap_or(""));
+        let width = self.page.options.width.saturating_sub(EDGE);
+        wrap(without_codes(&text).trim_end(), width).iter().try_for_each(|line| self.line(line))
+    }
+
     fn corner(&mut self, corner: &str) -> io::Result<()> {
         self.page.line(self.page.paint(self.color, corner))
     }

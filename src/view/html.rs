@@ -1,44 +1,41 @@
-//! Renders a plan as a self-contained HTML page: an execution order diagram, the member rollout and
-//! every changed object.
+//! Renders a plan as a self-contained HTML page: the summary, and every changed object in full.
 
-mod diagram;
 mod escape;
-mod order;
 #[cfg(test)]
 mod tests;
 
 use std::io::{self, Write};
 
-use quorate_engine::plan::{Plan, Refresh, Summary, Waves};
+use quorate_engine::plan::{Action, Plan, Refresh, Summary};
 
 use super::notice::{Notice, Origin};
 use crate::review::{
-    Detail, Kind, Mark, NOT_REFRESHED, Object, Place, Row, Section, counts, drift, losses,
-    no_changes_sentence, outputs, sections, title,
+    Detail, Kind, Mark, NOT_REFRESHED, Object, Place, Row, Section, counts, drift,
+    no_changes_sentence, outputs, sections, step_line, title,
 };
 use escape::escape;
 
 const STYLE: &str = include_str!("html/style.css");
 const SCRIPT: &str = include_str!("html/script.js");
 /// The script's hash for the Content Security Policy, which blocks all other scripts.
-const SCRIPT_SHA256: &str = "uDZ12IREHaXgLRSEyS2MutT7GzIv7u4PavT7d5qK8tE=";
+const SCRIPT_SHA256: &str = "2xKJuAv8BeW6NNfo2nX2VUYc7qYZthCukFhNYFo9MsU=";
 
 /// Writes the page.
 pub fn render(
     plan: &Plan,
     origin: &Origin,
     notices: &[Notice],
-    waves: &Waves,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let sections = sections(plan);
+    let sections = sections(plan, Detail::Full);
     write_head(plan, origin, notices, out)?;
     write_contents(plan, &sections, out)?;
-    diagram::write_diagram(plan, &sections, waves, out)?;
-    order::write_waves(waves, plan, out)?;
-    order::write_rollouts(plan, out)?;
     write_part("Changed outside of Quorate", &drift(plan), out)?;
+    let [before, after] = [&plan.safeguards.before, &plan.safeguards.after]
+        .map(|steps| Vec::from_iter(steps.iter().map(|step| Row::of(Kind::Step, step_line(step)))));
+    write_part("Before any change", &before, out)?;
     write_sections(plan, &sections, out)?;
+    write_part("At the end", &after, out)?;
     write_part("Outputs", &outputs(plan), out)?;
     write!(out, "</main>\n<script>{SCRIPT}</script>\n</body>\n</html>\n")
 }
@@ -71,22 +68,21 @@ fn write_head(
     if plan.options.refresh == Refresh::Disabled && !plan.is_no_op() {
         writeln!(out, "<p class=\"warning\">{}</p>", escape(NOT_REFRESHED))?;
     }
-    write_losses(plan, out)?;
+    write_summary(plan, out)?;
     for notice in notices {
-        writeln!(out, "<p class=\"warning\">Warning: {}</p>", escape(&notice.sentence()))?;
+        let lines = Vec::from_iter(notice.sentence().lines().map(escape));
+        writeln!(out, "<p class=\"warning\">Warning: {}</p>", lines.join("<br>"))?;
     }
     write!(out, "</header>\n<main>\n")
 }
 
-/// Lists the data that the plan permanently deletes.
-fn write_losses(plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
-    let losses = losses(plan);
-    if losses.is_empty() {
-        return Ok(());
+fn write_summary(plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
+    write!(out, "<dl class=\"summary\">")?;
+    for (label, lines) in crate::review::Summary::of(plan, []).fields() {
+        write!(out, "<dt>{label}</dt>")?;
+        lines.iter().try_for_each(|line| writeln!(out, "<dd>{}</dd>", escape(line)))?;
     }
-    write!(out, "<div class=\"warning loss\"><p>Will be permanently deleted:</p><ul>")?;
-    losses.iter().try_for_each(|loss| write!(out, "<li>{}</li>", escape(loss)))?;
-    writeln!(out, "</ul></div>")
+    writeln!(out, "</dl>")
 }
 
 fn write_contents(plan: &Plan, sections: &[Section<'_>], out: &mut dyn Write) -> io::Result<()> {
@@ -133,13 +129,15 @@ fn write_sections(plan: &Plan, sections: &[Section<'_>], out: &mut dyn Write) ->
 }
 
 fn write_object(object: &Object<'_>, open: &str, out: &mut dyn Write) -> io::Result<()> {
-    let id = escape::id(&object.planned.addr.to_string());
-    let class = diagram::class(&object.planned.change);
+    let class = match object.planned.change.action() {
+        Action::Create => "add",
+        Action::Update => "change",
+        Action::Replace => "replace",
+        Action::Delete => "destroy",
+        Action::Read | Action::Forget | Action::NoOp => "other",
+    };
     let title = escape(&title(object.planned));
-    writeln!(
-        out,
-        "<details {open}class=\"object {class}\" id=\"{id}\"><summary>{title}</summary>"
-    )?;
+    writeln!(out, "<details {open}class=\"object {class}\"><summary>{title}</summary>")?;
     write_rows(&object.body(), out)?;
     writeln!(out, "</details>")
 }

@@ -6,10 +6,9 @@ use std::fmt::Write as _;
 use quorate_engine::plan::{Plan, Refresh};
 
 use super::notice::{Notice, Origin};
-use crate::review::rollout;
 use crate::review::{
-    Detail, Kind, Mark, NOT_REFRESHED, Row, drift, losses, no_changes_sentence, outputs, pieces,
-    plan_counts,
+    Detail, Kind, Mark, NOT_REFRESHED, Piece, Row, Summary, drift, no_changes_sentence, outputs,
+    pieces, plan_counts,
 };
 use crate::text::{clean, count};
 
@@ -18,9 +17,6 @@ pub const COMMENT_LIMIT: usize = 65_000;
 
 /// The space reserved for the truncation note.
 const MARGIN: usize = 1_000;
-
-/// The maximum number of permanent deletions to list. The rest are counted.
-const MAX_LISTED: usize = 10;
 
 /// Renders the plan as Markdown of at most `limit` characters, with a note if it is truncated.
 pub fn render(plan: &Plan, origin: &Origin, notices: &[Notice], limit: usize) -> String {
@@ -31,10 +27,12 @@ pub fn render(plan: &Plan, origin: &Origin, notices: &[Notice], limit: usize) ->
     let mut fold = Fold::new("Objects", &[], budget);
     // Writing to a string cannot fail.
     let _ = pieces(plan, Detail::Brief, &mut |piece| {
-        if let Some(title) = &piece.title {
-            comment.push_fold(std::mem::replace(&mut fold, Fold::new(title, &[], budget)));
+        match piece {
+            Piece::Title(title) => {
+                comment.push_fold(std::mem::replace(&mut fold, Fold::new(title, &[], budget)))
+            }
+            Piece::Rows(rows) => fold.add(rows, budget),
         }
-        fold.add(&piece.rows, budget);
         Ok(())
     });
     comment.push_fold(fold);
@@ -49,18 +47,14 @@ fn head(plan: &Plan, origin: &Origin, notices: &[Notice], budget: usize) -> Stri
         false => format!("### Quorate plan: {}\n", plan_counts(plan)),
     };
     let _ = write!(head, "\n{}\n", escape(&origin.to_string()));
-    for one in &plan.rollouts {
-        let pause = rollout::downtime_warning(one).unwrap_or_default();
-        let sentence = format!("{} {pause}", rollout::sentence(one));
-        let _ = write!(head, "\n> [!WARNING]\n> {}\n", escape(sentence.trim_end()));
-        for row in rollout::rows(one) {
-            let _ = writeln!(head, "> - {}", escape(&row));
-        }
+    let fields = Summary::of(plan, []).fields();
+    head.extend(fields.first().map(|_| "\n| Summary | |\n|---|---|\n"));
+    for (label, lines) in &fields {
+        let cell = Vec::from_iter(lines.iter().map(|line| escape(line))).join("<br>");
+        let shown = String::from_iter(cell.chars().take(budget / 2 / fields.len()));
+        let cut = if shown == cell { "" } else { " … (truncated)" };
+        let _ = writeln!(head, "| **{label}** | {shown}{cut} |");
     }
-    for sentence in rollout::safeguards(&plan.safeguards) {
-        let _ = write!(head, "\n{}\n", escape(&sentence));
-    }
-    write_losses(&mut head, plan);
     if plan.options.refresh == Refresh::Disabled && !plan.is_no_op() {
         let _ = write!(head, "\n> [!NOTE]\n> {}\n", escape(NOT_REFRESHED));
     }
@@ -74,19 +68,6 @@ fn head(plan: &Plan, origin: &Origin, notices: &[Notice], budget: usize) -> Stri
         head.push_str(&text);
     }
     head
-}
-
-/// Lists the data that the plan permanently deletes.
-fn write_losses(head: &mut String, plan: &Plan) {
-    let losses = losses(plan);
-    if losses.is_empty() {
-        return;
-    }
-    let few: Vec<_> = losses.iter().take(MAX_LISTED).map(|loss| escape(loss)).collect();
-    let more = losses.len().saturating_sub(few.len());
-    let more = if more > 0 { format!("; and {more} more") } else { String::new() };
-    let _ =
-        write!(head, "\n> [!CAUTION]\n> Will be permanently deleted: {}{more}.\n", few.join("; "));
 }
 
 /// A collapsible section of a comment.

@@ -13,5 +13,6 @@ pub mod plan;
 pub mod progress;
 pub mod state;
 pub mod status;
+pub mod summary;
 
 pub use page::{Page, ViewOptions};

@@ -1,15 +1,13 @@
 //! Plan warnings, which are stored in a saved plan and shown in every output format.
 
-use std::collections::HashMap;
 use std::fmt;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Plan;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-/// The maximum number of objects to list in one warning.
-const MAX_LISTED: usize = 3;
+use crate::review::grouped;
+use crate::text::some_of;
 
 /// Where and when a saved plan was created.
 #[derive(Clone, Debug, Default)]
@@ -42,43 +40,23 @@ pub struct Notice {
 }
 
 impl Notice {
-    fn of(diagnostic: &Diagnostic) -> Notice {
-        Notice {
-            title: diagnostic.summary.to_owned(),
-            detail: diagnostic.detail.clone(),
-            addresses: diagnostic.address.iter().cloned().collect(),
-        }
-    }
-
     /// `terraform_data.a: Resource targeting is in effect. The plan …`
     pub fn sentence(&self) -> String {
-        let (named, rest) = self.addresses.split_at(self.addresses.len().min(MAX_LISTED));
-        let more =
-            if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-        let about = if named.is_empty() { "" } else { ": " };
+        let about = if self.addresses.is_empty() { "" } else { ": " };
         let title = self.title.trim_end_matches('.');
-        format!("{}{more}{about}{title}. {}", named.join(", "), self.detail)
+        format!("{}{about}{title}. {}", some_of(&self.addresses), self.detail)
     }
 }
 
 /// Returns the distinct warnings of a plan, each with all affected objects.
-pub fn notices(plan: &Plan) -> Vec<Notice> {
-    let mut all: Vec<Notice> = Vec::new();
-    let mut places: HashMap<_, usize> = HashMap::new();
-    let unreached = plan.unreached.iter().map(|unreached| Notice::of(&unreached.diagnostic()));
-    for notice in unreached.chain(plan.warnings.iter().map(Notice::of)) {
-        let place = places.entry((notice.title.clone(), notice.detail.clone()));
-        let known = *place.or_insert(all.len());
-        match all.get_mut(known) {
-            None => all.push(notice),
-            Some(known) => {
-                let new = |address: &String| !known.addresses.contains(address);
-                let new: Vec<String> = notice.addresses.into_iter().filter(new).collect();
-                known.addresses.extend(new);
-            }
-        }
-    }
-    all
+pub fn notices<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Notice> {
+    let all = diagnostics.into_iter().map(|of| ((of.summary, &of.detail), of.address.clone()));
+    let notices = grouped(all).into_iter().map(|((title, detail), mut addresses)| {
+        addresses.dedup();
+        let addresses = addresses.into_iter().flatten().collect();
+        Notice { title: title.to_owned(), detail: detail.clone(), addresses }
+    });
+    notices.collect()
 }
 
 /// Returns the warnings that were saved with a plan.

@@ -18,12 +18,14 @@ pub struct ViewOptions {
     pub width: usize,
     /// The level of detail of a plan.
     pub detail: Detail,
+    /// True if a warning is one paragraph instead of a box, because a summary follows.
+    pub has_short_warnings: bool,
 }
 
 impl ViewOptions {
     /// Creates options with the default level of detail.
     pub const fn new(color: bool, width: usize) -> ViewOptions {
-        ViewOptions { color, width, detail: Detail::Brief }
+        ViewOptions { color, width, detail: Detail::Brief, has_short_warnings: false }
     }
 
     /// Returns these options with another level of detail.

@@ -1,4 +1,4 @@
-//! Renders a plan for a terminal: the member rollout, drift, the planned changes and the counts.
+//! Renders a plan for a terminal: drift, the planned changes and the counts. The summary follows.
 
 #[cfg(test)]
 pub(super) mod tests;
@@ -10,10 +10,9 @@ use quorate_engine::diag::Severity;
 use quorate_engine::plan::{Goal, Plan, Refresh};
 
 use super::page::{Page, Tone, ViewOptions};
-use crate::review::rollout;
 use crate::review::{
-    Mark, NOT_REFRESHED, Row, drift, hidden_sentence, losses, mark, no_changes_sentence, outputs,
-    pieces, plan_counts, unreached,
+    Detail, Mark, NOT_REFRESHED, Piece, Row, drift, is_folded, mark, no_changes_sentence, outputs,
+    pieces, plan_counts, step_line, unreached,
 };
 
 /// Writes a plan incrementally, so that a large one starts to appear immediately.
@@ -24,7 +23,6 @@ pub fn render(plan: &Plan, options: ViewOptions, out: &mut dyn Write) -> io::Res
 }
 
 fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
-    write_rollouts(page, plan)?;
     write_drift(page, plan)?;
     if plan.is_no_op() {
         return write_no_changes(page, plan);
@@ -36,12 +34,6 @@ fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     if plan.objects.iter().any(|object| !object.is_unchanged()) {
         write_symbols(page, plan)?;
         write_objects(page, plan)?;
-        let safeguards = rollout::safeguards(&plan.safeguards);
-        if !safeguards.is_empty() {
-            page.gap()?;
-            safeguards.iter().try_for_each(|sentence| page.prose(sentence))?;
-        }
-        write_losses(page, plan)?;
         page.line_after_gap(format!("{} {}.", page.paint(Tone::Bold, "Plan:"), plan_counts(plan)))?;
     }
     write_outputs(page, plan)?;
@@ -97,7 +89,13 @@ fn write_no_changes(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
 
 /// Explains the symbols that this plan uses.
 fn write_symbols(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
-    let mut marks: BTreeSet<Mark> = plan.objects.iter().map(|o| mark(&o.change)).collect();
+    let is_full = page.options.detail == Detail::Full;
+    let shown =
+        plan.objects.iter().filter(|o| !o.is_unchanged() && (is_full || !is_folded(plan, o)));
+    let mut marks: BTreeSet<Mark> = shown.map(|o| mark(&o.change)).collect();
+    if marks.is_empty() {
+        return Ok(());
+    }
     marks.remove(&Mark::Same);
     if !marks.is_empty() {
         let row = |mark| Row::new(0, mark, meaning(mark));
@@ -122,44 +120,19 @@ fn meaning(mark: Mark) -> &'static str {
 }
 
 fn write_objects(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
-    let hidden = pieces(plan, page.options.detail, &mut |piece| {
-        if let Some(title) = &piece.title {
-            page.heading(title)?;
-        }
-        page.rows(&piece.rows)
+    pieces(plan, page.options.detail, &mut |piece| match piece {
+        Piece::Title(title) => page.heading(title),
+        Piece::Rows(rows) => page.rows(rows),
     })?;
-    let Some(sentence) = hidden_sentence(hidden) else { return Ok(()) };
-    page.gap()?;
-    page.prose(&sentence)
-}
-
-fn write_rollouts(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
-    for rollout in &plan.rollouts {
-        page.gap()?;
-        page.prose(&rollout::sentence(rollout))?;
-        for row in rollout::rows(rollout) {
-            page.rows(&[Row::new(0, Mark::Same, row)])?;
-        }
-        if let Some(pause) = rollout::downtime_warning(rollout) {
-            page.prose(&pause)?;
+    let steps =
+        [("Before any change", &plan.safeguards.before), ("At the end", &plan.safeguards.after)];
+    for (when, steps) in steps.iter().filter(|of| !of.1.is_empty()) {
+        if page.options.detail == Detail::Full {
+            page.heading(when)?;
+            steps.iter().try_for_each(|step| page.line(format!("    → {}", step_line(step))))?;
         }
     }
     Ok(())
-}
-
-/// The maximum number of permanent deletions to list. The rest are counted.
-const MAX_LISTED: usize = 20;
-
-fn write_losses(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
-    let losses = losses(plan);
-    if losses.is_empty() {
-        return Ok(());
-    }
-    page.line_after_gap(page.paint(Tone::Remove, "Will be permanently deleted:"))?;
-    let more = losses.len().saturating_sub(MAX_LISTED);
-    let more = (more > 0).then(|| format!("and {more} more"));
-    let rows = losses.into_iter().take(MAX_LISTED).chain(more);
-    page.rows(&rows.map(|loss| Row::new(0, Mark::Same, loss)).collect::<Vec<_>>())
 }
 
 fn write_unreached(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {

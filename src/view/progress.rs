@@ -11,20 +11,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use quorate_engine::activity::Activity;
-use quorate_engine::addr::InstanceAddr;
+use quorate_engine::addr::{InstanceAddr, Key};
 use quorate_engine::event::{Event, Events};
-use quorate_engine::plan::Action;
+use quorate_engine::plan::{Action, Plan};
 use quorate_engine::world::Host;
-use unicode_width::UnicodeWidthStr as _;
 
 use super::event::{sentence, words};
 use super::meter::Meter;
 use super::page::{Page, Tone, ViewOptions};
+use crate::review::{Detail, grouped, host_of, is_folded, is_member};
 use crate::text::{clean, seconds};
 
 pub(super) use screen::row;
 use screen::{Live, Screen};
-pub use summary::{Command, headline, write_summary};
+pub use summary::{Command, headline, write_next_command, write_summary};
 
 /// The interval between "Still creating..." lines for an object.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -40,9 +40,19 @@ struct Inner {
     since: Option<Instant>,
     finished: usize,
     running: BTreeMap<InstanceAddr, Running>,
+    planned: BTreeMap<InstanceAddr, Planned>,
     announced: BTreeSet<Host>,
     /// The long steps outside any object, each with its row and the time of its last line.
     hosts: BTreeMap<Host, (Meter, String, Instant)>,
+}
+
+/// A change of the current plan.
+struct Planned {
+    /// The name of its live row.
+    host: String,
+    /// True for a part of a built-in module other than a member.
+    is_internal: bool,
+    is_done: bool,
 }
 
 /// A running operation on one object.
@@ -62,7 +72,7 @@ impl Progress {
         Progress::on(Screen::Lines(Box::new(out)), options)
     }
 
-    /// Shows running operations at the bottom of the terminal and finished ones above them.
+    /// Shows one live row for each host at the bottom of the terminal, and finished changes above.
     pub fn live(options: ViewOptions) -> Progress {
         Progress::on(Screen::Live(Live::on_stdout()), options)
     }
@@ -75,9 +85,28 @@ impl Progress {
             since: None,
             finished: 0,
             running: BTreeMap::new(),
+            planned: BTreeMap::new(),
             announced: BTreeSet::new(),
             hosts: BTreeMap::new(),
         }))
+    }
+
+    /// Sets the plan whose changes the following events are about.
+    pub fn follow(&self, plan: &Plan) {
+        let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
+        let planned = changed.map(|object| {
+            let host = host_of(object).unwrap_or_default().to_owned();
+            let is_internal = is_folded(plan, object)
+                && (!is_member(&object.addr) || object.change.steps().is_empty());
+            let is_done = object.change.action() == Action::NoOp;
+            (object.addr.clone(), Planned { host, is_internal, is_done })
+        });
+        self.lock().planned = planned.collect();
+    }
+
+    /// Returns true if only `-verbose` names this object in a terminal.
+    pub fn is_internal(&self, addr: &InstanceAddr) -> bool {
+        self.lock().is_internal(addr)
     }
 
     /// Sets the total number of objects and starts the timer.
@@ -124,25 +153,27 @@ impl Inner {
         let text = sentence(&event);
         match event {
             Event::Reading { host, .. } => {
-                if self.announced.insert(host) {
+                if self.screen.is_live() && self.announced.is_empty() {
+                    self.screen.line("Reading the hosts...");
+                }
+                if self.announced.insert(host) && !self.screen.is_live() {
                     self.screen.line(&text);
                 }
             }
             Event::Read { .. } => {}
+            Event::Imported { addr, .. } if self.screen.is_live() && self.is_internal(&addr) => {}
             Event::Imported { .. } | Event::RollingBack { .. } => self.line(&text),
             Event::Started { addr, action } => {
-                if !self.screen.is_live() {
+                if self.options.detail == Detail::Full {
                     self.line(&text);
                 }
+                self.hosts.clear();
                 let (step, why, meter) = Default::default();
                 let running = Running { action, since: now, reported: now, step, why, meter };
                 self.running.insert(addr, running);
             }
-            Event::StepStarted { addr, .. } => self.step(&addr, text),
-            Event::HostStep { step } => {
-                self.hosts.retain(|host, _| step.host.as_ref() != Some(host));
-                self.screen.line(&format!("  {text}"));
-            }
+            Event::StepStarted { addr, step } => self.step(&addr, &text, step.op.to_string()),
+            Event::HostStep { step } => self.host_step(step.host, format!("  {text}"), now),
             Event::HostWorking { host, activity } => self.host_working(host, &activity, now),
             Event::Working { addr, activity } => {
                 if let Some(running) = self.running.get_mut(&addr) {
@@ -152,47 +183,77 @@ impl Inner {
             }
             Event::Waiting { addr, why, .. } => self.waiting(&addr, why),
             Event::Ailing { addr, why } => {
-                self.line(&text);
+                match &addr.key {
+                    Some(Key::Name(name)) if self.screen.is_live() && is_member(&addr) => {
+                        self.line(&clean(&format!("{name}: {why}")))
+                    }
+                    _ => self.line(&text),
+                }
                 self.waiting(&addr, why);
             }
+            Event::Finished { addr, .. } if self.screen.is_live() && self.is_internal(&addr) => {
+                self.finish(&addr);
+            }
             Event::Finished { addr, .. } | Event::Failed { addr, .. } => {
-                self.running.remove(&addr);
-                self.finished += 1;
+                self.finish(&addr);
                 self.line(&text);
             }
             Event::Skipped { .. } => self.finished += 1,
         }
-        self.show(now);
     }
 
     fn line(&mut self, text: &str) {
         self.screen.line(&paint(self.options, text));
     }
 
-    /// Updates the live rows: each running operation, its current step, and the totals.
-    fn show(&mut self, now: Instant) {
-        let Screen::Live(live) = &mut self.screen else { return };
-        let row = |(addr, running): (&InstanceAddr, &Running)| {
-            (addr.to_string(), running.row(addr, now, self.options))
-        };
-        let mut rows: Vec<_> = self.running.iter().map(row).collect();
-        let left = self.to_do.saturating_sub(self.finished + rows.len());
-        let sentence = match (self.to_do, rows.len()) {
-            (0, _) => String::new(),
-            (all, running) => {
-                format!("  {} of {all} done, {running} running, {left} pending", self.finished)
-            }
-        };
-        rows.extend(self.hosts.iter().map(|(host, (_, row, _))| (host.to_string(), row.clone())));
-        live.show(&rows, sentence);
+    fn is_internal(&self, addr: &InstanceAddr) -> bool {
+        self.options.detail == Detail::Brief
+            && self.planned.get(addr).is_some_and(|of| of.is_internal)
     }
 
-    fn step(&mut self, addr: &InstanceAddr, text: String) {
-        if !self.screen.is_live() {
+    fn finish(&mut self, addr: &InstanceAddr) {
+        self.running.remove(addr);
+        self.finished += 1;
+        self.planned.get_mut(addr).into_iter().for_each(|planned| planned.is_done = true);
+    }
+
+    /// Updates the live rows: the current step on each host, and the totals.
+    fn show(&mut self, now: Instant) {
+        let Screen::Live(live) = &mut self.screen else { return };
+        let planned = self.planned.iter().filter(|_| self.to_do > 0);
+        let mut rows = BTreeMap::new();
+        for (host, changes) in grouped(planned.map(|change| (&change.1.host, change))) {
+            let running = changes.iter().filter_map(|(addr, _)| self.running.get(*addr));
+            let text = match running.min_by_key(|running| running.since) {
+                Some(running) => running.describe(now),
+                None if host.is_empty() => continue,
+                None if changes.iter().all(|(_, change)| change.is_done) => "done".to_owned(),
+                None => "waiting".to_owned(),
+            };
+            let name = if host.is_empty() { "all hosts" } else { host };
+            rows.insert(host.clone(), clean(&format!("  {name}: {text}")).into_owned());
+        }
+        rows.extend(self.hosts.iter().map(|(host, (_, row, _))| (host.to_string(), row.clone())));
+        let total =
+            (self.to_do > 0).then(|| format!("  {} of {} changes done", self.finished, self.to_do));
+        live.show(&Vec::from_iter(rows), total.unwrap_or_default());
+    }
+
+    fn host_step(&mut self, host: Option<Host>, row: String, now: Instant) {
+        if !self.screen.is_live() || self.options.detail == Detail::Full || host.is_none() {
+            self.screen.line(&row);
+        }
+        // The steps before and after the changes of a plan run one at a time.
+        self.hosts.retain(|_, _| self.to_do == 0);
+        self.hosts.extend(host.map(|host| (host, (Meter::default(), row, now))));
+    }
+
+    fn step(&mut self, addr: &InstanceAddr, text: &str, op: String) {
+        if self.options.detail == Detail::Full {
             self.screen.line(&format!("  {text}"));
         }
         if let Some(running) = self.running.get_mut(addr) {
-            (running.step, running.why) = (Some(text), None);
+            (running.step, running.why) = (Some(op), None);
         }
     }
 
@@ -234,40 +295,12 @@ impl Inner {
 }
 
 impl Running {
-    /// `module.etcd.pki_ca.this: creating [3s] sign certificate`
-    fn row(&self, addr: &InstanceAddr, now: Instant, options: ViewOptions) -> String {
+    /// `[3s] sign certificate`
+    fn describe(&self, now: Instant) -> String {
         let elapsed = seconds(now.saturating_duration_since(self.since));
-        let doing = words(self.action).0.to_lowercase();
-        let now = self.why.as_ref().map(|why| format!("waiting: {why}"));
-        let now = now.or_else(|| self.step.clone()).unwrap_or_default();
-        let now = clean(&now);
-        let around = format!("  : {doing} [{elapsed}] {now}").width();
-        let name = shortened(&addr.to_string(), options.width.saturating_sub(around));
-        format!("  {}: {doing} [{elapsed}] {now}", paint(options, clean(&name)))
+        let doing = self.why.as_deref().or(self.step.as_deref()).unwrap_or(words(self.action).0);
+        format!("[{elapsed}] {doing}")
     }
-}
-
-/// The minimum width of a shortened address.
-const NARROW: usize = 24;
-
-/// Shortens an address to `columns` so that the current step still fits in the row. Keeps the end,
-/// because the key distinguishes instances.
-fn shortened(addr: &str, columns: usize) -> String {
-    let columns = columns.max(NARROW);
-    // Drop module prefixes first: they are the least informative part.
-    let mut addr = addr;
-    while addr.chars().count() > columns
-        && let Some((_, rest)) = addr.strip_prefix("module.").and_then(|rest| rest.split_once('.'))
-    {
-        addr = rest;
-    }
-    let chars: Vec<char> = addr.chars().collect();
-    if chars.len() <= columns {
-        return addr.to_owned();
-    }
-    let (head, tail) = (columns / 4, columns - columns / 4 - 1);
-    let (head, tail) = (&chars[..head], &chars[chars.len() - tail..]);
-    head.iter().chain(['…'].iter()).chain(tail).collect()
 }
 
 fn paint(options: ViewOptions, text: impl std::fmt::Display) -> String {

@@ -5,46 +5,59 @@ use std::io;
 use quorate_providers::etcd::health::diagnosis::{age, size};
 use quorate_providers::etcd::health::status::{ClusterStatus, Expiry, MemberStatus};
 
+use crate::review::rollout::health;
 use crate::text::clean;
 use crate::view::page::{Page, Tone};
 
 const SECONDS_A_DAY: i64 = 24 * 60 * 60;
-const TITLES: [&str; 8] =
-    ["NAME", "ROLE", "HEALTH", "VERSION", "DB SIZE", "IN USE", "CLIENT URL", "CERT EXPIRES"];
+const TITLES: [&str; 9] =
+    ["NAME", "ROLE", "HEALTH", "VERSION", "DB SIZE", "IN USE", "QUOTA", "ENDPOINT", "CERT EXPIRES"];
 
-/// Writes a cluster's health summary and one table row per member.
+/// The columns that a table leaves out if it is too wide, in that order.
+const OPTIONAL: [usize; 3] = [7, 5, 4];
+
+/// The width that a table may have even in a narrower terminal.
+const WIDTH: usize = 100;
+
+/// Writes one table row per member, the members' errors, and the age of the backups.
 pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> io::Result<()> {
-    let is_healthy = cluster.fault_tolerance().is_some() && cluster.alarms().is_empty();
-    let tone = if is_healthy { Tone::Bold } else { Tone::Remove };
-    page.line(page.paint(tone, clean(&headline(cluster))))?;
+    let title = match &cluster.id {
+        Some(id) => &format!("Cluster {id}, seen from {}:", cluster.seen_from),
+        None => "These members are unreachable. The details come from their hosts and the state:",
+    };
+    page.line(page.paint(Tone::Bold, clean(title)))?;
     page.gap()?;
-    let mut rows: Vec<[String; 8]> =
-        cluster.members.iter().map(|member| cells(member, now)).collect();
+    let mut rows = Vec::from_iter(cluster.members.iter().map(|member| cells(member, now)));
     if cluster.id.is_none() {
         // Roles are unknown unless a member is reachable.
         rows.iter_mut().for_each(|cells| cells[1].clear());
     }
-    for line in aligned(&rows) {
-        page.line(format_args!("  {line}"))?;
+    for column in OPTIONAL {
+        if aligned(&rows).iter().any(|line| line.chars().count() > page.options.width.max(WIDTH)) {
+            rows.iter_mut().for_each(|cells| cells[column].clear());
+        }
+    }
+    aligned(&rows).iter().try_for_each(|line| page.line(line))?;
+    page.gap()?;
+    for MemberStatus { name, error, .. } in &cluster.members {
+        error.iter().try_for_each(|error| page.prose(&clean(&format!("{name}: {error}"))))?;
     }
     if !cluster.snapshots.is_empty() {
         let last = cluster.last_snapshot().map(|last| age(now - last));
         page.line(match last {
-            Some(age) => format!("  The latest scheduled snapshot is {age} old."),
-            None => "  There is no scheduled snapshot on the hosts yet.".to_owned(),
+            Some(age) => format!("The latest scheduled snapshot is {age} old."),
+            None => "There is no scheduled snapshot on the hosts yet.".to_owned(),
         })?;
         let proven = cluster
             .proven_restore
             .map(|(at, took)| format!("{} ago, took {took} s", age(now.saturating_sub(at))));
-        page.line(format!("  Last proven restore: {}.", proven.as_deref().unwrap_or("never")))?;
+        page.line(format!("Last proven restore: {}.", proven.as_deref().unwrap_or("never")))?;
     }
     if let Some(last) = cluster.last_upload() {
-        page.line(format!("  The latest snapshot in the bucket is {} old.", age(now - last)))?;
+        page.line(format!("The latest snapshot in the bucket is {} old.", age(now - last)))?;
     }
-    page.gap()?;
     if cluster.has_expired(now) {
         page.prose("Certificates have expired. Run \"quorate plan\" to see how to renew them.")?;
-        page.gap()?;
     }
     Ok(())
 }
@@ -58,50 +71,34 @@ pub fn write_not_evaluated(page: &mut Page<'_>, names: &[&str]) -> io::Result<()
         "Latency and leader elections were not checked on {}: the uptime is under 10 minutes. To \
          measure them now, run \"quorate status -for=30s\".",
         names.join(", ")
-    ))?;
-    page.gap()
+    ))
 }
 
-fn headline(cluster: &ClusterStatus) -> String {
-    let Some(id) = &cluster.id else {
-        return "These members are unreachable. The details come from their hosts and the state:"
-            .to_owned();
+/// `Cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
+pub fn condition(cluster: &ClusterStatus) -> String {
+    let Some(id) = &cluster.id else { return "No member responds.".to_owned() };
+    let (voters, down) = (cluster.voters(), cluster.down());
+    let missing = (voters / 2 + 1).saturating_sub(voters - down.len());
+    let problem = match cluster.alarms().is_empty() {
+        _ if missing > 0 => &format!(
+            "\nTo regain quorum, bring back {missing} of: {}.\nIf they are permanently lost, run: \
+             quorate restore",
+            clean(&down.join(", "))
+        ),
+        false => "\nAn alarm is active, so it rejects all writes.",
+        true => "",
     };
-    let (healthy, voters, down) = (cluster.healthy(), cluster.voters(), cluster.down());
-    let up = voters - down.len();
-    let rest = match cluster.fault_tolerance() {
-        None if up <= voters / 2 => {
-            return format!(
-                "Cluster {id}, seen from {}, has no quorum: {up} of {voters} voting members are \
-                 reachable. To regain quorum, bring back {} of: {}.",
-                cluster.seen_from,
-                voters / 2 + 1 - up,
-                down.join(", ")
-            );
-        }
-        None => "It has no quorum".to_owned(),
-        Some(0) => "It tolerates no further failures".to_owned(),
-        Some(1) => "It tolerates 1 more failure".to_owned(),
-        Some(spare) => format!("It tolerates {spare} more failures"),
-    };
-    let (are, rest) = match cluster.alarms().is_empty() {
-        true => ("are healthy", rest),
-        false => ("are reachable", format!("{rest}, and it rejects all writes")),
-    };
-    format!(
-        "Cluster {id}, seen from {}: {healthy} of {voters} voting members {are}. {rest}.",
-        cluster.seen_from
-    )
+    format!("Cluster {}: {}.{problem}", clean(id), health(cluster.healthy(), voters))
 }
 
-fn cells(member: &MemberStatus, now: i64) -> [String; 8] {
+fn cells(member: &MemberStatus, now: i64) -> [String; 9] {
     let role = match (member.is_leader, member.votes) {
         (true, _) => "leader",
         (false, true) => "follower",
         (false, false) => "learner",
     };
     let health = match (&member.error, member.alarms.is_empty()) {
-        (Some(error), _) => clean(error).into_owned(),
+        (Some(_), _) => "unhealthy".to_owned(),
         (None, true) => "healthy".to_owned(),
         (None, false) => {
             let names: Vec<&str> = member.alarms.iter().map(|alarm| alarm.name()).collect();
@@ -109,19 +106,16 @@ fn cells(member: &MemberStatus, now: i64) -> [String; 8] {
         }
     };
     let of_quota = member.quota.map_or_else(String::new, |quota| {
-        format!(" ({:.0}% of {} quota)", 100.0 * member.db_size as f64 / quota as f64, size(quota))
+        format!("{:.0}% of {}", 100.0 * member.db_size as f64 / quota as f64, size(quota))
     });
-    let [db_size, in_use] = match member.version.is_empty() {
+    let [db_size, in_use, of_quota] = match member.version.is_empty() {
         true => Default::default(),
-        false => [size(member.db_size) + &of_quota, size(member.db_size_in_use)],
+        false => [size(member.db_size), size(member.db_size_in_use), of_quota],
     };
     let next = member.certificates.iter().min_by_key(|certificate| certificate.not_after);
-    let next = next.map_or_else(String::new, |next| {
-        let name = next.path.rsplit('/').next().unwrap_or_default();
-        match next.not_after - now {
-            left @ 0.. => format!("{name} in {}", age(left)),
-            left => format!("{name} expired {} ago", age(-left)),
-        }
+    let next = next.map_or_else(String::new, |next| match next.not_after - now {
+        left @ 0.. => format!("in {}", age(left)),
+        left => format!("expired {} ago", age(-left)),
     });
     [
         clean(&member.name).into_owned(),
@@ -130,7 +124,8 @@ fn cells(member: &MemberStatus, now: i64) -> [String; 8] {
         clean(&member.version).into_owned(),
         db_size,
         in_use,
-        clean(&member.client_url).into_owned(),
+        of_quota,
+        clean(member.client_url.trim_start_matches("https://")).into_owned(),
         next,
     ]
 }
@@ -141,16 +136,16 @@ pub fn days_left(certificate: &Expiry, now: i64) -> i64 {
 }
 
 /// Formats the rows as an aligned table, omitting empty columns.
-fn aligned(rows: &[[String; 8]]) -> Vec<String> {
+fn aligned(rows: &[[String; 9]]) -> Vec<String> {
     let width =
         |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let columns: Vec<usize> = (0..TITLES.len()).filter(|column| width(*column) > 0).collect();
-    let line = |cells: &[String; 8]| {
+    let line = |cells: &[String; 9]| {
         let cell = |column: &usize| {
             let width = width(*column).max(TITLES[*column].len());
-            format!("{:width$}", cells[*column])
+            format!("  {:width$}", cells[*column])
         };
-        columns.iter().map(cell).collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        columns.iter().map(cell).collect::<String>().trim_end().to_owned()
     };
     std::iter::once(&TITLES.map(str::to_owned)).chain(rows).map(line).collect()
 }
@@ -179,11 +174,11 @@ mod tests {
             "\
 These members are unreachable. The details come from their hosts and the state:
 
-  NAME  HEALTH                 CERT EXPIRES
-  a     query failed: refused  ca.crt expired 3 days ago
+  NAME  HEALTH     CERT EXPIRES
+  a     unhealthy  expired 3 days ago
 
+a: query failed: refused
 Certificates have expired. Run \"quorate plan\" to see how to renew them.
-
 "
         );
     }
@@ -217,35 +212,26 @@ Certificates have expired. Run \"quorate plan\" to see how to renew them.
             ],
             ..ClusterStatus::default()
         };
-        assert!(cells(&cluster.members[0], 15 * SECONDS_A_DAY)[7].ends_with("expired 3 days ago"));
-        assert_eq!(
-            headline(&cluster),
-            "Cluster cdf8, seen from a: 2 of 3 voting members are healthy. It tolerates no further \
-             failures."
-        );
-        let rows: Vec<_> = cluster.members.iter().map(|member| cells(member, 0)).collect();
-        assert_eq!(
-            aligned(&rows).join("\n"),
-            "\
-NAME  ROLE      HEALTH       VERSION  DB SIZE                      IN USE   CLIENT URL      CERT EXPIRES
-a     leader    healthy      3.5.16   0.25 MB (0% of 2 GiB quota)  0.02 MB  https://a:2379  server.crt in 12 days
-b     follower  healthy      3.5.16   0.25 MB (0% of 2 GiB quota)  0.02 MB  https://b:2379  server.crt in 12 days
-c     follower  unreachable                                                 https://c:2379  server.crt in 12 days"
-        );
+        let healthy = "Cluster cdf8: 2 of 3 voting members healthy, tolerates no failures.";
+        assert_eq!(condition(&cluster), healthy);
+        let shown = |cluster: &ClusterStatus| {
+            let mut out = Vec::new();
+            write_cluster(&mut Page::new(&mut out, ViewOptions::new(false, 100)), cluster, 0)
+                .unwrap();
+            String::from_utf8(out).unwrap()
+        };
+        let row = "  a     leader    healthy    3.5.16   0.25 MB  0.02 MB  0% of 2 GiB  a:2379    in 12 days";
+        assert!(shown(&cluster).contains(row), "{}", shown(&cluster));
         let mut alone = cluster.clone();
         alone.members[0].is_healthy = false;
-        alone.members[1] = MemberStatus { name: "b".to_owned(), ..alone.members[2].clone() };
-        assert_eq!(
-            headline(&alone),
-            "Cluster cdf8, seen from a, has no quorum: 1 of 3 voting members are reachable. To \
-             regain quorum, bring back 1 of: b, c."
+        alone.members[1] =
+            member("etcd-1.eu-west-1.example.org", false, Some(&"timed out ".repeat(20)));
+        assert!(shown(&alone).lines().all(|line| line.len() <= 100), "{}", shown(&alone));
+        assert!(
+            condition(&alone).contains("no quorum.\nTo regain quorum, bring back 1 of: etcd-1")
         );
         cluster.members[1].alarms = [Alarm::NoSpace].into();
-        assert_eq!(
-            headline(&cluster),
-            "Cluster cdf8, seen from a: 2 of 3 voting members are reachable. It tolerates no \
-             further failures, and it rejects all writes."
-        );
+        assert!(condition(&cluster).ends_with("it rejects all writes."));
         assert_eq!(cells(&cluster.members[1], 0)[2], "alarm NOSPACE");
     }
 }

@@ -104,7 +104,7 @@ fn deposed_object_is_reported_and_deleted_by_the_next_apply() {
 
     let printed = succeeds(&workspace, "quorate apply plan.bin");
     assert!(
-        printed.contains(&format!("host_file.x (deposed object {key}): Destroying...")),
+        printed.contains(&format!("host_file.x (deposed object {key}): Destruction complete")),
         "{printed}"
     );
     assert!(printed.contains("Resources: 0 added, 0 changed, 1 destroyed."), "{printed}");

@@ -220,7 +220,7 @@ fn hosts_with_snapshots_are_shown_once() {
     edit(&workspace, "main.hcl", "arm64", "amd64");
     edit(&workspace, "main.hcl", "  key_algorithm", "  snapshots = {}\n  key_algorithm");
     let plan = succeeds(&workspace, "quorate plan");
-    assert!(plan.contains("2 more hosts like a"), "{plan}");
+    assert!(plan.contains("host_file.release: create on a, b, c"), "{plan}");
 }
 
 #[test]

@@ -162,10 +162,11 @@ fn a_cluster_is_shown_and_applied_as_it_was_planned() {
     fs::write(path(&workspace, "main.hcl"), cluster).unwrap();
     let planned = succeeds(&workspace, "quorate plan -out=plan.bin");
     let (planned, _) = planned.split_once("\nSaved the plan to").unwrap();
-    let planned = &planned[planned.find("\nResource actions").unwrap()..];
+    let planned = &planned[planned.find("\n── Built-in modules").unwrap()..];
     let shown = succeeds(&workspace, "quorate show plan.bin");
     // `plan` prints the advisories of kubeadm's default image to standard error.
-    assert_eq!(shown.split_once("\nWarning: ").unwrap().0, planned);
+    let [warning, summary] = ["\nWarning: ", "\n── Summary"].map(|of| shown.find(of).unwrap());
+    assert_eq!([&shown[..warning], &shown[summary..]].concat(), planned);
     fs::remove_file(path(&workspace, "main.hcl")).unwrap();
     let applied = succeeds(&workspace, "quorate apply plan.bin");
     assert!(applied.contains("Apply complete!"), "{applied}");

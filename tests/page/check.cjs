@@ -24,22 +24,13 @@ const check = (name, holds, detail = "") => {
   check("only the page itself is loaded", requests.length === 1, requests.join(" "));
   check("the script runs under the content security policy", await page.$eval(".tools", (e) => !e.hidden), errors.join(" "));
   check("every object is listed", (await page.$$("details.object")).length === 26);
-  check("a lane for each host", (await page.$$(".lane")).length === 4);
+  const summary = await page.$eval("header .summary", (e) => e.textContent);
+  check("the summary heads the page", /Create an etcd.*Data loss/s.test(summary), summary);
 
-  // Keyboard: Tab focuses the first box and highlights its dependents; Enter opens its object.
-  let reached = false;
-  for (let n = 0; n < 20 && !reached; n += 1) {
-    await page.keyboard.press("Tab");
-    reached = await page.evaluate(() => document.activeElement.classList.contains("box"));
-  }
-  check("a box is reached by keyboard", reached);
-  check("the dependents of the box are highlighted", (await page.$$(".wait.lit")).length > 0);
-  const target = await page.evaluate(() => document.activeElement.getAttribute("href").slice(1));
-  await page.evaluate((id) => { document.getElementById(id).open = false; }, target);
+  await page.focus("#fold");
+  await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
-  check("the box links to its object", (await page.evaluate(() => location.hash)) === `#${target}`);
-  const open = page.waitForFunction((id) => document.getElementById(id).open, { timeout: 10000 }, target);
-  check("the linked object expands", await open.then(() => true, () => false));
+  check("an object is collapsed by keyboard", await page.$eval("details.object", (e) => !e.open));
 
   await page.type("#filter", '["infra2"]');
   const left = await page.$$eval("details.object", (all) => all.filter((one) => !one.hidden).length);
@@ -60,13 +51,15 @@ const check = (name, holds, detail = "") => {
   const overflow = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
   check("no horizontal overflow in a narrow window", overflow <= 0, String(overflow));
   await page.pdf({ path: `${shots}/page.pdf` });
-  
-  await page.setViewport({ width: 1200, height: 1000 });
+
   await page.goto(`file://${fiveMembers}`);
-  const hidden = await page.$eval(".picture", (e) => e.scrollWidth - e.clientWidth + e.scrollHeight - e.clientHeight);
-  check("the diagram for five members is not cut off", hidden === 0, String(hidden));
-  const lines = await page.$$eval(".wait", (all) => all.filter((e) => e.checkVisibility({ visibilityProperty: true })).length);
-  check("dependencies are drawn only for the selected box", lines === 0, String(lines));
+  for (const width of [420, 1200]) {
+    await page.setViewport({ width, height: 1000 });
+    const cut = await page.$$eval("h1, h2, dt, dd, li, summary, pre", (all) => all
+      .filter((e) => e.scrollWidth > e.clientWidth || e.getBoundingClientRect().right > innerWidth)
+      .map((e) => e.textContent));
+    check(`no label is cut off at ${width} pixels`, cut.length === 0, cut.join(" "));
+  }
   await page.screenshot({ path: `${shots}/page-five-members.png` });
   check("no errors in the console", errors.length === 0, errors.join(" "));
   await browser.close();

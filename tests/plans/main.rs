@@ -89,12 +89,7 @@ fn clean(text: &str) -> String {
 /// Compares a text with its golden file.
 #[track_caller]
 pub fn golden(name: &str, text: &str) {
-    golden_file(&format!("tests/plans/golden/{name}.txt"), text);
-}
-
-/// The same with a file anywhere in the project.
-#[track_caller]
-pub fn golden_file(name: &str, text: &str) {
+    let name = format!("tests/plans/golden/{name}.txt");
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
     snapbox::assert_data_eq!(text, snapbox::Data::read_from(&path, None).raw());
 }

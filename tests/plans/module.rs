@@ -109,3 +109,73 @@ fn renew_only_skips_a_host_with_another_members_certificate() {
     let plan = dir.quorate(&["plan", "-renew-only"]);
     assert!(plan.contains("No certificate needs to be renewed"), "{plan}");
 }
+
+#[test]
+fn commands_recipients_images_and_firewall_sources_are_never_folded() {
+    const RECIPIENT: &str = "age1dl8zdxlexhqmvc98cnmj0zd2kg0hkvld0n2reh4vwgtszrg05y9qplm039";
+    let inputs = format!(
+        r#"
+  image     = "mirror.example.org/etcd:3.5.24-0"
+  clients   = ["10.9.0.0/16"]
+  snapshots = {{
+    copy = "true\nssh elsewhere"
+    s3   = {{ bucket = "other", prefix = "p", recipients = ["{RECIPIENT}"] }}
+  }}
+"#
+    );
+    let earlier = module("etcd", "clients = [\"10.8.0.0/16\"]\nsnapshots = {}\n");
+    for (dir, removed) in [(Directory::new(&earlier), 0), (Directory::applied(&earlier), 1)] {
+        dir.write("main.hcl", &module("etcd", &inputs));
+        for plan in [&["plan", "-out=p"][..], &["show", "-markdown", "p"]].map(|of| dir.quorate(of))
+        {
+            for part in ["mirror.example.org/etcd", "10.9.0.0/16", "ssh elsewhere", RECIPIENT] {
+                assert!(plan.contains(part), "{part}: {plan}");
+            }
+            assert_eq!(plan.matches("10.8.0.0/16").count(), removed, "{plan}");
+            assert!(!plan.contains("rclone copyto"), "{plan}");
+        }
+        let verbose = dir.quorate(&["show", "-verbose", "p"]);
+        assert!(verbose.contains("rclone copyto") && !verbose.contains("builtin:"), "{verbose}");
+    }
+}
+
+#[test]
+fn sensitive_inputs_are_masked_when_folded() {
+    let job = r#"
+        module "job" {
+          source     = "builtin:etcd-snapshots"
+          host       = module.etcd.hosts["a"]
+          client_url = "https://10.0.0.6:2379"
+          ca_file    = "/ca.crt"
+          cert_file  = "/tls.crt"
+          key_file   = "/tls.key"
+          copy       = sensitive("true\necho hunter")
+        }
+    "#;
+    let plan = Directory::new(&(module("etcd", "") + job)).quorate(&["plan"]);
+    assert!(plan.contains("copy = (sensitive value)") && !plan.contains("hunter"), "{plan}");
+}
+
+#[test]
+fn json_summary_has_the_kind_of_each_change() {
+    let dir = Directory::applied(&module("etcd", ""));
+    for (inputs, flag, kind) in [
+        ("etcd_version = \"3.5.36\"", "-lock", "upgrade"),
+        ("extra_args = { log-level = \"warn\" }", "-lock", "reconfigure"),
+        ("certificate_authorities = [\"etcd-ca\", \"next\"]", "-lock", "rotate_ca"),
+        ("", "-destroy", "destroy"),
+    ] {
+        dir.write("main.hcl", &module("etcd", &format!("{inputs}\n")));
+        let printed = dir.quorate(&["plan", flag, "-out=p"]);
+        let plan: serde_json::Value =
+            serde_json::from_str(&dir.quorate(&["show", "-json", "p"])).unwrap();
+        assert_eq!(plan["summary"]["clusters"][0]["changes"][0]["kind"], kind, "{printed}");
+        assert_eq!(plan["summary"]["deleted"][0].is_string(), kind == "destroy", "{printed}");
+    }
+}
+
+#[test]
+fn status_of_simulated_hosts_points_to_the_demo() {
+    let status = Directory::applied(&module("etcd", "")).quorate(&["status"]);
+    assert!(status.contains("./demo") && !status.contains("unreachable"), "{status}");
+}

@@ -131,7 +131,7 @@ fn argument(
 
 /// Returns the user's call of the built-in module that contains `module`, and the depth of the
 /// calling module.
-pub(super) fn caller<'c>(config: &'c Config, module: &ModulePath) -> Option<(usize, &'c Call)> {
+pub(crate) fn caller<'c>(config: &'c Config, module: &ModulePath) -> Option<(usize, &'c Call)> {
     module.0.iter().enumerate().find_map(|(depth, name)| {
         let parent = ModulePath(module.0[..depth].to_vec());
         let call = config.modules.get(&parent)?.calls.get(name)?;

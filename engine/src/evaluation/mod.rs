@@ -20,6 +20,7 @@ use std::sync::Arc;
 pub use body::Configured;
 pub use import::ImportRequest;
 pub use locations::Locations;
+pub(crate) use locations::caller;
 pub use tables::{InstanceRef, Instances, ModuleAt, NodeRef, Shape, Tables};
 
 use crate::addr::{InstanceAddr, ModulePath};

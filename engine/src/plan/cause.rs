@@ -11,6 +11,7 @@ use super::{Action, Drift, Plan, PlannedObject};
 use crate::addr::{BlockAddr, ConfigAddr, InstanceAddr, Mode, ModulePath};
 use crate::config::{Config, Repetition};
 use crate::eval::changed_subexpressions;
+use crate::evaluation::caller;
 use crate::source::Span;
 use crate::syntax::{Expr, Reference, references};
 use crate::value::{Text, Type, Value};
@@ -114,7 +115,8 @@ impl Tracer<'_> {
         for reference in references(expr) {
             found.extend(self.follow(&reference, module, within));
         }
-        if found.is_empty() {
+        // The user cannot edit the lines of a built-in module.
+        if found.is_empty() && caller(self.config, module).is_none() {
             found.insert(Cause::Line(self.config.sources.lines(expr.span())));
         }
         let found = Rc::new(found);

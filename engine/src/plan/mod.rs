@@ -1,5 +1,6 @@
 //! The plan data model: the changes to all objects.
 
+mod builtin_modules;
 mod cause;
 mod check;
 mod dependencies;
@@ -11,7 +12,6 @@ mod planner;
 pub mod saved;
 mod schedule;
 mod targeting;
-mod waves;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,11 +27,10 @@ pub use options::{Extent, Goal, PlanOptions, Refresh, Target};
 pub use planner::{Planning, Reader, Request, Source, make};
 pub use schedule::{Job, Schedule, schedule};
 pub(crate) use targeting::Targeting;
-pub use waves::Waves;
 
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
 use crate::diag::Diagnostic;
-use crate::quorum::{MemberChange, Rollout};
+use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::resource::{Planned, Registry, Rollback};
 use crate::state::Machine;
 use crate::value::{Text, Value};
@@ -364,6 +363,11 @@ pub struct Plan {
     pub outputs: BTreeMap<Text, OutputChange>,
     /// The ordered member changes of each running cluster that the plan affects.
     pub rollouts: Vec<Rollout>,
+    /// The condition of each cluster that was probed, by its first member.
+    pub conditions: BTreeMap<InstanceAddr, ClusterCondition>,
+    /// The changed objects of built-in modules. Each has the values that its module wants reviewed
+    /// instead of its attributes, or null.
+    pub builtin: BTreeMap<InstanceAddr, Value>,
     /// The steps around all changes.
     pub safeguards: crate::verify::Safeguards,
     /// The causes of the changes that can be traced to configured attributes.

@@ -266,7 +266,7 @@ impl<'a> Planner<'a> {
         self.order_after_moved();
         self.create_relocated_first();
         self.protect_member_inputs();
-        self.plan.causes = super::cause::of(&self.inputs.config, &self.plan, &self.configured);
+        self.annotate(&tables);
         super::check::check(&self.plan, &self.inputs.registry, diagnostics);
         diagnostics.reported()?;
         let unprobed = self.unprobed();
@@ -282,6 +282,17 @@ impl<'a> Planner<'a> {
             findings.into_iter().for_each(|finding| diagnostics.push(finding));
         }
         diagnostics.reported().map(|()| planning)
+    }
+
+    /// Adds what only a reviewer needs.
+    fn annotate(&mut self, tables: &Tables) {
+        let (plan, config) = (&mut self.plan, &*self.inputs.config);
+        plan.causes = super::cause::of(config, plan, &self.configured);
+        let config = (config, self.config_graph);
+        plan.builtin = super::builtin_modules::objects(config, tables, plan, &self.sources);
+        let first =
+            self.clusters.iter().filter(|(addr, of)| of.members.keys().next() == Some(addr));
+        plan.conditions = first.map(|(addr, of)| (addr.clone(), of.condition.clone())).collect();
     }
 
     fn push(&mut self, object: PlannedObject, source: Source) {

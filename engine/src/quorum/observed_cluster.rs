@@ -235,7 +235,7 @@ pub struct MemberReport {
 }
 
 /// The overall condition of a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterCondition {
     /// All hosts were probed, and none has member data.
     #[default]

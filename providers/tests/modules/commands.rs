@@ -12,7 +12,7 @@ use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observe::{ObserveContext, refresh_remarks};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::{self, Contents};
-use quorate_engine::plan::{Goal, PlanOptions, Planning, Schedule, Waves, make, schedule};
+use quorate_engine::plan::{Goal, PlanOptions, Planning, Schedule, make, schedule};
 use quorate_engine::prepare::prepare;
 use quorate_engine::resource::Env as _;
 use quorate_engine::source::Sources;
@@ -71,7 +71,6 @@ impl Bench {
             state: pending.state.state(),
             observed: &pending.observed,
             plan: &pending.planning.plan,
-            waves: &Waves::of(&pending.planning.plan, &pending.schedule()),
             review: serde_json::Value::Null,
         };
         saved::write(&contents, &|secret| self.env.seal(secret)).unwrap()

@@ -13,54 +13,50 @@ use quorate_providers::kubeadm::api_servers::ApiServer;
 use super::Terminal;
 use crate::commands::maintenance::printer;
 use crate::context::Stop;
-use crate::text::{clean, rfc3339};
-
-/// What precedes a prompt.
-struct Summary {
-    title: String,
-    rows: Vec<String>,
-    /// The most important paragraph is last, beside the prompt.
-    paragraphs: Vec<String>,
-}
+use crate::review::Field;
+use crate::review::rollout::tolerates;
+use crate::text::{count, rfc3339, some_of};
 
 impl Terminal<'_> {
     /// Prints what the operator is about to approve.
     pub fn print_proposal(&mut self, proposal: &Proposal<'_>, found: &Survey) -> Result<(), Stop> {
         let name = &self.cluster.name.to_string();
-        let Summary { title, rows, paragraphs } = match *proposal {
+        let fields = match *proposal {
             Proposal::ReadSurvivors { space, .. } => inspection(name, space),
             Proposal::Replace { origin, member, steps, preview } => {
                 if self.args.verbose {
                     self.context.ui.line(format_args!("\nThese steps restore {}:", member.name))?;
                     steps.iter().map(Progress::Started).for_each(printer(self.context));
                 }
-                self.print_other_changes(preview)?;
-                let mut summary = self.origin(origin, found);
-                summary.rows.extend(self.member_rows(member, preview, found));
-                let effects = [
-                    self.version_change(member),
-                    new_ca(preview, found),
-                    Some(downtime(found)),
-                    last_restore(found),
-                ];
-                summary.paragraphs.splice(0..0, effects.into_iter().flatten());
-                summary
+                let (mut changes, caution, loss) = self.origin(origin, found);
+                changes
+                    .extend(self.version_change(member).into_iter().chain(new_ca(preview, found)));
+                let outage = format!("etcd is unavailable until {} has started.", member.name);
+                vec![
+                    ("Changes", changes),
+                    ("Order", self.member_rows(member, preview, found)),
+                    ("Other", self.other_changes(preview)?),
+                    ("Downtime", vec![format!("{outage} {}", downtime(found))]),
+                    ("Caution", last_restore(found).into_iter().chain(caution).collect()),
+                    ("Data loss", vec![loss]),
+                ]
             }
             Proposal::Rejoin { cluster_id, preview } => {
-                self.print_other_changes(preview)?;
-                rejoin(name, cluster_id, found)
+                rejoin(name, cluster_id, found, self.other_changes(preview)?)
             }
             Proposal::Abandon => abandon(name),
         };
-        let mut page = self.context.ui.page();
-        page.line_after_gap(clean(&title))?;
-        page.gap()?;
-        rows.iter().try_for_each(|row| page.line(format!("  {}", clean(row))))?;
-        Ok(paragraphs.iter().try_for_each(|text| page.gap().and_then(|()| page.prose(text)))?)
+        let condition = match found.members.serving().is_empty() {
+            _ if found.members.is_split() => "split brain",
+            true => "no member is serving",
+            false => "serving",
+        };
+        let cluster = ("Cluster", vec![format!("{name}: {condition}")]);
+        Ok(self.context.ui.summarize(&[vec![cluster], fields].concat())?)
     }
 
-    /// Counts the changes of objects other than members, or lists them with `-verbose`.
-    fn print_other_changes(&mut self, preview: &Preview) -> Result<(), Stop> {
+    /// Counts the changes of objects other than members, or prints them with `-verbose`.
+    fn other_changes(&mut self, preview: &Preview) -> Result<Vec<String>, Stop> {
         let registry = &self.work.session.inputs.registry;
         let others =
             preview.plan().objects.iter().filter(|of| registry.membership(&of.addr).is_none());
@@ -77,25 +73,24 @@ impl Terminal<'_> {
             }
         } else if !changed.is_empty() {
             let deleted = changed.iter().filter(|of| of.change.action() == Action::Delete).count();
-            self.context.ui.line(format_args!(
-                "\nOther resources: {} to add or change, {deleted} to destroy. Add -verbose to see them.",
-                changed.len() - deleted
-            ))?;
+            let rest = count(changed.len() - deleted, "resource");
+            return Ok(vec![format!(
+                "{rest} to add or change, {deleted} to destroy (see -verbose)"
+            )]);
         }
-        Ok(())
+        Ok(Vec::new())
     }
 
-    /// Describes the data, and the writes that are lost with it.
-    fn origin(&self, origin: Origin<'_>, found: &Survey) -> Summary {
+    /// Describes the data, any doubt about it, and the writes that are lost with it.
+    fn origin(&self, origin: Origin<'_>, found: &Survey) -> (Vec<String>, Option<String>, String) {
         let name = &self.cluster.name;
         let (title, rows, caution, loss) = match origin {
             Origin::Snapshot(snapshot) => {
                 let from = self.source.as_ref().map(ToString::to_string).unwrap_or_default();
                 let saved = snapshot.saved.map_or_else(|| "unknown".to_owned(), rfc3339);
                 let rows = vec![
-                    format!("revision  {}", snapshot.revision),
-                    format!("saved     {saved}"),
-                    format!("SHA-256   {}", snapshot.sha256),
+                    format!("Revision {}, saved {saved}", snapshot.revision),
+                    format!("SHA-256 {}", snapshot.sha256),
                 ];
                 let loss = "All current data is replaced: every write that is not in the snapshot is lost.";
                 (format!("Restore {name} from {from}"), rows, self.caution(snapshot), loss)
@@ -110,8 +105,8 @@ impl Terminal<'_> {
                 });
                 let loss = "Writes that only the lost members had will be lost, and possibly the \
                             last writes before the failure.";
-                let rows = vec![format!("revision  {}", snapshot.revision)];
-                (format!("Restore {name} from the data of {survivor}"), rows, caution, loss)
+                let from = format!("the data of {survivor}, at revision {}", snapshot.revision);
+                (format!("Restore {name} from {from}"), vec![], caution, loss)
             }
             Origin::Interrupted(record) => {
                 let loss = "The restored member keeps the restored data, and any writes to it. The \
@@ -123,11 +118,7 @@ impl Terminal<'_> {
             found.members.revision().map(|now| format!(" The members are at revision {now}."));
         let loss =
             format!("{loss}{} The current data is renamed, not deleted.", now.unwrap_or_default());
-        Summary {
-            title,
-            rows,
-            paragraphs: caution.map(str::to_owned).into_iter().chain([loss]).collect(),
-        }
+        ([vec![title], rows].concat(), caution.map(str::to_owned), loss)
     }
 
     fn caution(&self, snapshot: &Snapshot) -> Option<&'static str> {
@@ -152,20 +143,19 @@ impl Terminal<'_> {
         let (left_out, removed): (Vec<_>, Vec<_>) = (self.cluster.members.iter())
             .filter(|old| !is_kept(old))
             .partition(|old| found.members.unreached.contains(&old.host));
-        let groups = [
-            ("restored", vec![first], ""),
-            ("joining", others.collect(), " (afterward, one at a time)"),
-            ("removed", removed, ""),
-            ("left out", left_out, " (unreachable)"),
-        ];
-        let groups = groups.into_iter().filter(|(_, members, _)| !members.is_empty());
-        let row = |(label, members, note): (_, Vec<&KnownMember>, _)| {
-            format!(
-                "{label:8}  {}{note}",
-                Vec::from_iter(members.iter().map(|of| &*of.name)).join(", ")
-            )
-        };
-        groups.map(row).collect()
+        let mut rows =
+            vec![format!("1. {} starts alone: 1 voter, tolerates no failures", first.name)];
+        let mut voters = 1;
+        for (member, number) in others.zip(2..) {
+            voters += usize::from(!member.is_learner);
+            let (size, spare) = (count(voters, "voter"), tolerates((voters - 1) / 2));
+            rows.push(format!("{number}. {} joins: {size}, {spare}", member.name));
+        }
+        for (label, members) in [("Removed", removed), ("Unreachable and left out", left_out)] {
+            let names = some_of(members.iter().map(|of| &of.name));
+            rows.extend(members.first().map(|_| format!("{label}: {names}")));
+        }
+        rows
     }
 
     fn version_change(&self, restored: &KnownMember) -> Option<String> {
@@ -214,18 +204,16 @@ fn downtime(found: &Survey) -> String {
     }
 }
 
-fn inspection(cluster: &str, space: &[(Host, u64, u64)]) -> Summary {
+fn inspection(cluster: &str, space: &[(Host, u64, u64)]) -> Vec<Field> {
     let row = |(host, needed, free): &(Host, u64, u64)| {
         let (needed, free) = (needed / 1_000_000, free / 1_000_000);
-        format!("{host}  temporarily needs up to {needed} MB, has {free} MB free")
+        format!("{host} temporarily needs up to {needed} MB, has {free} MB free")
     };
-    let how = "On each host, the member's data is copied and opened by a temporary, isolated etcd. \
-               The cluster is then restored from the copy with the highest revision.";
-    let title = format!("Inspect the data of the surviving members of {cluster}");
-    Summary { title, rows: space.iter().map(row).collect(), paragraphs: vec![how.to_owned()] }
+    let title = format!("Inspect the data of the surviving members of {cluster}, on a copy");
+    vec![("Changes", vec![title]), ("Disk space", space.iter().map(row).collect())]
 }
 
-fn rejoin(cluster: &str, id: &str, found: &Survey) -> Summary {
+fn rejoin(cluster: &str, id: &str, found: &Survey, other: Vec<String>) -> Vec<Field> {
     let rows = found.members.members.iter().map(|of| {
         let what = if of.is_foreign(id) { "  is stopped, and its data is renamed" } else { "" };
         format!("{}  {}{what}", of.known.name, of.status())
@@ -233,15 +221,20 @@ fn rejoin(cluster: &str, id: &str, found: &Survey) -> Summary {
     let backup = "The stopped members rejoin if they are configured. A snapshot of their data is \
                   saved locally first. To keep that data instead, restore the snapshot afterward.";
     let title = format!("Keep cluster {id}, which the state records for {cluster}");
-    Summary { title, rows: rows.collect(), paragraphs: vec![backup.to_owned()] }
+    vec![
+        ("Changes", vec![title]),
+        ("Members", rows.collect()),
+        ("Other", other),
+        ("Data loss", vec![backup.to_owned()]),
+    ]
 }
 
-fn abandon(cluster: &str) -> Summary {
+fn abandon(cluster: &str) -> Vec<Field> {
     let effect = "The unfinished restore will be abandoned, and the API servers that it stopped \
                   will be started. Afterward, run `quorate apply` to start any member that it \
                   stopped.";
     let title = format!("{cluster} is serving, and no member needs a restore");
-    Summary { title, rows: Vec::new(), paragraphs: vec![effect.to_owned()] }
+    vec![("Changes", vec![title, effect.to_owned()])]
 }
 
 fn names<'h>(hosts: impl IntoIterator<Item = &'h Host>) -> String {

@@ -17,16 +17,3 @@ pub fn escape(text: &str) -> String {
     }
     out
 }
-
-/// Returns an element ID. Dots become dashes, and other special characters are hex-encoded.
-pub fn id(text: &str) -> String {
-    let mut out = String::from("o-");
-    for c in text.chars() {
-        match c {
-            c if c.is_ascii_alphanumeric() => out.push(c),
-            '.' => out.push('-'),
-            c => out.push_str(&format!("_{:x}", c as u32)),
-        }
-    }
-    out
-}

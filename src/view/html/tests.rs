@@ -6,20 +6,6 @@ use sha2::{Digest, Sha256};
 use super::*;
 use crate::view::plan::tests::sample::*;
 
-/// Returns waves in which each changed object depends on the previous one.
-fn chain(plan: &Plan) -> Waves {
-    let mut waves = Waves::default();
-    let mut last = None;
-    for (index, object) in plan.objects.iter().enumerate() {
-        let changes = object.change.action() != quorate_engine::plan::Action::NoOp;
-        let wave = waves.of.iter().flatten().count();
-        waves.of.push(changes.then_some(wave));
-        waves.waits_for.push(last.filter(|_| changes).into_iter().collect());
-        last = if changes { Some(index) } else { last };
-    }
-    waves
-}
-
 fn file(host: &str, text: &str) -> Value {
     let host = Value::object([("name", host.into()), ("transport", "ssh".into())]);
     Value::object([("content", text.into()), ("host", host), ("path", "/etc/a".into())])
@@ -37,7 +23,7 @@ fn sample() -> Plan {
 
 fn page(plan: &Plan) -> String {
     let mut out = Vec::new();
-    render(plan, &Origin::default(), &[], &chain(plan), &mut out).unwrap();
+    render(plan, &Origin::default(), &[], &mut out).unwrap();
     String::from_utf8(out).unwrap()
 }
 
@@ -46,10 +32,7 @@ fn a_page_shows_order_quorum_and_every_object() {
     let text = page(&sample());
     for part in [
         "0 to add</span>, <span class=\"change\">2 to change",
-        "<path class=\"wait f0 t2\"",
-        "class=\"box change down\"",
-        "⚠ infra0 restarts</text>",
-        "infra1, the leader, restarts</a></th><td>2 voting members, tolerates no failures</td>",
+        "<dd>2. infra1, the leader, restarts   2 voters, tolerates no failures</dd>",
         "<span class=\"destroy\">          - b</span>",
         "→ infra1: wait until up (at most 120 s)",
     ] {
@@ -63,8 +46,7 @@ fn page_shows_the_plans_origin() {
     let (dir, time) = ("clusters/prod".to_owned(), "2026-01-01T00:00:00Z".to_owned());
     let mut out = Vec::new();
     let plan = sample();
-    render(&plan, &Origin { directory: dir, serial: 7, time }, &[], &chain(&plan), &mut out)
-        .unwrap();
+    render(&plan, &Origin { directory: dir, serial: 7, time }, &[], &mut out).unwrap();
     let origin = "clusters/prod, state serial 7, planned 2026-01-01T00:00:00Z";
     assert!(String::from_utf8(out).unwrap().contains(origin));
 }

@@ -39,7 +39,11 @@ enum Fact<'a> {
         address: &'a InstanceAddr,
         action: Action,
     },
-    Plan(Summary),
+    Plan {
+        #[serde(flatten)]
+        counts: Summary,
+        summary: &'a crate::review::Summary,
+    },
     Outcome {
         outcome: &'static str,
         #[serde(flatten)]
@@ -57,7 +61,7 @@ impl Stream {
     }
 
     /// Reports the drift, each planned change and the change counts.
-    pub fn plan(&self, plan: &Plan) {
+    pub fn plan(&self, plan: &Plan, summary: &crate::review::Summary) {
         for object in &plan.objects {
             if let Some(drift) = &object.drift {
                 self.write_line(Fact::Drift { address: &object.addr }, &drift_title(object, drift));
@@ -67,7 +71,10 @@ impl Stream {
             let (address, action) = (&object.addr, object.change.action());
             self.write_line(Fact::Change { address, action }, &title(object));
         }
-        self.write_line(Fact::Plan(plan.summary()), &format!("Plan: {}.", plan_counts(plan)));
+        self.write_line(
+            Fact::Plan { counts: plan.summary(), summary },
+            &format!("Plan: {}.", plan_counts(plan)),
+        );
     }
 
     /// Reports the outcome of an apply.

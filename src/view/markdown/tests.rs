@@ -93,8 +93,11 @@ fn warning_for_many_objects_is_shown_once() {
     let mut plan = hundred("a\n");
     let old = |n| Diagnostic::warning("Old", "It is old.").about(format!("a.b[{n}]"));
     plan.warnings.extend((0..50).map(old));
-    let sentences: Vec<String> = notices(&plan).iter().map(Notice::sentence).collect();
-    assert_eq!(sentences, ["a.b[0], a.b[1], a.b[2] and 47 more: Old. It is old."]);
+    let sentences: Vec<String> = notices(&plan.warnings).iter().map(Notice::sentence).collect();
+    assert_eq!(
+        sentences,
+        ["a.b[0], a.b[1], a.b[2], a.b[3], a.b[4], a.b[5], a.b[6] and 43 more: Old. It is old."]
+    );
 }
 
 #[test]

@@ -14,6 +14,9 @@ use sample::*;
 fn shown(plan: &Plan, color: bool) -> String {
     let mut out = Vec::new();
     render(plan, ViewOptions::new(color, 80), &mut out).unwrap();
+    let page = &mut Page::new(&mut out, ViewOptions::new(color, 80));
+    crate::view::summary::write_fields(page, &crate::review::Summary::of(plan, []).fields())
+        .unwrap();
     String::from_utf8(out).unwrap()
 }
 
@@ -42,7 +45,7 @@ fn hosts_that_differ_by_their_port_have_their_own_headings() {
         Value::object([("host", Value::object(host))])
     };
     let plan = plan([create("x.a", on(2201), vec![]), create("x.b", on(2202), vec![])]);
-    assert_eq!(crate::review::sections(&plan).len(), 2);
+    assert_eq!(crate::review::sections(&plan, Detail::Full).len(), 2);
 }
 
 #[test]
@@ -213,30 +216,6 @@ fn rollout_lists_member_restarts_in_order() {
 }
 
 #[test]
-fn similar_objects_are_collapsed_after_the_first() {
-    let file = |host: &str, last: &str| {
-        let host = Value::object([("name", host.into()), ("transport", "ssh".into())]);
-        let text: String = (1..=9).map(|n| format!("line {n}\n")).collect();
-        Value::object([
-            ("content", (text + last).into()),
-            ("host", host),
-            ("path", "/etc/a".into()),
-        ])
-    };
-    let created = ["infra0", "infra1", "infra2"].map(|host| {
-        let last = if host == "infra2" { "of infra2\n" } else { "last\n" };
-        let addr = format!("host_file.a[\"{host}\"]");
-        create(&addr, file(host, last), vec![write(host, "/etc/a")])
-    });
-    check("siblings-create.txt", &plan(created));
-    let updated = ["infra0", "infra1"].map(|host| {
-        let (addr, steps) = (format!("host_file.b[\"{host}\"]"), vec![write(host, "/etc/a")]);
-        update(&addr, file(host, "old\n"), file(host, "new\n"), steps)
-    });
-    check("siblings-update.txt", &plan(updated));
-}
-
-#[test]
 fn json_and_yaml_are_compared_semantically() {
     let objects = [
         ("a", "b: 2\na: 1\n", "a: 1\nb: 2\n"),
@@ -335,14 +314,6 @@ fn large_plans_account_for_every_change() {
         update(&name, file("/etc/a", &before), file("/etc/a", &after), vec![write("h", "/etc/a")])
     });
     let plan = plan(objects);
-    let with = |detail| {
-        let mut out = Vec::new();
-        render(&plan, ViewOptions::new(false, 80).with(detail), &mut out).unwrap();
-        String::from_utf8(out).unwrap()
-    };
-    let whole = with(Detail::Full);
+    let whole = shown(&plan, false);
     assert_eq!(whole.matches("will be updated in-place").count(), 10_000);
-    let brief = with(Detail::Brief);
-    assert!(brief.contains("# 9999 more like host_file.a[0]\n"), "{brief}");
-    assert!(brief.contains("    host_file.a[1 ... 9999]\n"), "{brief}");
 }

@@ -60,7 +60,7 @@ impl Live {
         Live { all, last, rows: BTreeMap::new() }
     }
 
-    /// Shows one row per running operation, followed by `sentence`.
+    /// Shows the rows, each with its key, followed by `sentence`.
     pub fn show(&mut self, running: &[(String, String)], sentence: String) {
         let shown = &running[..running.len().min(ROWS)];
         self.rows.retain(|addr, bar| {

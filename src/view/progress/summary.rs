@@ -3,10 +3,11 @@
 use std::io;
 use std::time::Duration;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::Outcome;
 
 use crate::review::counts_done;
-use crate::text::{capitalized, clean, seconds};
+use crate::text::{capitalized, clean, count, seconds};
 use crate::view::page::{Page, Tone};
 
 /// The command that was run.
@@ -36,13 +37,13 @@ impl Command {
     }
 }
 
-/// Writes the summary. `resume_command` is suggested if the run is incomplete.
+/// Writes the result, and what has not been done. Internal objects that did not start are counted.
 pub fn write_summary(
     page: &mut Page<'_>,
     command: Command,
     outcome: &Outcome,
     took: Duration,
-    resume_command: &str,
+    is_internal: &dyn Fn(&InstanceAddr) -> bool,
 ) -> io::Result<()> {
     // Omit the duration if it is under a second.
     let took = match took.as_secs() {
@@ -58,11 +59,25 @@ pub fn write_summary(
     write_list(page, "Failed:", outcome.failed.iter().map(|(addr, _)| addr.to_string()))?;
     let in_flight = outcome.in_flight.iter().map(ToString::to_string);
     write_list(page, "In flight (the next run checks these again):", in_flight)?;
-    let skipped = outcome.skipped.iter().map(|(addr, because)| match because {
+    let (internal, named): (Vec<_>, Vec<_>) =
+        outcome.skipped.iter().partition(|of| is_internal(&of.0));
+    let more = internal.first().map(|_| count(internal.len(), "supporting resource"));
+    let skipped = named.into_iter().map(|(addr, because)| match because {
         Some(other) => format!("{addr} (depends on {other})"),
         None => addr.to_string(),
     });
-    write_list(page, "Not started:", skipped)?;
+    write_list(page, "Not started:", skipped.chain(more))
+}
+
+/// Suggests `resume_command` if the run is incomplete.
+pub fn write_next_command(
+    page: &mut Page<'_>,
+    outcome: &Outcome,
+    resume_command: &str,
+) -> io::Result<()> {
+    if outcome.is_complete() && !outcome.interrupted {
+        return Ok(());
+    }
     page.gap()?;
     let is_saved = outcome.store_error.is_none() && outcome.output_errors.is_empty();
     let saved = match is_saved {

@@ -25,7 +25,7 @@ impl Shared {
     }
 }
 
-const PLAIN: ViewOptions = ViewOptions::new(false, 80);
+const PLAIN: ViewOptions = ViewOptions::new(false, 80).with(Detail::Full);
 
 fn addr(text: &str) -> InstanceAddr {
     text.parse().unwrap()
@@ -47,7 +47,8 @@ fn summary(command: Command, outcome: &Outcome, took: Duration) -> String {
     let mut out = Vec::new();
     let mut page = Page::new(&mut out, PLAIN);
     let resume_command = format!("quorate {}", command.name());
-    write_summary(&mut page, command, outcome, took, &resume_command).unwrap();
+    write_summary(&mut page, command, outcome, took, &|_| false).unwrap();
+    write_next_command(&mut page, outcome, &resume_command).unwrap();
     String::from_utf8(out).unwrap()
 }
 
@@ -142,7 +143,7 @@ fn periodic_line_shows_the_transfer_and_then_the_next_step() {
     let expected = "a.b: Modifying...
 a.b: Still modifying... [10s elapsed]: uploading /a: 30 MB of 90 MB, 10 MB/s, 6s left
   infra0: systemctl daemon-reload
-a.b: Still modifying... [20s elapsed]: infra0: systemctl daemon-reload
+a.b: Still modifying... [20s elapsed]: systemctl daemon-reload
 a.b: Rolling back. It failed.
 ";
     assert_eq!(out.text(), expected);
@@ -222,27 +223,6 @@ All completed changes are saved in the state. To continue, run:
 }
 
 #[test]
-fn long_address_is_shortened_to_keep_the_step_visible() {
-    let long = "module.production_cluster.module.etcd.etcd_static_pod.member[\"infra0\"]";
-    let now = Instant::now();
-    let running = Running {
-        meter: Meter::default(),
-        action: Action::Update,
-        since: now,
-        reported: now,
-        step: Some("infra0: wait until infra0 is healthy again".to_owned()),
-        why: None,
-    };
-    let row = running.row(&addr(long), now, ViewOptions::new(false, 100));
-    assert!(row.width() <= 100, "{row}");
-    // Module prefixes are dropped first.
-    assert!(row.starts_with("  etcd_static_pod.member[\"infra0\"]: "), "{row}");
-    assert!(row.ends_with("[0s] infra0: wait until infra0 is healthy again"), "{row}");
-    let short = running.row(&addr("a.b"), now, ViewOptions::new(false, 100));
-    assert!(short.starts_with("  a.b: modifying"), "{short}");
-}
-
-#[test]
 fn summary_includes_the_duration() {
     let progress = Progress::new(Shared::default(), PLAIN);
     let start = Instant::now();
@@ -251,4 +231,45 @@ fn summary_includes_the_duration() {
     let counts = "Apply complete! Resources: 0 added, 0 changed, 0 destroyed.";
     assert_eq!(at(Duration::from_secs(75)), format!("\n{counts} Took 1m15s.\n"));
     assert_eq!(at(Duration::from_millis(400)), format!("\n{counts}\n"));
+}
+
+/// Finishes a file on infra0, and starts the member there while that on infra1 waits.
+fn start_rollout(progress: &Progress) {
+    use crate::view::plan::tests::sample::{create, plan};
+    use quorate_engine::value::Value;
+
+    let on = |host: &str| Value::object([("host", Value::object([("name", host.into())]))]);
+    let objects =
+        [("host_file.a", "infra0"), ("etcd_service.a", "infra0"), ("etcd_service.b", "infra1")];
+    let mut plan = plan(objects.map(|(name, host)| create(name, on(host), vec![])));
+    plan.builtin = objects.map(|(name, _)| (addr(name), Value::NULL)).into();
+    progress.follow(&plan);
+    let now = Instant::now();
+    progress.expect(3, now);
+    progress.emit(started("host_file.a", Action::Create));
+    progress.emit(finished("host_file.a", Action::Create, 0));
+    progress.emit(started("etcd_service.a", Action::Create));
+    progress.emit(Event::StepStarted {
+        addr: addr("etcd_service.a"),
+        step: Step::on(&host(), Op::DaemonReload),
+    });
+    progress.tick(now);
+}
+
+#[test]
+fn terminal_has_one_live_line_for_each_member() {
+    let term = indicatif::InMemoryTerm::new(30, 80);
+    let live = Live::on(indicatif::ProgressDrawTarget::term_like(Box::new(term.clone())));
+    let progress = Progress::on(Screen::Live(live), PLAIN.with(Detail::Brief));
+    start_rollout(&progress);
+    let expected =
+        "  infra0: [0s] systemctl daemon-reload\n  infra1: waiting\n  1 of 3 changes done";
+    assert_eq!(term.contents(), expected);
+}
+
+#[test]
+fn pipe_gets_one_line_for_each_finished_change() {
+    let out = Shared::default();
+    start_rollout(&Progress::new(out.clone(), PLAIN.with(Detail::Brief)));
+    assert_eq!(out.text(), "host_file.a: Creation complete after 0s\n");
 }

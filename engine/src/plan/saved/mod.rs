@@ -22,7 +22,7 @@ use crate::config::{FileSnapshot, MemoryFiles, UnsealMethods};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::{Plan, PlanOptions, Waves};
+use crate::plan::{Plan, PlanOptions};
 use crate::state::{State, version};
 use crate::value::{Text, Value, with_plaintext_secrets, with_secrets};
 pub use file::PlanFileError;
@@ -39,8 +39,6 @@ pub struct Contents<'a> {
     pub observed: &'a Observed,
     /// The plan.
     pub plan: &'a Plan,
-    /// The order in which changes would be applied.
-    pub waves: &'a Waves,
     /// Additional data for rendering the plan, in the caller's format. Must not contain secrets.
     pub review: Json,
 }
@@ -62,8 +60,6 @@ pub struct Saved {
     variables: Json,
     observed: Json,
     plan: Json,
-    /// The order in which changes would be applied.
-    pub waves: Waves,
     /// The additional data that was given to [`write()`].
     pub review: Json,
     /// The identities that unseal the sealed part, if the configuration specifies them.
@@ -114,7 +110,7 @@ pub fn write(contents: &Contents<'_>, seal: &Seal<'_>) -> Result<Vec<u8>, Box<Di
     let bug = |reason: &dyn std::fmt::Display| {
         Box::new(Diagnostic::bug("Cannot save plan", format!("Invalid plan file: {reason}.")))
     };
-    let Contents { inputs, files, state, observed, plan, waves, review } = contents;
+    let Contents { inputs, files, state, observed, plan, review } = contents;
     let mut secrets = Vec::new();
     let parts = || {
         let variables = serde_json::to_value(&inputs.variables)?;
@@ -134,7 +130,6 @@ pub fn write(contents: &Contents<'_>, seal: &Seal<'_>) -> Result<Vec<u8>, Box<Di
         variables,
         observed,
         plan,
-        waves: (*waves).clone(),
         review: review.clone(),
         opening: opening.unwrap_or_default(),
         sealed: sealed.text().map_err(|error| bug(&error))?.map(|text| seal(&text)).transpose()?,

@@ -1,70 +1,31 @@
 //! Warnings about plans that are safe, but that need action outside the configuration.
 
-use std::collections::BTreeSet;
-
 use quorate_engine::addr::shell_quoted;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Op;
 
-use super::handshakes::{Certificates, issuer};
+use super::handshakes::Certificates;
 use super::in_use::{known_endpoints, removed_endpoints};
 use super::model::Model;
-use super::refusals::rotation::trust_change;
-use crate::tls::Certificate;
 
 pub(super) fn all(model: &Model<'_>) -> Vec<Diagnostic> {
-    let all = [ca_rotation, new_endpoints, not_revoked, destroys_adopted_cluster];
+    let all = [expired_ca, new_endpoints, not_revoked, destroys_adopted_cluster];
     all.iter().filter_map(|warning| warning(model)).collect()
 }
 
-/// Names the step of a CA rotation that the plan performs.
-fn ca_rotation(model: &Model<'_>) -> Option<Diagnostic> {
-    let running = model.members().filter(|of| of.now.is_some() && of.next.is_some()).count();
-    let certificates = (running > 0).then(|| Certificates::of(model))?;
-    let reissued =
-        certificates.issued.iter().find(|new| new.is_replacement && new.holder.is_member());
-    if certificates.have_expired() && !certificates.issued.is_empty() {
-        return Some(expired_ca(running));
-    }
-    let change = trust_change(model).map(|names| names.map(BTreeSet::from_iter));
-    let Some([before, after]) = change.filter(|[before, after]| before != after) else {
-        return Some(issuing_step(issuer(reissued?.object.after)?));
-    };
-    let [new, old] = [after.difference(&before), before.difference(&after)]
-        .map(|names| Vec::from_iter(names.cloned()).join(", "));
-    if new.is_empty() {
-        let detail =
-            format!("The members restart one at a time and then reject certificates from {old}.");
-        return Some(Diagnostic::warning("CA rotation, step 3 of 3", detail));
-    }
-    let detail = format!("The members restart one at a time and then also trust {new}.");
-    Some(Diagnostic::warning("CA rotation, step 1 of 3", detail).help(format!(
-        "Before step 2, distribute the new ca.crt to every client outside this configuration. API \
-         servers read it only at startup. In step 2, move {new} to the front of \
-         certificate_authorities."
-    )))
-}
-
-fn issuing_step(issuer: &str) -> Diagnostic {
-    let name = Certificate::from_pem(issuer).ok().and_then(|ca| ca.info().ok());
-    let name = name.map_or_else(|| "the new CA".to_owned(), |info| info.subject);
-    let detail = format!("Certificates are reissued by {name}. No member restarts.");
-    Diagnostic::warning("CA rotation, step 2 of 3", detail).help(
-        "Before step 3, give every client outside this configuration a certificate from the new \
-         CA. In step 3, remove the old CA from certificate_authorities.",
-    )
-}
-
-fn expired_ca(members: usize) -> Diagnostic {
+fn expired_ca(model: &Model<'_>) -> Option<Diagnostic> {
+    let members = model.members().filter(|of| of.now.is_some() && of.next.is_some()).count();
+    let certificates = (members > 0).then(|| Certificates::of(model))?;
+    (certificates.have_expired() && !certificates.issued.is_empty()).then_some(())?;
     let detail = format!(
         "The cluster's CA has expired, so neither clients nor peers can connect to the members. \
          All {members} members restart at once with certificates from the new CA and are \
          available again a few seconds later. Their data is kept."
     );
-    Diagnostic::warning("Replacing an expired CA in one step", detail).help(
+    Some(Diagnostic::warning("Replacing an expired CA in one step", detail).help(
         "Distribute the new ca.crt and certificates from the new CA to every client outside this \
          configuration.",
-    )
+    ))
 }
 
 fn new_endpoints(model: &Model<'_>) -> Option<Diagnostic> {

@@ -36,7 +36,7 @@ pub struct MemberHost {
     /// True if a change is unfinished, so that the host may not match these settings.
     pub(crate) is_changing: bool,
     /// True on a simulated host, where no etcd runs.
-    pub(crate) is_simulated: bool,
+    pub is_simulated: bool,
     /// The user that etcd runs as, unless that is root or unknown.
     pub(crate) user: Option<String>,
     /// The user that an unfinished change gives the data to.

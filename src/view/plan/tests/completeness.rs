@@ -1,9 +1,7 @@
 //! Checks that no change is hidden: every unique value in a random plan must appear in the terminal
 //! output at every width, in the Markdown comment and on the HTML page.
 
-use std::collections::BTreeSet;
-
-use quorate_engine::plan::{Plan, PlannedObject, Waves};
+use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::value::Value;
 
 use super::sample::*;
@@ -194,10 +192,7 @@ impl Source {
 
 fn page(plan: &Plan) -> String {
     let mut out = Vec::new();
-    let count = plan.objects.len();
-    let waves =
-        Waves { of: (0..count).map(Some).collect(), waits_for: vec![BTreeSet::new(); count] };
-    html::render(plan, &Origin::default(), &[], &waves, &mut out).unwrap();
+    html::render(plan, &Origin::default(), &[], &mut out).unwrap();
     String::from_utf8(out).unwrap().replace("&gt;", ">")
 }
 
@@ -225,6 +220,19 @@ fn every_change_appears_in_every_format() {
         shown.push(("whole text", text_with(&plan, whole)));
         for (width, color) in [(40, false), (80, true), (80, false), (200, false)] {
             shown.push(("text", text(&plan, width, color)));
+        }
+        let builtin =
+            plan.objects.iter().map(|object| (object.addr.clone(), Value::NULL)).collect();
+        // Folding omits steps, where the third generator has some words, and new objects' names.
+        let is_new = |word: &str| {
+            plan.objects.iter().any(|object| {
+                object.change.before().is_none()
+                    && format!("{:?}", object.change.after().unwrap().attr("name")).contains(word)
+            })
+        };
+        let folded = text(&Plan { builtin, ..plan.clone() }, 80, false);
+        for word in expected.iter().filter(|word| seed % 3 != 2 && !is_new(word)) {
+            assert!(folded.contains(word), "{word:?} is folded away in {seed}:\n{folded}");
         }
         for word in &expected {
             // Markdown moves a row's symbol to the first column.

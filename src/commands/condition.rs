@@ -1,0 +1,81 @@
+//! The last lines of a command that changes a cluster: its condition, and what to do next.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::time::Duration;
+
+use quorate_engine::apply::Stop;
+use quorate_engine::state::State;
+use quorate_engine::timeout::scaled;
+use quorate_engine::world::Host;
+use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
+use quorate_providers::transport::Hosts;
+
+use crate::interrupt::Interrupts;
+use crate::review::ca_rotation;
+use crate::session::registry;
+use crate::view::Page;
+use crate::view::status::condition;
+
+/// How long to wait after a failed run, whose hosts may be unreachable.
+const TIMEOUT: Duration = Duration::from_secs(6);
+
+const CHECK: &str = "For details, run: quorate status";
+
+/// Describes the clusters that have a member on one of the `changed` hosts. Contacts no other host.
+pub async fn query(
+    hosts: &Hosts,
+    state: &State,
+    changed: &BTreeSet<Host>,
+    is_ok: bool,
+    interrupts: &Interrupts,
+) -> Vec<String> {
+    let mut members = MemberHost::all(state, &registry());
+    members.retain(|member| changed.contains(&member.host) && !member.is_simulated);
+    if members.is_empty() {
+        return Vec::new();
+    }
+    let limit = if is_ok { Duration::MAX } else { scaled(TIMEOUT) };
+    let mut stop = interrupts.stop.clone();
+    let found = tokio::select! {
+        biased;
+        Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => return Vec::new(),
+        found = tokio::time::timeout(limit, clusters(hosts, members)) => found,
+    };
+    match found {
+        Ok((found, _)) if !found.is_empty() => {
+            found.iter().flat_map(|of| [Some(condition(of)), advice(of)]).flatten().collect()
+        }
+        _ => vec![format!("The cluster's condition is unknown. {CHECK}")],
+    }
+}
+
+fn advice(cluster: &ClusterStatus) -> Option<String> {
+    if cluster.members.iter().any(|member| !member.is_healthy || !member.alarms.is_empty()) {
+        return Some(CHECK.to_owned());
+    }
+    let grow = "To tolerate a failure, list at least three `members`, and run: quorate apply";
+    (cluster.voters() < 3).then(|| grow.to_owned())
+}
+
+/// Describes the CA rotations that are in progress.
+pub fn rotations(state: &State) -> Vec<String> {
+    let registry = registry();
+    let certificates = state.values_of("pki_certificate", &registry);
+    let certificates = Vec::from_iter(&certificates);
+    let objects = state.cluster_objects(&registry);
+    let members = objects.iter().filter(|object| registry.membership(&object.addr).is_some());
+    let members =
+        members.map(|of| (&of.addr.module, ca_rotation::in_progress(&of.attrs, &certificates)));
+    let of_cluster = |(_, each): (_, Vec<Vec<String>>)| match each.iter().all(|of| *of == each[0]) {
+        true => each[0].clone(),
+        false => vec!["CA rotation: a step is unfinished. Run `quorate apply`.".to_owned()],
+    };
+    crate::review::grouped(members).into_iter().flat_map(of_cluster).collect()
+}
+
+/// Writes the lines as one paragraph, if there are any.
+pub fn write(page: &mut Page<'_>, lines: &[String]) -> io::Result<()> {
+    lines.first().map_or(Ok(()), |_| page.gap())?;
+    lines.iter().try_for_each(|line| page.prose(line))
+}

@@ -1,0 +1,210 @@
+//! Shows the effect of built-in modules instead of their internals: one line for each resource
+//! block on all hosts, and below it the values that change.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::plan::{Action, Cause, Drift, Goal, Plan, PlannedObject};
+use quorate_engine::schema::Role;
+use quorate_engine::value::Value;
+
+use super::attributes::is_hidden;
+use super::object_diff::mark;
+use super::pem::planned_certificate;
+use super::row::{Kind, Mark, Row};
+use super::schemas::attr;
+use super::sections::{host_label, host_of, is_state_only};
+use super::value::{Position, connection, is_multi_line, one_line};
+use super::value_diff::{names, push_difference};
+use super::{action, grouped};
+use crate::text::{listed, some_of};
+
+/// Attributes that only connect the resources of a module, or that the summary describes.
+const WIRING: [&str; 5] = ["ca", "ca_certificate_pem", "cluster", "endpoints", "restart_on"];
+
+/// The same for new objects. A later change of these attributes is shown.
+const WIRING_OF_NEW: [&str; 11] = [
+    "address",
+    "ca_file",
+    "cert_file",
+    "firewall",
+    "key_file",
+    "name",
+    "oneshot",
+    "snapshot_before_changes",
+    "snapshots",
+    "trusted_cas",
+    "version",
+];
+
+/// Returns true if a brief plan folds the object. One that was edited on its host is never folded.
+pub fn is_folded(plan: &Plan, object: &PlannedObject) -> bool {
+    // A renew-only plan has no configuration, and changes no setting.
+    (plan.builtin.contains_key(&object.addr) || plan.options.goal == Goal::RenewOnly)
+        && !object.is_unchanged()
+        && !matches!(object.drift, Some(Drift::Changed { .. }))
+}
+
+/// Returns the rows for all folded objects.
+pub fn rows(plan: &Plan) -> Vec<Row> {
+    let objects = plan.objects.iter().filter(|object| is_folded(plan, object));
+    let created = objects.clone().filter(|object| object.change.action() == Action::Create);
+    let hosts = Vec::from_iter(BTreeSet::from_iter(created.filter_map(host_label)));
+    let hosts = listed("Hosts:", &hosts).into_iter().filter(|_| !hosts.is_empty());
+    let mut rows = Vec::from_iter(hosts.map(|line| Row::of(Kind::Reason, line)));
+    for (_, block) in grouped(objects.map(|object| (object.addr.config(), object))) {
+        rows.push(title(plan, &block));
+        let remaining = block.iter().filter(|object| object.change.after().is_some());
+        let parts = remaining.clone().flat_map(|object| {
+            details(plan, object).into_iter().map(|part| (part, host_of(object)))
+        });
+        for (mut part, hosts) in grouped(parts) {
+            let is_partial = hosts.len() < remaining.clone().count();
+            let hosts = BTreeSet::from_iter(hosts.into_iter().flatten());
+            for row in part.iter_mut().filter(|_| is_partial && !hosts.is_empty()) {
+                row.text += &format!(" ({})", some_of(&hosts));
+            }
+            rows.extend(part);
+        }
+    }
+    rows
+}
+
+/// `~ module.etcd.etcd_service.member: update on infra0, infra1 (main.hcl:15)`
+fn title(plan: &Plan, block: &[&PlannedObject]) -> Row {
+    let name = match block {
+        [one] => one.addr.to_string(),
+        _ => block[0].addr.config().to_string(),
+    };
+    // Beside other changes, it is not worth naming the hosts whose state entries only follow them.
+    let acting = Vec::from_iter(block.iter().copied().filter(|object| !is_state_only(object)));
+    let block = if acting.is_empty() { block } else { &acting };
+    let marks = BTreeSet::from_iter(block.iter().map(|object| mark(&object.change)));
+    let mark = marks.first().filter(|_| marks.len() == 1).map_or(Mark::Change, |mark| *mark);
+    let sources = BTreeSet::from_iter(block.iter().flat_map(|object| sources(plan, object)));
+    let sources =
+        if sources.is_empty() { String::new() } else { format!(" ({})", some_of(sources)) };
+    Row::new(0, mark, format!("{name}: {}{sources}", actions(block)))
+}
+
+/// `create on infra3; destroy on infra1`
+pub fn actions(objects: &[&PlannedObject]) -> String {
+    let verbs = grouped(objects.iter().map(|object| (action::verb(object), host_of(object))));
+    let hosts = |hosts: Vec<_>| BTreeSet::from_iter(hosts.into_iter().flatten());
+    let parts = grouped(verbs.into_iter().map(|(verb, on)| (hosts(on), verb))).into_iter();
+    let parts = parts.map(|(hosts, verbs)| match hosts.is_empty() {
+        true => verbs.join(", "),
+        false => format!("{} on {}", verbs.join(", "), some_of(hosts)),
+    });
+    Vec::from_iter(parts).join("; ")
+}
+
+/// Returns the user's lines and variables that are the only possible cause of a changed attribute.
+fn sources(plan: &Plan, object: &PlannedObject) -> Vec<String> {
+    let causes = plan.causes.get(&object.addr).into_iter().flatten();
+    let by_attr =
+        grouped(causes.flat_map(|(cause, attrs)| attrs.iter().map(move |of| (of, cause))));
+    let source = |(_, causes): (_, Vec<&Cause>)| match causes[..] {
+        [Cause::Line(place)] => Some(place.clone()),
+        [Cause::Variable(name)] => Some(format!("var.{name}")),
+        _ => None,
+    };
+    by_attr.into_iter().filter_map(source).collect()
+}
+
+/// Returns the notes and values of an object, in parts that several hosts may have in common.
+fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
+    let Some(planned) = object.change.planned() else { return Vec::new() };
+    let (before, after) = (object.change.before(), &planned.after);
+    let certificate = planned_certificate(&object.addr.block.kind, after);
+    // A renew-only plan takes the subject and the names from the state, so show both.
+    let shown = if plan.options.goal == Goal::RenewOnly { 2 } else { before.is_none().into() };
+    let notes = action::change_reasons(&object.addr, &object.change).into_iter();
+    let notes = notes.chain(certificate[certificate.len().saturating_sub(shown)..].to_vec());
+    let mut parts = Vec::from_iter(notes.map(|note| vec![Row::remark(1, note)]));
+    if let Some(review) = plan.builtin.get(&object.addr).filter(|review| !review.is_null()) {
+        parts.push(review_rows(review));
+        return parts;
+    }
+    for name in names([before, Some(after)]) {
+        let [old, new] = [before, Some(after)].map(|of| of?.attr(name).filter(|of| !of.is_null()));
+        let is_wiring = WIRING.contains(&&**name)
+            || before.is_none() && WIRING_OF_NEW.contains(&&**name)
+            || &**name == "certificate_pem" && new.is_some_and(Value::is_unknown);
+        if !is_wiring && !is_hidden(object, plan.options.goal, name, [old, new]) {
+            parts.extend(flat_diff(1, name, old, new));
+        }
+    }
+    parts
+}
+
+/// Lists the values of a module's `local.review`, the short ones side by side.
+fn review_rows(review: &Value) -> Vec<Row> {
+    let (mut short, mut long) = (Vec::new(), Vec::new());
+    for (name, value) in review.entries().into_iter().flatten() {
+        let value = value.clone().sensitive_if(review.is_sensitive());
+        match one_line(&value) {
+            Some(text) => short.push(format!("{name} = {text}")),
+            None => long.extend(flat_diff(1, name, None, Some(&value)).concat()),
+        }
+    }
+    let short = listed("", &short).into_iter().filter(|line| !line.is_empty());
+    let long = long.into_iter().map(|row| Row { mark: Mark::Same, ..row });
+    short.map(|line| Row::new(1, Mark::Same, line.trim_start())).chain(long).collect()
+}
+
+/// Returns a diff without brackets or context: one part for each changed value, with its path.
+pub fn flat_diff(
+    level: usize,
+    path: &str,
+    old: Option<&Value>,
+    new: Option<&Value>,
+) -> Vec<Vec<Row>> {
+    let sides = || old.into_iter().chain(new);
+    if old == new {
+        return Vec::new();
+    }
+    if sides().all(|of| of.entries().is_some() && !of.is_sensitive() && connection(of).is_none()) {
+        let entries = names([old, new]).into_iter().flat_map(|name| {
+            let [old, new] = [old, new].map(|of| of?.attr(name).filter(|of| !of.is_null()));
+            flat_diff(level, &format!("{path}.{name}"), old, new)
+        });
+        return entries.collect();
+    }
+    let (mut rows, lead) = (Vec::new(), &format!("{path} = "));
+    push_difference(&mut rows, Position { level, mark: Mark::Same, lead, tail: "" }, old, new);
+    let is_flat = sides().all(|of| match of.elements() {
+        Some(items) => items.iter().all(|item| one_line(item).is_some()),
+        None => of.as_str().is_some_and(is_multi_line),
+    });
+    let is_list = sides().all(|of| of.elements().is_some());
+    let lines = rows.iter().filter(|row| is_flat && row.level > level && row.mark != Mark::Same);
+    let lines = Vec::from_iter(lines.map(|row| {
+        let text = row.text.strip_suffix(',').filter(|_| is_list).unwrap_or(&row.text);
+        vec![Row::new(level, row.mark, format!("{path}: {}", text.trim_start()))]
+    }));
+    if lines.is_empty() { vec![rows] } else { lines }
+}
+
+/// Names the configured attributes of an existing object that change, or the keys within a map.
+pub fn changed_settings(object: &PlannedObject) -> Vec<String> {
+    fn differing(sides: [Option<&Value>; 2]) -> impl Iterator<Item = (&str, [Option<&Value>; 2])> {
+        let parts =
+            names(sides).into_iter().map(move |name| (&**name, sides.map(|of| of?.attr(name))));
+        parts.filter(|(_, [old, new])| old != new)
+    }
+    let mut all = Vec::new();
+    for (name, sides) in differing([object.change.before(), object.change.after()]) {
+        let is_configured =
+            attr(&object.addr.block.kind, name).is_some_and(|of| of.role != Role::Computed);
+        let is_plain =
+            sides.iter().flatten().all(|of| of.entries().is_some() && !of.is_sensitive());
+        match name {
+            "extra_args" if is_plain => {
+                all.extend(differing(sides).map(|of| format!("--{}", of.0)))
+            }
+            _ if is_configured && !WIRING.contains(&name) => all.push(name.to_owned()),
+            _ => {}
+        }
+    }
+    all
+}

@@ -1,0 +1,182 @@
+//! The summary that precedes a prompt: what a plan does to each cluster, and what it loses.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::addr::ModuleInstance;
+use quorate_engine::plan::{Extent, Plan, PlannedObject};
+use quorate_engine::quorum::ClusterCondition;
+use serde::Serialize;
+
+use super::changes::{Change, ChangeKind, changes};
+use super::rollout::{self, Turn};
+use super::schemas::is_member;
+use super::{ca_rotation, data_loss, folded, grouped};
+use crate::text::{count, some_of};
+
+/// A label and its lines. Views omit a field without lines.
+pub type Field = (&'static str, Vec<String>);
+
+/// The summary of a plan. Its JSON form is described in `docs/reference/formats.md`.
+#[derive(Serialize)]
+pub struct Summary {
+    clusters: Vec<ClusterSummary>,
+    other_changes: Vec<String>,
+    safeguards: Vec<String>,
+    warnings: Vec<String>,
+    set_aside: Vec<String>,
+    deleted: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct ClusterSummary {
+    name: String,
+    condition: String,
+    in_progress: Vec<String>,
+    changes: Vec<Change>,
+    order: Vec<Turn>,
+    downtime: Option<String>,
+}
+
+impl Summary {
+    /// Summarizes a plan with the titles of its warnings.
+    pub fn of<'a>(plan: &Plan, warnings: impl IntoIterator<Item = &'a str>) -> Summary {
+        let members = plan.objects.iter().map(|object| &object.addr).filter(|of| is_member(of));
+        let modules =
+            BTreeSet::from_iter(members.chain(plan.conditions.keys()).map(|of| &of.module));
+        Summary {
+            clusters: modules.iter().filter_map(|of| ClusterSummary::of(plan, of)).collect(),
+            other_changes: other_changes(plan, &modules),
+            safeguards: rollout::safeguards(&plan.safeguards),
+            warnings: BTreeSet::from_iter(warnings).into_iter().map(str::to_owned).collect(),
+            set_aside: data_loss::set_aside(plan),
+            deleted: data_loss::deleted(plan),
+        }
+    }
+
+    /// Returns the fields to show, the most important last. There are none if the plan affects no
+    /// cluster and deletes no data.
+    pub fn fields(&self) -> Vec<Field> {
+        let mut fields = Vec::from_iter(self.clusters.iter().flat_map(ClusterSummary::fields));
+        let deleted = self.deleted.iter().map(|what| format!("Permanently deleted: {what}"));
+        let mut losses = Vec::from_iter(deleted);
+        let has_changes = self.clusters.iter().any(|cluster| !cluster.changes.is_empty());
+        if has_changes || !self.other_changes.is_empty() {
+            losses.extend(losses.is_empty().then(|| "None".to_owned()));
+            fields.push(("Other", self.other_changes.clone()));
+            fields.push(("Safeguards", self.safeguards.clone()));
+            fields.push((
+                "Warnings",
+                Vec::from_iter(self.warnings.first().map(|_| self.warnings.join("; "))),
+            ));
+        }
+        fields.extend([("Set aside", self.set_aside.clone()), ("Data loss", losses)]);
+        fields.retain(|(_, lines)| !lines.is_empty());
+        fields
+    }
+}
+
+impl ClusterSummary {
+    /// Summarizes the cluster of a module, unless there is nothing to say about it.
+    fn of(plan: &Plan, module: &ModuleInstance) -> Option<ClusterSummary> {
+        let objects = Vec::from_iter(plan.objects.iter().filter(|of| is_in(of, module)));
+        let members = Vec::from_iter(objects.iter().copied().filter(|of| is_member(&of.addr)));
+        let probed = plan.conditions.iter().find(|(addr, _)| addr.module == *module).map(|of| of.1);
+        let rollouts = plan.rollouts.iter().filter(|rollout| {
+            let mut owners =
+                rollout.stages.iter().filter_map(|of| plan.objects.get(of.owner.object));
+            owners.any(|owner| owner.addr.module == *module)
+        });
+        let is_complete = plan.options.extent == Extent::All && plan.unreached.is_empty();
+        let changes = changes(&objects, &members, probed, is_complete);
+        let has = |kind| changes.iter().any(|change| change.kind == kind);
+        let resting = members.iter().find_map(|of| of.change.after().and(of.change.before()));
+        let resting = resting.filter(|_| !has(ChangeKind::RotateCa));
+        let current = Vec::from_iter(objects.iter().filter_map(|of| of.change.before()));
+        let in_progress =
+            resting.map(|of| ca_rotation::in_progress(of, &current)).unwrap_or_default();
+        let (condition, is_down) = condition(&members, probed);
+        let is_running = matches!(probed, Some(ClusterCondition::Running(_)));
+        let is_unordered = |of: &&PlannedObject| {
+            of.change.member_changes().is_empty() && !of.change.steps().is_empty()
+        };
+        let downtime = match is_down {
+            _ if has(ChangeKind::Destroy) => Some("Permanent: all members stop".to_owned()),
+            true => Some("The cluster may be unavailable until its members recover".to_owned()),
+            false
+                if has(ChangeKind::RotateCa) && is_running && members.iter().all(is_unordered) =>
+            {
+                Some("All members restart at once".to_owned())
+            }
+            false => rollouts.clone().find_map(rollout::downtime),
+        };
+        let name = if module.0.is_empty() { "etcd".to_owned() } else { module.to_string() };
+        let order = rollouts.flat_map(rollout::turns).collect();
+        (probed.is_some() || !changes.is_empty() || !in_progress.is_empty())
+            .then_some(ClusterSummary { name, condition, in_progress, changes, order, downtime })
+    }
+
+    fn fields(&self) -> [Field; 5] {
+        let downtime = self.downtime.as_deref().unwrap_or(rollout::no_downtime(&self.order));
+        [
+            ("Cluster", vec![format!("{}: {}", self.name, self.condition)]),
+            ("Unfinished", self.in_progress.clone()),
+            ("Changes", self.changes.iter().map(|change| change.description.clone()).collect()),
+            ("Order", rollout::rows(&self.order)),
+            ("Downtime", Vec::from_iter(self.changes.first().map(|_| downtime.to_owned()))),
+        ]
+    }
+}
+
+/// Returns true for an object of the cluster's module, or of one that it calls. The root module
+/// calls all modules, so only its own objects count.
+fn is_in(object: &PlannedObject, module: &ModuleInstance) -> bool {
+    let own = &object.addr.module;
+    own == module || !module.0.is_empty() && own.0.starts_with(&module.0)
+}
+
+/// Describes a cluster at plan time, and returns true if it may not be serving its clients.
+fn condition(members: &[&PlannedObject], probed: Option<&ClusterCondition>) -> (String, bool) {
+    use ClusterCondition::*;
+    let mut transports = members.iter().filter_map(|of| of.host()?.attr("transport")?.as_str());
+    if transports.any(|transport| transport == "directory") {
+        return ("simulated in local directories, where no etcd runs".to_owned(), false);
+    }
+    let problem = match probed {
+        None => return ("not probed, because no member's host changes".to_owned(), false),
+        Some(NotBootstrapped) => return ("does not exist yet".to_owned(), false),
+        Some(Running(now)) => {
+            return (rollout::health(now.healthy(), now.voters()), now.healthy() < now.quorum());
+        }
+        Some(Bootstrapping(_)) => "its bootstrap is unfinished".to_owned(),
+        Some(Unknown(names)) => format!("unknown, with {} unreachable", some_of(names)),
+        Some(Down(_)) => "no voting member responds".to_owned(),
+        Some(QueryFailed { member, .. }) => {
+            format!("unknown, because the query to {member} failed")
+        }
+        Some(SplitBrain(_)) => "split brain: the members belong to different clusters".to_owned(),
+        Some(MemberListMismatch(_)) => "the members report different member lists".to_owned(),
+        Some(Restoring) => "is being restored".to_owned(),
+    };
+    (problem, true)
+}
+
+/// Describes the changes to Kubernetes, and counts the others that are outside the clusters.
+fn other_changes(plan: &Plan, clusters: &BTreeSet<&ModuleInstance>) -> Vec<String> {
+    let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
+    let (kubernetes, mut rest): (Vec<_>, Vec<_>) = changed.partition(|object| {
+        let kind = &*object.addr.block.kind;
+        kind.starts_with("kubeadm_") && kind != "kubeadm_config"
+    });
+    let mut lines = Vec::new();
+    for (block, objects) in grouped(kubernetes.into_iter().map(|of| (&of.addr.block, of))) {
+        lines.push(format!("Kubernetes ({block}): {}", folded::actions(&objects)));
+        let planned = objects.iter().filter_map(|object| object.change.planned());
+        lines.extend(BTreeSet::from_iter(planned.flat_map(|planned| planned.notes.clone())));
+    }
+    rest.retain(|object| !clusters.iter().any(|module| is_in(object, module)));
+    if !rest.is_empty() && !clusters.is_empty() {
+        let resources = count(rest.len(), "resource");
+        lines.push(format!("{resources} outside of etcd: {}", folded::actions(&rest)));
+    }
+    lines
+}
