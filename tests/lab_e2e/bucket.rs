@@ -179,7 +179,7 @@ fn check_disaster_recovery(old: &Workspace, server: &S3Server, newest: &str) {
     // The status is that of the warning that the new hosts have no snapshot timer.
     assert_prints(&workspace.run(&["snapshot", "list"]).expect_exit(3), newest);
 
-    let stopped = workspace.run_until(&RESTORE, Some("Creating..."), |pid| {
+    let stopped = workspace.run_until(&RESTORE, Some("Creation complete"), |pid| {
         let [download] = &downloads(&workspace)[..] else { panic!("expected one download") };
         workspace.shell(&format!("test $(stat -c %a {}) = 600", download.path().display()));
         signal("-INT", pid);

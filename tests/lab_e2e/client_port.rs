@@ -32,7 +32,7 @@ fn members_without_the_json_gateway_are_managed() {
         workspace.run(&APPLY).expect_exit(0);
         // The quota comes from the metrics.
         let status = workspace.run(&["status", "-hashkv"]).expect_exit(0);
-        assert!(status.out.contains("quota"), "{}", status.out);
+        assert!(status.out.contains("QUOTA"), "{}", status.out);
         assert!(!status.err.contains("Data not compared"), "{}", status.err);
         workspace.run(&["snapshot", "save", "etcd.db"]).expect_exit(0);
         workspace.run(&["defrag", "-auto-approve"]).expect_exit(0);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::lab;
 
-/// The line limit per recorded command. `apply` keeps its last lines, other commands their first.
+/// The line limit per recorded command. `apply` keeps its summary and its last line.
 const MAX_LINES: usize = 24;
 
 #[test]
@@ -31,17 +31,16 @@ fn run_demo(name: &str, mirror: &str) -> (String, String) {
     let output = demo.env("LAB", name).env("CLICOLOR_FORCE", "1").output().unwrap();
     let [out, err] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
     assert!(output.status.success(), "{out}\n{err}");
-    for (part, times) in [("3 of 3 voting members", 2), ("2 of 3 voting members", 1)] {
+    for (part, times) in [("3 of 3 voting members", 3), ("2 of 3 voting members", 2)] {
         assert_eq!(out.matches(part).count(), times, "{out}");
     }
     (out, err)
 }
 
-/// Writes the recording as SVG and as text.
+/// Writes the recording as text.
 fn record(root: &Path, printed: &str) {
     let parts: Vec<String> = printed.split("\n\x1b[1m$ ").map(shortened).collect();
     let shown = parts.join("\n\x1b[1m$ ");
-    fs::write(root.join("docs/demo.svg"), anstyle_svg::Term::new().render_svg(&shown)).unwrap();
     let path = root.join("docs/demo.md");
     let page = fs::read_to_string(&path).unwrap();
     let (before, _) = page.split_once("```text\n").unwrap();
@@ -55,7 +54,9 @@ fn shortened(part: &str) -> String {
     match lines.len() {
         ..=MAX_LINES => lines.join("\n"),
         _ if lines[0].starts_with("quorate apply") => {
-            format!("{}\n  ⋮\n{}", lines[0], lines[lines.len() - MAX_LINES / 2..].join("\n"))
+            let summary = lines.iter().skip_while(|line| !line.contains("── Summary"));
+            let summary = Vec::from_iter(summary.take_while(|line| !line.is_empty()).copied());
+            [lines[0], &summary.join("\n"), lines[lines.len() - 1]].join("\n  ⋮\n")
         }
         _ => format!("{}\n  ⋮", lines[..MAX_LINES].join("\n")),
     }

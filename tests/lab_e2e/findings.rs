@@ -54,7 +54,7 @@ fn corrupt_data(workspace: &Workspace, host: &str) {
     // The kubelet failed before the first apply configured it, but that is not why etcd is down.
     let status = workspace.run(&["status"]).expect_exit(3);
     assert!(!status.err.contains("kubelet logged"), "{}", status.err);
-    assert!(status.out.contains("% of 2 GiB quota)"), "{}", status.out);
+    assert!(status.out.contains("% of 2 GiB"), "{}", status.out);
     assert!(status.out.contains("were not checked on infra1, infra2"), "{}", status.out);
     lab::on(
         host,

@@ -8,13 +8,14 @@ use crate::lab;
 use crate::workspace::{Run, Workspace};
 
 /// Patterns of nondeterministic text, with their replacements.
-const STAND_INS: [(&str, &str); 13] = [
+const STAND_INS: [(&str, &str); 14] = [
     // A busy machine makes the lab's disks slow.
     (r"2> ╷\n2> │ Warning: Slow disk\n(2> │.*\n)*2> ╵\n", ""),
     // Where this line wraps depends on the name of the lab.
     (r"(?s)Add correct host key in .*?message\.", "Add correct host key in (file)."),
     (r"(?m)^.*: Still .*\n", ""),
     (r"\d+ objects are skipped", "(number) objects are skipped"),
+    (r"Cluster [0-9a-f]+:", "Cluster (id):"),
     (r"after \d+s", "after (time)"),
     (r"(?m) Took .*s\.$", ""),
     (r"\b[0-9a-f]{64}\b", "(sha256)"),

@@ -140,7 +140,7 @@ impl Cluster {
 fn assert_role(workspace: &Workspace, is_learner: bool) {
     let status = workspace.run(&["status"]).expect_exit(0).out;
     let row = status.lines().find(|line| line.trim_start().starts_with("infra3")).unwrap();
-    assert!(row.contains("healthy") && row.contains("learner") == is_learner, "{status}");
+    assert!(row.contains(" healthy") && row.contains("learner") == is_learner, "{status}");
     assert_eq!(workspace.run(&["output"]).out.contains("//h4:"), !is_learner);
 }
 

@@ -14,7 +14,8 @@ const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
 #[ignore = "needs the lab"]
 fn static_pods_are_created_repaired_and_destroyed() {
     lab::reset();
-    let workspace = Workspace::static_pods();
+    let mut workspace = Workspace::static_pods();
+    workspace.set_env("QUORATE_CLI_ARGS_plan", "");
     let before = HOSTS.map(|(host, ..)| lab::files(host));
 
     let plan = workspace.run(&PLAN).expect_exit(2);

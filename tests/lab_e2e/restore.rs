@@ -121,7 +121,7 @@ fn check_restore_in_place(workspace: &Workspace, restore: &[&str]) {
     lab::on("h2", TIDY);
     let restored = from("infra1:/root/etcd.db").expect_exit(0);
     assert!(!restored.out.contains("Downloading"), "{}", restored.out);
-    assert!(restored.out.contains("promote infra2"), "{}", restored.out);
+    assert!(restored.out.contains("3 of 3 voting members healthy"), "{}", restored.out);
     assert_cluster_has_keys(workspace, &["key/before"]);
 }
 

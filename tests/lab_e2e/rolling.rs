@@ -37,7 +37,7 @@ fn roll(workspace: &Workspace, client: &Client, args: &[&str], script: &str) {
     // The report prints the longest time in which no member accepted a write.
     traffic.end(client).assert_no_disruption();
     client.assert_healthy();
-    assert!(run.out.lines().any(|line| line.starts_with("3. ") && line.ends_with("(the leader)")));
+    assert!(run.out.lines().any(|line| line.contains(" 3. ") && line.contains("the leader")));
     assert!(before.iter().zip(on_all(script)).all(|(old, new)| *old != new), "{}", run.out);
 }
 
@@ -144,6 +144,7 @@ mod slow {
             "{}",
             failed.err
         );
+        assert!(failed.out.contains("Not done: infra0, infra1, infra2."), "{}", failed.out);
         workspace.run(&reboot).expect_exit(1);
         on_all("rm /root/break; systemctl enable --now ssh");
 

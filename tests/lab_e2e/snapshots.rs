@@ -250,7 +250,7 @@ mod slow {
             let run = workspace.run(&["defrag", "-auto-approve"]);
             assert!(put("small", "again"), "{}", run.err);
             done.store(true, Ordering::Relaxed);
-            assert_prints(&run.expect_exit(0), "3 of 3 voting members are healthy");
+            assert_prints(&run.expect_exit(0), "3 of 3 voting members healthy");
             assert!(writer.join().unwrap() > 0);
         });
         client.wait_until_healthy();

@@ -17,6 +17,14 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 pub const VERSION: &str = "3.6.17";
 pub const RELEASE_DIR: &str = "/opt/etcd-v3.6.17";
 
+/// These tests are about steps. Those in `docs` see the default output.
+const VERBOSE: [(&str, &str); 4] = [
+    ("QUORATE_CLI_ARGS_plan", "-verbose"),
+    ("QUORATE_CLI_ARGS_apply", "-verbose"),
+    ("QUORATE_CLI_ARGS_destroy", "-verbose"),
+    ("QUORATE_CLI_ARGS_reboot", "-verbose"),
+];
+
 /// The last input of the module.
 const MEMBERS: &str = "  members            = local.members\n";
 
@@ -131,7 +139,7 @@ impl Workspace {
         fs::create_dir_all(dir.path().join("work")).unwrap();
         let text = CONFIGURATION.replace("SSH_CONFIG", &lab::env("LAB_SSH_CONFIG"));
         fs::write(dir.path().join("work/main.hcl"), text.replace("MODULE", module)).unwrap();
-        let workspace = Workspace { dir, printed: RefCell::default(), variables: Vec::new() };
+        let workspace = Workspace { dir, printed: RefCell::default(), variables: VERBOSE.into() };
         workspace.with_inputs(inputs);
         workspace.run(&["init"]).expect_exit(0);
         workspace
@@ -337,7 +345,11 @@ impl Workspace {
             (Instant::now(), self.command(args).stdout(out).stderr(err).spawn().unwrap());
         let printed = || {
             let [out, err] = files.each_ref().map(|file| fs::read_to_string(file).unwrap());
-            out.split_once("\nPlan: ").map_or("", |(_, rest)| rest).to_owned() + &err
+            out.split_once("\nData loss ")
+                .or(out.split_once("\nPlan: "))
+                .map_or("", |(_, rest)| rest)
+                .to_owned()
+                + &err
         };
         let complete = || words.iter().all(|word| printed().contains(word));
         while begun.elapsed() < within && !complete() && child.try_wait().unwrap().is_none() {

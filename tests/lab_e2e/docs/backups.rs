@@ -70,6 +70,7 @@ fn cluster_is_rebuilt_from_a_bucket() {
     reader.run("! git grep SECRET_KEY");
     let section = "disaster-recovery.md#rebuild-the-cluster-from-a-backup";
     let output: String = (0..4).map(|_| reader.step(section)).collect();
+    let output = Vec::from_iter(output.split_whitespace()).join(" ");
     assert_contains(&output, "Restore module.etcd from s3://backups/etcd/prod/etcd-");
     reader.assert_converged(&THREE);
     assert_eq!(reader.value("later"), "");

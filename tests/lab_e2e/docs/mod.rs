@@ -15,4 +15,5 @@ mod lost_kubernetes;
 mod page;
 mod reader;
 mod recovery;
+mod screens;
 mod terminal;

@@ -6,6 +6,9 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use anstream::adapter::strip_str;
+use indicatif::{InMemoryTerm, TermLike as _};
+
 use crate::lab;
 
 const PROMPT: &str = "Enter a value: ";
@@ -19,12 +22,15 @@ trap '{ export -p; printf "cd %q\n" "$PWD"; } > ~/.session; pwd > ~/.pwd' EXIT
 /// A shell session. A new one has an empty home directory, and so an empty cache.
 pub struct Terminal {
     home: tempfile::TempDir,
+    /// True for a terminal of 100 columns that can move its cursor. Its output is the rows that
+    /// remain on the screen.
+    pub has_screen: bool,
 }
 
 impl Terminal {
     /// Opens a session whose `ssh` reaches the lab's hosts.
     pub fn new() -> Terminal {
-        let terminal = Terminal { home: tempfile::tempdir().unwrap() };
+        let terminal = Terminal { home: tempfile::tempdir().unwrap(), has_screen: false };
         let home = terminal.home();
         fs::create_dir(home.join("bin")).unwrap();
         fs::write(home.join(".session"), "").unwrap();
@@ -57,7 +63,9 @@ impl Terminal {
     /// output.
     pub fn run(&self, script: &str) -> (Option<i32>, String) {
         let home = self.home();
-        fs::write(home.join(".script"), format!("{PROLOGUE}{script}")).unwrap();
+        let screen =
+            if self.has_screen { "stty cols 100 rows 50; TERM=xterm\n" } else { "TERM=dumb\n" };
+        fs::write(home.join(".script"), format!("{PROLOGUE}{screen}{script}")).unwrap();
         let mut command = lab::operator("script");
         command.args(["-qec", "timeout --foreground 900 bash .script", "/dev/null"]);
         command.env_clear().env("PATH", format!("{}/bin:{}", home.display(), lab::env("PATH")));
@@ -73,14 +81,23 @@ impl Terminal {
         let (mut output, mut answered, mut chunk) = (Vec::new(), 0, [0; 4096]);
         while let count @ 1.. = screen.read(&mut chunk).unwrap() {
             output.extend(&chunk[..count]);
-            if output.ends_with(PROMPT.as_bytes()) {
-                let question = String::from_utf8_lossy(&output[answered..]);
+            let question = strip_str(&String::from_utf8_lossy(&output[answered..])).to_string();
+            if question.ends_with(PROMPT) {
                 writeln!(keyboard, "{}", answer(&question)).unwrap();
                 answered = output.len();
             }
         }
-        (child.wait().unwrap().code(), String::from_utf8_lossy(&output).replace('\r', ""))
+        let output = String::from_utf8_lossy(&output);
+        let output = if self.has_screen { remaining(&output) } else { output.replace('\r', "") };
+        (child.wait().unwrap().code(), output)
     }
+}
+
+/// Returns the rows that a terminal emulator shows after this output.
+fn remaining(output: &str) -> String {
+    let emulator = InMemoryTerm::new(2000, 100);
+    emulator.write_str(output).unwrap();
+    emulator.contents().lines().map(|row| format!("{row}\n")).collect()
 }
 
 /// Returns the word that a question asks for.
