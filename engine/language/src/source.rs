@@ -119,13 +119,13 @@ fn block(line: &str) -> Option<String> {
     for token in Lexer::new(line) {
         let token = token.ok()?;
         match token.kind {
-            Kind::Ident if header.is_empty() && is_block(&token.text) => {
-                header.push_str(&token.text);
+            Kind::Ident if header.is_empty() && is_block(token.text) => {
+                header.push_str(token.text);
             }
             _ if header.is_empty() => return None,
             Kind::Ident => header.push_str(&format!(" \"{}\"", token.text)),
             Kind::OpenQuote => header.push_str(" \""),
-            Kind::Quoted | Kind::CloseQuote => header.push_str(&token.text),
+            Kind::Quoted | Kind::CloseQuote => header.push_str(token.text),
             Kind::Comment => {}
             Kind::OpenBrace => return Some(header),
             _ => return None,

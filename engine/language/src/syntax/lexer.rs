@@ -42,11 +42,7 @@ impl<'a> Iterator for Lexer<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         let found = self.advance()?;
-        Some(found.map(|(kind, at)| Token {
-            kind,
-            text: self.text[at].into(),
-            spaces: self.spaces,
-        }))
+        Some(found.map(|(kind, at)| Token { kind, text: &self.text[at], spaces: self.spaces }))
     }
 }
 

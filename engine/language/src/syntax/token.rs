@@ -1,7 +1,5 @@
 //! Tokens. Each one records its leading whitespace, so that the source can be reconstructed.
 
-use std::borrow::Cow;
-
 /// The token kinds that the parser and the formatter distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -80,15 +78,11 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Token<'a> {
     pub(crate) kind: Kind,
-    pub(crate) text: Cow<'a, str>,
+    pub(crate) text: &'a str,
     pub(crate) spaces: usize,
 }
 
-impl<'a> Token<'a> {
-    pub(crate) fn new(kind: Kind, text: impl Into<Cow<'a, str>>) -> Self {
-        Token { kind, text: text.into(), spaces: 0 }
-    }
-
+impl Token<'_> {
     /// Returns true if the token ends a line.
     pub(crate) fn ends_line(&self) -> bool {
         match self.kind {

@@ -47,9 +47,10 @@ fn brackets(tokens: &[Token<'_>]) -> i32 {
     tokens.iter().map(|token| token.kind.brackets()).sum()
 }
 
-/// Indents each line by two spaces per earlier line that still has unclosed brackets. `open` holds
-/// the number of unclosed brackets of each such line.
-pub(super) fn indent(tokens: &mut [Token<'_>], lines: &[Line], open: &mut Vec<u32>) {
+/// Indents each line by two spaces per earlier line that still has unclosed brackets.
+pub(super) fn indent(tokens: &mut [Token<'_>], lines: &[Line]) {
+    // The number of unclosed brackets of each such line.
+    let mut open = Vec::new();
     for line in lines {
         let first = line.lead.start;
         if tokens[first].kind == Kind::Newline {
@@ -61,7 +62,7 @@ pub(super) fn indent(tokens: &mut [Token<'_>], lines: &[Line], open: &mut Vec<u3
         let lead = heredoc.map_or(lead, |at| &lead[..=at]);
         let net = brackets(lead) + brackets(&tokens[line.assign.clone()]);
         if net < 0 {
-            close(open, net.unsigned_abs());
+            close(&mut open, net.unsigned_abs());
         }
         tokens[first].spaces = 2 * open.len();
         if net > 0 {
@@ -112,7 +113,7 @@ fn column(
 
 /// Returns the width of the tokens, counting one column per grapheme cluster.
 fn width(tokens: &[Token<'_>]) -> usize {
-    tokens.iter().map(|token| token.spaces + columns(&token.text)).sum()
+    tokens.iter().map(|token| token.spaces + columns(token.text)).sum()
 }
 
 fn columns(text: &str) -> usize {

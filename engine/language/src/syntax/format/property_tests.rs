@@ -40,8 +40,7 @@ fn meaning(body: &Body) -> Vec<(String, Result<String, ()>)> {
         let node = attribute.value.clone();
         (attribute.key.to_string().trim().to_owned(), console_output(&Expr::new(SOURCE, node)))
     };
-    // The formatter rewrites legacy type syntax, which changes its value as an expression.
-    let own = body.attributes().filter(|own| own.key.as_str() != "type").map(argument);
+    let own = body.attributes().map(argument);
     own.chain(body.blocks().flat_map(|block| meaning(&block.body))).collect()
 }
 

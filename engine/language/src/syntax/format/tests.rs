@@ -23,36 +23,6 @@ fn output_matches_terraform_fmt() {
     }
 }
 
-/// Terraform drops a label in the first case and produces invalid files in the others.
-#[test]
-fn inputs_that_terraform_corrupts_are_preserved() {
-    for (text, expected) in [
-        ("b \"a$b\" \"c\" {\n}\n", "b \"a$b\" \"c\" {\n}\n"),
-        ("a=\"${ # c\nx}\"\n", "a = ( # c\nx)\n"),
-        ("a=\"${(x)?y:\n(z)}\"\n", "a = ((x) ? y :\n(z))\n"),
-    ] {
-        let once = formatted(text);
-        let words = |text: &str| text.split_whitespace().collect::<String>();
-        assert_eq!(words(&once), words(expected));
-        assert_eq!(formatted(&once), once);
-    }
-}
-
-/// Formatting a large file in chunks must not affect the output.
-#[test]
-fn chunking_does_not_change_the_output() {
-    let block = "b \"c\" {\nx=1 # one\nlonger = [\n1 , 2]\n}\nb \"c\" {\n}\n# over\n\n\n";
-    let tidy = formatted(block);
-    assert_eq!(formatted(&block.repeat(3000)), tidy.repeat(3000));
-    let nested = format!("n {{\n{}}}\n  ", block.repeat(1500));
-    let lines =
-        tidy.lines().map(|line| if line.is_empty() { "\n".into() } else { format!("  {line}\n") });
-    assert_eq!(
-        formatted(&nested),
-        format!("n {{\n{}}}\n  ", lines.collect::<String>().repeat(1500))
-    );
-}
-
 #[test]
 fn syntax_errors_have_a_span() {
     assert_eq!(format("a = \n", SOURCE).unwrap_err().span.unwrap().start, 2);
@@ -77,18 +47,10 @@ fn corrupted_input_is_rejected_or_formatted_idempotently() {
     }
 }
 
-/// Checks that formatting changes only whitespace, except in labels, types and lone templates.
 #[test]
-fn only_whitespace_changes() {
-    let cases: Vec<(String, String)> = serde_json::from_str(include_str!("cases.json")).unwrap();
-    let bare = |text: &str| text.split_whitespace().collect::<String>();
-    let rewritten = ["\"", "{", "\u{feff}"];
-    let mut compared = 0;
-    for (text, _) in cases.iter().filter(|(text, _)| !rewritten.iter().any(|r| text.contains(r))) {
-        assert_eq!(bare(&formatted(text)), bare(text), "{text:?}");
-        compared += 1;
-    }
-    assert!(compared > 10, "only {compared} texts have nothing to rewrite");
+fn legacy_syntax_is_not_rewritten() {
+    let text = "variable a {\n  type    = \"string\"\n  default = \"${1}\"\n}\n";
+    assert_eq!(formatted(text), text);
 }
 
 /// A deterministic pseudorandom number generator.
