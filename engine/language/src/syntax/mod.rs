@@ -1,9 +1,7 @@
 //! HCL syntax: the lexer, the parser and its diagnostics, and the formatter.
 //!
 //! ```text
-//! text --lexer--> tokens --parser--> valid, or a diagnostic with a span
-//!                   |                  |
-//!                   |                  +--tree--> hcl-edit's tree, with normalized templates
+//! text --lexer--> tokens --precheck--> masked text --hcl-edit--> tree, with normalized templates
 //!                   +--format--> formatted text
 //! ```
 
@@ -12,7 +10,7 @@ mod format;
 #[cfg(test)]
 mod hcl_edit_tests;
 mod lexer;
-mod parser;
+mod precheck;
 mod references;
 mod template_literals;
 #[cfg(test)]
@@ -28,5 +26,5 @@ pub use references::{Mention, Reference, references};
 pub use references::{each_reference, function_name};
 pub(crate) use token::Kind;
 pub use tree::{Expr, parse_expression, parse_template};
-pub use tree::{check_body, parse_body, without_bom};
+pub use tree::{parse_body, without_bom};
 pub use unclosed::{is_unfinished, without_comments};

@@ -44,10 +44,6 @@ pub(crate) enum Kind {
     Operator,
     /// `=>`, and any other separator between expressions.
     Other,
-    /// The end of the text, for the parser.
-    End,
-    /// An invalid character, or an unterminated string or heredoc.
-    Invalid,
 }
 
 impl Kind {

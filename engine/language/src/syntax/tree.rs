@@ -11,7 +11,7 @@ use hcl::edit::structure::Body;
 use hcl::edit::template::Template;
 use hcl::edit::visit_mut::VisitMut as _;
 
-use super::parser::{self, EntryPoint, SyntaxError};
+use super::precheck::{self, EntryPoint, SyntaxError};
 use super::template_literals::{Normalizer, normalize_template};
 use super::unclosed;
 use crate::diag::Diagnostic;
@@ -48,15 +48,6 @@ pub fn parse_body(text: &str, source: SourceId) -> Result<Body, Box<Diagnostic>>
     Ok(body)
 }
 
-/// Checks the syntax of a file without building a tree.
-///
-/// # Errors
-/// Returns the first syntax error.
-pub fn check_body(text: &str, source: SourceId) -> Result<(), Box<Diagnostic>> {
-    let text = without_bom(text);
-    parser::check(&text, EntryPoint::Body).map(drop).map_err(|error| explain(&text, source, *error))
-}
-
 /// Parses one expression. Whitespace and comments may follow it but not precede it.
 ///
 /// Escapes, `<<-` indentation and `~` are already applied to template literals, so the tree must
@@ -82,38 +73,37 @@ pub fn without_bom(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Builds the syntax tree. Runs our parser first, because hcl-edit accepts some invalid input.
+/// Builds the syntax tree.
 fn tree<T: FromStr<Err = Error>>(
     text: &str,
     source: SourceId,
     entry: EntryPoint,
 ) -> Result<T, Box<Diagnostic>> {
-    let plain = parser::check(text, entry).map_err(|error| explain(text, source, *error))?;
+    let plain = precheck::check(text, entry).map_err(|error| explain(text, source, error))?;
     let plain = if entry == EntryPoint::Expression { plain.trim_end() } else { &plain };
-    plain.parse().map_err(|error| unsupported(text, source, &error))
+    plain.parse().map_err(|error| explain(text, source, grammar_error(text, &error)))
 }
 
 /// Converts a syntax error to a diagnostic. The real cause is often an unclosed delimiter long
 /// before the point of failure, so the help text points that out.
 fn explain(text: &str, source: SourceId, error: SyntaxError) -> Box<Diagnostic> {
     let SyntaxError { summary, detail, at } = error;
-    let open = unclosed::find(text).filter(|open| open.at.start <= at.end);
+    let open = unclosed::find(text).filter(|open| open.at.start < at.start);
     let help = open.map(|open| {
         let line = text[..open.at.start].matches('\n').count() + 1;
-        let is_underlined = open.at.start == at.start;
-        if is_underlined { open.detail } else { format!("Line {line}: {}", open.detail) }
+        format!("Line {line}: {}", open.detail)
     });
     let problem = Diagnostic::error(summary, detail).at(Span::new(source, at));
     Box::new(Diagnostic { help, ..problem })
 }
 
-/// Builds the diagnostic for valid HCL that exceeds a limit of hcl-edit.
-fn unsupported(text: &str, source: SourceId, error: &Error) -> Box<Diagnostic> {
-    let (start, reason) = (error.location().offset().min(text.len()), error.message());
-    let length = text.get(start..).and_then(|rest| rest.chars().next()).map_or(0, char::len_utf8);
-    let detail = format!("Cannot parse this expression: {reason}. Split it into local values.");
-    let problem = Diagnostic::error("Unsupported expression", detail);
-    Box::new(problem.at(Span::new(source, start..start + length)))
+/// Converts an error of hcl-edit: invalid HCL, or valid HCL that exceeds one of its limits.
+fn grammar_error(text: &str, error: &Error) -> SyntaxError {
+    // hcl-edit reports this one error after the character, which may be on the next line.
+    let overshoot = usize::from(error.message().contains("object value assignment"));
+    let start = text.floor_char_boundary(error.location().offset().saturating_sub(overshoot));
+    let detail = format!("Cannot parse this: {}.", error.message());
+    SyntaxError { summary: "Invalid syntax", detail, at: start..text.ceil_char_boundary(start + 1) }
 }
 
 #[cfg(test)]
@@ -137,26 +127,26 @@ mod tests {
     fn unclosed_delimiters_are_pointed_out() {
         for (text, start, help) in [
             ("a = \"x\nb = 2\n", 4, "This quoted string"),
-            ("b {\n  a = [1,\n  c = 2\n}\n", 18, "Line 2: This \"[\" is never closed."),
+            ("b {\n  a = [1,\n  c = 2\n}\n", 10, "This \"[\" is never closed."),
             ("b {\n  a = 1\n", 2, "This \"{\""),
             ("a = <<EOT\nx\n", 4, "This heredoc is never closed."),
             ("a = \"x${1}\ny\"\n", 4, "This quoted string"),
             ("b \"l\nm\" {\n}\n", 2, "This quoted string"),
             ("a = {\"l${1}\nm\" = 1}\n", 5, "This quoted string"),
             ("a = {\"%{if true}\n%{endif}\" = 1}\n", 5, ""),
-            ("a = \"${b\"\n", 5, "This \"${\""),
+            ("a = \"${b\"\n", 8, "Line 1: This \"${\""),
             ("a = (1\nb = 2\n", 7, "Line 1: This \"(\""),
         ] {
             let problem = *parse_body(text, SOURCE).unwrap_err();
             assert_eq!(problem.span.unwrap().start, start, "{text}: {problem:?}");
-            let found = problem.help.unwrap_or_default();
+            let found = problem.help.unwrap_or(problem.detail);
             assert!(found.starts_with(help), "{text}: {found}");
         }
     }
 
     #[test]
     fn other_errors_point_where_the_parser_stopped() {
-        assert_eq!(parse_error("a = \n").1, 2);
+        assert_eq!(parse_error("a = \n").1, 4);
         assert_eq!(parse_error("a = 1\na = 2\n").1, 6);
     }
 }

@@ -11,7 +11,7 @@ pub(super) struct Unclosed {
     pub(super) detail: String,
 }
 
-type Open = (Kind, Range<usize>);
+pub(super) type Open = (Kind, Range<usize>);
 
 /// Returns the unclosed delimiter that most likely caused an error.
 pub(super) fn find(text: &str) -> Option<Unclosed> {
@@ -77,7 +77,7 @@ fn left_open(text: &str) -> Result<Vec<Open>, Unclosed> {
     Ok(open)
 }
 
-fn closing(opened: Kind) -> Kind {
+pub(super) fn closing(opened: Kind) -> Kind {
     match opened {
         Kind::OpenBrace => Kind::CloseBrace,
         Kind::OpenBracket => Kind::CloseBracket,
@@ -88,7 +88,7 @@ fn closing(opened: Kind) -> Kind {
     }
 }
 
-fn unclosed(text: &str, (kind, at): &Open) -> Unclosed {
+pub(super) fn unclosed(text: &str, (kind, at): &Open) -> Unclosed {
     let written = text[at.clone()].trim_end();
     let close = match kind {
         Kind::OpenBracket => "]",

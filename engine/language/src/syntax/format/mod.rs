@@ -11,8 +11,8 @@ mod tests;
 
 use crate::diag::Diagnostic;
 use crate::source::SourceId;
-use crate::syntax::check_body;
 use crate::syntax::lexer::Lexer;
+use crate::syntax::parse_body;
 use crate::syntax::token::Token;
 
 /// Formats a file. Formatting preserves meaning and is idempotent.
@@ -20,7 +20,7 @@ use crate::syntax::token::Token;
 /// # Errors
 /// Returns the syntax error if the text is not valid HCL.
 pub fn format(text: &str, source: SourceId) -> Result<String, Box<Diagnostic>> {
-    check_body(text, source)?;
+    parse_body(text, source)?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut formatted = String::with_capacity(text.len());
     let mut lexer = Lexer::new(text);

@@ -56,11 +56,8 @@ fn formatting_preserves_meaning_and_is_idempotent() {
                     continue;
                 }
             };
-            // Input that is too deeply nested for hcl-edit is still formatted.
-            if let Ok(before) = parse_body(&text, SOURCE) {
-                let after = parse_body(&once, SOURCE).unwrap();
-                assert_eq!(meaning(&before), meaning(&after), "{text:?}");
-            }
+            let [before, after] = [&text, &once].map(|text| parse_body(text, SOURCE).unwrap());
+            assert_eq!(meaning(&before), meaning(&after), "{text:?}");
             assert_eq!(format(&once, SOURCE).as_ref(), Ok(&once), "not idempotent: {text:?}");
             formatted += 1;
         }

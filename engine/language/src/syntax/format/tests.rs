@@ -25,7 +25,7 @@ fn output_matches_terraform_fmt() {
 
 #[test]
 fn syntax_errors_have_a_span() {
-    assert_eq!(format("a = \n", SOURCE).unwrap_err().span.unwrap().start, 2);
+    assert_eq!(format("a = \n", SOURCE).unwrap_err().span.unwrap().start, 4);
     let alone = format("a = 1\n\r  \n", SOURCE).unwrap_err();
     assert_eq!((alone.summary, alone.span.unwrap().start), ("Invalid character", 6));
     let open = format("k = (<<E\nE)/**/\n", SOURCE).unwrap_err();
