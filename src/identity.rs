@@ -1,10 +1,9 @@
 //! Encrypts (seals) and decrypts (unseals) the secrets in the state for the current user.
 //!
-//! The identity and the passphrase are loaded on first use, so `plan` works without them.
+//! The identity is loaded on first use, so `plan` works without it.
 
 mod keyring;
 mod location;
-mod passphrase;
 
 use std::fs;
 use std::path::Path;
@@ -15,17 +14,13 @@ use quorate_engine::config::{Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Secrets;
 use quorate_engine::resource::Env;
-use quorate_engine::value::Text;
-use quorate_providers::seal::{
-    OpenedBy, SealError, Sealer, UnsealError, Unsealer, generate_identity, is_sealed, opened_by,
-};
+use quorate_providers::seal::{SealError, Sealer, UnsealError, Unsealer, generate_identity};
 use zeroize::Zeroizing;
 
 use crate::atomic_file;
 use crate::environment::Environment;
 pub use keyring::Keyring;
 pub use location::Location;
-use passphrase::Passphrase;
 
 /// The environment variable that holds an identity or the path of an identity file.
 pub const VARIABLE: &str = "QUORATE_IDENTITY";
@@ -60,7 +55,7 @@ pub fn uses_default(settings: &Settings) -> bool {
     !has_recipients && opening(settings) == UnsealMethods::default()
 }
 
-/// Reads an identity or passphrase file. Returns `None` if it does not exist.
+/// Reads an identity file. Returns `None` if it does not exist.
 fn read_secret(path: &Path) -> Result<Option<Zeroizing<String>>, Box<Diagnostic>> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(Zeroizing::new(text))),
@@ -72,26 +67,13 @@ fn read_secret(path: &Path) -> Result<Option<Zeroizing<String>>, Box<Diagnostic>
     }
 }
 
-/// How secrets are encrypted.
-enum SealMethod {
-    /// For these recipients, and for the local identity if there is one.
-    Recipients(Vec<String>),
-    /// With a passphrase.
-    Passphrase,
-}
-
-impl SealMethod {
-    fn of(settings: &Settings) -> Result<SealMethod, Box<Diagnostic>> {
-        let Some(seal) = &settings.seal else { return Ok(SealMethod::Recipients(Vec::new())) };
-        if seal.unseal.passphrase.is_some() && seal.unseal.identity.is_none() {
-            return Ok(SealMethod::Passphrase);
-        }
-        let checked = seal.recipients.iter().map(|(text, at)| {
-            let checked = Sealer::for_recipients([text]).map(|_| text.clone());
-            checked.map_err(|error| Box::new(invalid_recipient(error).at(*at)))
-        });
-        checked.collect::<Result<_, _>>().map(SealMethod::Recipients)
-    }
+/// Returns the recipients in the `seal` block, or fails if one is invalid.
+fn recipients(settings: &Settings) -> Result<Vec<String>, Box<Diagnostic>> {
+    let checked = settings.seal.iter().flat_map(|seal| &seal.recipients).map(|(text, at)| {
+        let checked = Sealer::for_recipients([text]).map(|_| text.clone());
+        checked.map_err(|error| Box::new(invalid_recipient(error).at(*at)))
+    });
+    checked.collect()
 }
 
 fn invalid_recipient(error: SealError) -> Diagnostic {
@@ -102,12 +84,11 @@ fn encrypt_failed(error: SealError) -> Box<Diagnostic> {
     Box::new(Diagnostic::bug("Cannot encrypt secret", format!("Encryption failed: {error}.")))
 }
 
-/// The current user's identity or passphrase, and the system clock.
+/// The current user's identity, and the system clock.
 pub struct LocalIdentity {
     environment: Environment,
     location: Location,
-    passphrase: Passphrase,
-    method: SealMethod,
+    recipients: Vec<String>,
     sealer: OnceLock<Result<Sealer, Box<Diagnostic>>>,
     identity: OnceLock<Result<Unsealer, Box<Diagnostic>>>,
 }
@@ -116,10 +97,9 @@ impl LocalIdentity {
     /// Uses the identity at `location`, and also encrypts for `recipients`.
     #[cfg(test)]
     pub fn new(location: Location, recipients: Vec<String>) -> LocalIdentity {
-        let method = SealMethod::Recipients(recipients);
         LocalIdentity {
             location,
-            method,
+            recipients,
             ..LocalIdentity::from_environment(&Environment::default())
         }
     }
@@ -138,8 +118,8 @@ impl LocalIdentity {
         settings: &Settings,
     ) -> Result<LocalIdentity, Box<Diagnostic>> {
         crate::trust::check_seal(environment, &opening(settings))?;
-        let method = SealMethod::of(settings)?;
-        Ok(LocalIdentity { method, ..LocalIdentity::opening(environment, &opening(settings)) })
+        let recipients = recipients(settings)?;
+        Ok(LocalIdentity { recipients, ..LocalIdentity::opening(environment, &opening(settings)) })
     }
 
     /// Uses the environment and these decryption settings. Encrypts only for the user's identity.
@@ -147,8 +127,7 @@ impl LocalIdentity {
         LocalIdentity {
             environment: environment.clone(),
             location: Location::of(environment, opening),
-            passphrase: Passphrase::of(environment, opening),
-            method: SealMethod::Recipients(Vec::new()),
+            recipients: Vec::new(),
             sealer: OnceLock::new(),
             identity: OnceLock::new(),
         }
@@ -156,67 +135,28 @@ impl LocalIdentity {
 
     /// Describes the location of the decryption key, for messages.
     pub fn key_location(&self) -> String {
-        match self.method {
-            SealMethod::Passphrase => "the state passphrase".to_owned(),
-            SealMethod::Recipients(_) => self.location.describe(),
-        }
+        self.location.describe()
     }
 
-    /// Checks a run's secrets up front, so that a missing identity or a wrong passphrase cannot
-    /// stop it partway through. Prompts for the passphrase if necessary.
-    ///
-    /// `present` is an existing secret from the state, which a typed passphrase must decrypt.
+    /// Checks a run's secrets up front, so that a missing identity cannot stop it partway through.
     ///
     /// # Errors
     /// Fails if decryption or encryption is not possible.
-    pub fn prepare(&self, secrets: &Secrets, present: Option<&str>) -> Result<(), Box<Diagnostic>> {
-        if matches!(self.method, SealMethod::Passphrase) && self.passphrase.will_prompt() {
-            let opened = |sealed: &&str| opened_by(sealed) == Ok(OpenedBy::Passphrase);
-            let other = present.filter(opened).filter(|text| !secrets.opened.contains(*text));
-            other.map(|sealed| self.unseal(sealed)).transpose()?;
-            self.sealer()?;
-        }
-        self.try_secrets(secrets)
-    }
-
-    /// Checks only the secrets that need no passphrase, which takes about a second per secret.
-    ///
-    /// # Errors
-    /// Fails if decryption or encryption is not possible.
-    pub fn try_without_passphrase(&self, secrets: &Secrets) -> Result<(), Box<Diagnostic>> {
-        if *secrets == Secrets::default() {
-            return Ok(());
-        }
-        let found = self.location.find().ok().flatten();
-        if found.is_some_and(|identity| is_sealed(&identity)) {
-            return Ok(());
-        }
-        let by_identity = |sealed: &&Text| opened_by(sealed) != Ok(OpenedBy::Passphrase);
-        let opened = secrets.opened.iter().filter(by_identity).cloned().collect();
-        let seals = secrets.seals && matches!(self.method, SealMethod::Recipients(_));
-        self.try_secrets(&Secrets { opened, seals, ..*secrets })
-    }
-
-    fn try_secrets(&self, secrets: &Secrets) -> Result<(), Box<Diagnostic>> {
+    pub fn try_secrets(&self, secrets: &Secrets) -> Result<(), Box<Diagnostic>> {
         for sealed in &secrets.opened {
             self.unseal(sealed)?;
         }
         if secrets.seals {
             self.sealer()?;
         }
-        // A passphrase both encrypts and decrypts. With recipients, only decryption needs an
-        // identity.
-        if secrets.opens_own && matches!(self.method, SealMethod::Recipients(_)) {
+        if secrets.opens_own {
             self.identity()?;
         }
         Ok(())
     }
 
     fn sealer(&self) -> Result<&Sealer, Box<Diagnostic>> {
-        let made = || match &self.method {
-            SealMethod::Passphrase => self.passphrase.sealer(),
-            SealMethod::Recipients(recipients) => self.sealer_for(recipients),
-        };
+        let made = || self.sealer_for(&self.recipients);
         self.sealer.get_or_init(made).as_ref().map_err(Clone::clone)
     }
 
@@ -246,19 +186,13 @@ impl LocalIdentity {
         Err(Box::new(Diagnostic::error("Identity not found", detail).help(help)))
     }
 
-    /// Returns the public keys of the identity, or else those in the `seal` block. Never prompts.
+    /// Returns the public keys of the identity, or else those in the `seal` block.
     pub fn public_keys(&self) -> Vec<String> {
-        let own =
-            self.location.find().ok().flatten().and_then(|of| Unsealer::with_identities(&of).ok());
-        match (own, &self.method) {
-            (Some(own), _) => own.recipients(),
-            (None, SealMethod::Recipients(all)) => all.clone(),
-            (None, SealMethod::Passphrase) => Vec::new(),
-        }
+        self.identity().map_or_else(|_| self.recipients.clone(), Unsealer::recipients)
     }
 
     fn identity(&self) -> Result<&Unsealer, Box<Diagnostic>> {
-        let found = || self.location.unsealer(&self.passphrase);
+        let found = || self.location.unsealer();
         self.identity.get_or_init(found).as_ref().map_err(Clone::clone)
     }
 
@@ -270,15 +204,7 @@ impl LocalIdentity {
             ),
             error => format!("Decryption failed: {error}."),
         };
-        let help = match error {
-            UnsealError::WrongPassphrase => {
-                format!(
-                    "Set {} to the passphrase that the secret was encrypted with.",
-                    passphrase::VARIABLE
-                )
-            }
-            _ => format!("Set {VARIABLE} to an identity that the secret was encrypted for."),
-        };
+        let help = format!("Set {VARIABLE} to an identity that the secret was encrypted for.");
         Box::new(Diagnostic::error("Cannot decrypt secret", detail).help(help))
     }
 }
@@ -297,12 +223,7 @@ impl Env for LocalIdentity {
     }
 
     fn unseal(&self, sealed: &str) -> Result<Zeroizing<Vec<u8>>, Box<Diagnostic>> {
-        let opened = match opened_by(sealed) {
-            Ok(OpenedBy::Passphrase) => self.passphrase.unsealer()?.unseal(sealed),
-            Ok(OpenedBy::Identity) => self.identity()?.unseal(sealed),
-            Err(error) => Err(error),
-        };
-        opened.map_err(|error| self.decrypt_failed(error))
+        self.identity()?.unseal(sealed).map_err(|error| self.decrypt_failed(error))
     }
 }
 
@@ -353,7 +274,7 @@ mod tests {
     #[test]
     fn environment_overrides_the_identity_in_the_seal_block() {
         let identity = Some("ops.txt".to_owned());
-        let opening = UnsealMethods { identity, passphrase: None };
+        let opening = UnsealMethods { identity };
         let location = |pairs: &[(&str, &str)]| {
             let pairs = pairs.iter().map(|(name, value)| ((*name).into(), (*value).into()));
             Location::of(&pairs.collect(), &opening)
@@ -365,25 +286,6 @@ mod tests {
     }
 
     #[test]
-    fn encrypted_identity_file_requires_its_passphrase() {
-        let dir = tempfile::tempdir().unwrap();
-        let (clear, sealed) = (dir.path().join("clear"), dir.path().join("sealed"));
-        generate(&clear).unwrap();
-        let text = fs::read(&clear).unwrap();
-        fs::write(&sealed, Sealer::with_passphrase("horse").unwrap().seal(&text).unwrap()).unwrap();
-        let secret = LocalIdentity::new(Location::File(clear), vec![]).seal(b"secret").unwrap();
-        let with = |passphrase: &str| {
-            let pairs = [
-                (VARIABLE.into(), sealed.clone().into_os_string()),
-                (passphrase::VARIABLE.into(), passphrase.into()),
-            ];
-            LocalIdentity::from_environment(&pairs.into_iter().collect()).unseal(&secret)
-        };
-        assert_eq!(&**with("horse").unwrap(), b"secret");
-        assert_eq!(with("cow").unwrap_err().summary, "Invalid identity");
-    }
-
-    #[test]
     fn identity_variable_accepts_a_path_or_a_key() {
         let of = |value: &str| {
             let pairs = [(VARIABLE.into(), value.into()), ("HOME".into(), "/h".into())];
@@ -391,8 +293,7 @@ mod tests {
         };
         assert!(matches!(of("/x/id.txt"), Location::File(path) if path == Path::new("/x/id.txt")));
         let made = generate_identity(SystemTime::now().into()).text;
-        let sealed = Sealer::with_passphrase("horse").unwrap().seal(made.as_bytes()).unwrap();
-        for text in ["AGE-SECRET-KEY-1X", &made, &made.replace('\n', " "), &sealed] {
+        for text in ["AGE-SECRET-KEY-1X", &made, &made.replace('\n', " ")] {
             assert!(matches!(of(text), Location::Text(_)), "{text}");
             assert_eq!(of(text).describe(), VARIABLE);
         }

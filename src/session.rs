@@ -1,7 +1,6 @@
 //! One run on a configuration. Connects the engine's stages to the hosts, state and identity.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule, schedule
 use quorate_engine::prepare::prepare;
 use quorate_engine::resource::{Env, Registry};
 use quorate_engine::source::Sources;
-use quorate_engine::state::{Holder, Lease, LockedState, Overwrite, State, Status, sealed_texts};
+use quorate_engine::state::{Holder, Lease, LockedState, Overwrite, State, Status};
 use quorate_engine::value::{Text, Value};
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
@@ -261,27 +260,17 @@ impl Session {
         Ok(Session { inputs, config_graph, identity, disk: Arc::default(), hosts, releases })
     }
 
-    /// Checks before the first step that the run can encrypt and decrypt its secrets. Prompts for a
-    /// passphrase if necessary.
-    pub fn prepare_secrets(
-        &self,
-        context: &mut Context,
-        state: &State,
-        plan: &Plan,
-    ) -> Result<(), Stop> {
-        // Flush, so that earlier output appears above the prompt.
-        let _ = context.ui.out.flush();
-        let present = sealed_texts(state, &self.inputs.registry).next();
-        let ready = self.identity.prepare(&plan.secrets(&self.inputs.registry), present);
-        ready.map_err(|error| {
+    /// Checks before the first step that the run can encrypt and decrypt its secrets.
+    pub fn prepare_secrets(&self, plan: &Plan) -> Result<(), Stop> {
+        self.try_secrets(plan).map_err(|error| {
             let detail = format!("{} Nothing was changed.", error.detail);
             Diagnostic { detail, ..*error }.into()
         })
     }
 
-    /// Checks that the user has the keys to apply a plan, except those that need a passphrase.
+    /// Checks that the user has the keys to apply a plan.
     pub fn try_secrets(&self, plan: &Plan) -> Result<(), Box<Diagnostic>> {
-        self.identity.try_without_passphrase(&plan.secrets(&self.inputs.registry))
+        self.identity.try_secrets(&plan.secrets(&self.inputs.registry))
     }
 
     /// Reads the state in order to change it, locking it unless `-lock=false` is given.

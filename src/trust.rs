@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use quorate_engine::config::{Passphrase, UnsealMethods};
+use quorate_engine::config::UnsealMethods;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::WorldError;
 use quorate_providers::transport::connection::{Connection, Transport};
@@ -45,14 +45,9 @@ pub fn check_path(environment: &Environment, text: &str, path: &Path) -> Result<
     check(environment, "path", environment.files().is_outside(path).then_some(text))
 }
 
-/// Checks the identity and passphrase files of a `seal` block.
+/// Checks the identity file of a `seal` block.
 pub fn check_seal(environment: &Environment, seal: &UnsealMethods) -> Result<(), Diagnostic> {
-    let passphrase = match &seal.passphrase {
-        Some(Passphrase::File(file)) => Some(file),
-        _ => None,
-    };
-    let mut files = seal.identity.iter().chain(passphrase);
-    files.try_for_each(|text| check_path(environment, text, &environment.path(text)))
+    seal.identity.iter().try_for_each(|text| check_path(environment, text, &environment.path(text)))
 }
 
 /// Reports all missing grants at once, in the form that `QUORATE_ALLOW` takes.

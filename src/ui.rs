@@ -7,7 +7,6 @@ use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::source::Sources;
-use zeroize::Zeroizing;
 
 use crate::review::{Detail, Field};
 use crate::terminal::Terminal;
@@ -205,24 +204,6 @@ fn guarded(out: impl Write + Send + 'static, stream: &impl IsTerminal) -> Box<dy
         true => Box::new(Terminal(out)),
         false => Box::new(out),
     }
-}
-
-/// Returns true if there is a terminal to read a secret from.
-pub fn can_ask_secret() -> bool {
-    io::stdin().is_terminal() && console::Term::stderr().is_term()
-}
-
-/// Prompts for a secret without echoing it. Returns `None` if there is no terminal.
-///
-/// # Errors
-/// Fails if the terminal cannot be read.
-pub fn ask_secret(question: &str) -> io::Result<Option<Zeroizing<String>>> {
-    if !can_ask_secret() {
-        return Ok(None);
-    }
-    let terminal = console::Term::stderr();
-    terminal.write_str(question)?;
-    terminal.read_secure_line().map(|text| Some(Zeroizing::new(text)))
 }
 
 /// A confirmation prompt.

@@ -5,34 +5,21 @@
 
 use std::fmt;
 use std::io::{self, Read as _, Write as _};
-use std::iter;
 
 use age::armor::{ArmoredReader, ArmoredWriter, Format};
-use age::secrecy::{ExposeSecret as _, SecretString};
+use age::secrecy::ExposeSecret as _;
 use age::stream::StreamReader;
-use age::{Decryptor, EncryptError, Encryptor, scrypt, x25519};
+use age::{DecryptError, Decryptor, EncryptError, Encryptor, x25519};
 use thiserror::Error;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use zeroize::Zeroizing;
 
-/// The scrypt work factor for sealing: 2^18, about a second and 256 MiB, as in Go's `age`.
-const WORK_FACTOR: u8 = 18;
-/// The maximum scrypt work factor for unsealing: 2^22, as in Go's `age`.
-const MAX_WORK_FACTOR: u8 = 22;
+/// Encrypts secrets to recipients.
+pub struct Sealer(Vec<x25519::Recipient>);
 
-/// Encrypts secrets to recipients or with a passphrase.
-pub struct Sealer(Vec<Recipient>);
-
-type Recipient = Box<dyn age::Recipient + Send + Sync>;
-
-/// Decrypts sealed secrets with identities or a passphrase.
-pub struct Unsealer(OpenWith);
-
-enum OpenWith {
-    Identities(Vec<x25519::Identity>),
-    Passphrase(SecretString),
-}
+/// Decrypts sealed secrets with identities.
+pub struct Unsealer(Vec<x25519::Identity>);
 
 /// A new identity.
 pub struct NewIdentity {
@@ -54,9 +41,6 @@ pub enum SealError {
     /// An identity was given as a recipient. The error does not echo it.
     #[error("a secret key (AGE-SECRET-KEY-…) was given as a recipient; use its public key (age1…)")]
     IdentityAsRecipient,
-    /// The passphrase is empty.
-    #[error("the passphrase is empty")]
-    EmptyPassphrase,
     /// The library could not encrypt.
     #[error("sealing failed")]
     Encrypt(#[from] EncryptError),
@@ -80,24 +64,9 @@ pub enum UnsealError {
     /// The identities are themselves protected by a passphrase.
     #[error("the identities are encrypted; decrypt them first with \"age --decrypt\"")]
     EncryptedIdentity,
-    /// The passphrase is empty.
-    #[error("the passphrase is empty")]
-    EmptyPassphrase,
     /// None of the identities is a recipient of the secret.
     #[error("none of the available identities can decrypt the secret")]
     WrongIdentity,
-    /// The passphrase does not decrypt the secret.
-    #[error("the passphrase is wrong")]
-    WrongPassphrase,
-    /// The secret requires a passphrase, but identities were given.
-    #[error("the secret was sealed with a passphrase, not for an identity")]
-    PassphraseNeeded,
-    /// The secret requires an identity, but a passphrase was given.
-    #[error("the secret was sealed for an identity, not with a passphrase")]
-    IdentityNeeded,
-    /// The scrypt work factor exceeds the maximum.
-    #[error("the secret's scrypt work factor (2^{0}) exceeds the maximum (2^{MAX_WORK_FACTOR})")]
-    TooMuchWork(u8),
     /// The sealed text is truncated, modified, or not in age format.
     #[error("the sealed text is damaged, or is not armored age text")]
     Corrupt,
@@ -119,29 +88,12 @@ impl Sealer {
         Ok(Self(recipients))
     }
 
-    /// Creates a sealer for a passphrase. Sealing or unsealing a secret takes about a second.
-    ///
-    /// # Errors
-    /// Fails if the passphrase is empty.
-    pub fn with_passphrase(passphrase: &str) -> Result<Self, SealError> {
-        if passphrase.is_empty() {
-            return Err(SealError::EmptyPassphrase);
-        }
-        Ok(Self::with_work(passphrase, WORK_FACTOR))
-    }
-
-    fn with_work(passphrase: &str, factor: u8) -> Self {
-        let mut recipient = scrypt::Recipient::new(SecretString::from(passphrase.to_owned()));
-        recipient.set_work_factor(factor);
-        Self(vec![Box::new(recipient)])
-    }
-
     /// Seals a secret. The result is ASCII-armored and differs on every call.
     ///
     /// # Errors
     /// Fails if the age library fails.
     pub fn seal(&self, secret: &[u8]) -> Result<String, SealError> {
-        let recipients = self.0.iter().map(|one| &**one as &dyn age::Recipient);
+        let recipients = self.0.iter().map(|one| one as &dyn age::Recipient);
         let armored = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
         let mut writer = Encryptor::with_recipients(recipients)?.wrap_output(armored)?;
         writer.write_all(secret)?;
@@ -150,14 +102,11 @@ impl Sealer {
     }
 }
 
-fn parse_recipient(text: &str) -> Result<Recipient, SealError> {
+fn parse_recipient(text: &str) -> Result<x25519::Recipient, SealError> {
     if text.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
         return Err(SealError::IdentityAsRecipient);
     }
-    match text.parse::<x25519::Recipient>() {
-        Ok(recipient) => Ok(Box::new(recipient)),
-        Err(_) => Err(SealError::BadRecipient(text.to_owned())),
-    }
+    text.parse().map_err(|_| SealError::BadRecipient(text.to_owned()))
 }
 
 impl Unsealer {
@@ -179,34 +128,18 @@ impl Unsealer {
         if identities.is_empty() {
             return Err(UnsealError::NoIdentity);
         }
-        Ok(Self(OpenWith::Identities(identities)))
+        Ok(Self(identities))
     }
 
-    /// Creates an unsealer from a passphrase.
-    ///
-    /// # Errors
-    /// Fails if the passphrase is empty.
-    pub fn with_passphrase(passphrase: &str) -> Result<Self, UnsealError> {
-        if passphrase.is_empty() {
-            return Err(UnsealError::EmptyPassphrase);
-        }
-        Ok(Self(OpenWith::Passphrase(SecretString::from(passphrase.to_owned()))))
-    }
-
-    /// Returns the public keys (`age1…`) of the identities; empty for a passphrase.
+    /// Returns the public keys (`age1…`) of the identities.
     pub fn recipients(&self) -> Vec<String> {
-        match &self.0 {
-            OpenWith::Identities(all) => {
-                all.iter().map(|one| one.to_public().to_string()).collect()
-            }
-            OpenWith::Passphrase(_) => Vec::new(),
-        }
+        self.0.iter().map(|one| one.to_public().to_string()).collect()
     }
 
     /// Decrypts a sealed text. The secret is zeroized on drop.
     ///
     /// # Errors
-    /// Distinguishes a missing identity or passphrase, a wrong one, and corrupt input.
+    /// Distinguishes a wrong identity from corrupt input.
     pub fn unseal(&self, sealed: &str) -> Result<Zeroizing<Vec<u8>>, UnsealError> {
         let mut reader = self.open(decryptor(sealed)?)?;
         // The armored text is longer than the secret, so no reallocation leaves a copy behind.
@@ -221,43 +154,14 @@ impl Unsealer {
     }
 
     fn open<R: io::Read>(&self, sealed: Decryptor<R>) -> Result<StreamReader<R>, UnsealError> {
-        match (&self.0, sealed.is_scrypt()) {
-            (OpenWith::Identities(_), true) => Err(UnsealError::PassphraseNeeded),
-            (OpenWith::Passphrase(_), false) => Err(UnsealError::IdentityNeeded),
-            (OpenWith::Identities(identities), false) => {
-                let identities = identities.iter().map(|one| one as &dyn age::Identity);
-                sealed
-                    .decrypt(identities)
-                    .map_err(|error| unseal_error(&error, UnsealError::WrongIdentity))
+        let identities = self.0.iter().map(|one| one as &dyn age::Identity);
+        sealed.decrypt(identities).map_err(|error| match error {
+            DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => {
+                UnsealError::WrongIdentity
             }
-            (OpenWith::Passphrase(passphrase), true) => {
-                let mut identity = scrypt::Identity::new(passphrase.clone());
-                identity.set_max_work_factor(MAX_WORK_FACTOR);
-                let identity = iter::once(&identity as &dyn age::Identity);
-                sealed
-                    .decrypt(identity)
-                    .map_err(|error| unseal_error(&error, UnsealError::WrongPassphrase))
-            }
-        }
+            _ => UnsealError::Corrupt,
+        })
     }
-}
-
-/// The kind of credential that decrypts a sealed text.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum OpenedBy {
-    /// The secret was sealed for an identity.
-    Identity,
-    /// The secret was sealed with a passphrase.
-    Passphrase,
-}
-
-/// Returns whether a sealed text requires an identity or a passphrase.
-///
-/// # Errors
-/// Fails if the text is not armored age.
-pub fn opened_by(sealed: &str) -> Result<OpenedBy, UnsealError> {
-    let has_passphrase = decryptor(sealed)?.is_scrypt();
-    Ok(if has_passphrase { OpenedBy::Passphrase } else { OpenedBy::Identity })
 }
 
 /// True if a text is an encrypted age file rather than plain identities.
@@ -274,14 +178,6 @@ fn decryptor(sealed: &str) -> Result<Decryptor<Armored<'_>>, UnsealError> {
     let sealed = sealed.trim();
     let found = Decryptor::new_buffered(ArmoredReader::new(sealed.as_bytes()));
     found.ok().filter(|_| sealed.starts_with(ARMOR)).ok_or(UnsealError::Corrupt)
-}
-
-fn unseal_error(error: &age::DecryptError, wrong: UnsealError) -> UnsealError {
-    match error {
-        age::DecryptError::NoMatchingKeys | age::DecryptError::DecryptionFailed => wrong,
-        age::DecryptError::ExcessiveWork { required, .. } => UnsealError::TooMuchWork(*required),
-        _ => UnsealError::Corrupt,
-    }
 }
 
 /// Generates an identity and its file contents, in `age-keygen`'s format.

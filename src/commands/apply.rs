@@ -117,7 +117,7 @@ fn apply_saved(
     reporter.report_reviewed(context, &planning.plan);
     // The plan's warnings were already shown when it was created.
     context.diagnostics.retain(|diagnostic| !planning.plan.warnings.contains(diagnostic));
-    session.prepare_secrets(context, locked.state(), &planning.plan)?;
+    session.prepare_secrets(&planning.plan)?;
     let work = Work { session, command, reporter, interrupts: &interrupts };
     let schedule = session.schedule(&planning, locked.state())?;
     let result =
@@ -188,7 +188,7 @@ impl Work<'_> {
             context.ui.line("")?;
         }
         if !plan.is_no_op() && command == Command::Apply {
-            session.prepare_secrets(context, locked.state(), plan)?;
+            session.prepare_secrets(plan)?;
         }
         context.ui.out.flush()?;
         Ok(Some(result))

@@ -20,7 +20,7 @@ use crate::ui::RESEAL;
 /// Arguments of `state reseal`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct ResealArgs {
-    /// An identity or passphrase file that decrypts the current state; by default, all available
+    /// An identity file that decrypts the current state; by default, all available
     /// identities are tried.
     #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,

@@ -245,12 +245,7 @@ impl Operator for Terminal<'_> {
         Ok((planning, observed))
     }
 
-    fn approve(
-        &mut self,
-        proposal: &Proposal<'_>,
-        found: &Survey,
-        state: &State,
-    ) -> Result<(), Stop> {
+    fn approve(&mut self, proposal: &Proposal<'_>, found: &Survey) -> Result<(), Stop> {
         let (preview, question) = match *proposal {
             Proposal::ReadSurvivors { .. } => (None, &READ_COPIES),
             Proposal::Replace { preview, .. } => (Some(preview), &RESTORE),
@@ -264,7 +259,7 @@ impl Operator for Terminal<'_> {
         self.work.interrupts.end_changes();
         self.is_approved(question)?;
         if let Some(preview) = preview {
-            self.work.session.prepare_secrets(self.context, state, preview.plan())?;
+            self.work.session.prepare_secrets(preview.plan())?;
             self.hosts.extend(preview.members.iter().map(|member| member.host.clone()));
         }
         self.work.interrupts.begin_changes();

@@ -7,7 +7,6 @@ use quorate_engine::diag::Diagnostic;
 use quorate_providers::seal::Unsealer;
 use zeroize::Zeroizing;
 
-use super::passphrase::Passphrase;
 use super::{VARIABLE, read_secret};
 use crate::environment::Environment;
 
@@ -58,8 +57,8 @@ impl Location {
         }
     }
 
-    /// Loads the identity. If it is encrypted, `passphrase` decrypts it.
-    pub fn unsealer(&self, passphrase: &Passphrase) -> Result<Unsealer, Box<Diagnostic>> {
+    /// Loads the identity.
+    pub fn unsealer(&self) -> Result<Unsealer, Box<Diagnostic>> {
         let text = self.find()?.ok_or_else(|| match self {
             Location::File(path) => missing(&format!("Cannot find the file {}.", path.display())),
             _ => missing("HOME is not set, so there is no default identity file."),
@@ -70,11 +69,7 @@ impl Location {
                         \"quorate init\" or age-keygen.";
             Box::new(Diagnostic::error("Invalid identity", detail).help(help))
         };
-        if !quorate_providers::seal::is_sealed(&text) {
-            return Unsealer::with_identities(&text).map_err(wrong);
-        }
-        let opened = passphrase.unsealer()?.unseal(&text).map_err(wrong)?;
-        Unsealer::with_identities(&String::from_utf8_lossy(&opened)).map_err(wrong)
+        Unsealer::with_identities(&text).map_err(wrong)
     }
 
     /// Returns the text of the identity, if there is one.

@@ -194,7 +194,6 @@ fn confined_backend_and_seal_name_no_outside_file() {
                 client_ca_certificate_pem = \"FILE\"\n}";
     for (block, command) in [
         ("seal { identity = \"FILE\" }", "plan"),
-        ("seal { passphrase_file = \"FILE\" }", "plan"),
         (local, "init -reconfigure"),
         (http, "init -reconfigure"),
     ] {

@@ -10,10 +10,6 @@ fn sealer() -> Sealer {
     Sealer::for_recipients([RECIPIENT]).unwrap()
 }
 
-fn quick_passphrase(passphrase: &str) -> Sealer {
-    Sealer::with_work(passphrase, 4)
-}
-
 fn new_unsealer() -> Unsealer {
     let identity = generate_identity(datetime!(2027-01-02 03:04:05 UTC));
     Unsealer::with_identities(&identity.text).unwrap()
@@ -42,27 +38,14 @@ fn every_recipient_can_open() {
     assert_eq!(new_unsealer().unseal(&sealed), Err(UnsealError::WrongIdentity));
 }
 
-#[test]
-fn a_passphrase_opens_what_it_sealed() {
-    let sealed = quick_passphrase("correct horse").seal(b"secret").unwrap();
-    let open = |passphrase| Unsealer::with_passphrase(passphrase).unwrap().unseal(&sealed);
-    assert_eq!(*open("correct horse").unwrap(), b"secret");
-    assert_eq!(open("wrong"), Err(UnsealError::WrongPassphrase));
-    assert_eq!(new_unsealer().unseal(&sealed), Err(UnsealError::PassphraseNeeded));
-    let for_identity = sealer().seal(b"secret").unwrap();
-    let passphrase = Unsealer::with_passphrase("correct horse").unwrap();
-    assert_eq!(passphrase.unseal(&for_identity), Err(UnsealError::IdentityNeeded));
-}
-
 /// The fixtures come from Debian's age 1.1.1 (Go): `age -a -r …` and `age -a -p`.
 #[test]
 fn output_of_go_age_can_be_unsealed() {
     let unsealer = Unsealer::with_identities(IDENTITY).unwrap();
     let secret = unsealer.unseal(include_str!("fixtures/age-1.1.1-recipient.age")).unwrap();
     assert_eq!(*secret, b"sealed by Go age 1.1.1\n");
-    let unsealer = Unsealer::with_passphrase("correct horse").unwrap();
-    let secret = unsealer.unseal(include_str!("fixtures/age-1.1.1-passphrase.age")).unwrap();
-    assert_eq!(*secret, b"sealed by Go age 1.1.1\n");
+    let sealed = include_str!("fixtures/age-1.1.1-passphrase.age");
+    assert_eq!(unsealer.unseal(sealed), Err(UnsealError::WrongIdentity));
 }
 
 #[test]
@@ -120,7 +103,6 @@ fn invalid_identities_are_reported_with_line_number() {
     for (text, error) in cases {
         assert_eq!(Unsealer::with_identities(text).err(), Some(error), "{text}");
     }
-    assert_eq!(Unsealer::with_passphrase("").err(), Some(UnsealError::EmptyPassphrase));
 }
 
 #[test]
@@ -134,13 +116,12 @@ fn invalid_recipients_are_rejected_without_echoing_secrets() {
         assert!(!format!("{error} {error:?}").to_uppercase().contains("1GQ9778"));
     }
     assert!(matches!(Sealer::for_recipients([""; 0]), Err(SealError::NoRecipient)));
-    assert!(matches!(Sealer::with_passphrase(""), Err(SealError::EmptyPassphrase)));
 }
 
 #[test]
 fn nothing_secret_is_printed() {
     let identity = generate_identity(datetime!(2027-01-02 03:04:05 UTC));
     assert_eq!(format!("{identity:?}"), "NewIdentity { .. }");
-    assert_eq!(format!("{:?}", Sealer::with_passphrase("secret").unwrap()), "Sealer { .. }");
+    assert_eq!(format!("{:?}", sealer()), "Sealer { .. }");
     assert_eq!(format!("{:?}", new_unsealer()), "Unsealer { .. }");
 }

@@ -56,7 +56,7 @@ pub type ScriptOutput = BufReader<Frame<ChildStdout>>;
 /// Decides whether a connection may be opened.
 pub type Permit = dyn Fn(&Connection) -> Result<(), WorldError> + Send + Sync;
 
-/// Returns a command without Quorate's environment variables, which may hold keys and passphrases.
+/// Returns a command without Quorate's environment variables, which may hold keys and passwords.
 fn child_process(executable: &str) -> std::process::Command {
     let mut command = std::process::Command::new(executable);
     for (name, _) in std::env::vars_os() {

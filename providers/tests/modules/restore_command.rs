@@ -84,7 +84,7 @@ impl Operator for Scripted<'_> {
             .await?)
     }
 
-    fn approve(&mut self, proposal: &Proposal<'_>, _: &Survey, _: &State) -> Result<(), Failure> {
+    fn approve(&mut self, proposal: &Proposal<'_>, _: &Survey) -> Result<(), Failure> {
         let session = &mut *self.session;
         session.approved.notify_one();
         match proposal {

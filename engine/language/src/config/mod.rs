@@ -135,17 +135,6 @@ pub struct Seal {
 pub struct UnsealMethods {
     /// The path of the age identity file.
     pub identity: Option<String>,
-    /// The passphrase source. If `identity` is set, the passphrase decrypts the identity file.
-    pub passphrase: Option<Passphrase>,
-}
-
-/// The source of a passphrase, which is never written in a configuration.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum Passphrase {
-    /// The environment, or an interactive prompt.
-    Given,
-    /// The first line of a file. The environment takes precedence.
-    File(String),
 }
 
 /// A nested settings block whose attributes are constants.

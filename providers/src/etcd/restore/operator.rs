@@ -67,12 +67,7 @@ pub trait Operator {
     ) -> Result<(Planning, Observed), Self::Error>;
 
     /// Shows a proposal, and fails unless the user approves it. Hosts may be changed afterward.
-    fn approve(
-        &mut self,
-        proposal: &Proposal<'_>,
-        found: &Survey,
-        state: &State,
-    ) -> Result<(), Self::Error>;
+    fn approve(&mut self, proposal: &Proposal<'_>, found: &Survey) -> Result<(), Self::Error>;
 
     /// Adds a warning to the next proposal.
     fn warn(&mut self, _warning: Diagnostic) {}

@@ -29,7 +29,7 @@ impl<O: Operator> Restoring<'_, O> {
         proposal: &Proposal<'_>,
         found: &Survey,
     ) -> Result<(), O::Error> {
-        self.operator.approve(proposal, found, self.state.state())?;
+        self.operator.approve(proposal, found)?;
         let hosts = Vec::from_iter(found.members.members.iter().map(|of| of.known.host.clone()));
         self.run.world.lock(&hosts, self.state.holder()).await.map_err(Halt::World)?;
         let moves = std::mem::take(&mut self.cluster.moved_from).into_iter();

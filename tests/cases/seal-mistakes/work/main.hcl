@@ -1,7 +1,7 @@
 quorate {
   seal {
     recipient  = ["age1x"]
-    passphrase = "hunter2"
+    passphrase = true
     recipients {
     }
   }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Decoder;
 use super::contents::{Argument, BlockBody, Item};
 use crate::config::required_version::{self, VERSION};
-use crate::config::{Passphrase, Seal, SettingsBlock, UnsealMethods};
+use crate::config::{Seal, SettingsBlock, UnsealMethods};
 use crate::diag::Diagnostic;
 use crate::source::Span;
 use crate::syntax::Expr;
@@ -82,20 +82,12 @@ impl Decoder<'_> {
     }
 
     fn seal(&mut self, block: BlockBody) -> Seal {
-        let attrs = ["recipients", "identity", "passphrase", "passphrase_file"];
+        let attrs = ["recipients", "identity"];
         let (_, mut contents) = self.contents(block, [], &attrs, &[]);
         let recipients = contents.take("recipients").map(|expr| self.recipients(&expr));
         let identity = self.string(contents.take("identity"));
-        let given = contents.take("passphrase").filter(|expr| self.asks_for_passphrase(expr));
-        let file = self.string(contents.take("passphrase_file"));
-        let passphrase = file.map(Passphrase::File).or(given.map(|_| Passphrase::Given));
         let recipients = recipients.unwrap_or_default();
-        if !recipients.is_empty() && identity.is_none() && passphrase.is_some() {
-            let detail = "Secrets are sealed either for recipients or with a passphrase. The two \
-                          cannot be combined, so remove one of them.";
-            self.error("Conflicting seal arguments", detail, contents.span);
-        }
-        Seal { recipients, unseal: UnsealMethods { identity, passphrase }, span: contents.span }
+        Seal { recipients, unseal: UnsealMethods { identity }, span: contents.span }
     }
 
     fn recipients(&mut self, expr: &Expr) -> Vec<(String, Span)> {
@@ -109,26 +101,6 @@ impl Decoder<'_> {
             self.error("Unsuitable value", detail, expr.span());
             Vec::new()
         })
-    }
-
-    /// Returns true for `passphrase = true`. A literal passphrase is rejected without a source
-    /// snippet, because diagnostics end up in logs.
-    fn asks_for_passphrase(&mut self, expr: &Expr) -> bool {
-        let Some(value) = self.constant(expr) else { return false };
-        if let Some(wanted) = value.as_bool() {
-            return wanted;
-        }
-        let place = self.sources.location(expr.span());
-        let detail = format!(
-            "The \"passphrase\" argument of the seal block at {place} must be true or false. Do \
-             not put the passphrase itself in the configuration: it would be stored in plain text \
-             in version control and in saved plans."
-        );
-        let help = "Set passphrase = true and export QUORATE_PASSPHRASE, or use passphrase_file. \
-                    If the passphrase was already committed, treat it as compromised.";
-        let error = Diagnostic::error("Passphrase in the configuration", detail);
-        self.diags.error(error.help(help));
-        false
     }
 
     /// Accepts a `terraform` block so that a configuration can work with both tools. Its version

@@ -1,6 +1,0 @@
-quorate {
-  seal {
-    recipients      = ["age1mistyped"]
-    passphrase_file = "x"
-  }
-}
