@@ -28,9 +28,6 @@ pub struct WorkArgs {
     /// Options that customize the plan.
     #[command(flatten)]
     pub options: PlanOptionArgs,
-    /// Show only the summaries of warnings, unless there are also errors.
-    #[arg(long)]
-    pub compact_warnings: bool,
     /// Show every attribute and step, also of built-in modules.
     #[arg(long)]
     pub verbose: bool,

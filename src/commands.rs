@@ -219,7 +219,6 @@ impl Command {
 
 /// Runs a command and prints its diagnostics.
 pub fn run(context: &mut Context, args: &Args) -> Exit {
-    context.ui.compact_warnings = args.command.work().is_some_and(|work| work.compact_warnings);
     context.ui.view = context.ui.view.with(args.command.detail());
     context.environment.is_unattended = !args.command.may_prompt();
     let outcome = match &args.command {

@@ -28,8 +28,6 @@ pub struct Ui {
     pub out: Box<dyn Write + Send>,
     /// The rendering options for standard output.
     pub view: ViewOptions,
-    /// True if only the summaries of warnings are shown.
-    pub compact_warnings: bool,
     /// True if standard output is a terminal that can update progress in place.
     pub is_live: bool,
     /// The output that follows the next diagnostics.
@@ -53,7 +51,6 @@ impl Ui {
             err_view: view_options(&io::stderr(), no_color),
             input: io::stdin().is_terminal().then(input),
             live: || guarded(io::stdout(), &io::stdout()),
-            compact_warnings: false,
             is_live: io::stdout().is_terminal() && can_move_cursor(),
             stream: None,
             last: Vec::new(),
@@ -75,7 +72,6 @@ impl Ui {
             err_view: view,
             input,
             live: || Box::new(io::sink()),
-            compact_warnings: false,
             is_live: false,
             stream: None,
             last: Vec::new(),
@@ -127,12 +123,7 @@ impl Ui {
         if self.err_view.has_short_warnings && !diagnostics.is_empty() {
             let _ = writeln!(self.err);
         }
-        // Show warnings in full if there is an error, because they may explain it.
-        let render = match self.compact_warnings && !diagnostics.has_errors() {
-            true => diagnostic::render_compact,
-            false => diagnostic::render,
-        };
-        let _ = render(diagnostics, sources, self.err_view, &mut self.err);
+        let _ = diagnostic::render(diagnostics, sources, self.err_view, &mut self.err);
         let _ = self.err.flush();
     }
 

@@ -91,7 +91,6 @@ impl RestoreArgs {
                 target: Vec::from_iter(self.target.clone()),
                 ..<_>::default()
             },
-            compact_warnings: false,
             verbose: self.verbose,
             parallelism: PARALLELISM,
             lock: true,

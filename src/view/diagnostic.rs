@@ -1,7 +1,6 @@
 //! Renders diagnostics in Terraform's box style: summary, location, source snippet, detail and
 //! help.
 
-mod compact;
 mod json;
 mod source_line;
 #[cfg(test)]
@@ -15,7 +14,6 @@ use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Severity};
 use quorate_engine::source::Sources;
 use unicode_width::UnicodeWidthStr as _;
 
-pub use compact::render_compact;
 pub use json::{diagnostic_json, validation_json};
 
 use super::page::{Page, Tone, ViewOptions};

@@ -103,10 +103,14 @@ fn warnings_precede_the_prompt() {
     let workspace = applied(CLUSTER);
     let cas = "certificate_authorities = [\"etcd-ca\", \"next\"]\nsnapshots ";
     fs::write(path(&workspace, "main.hcl"), CLUSTER.replace("snapshots ", cas)).unwrap();
-    // The prompt fails here. Together with its error, the warnings would not be compact.
-    let asked = text(&workspace.run("quorate apply -input=false -compact-warnings"));
-    let (before_prompt, _) = asked.split_once("To see the full warning notes").unwrap();
-    assert!(before_prompt.contains("CA rotation"), "{asked}");
+    // Only a terminal gets a prompt.
+    let script = r#"echo no | script -qc "$0 apply -target=module.etcd" /dev/null"#;
+    let mut terminal = std::process::Command::new("sh");
+    terminal.args(["-c", script, env!("CARGO_BIN_EXE_quorate")]);
+    terminal.env("XDG_CONFIG_HOME", path(&workspace, "../home/.config"));
+    let asked = text(&terminal.current_dir(path(&workspace, ".")).output().unwrap());
+    let (before_prompt, _) = asked.split_once("Enter a value").expect(&asked);
+    assert!(before_prompt.contains("Resource targeting"), "{asked}");
 }
 
 #[test]
