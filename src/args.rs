@@ -12,7 +12,7 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, Args as ClapArgs, Parser};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::{Extent, Goal, PlanOptions, Refresh, Target};
+use quorate_engine::plan::{Extent, Goal, PlanOptions, Target};
 
 use normalize::Flags;
 pub use variables::VariableArgs;
@@ -20,7 +20,7 @@ pub use variables::VariableArgs;
 /// Options shared by the commands that create a plan.
 #[derive(Clone, Debug, ClapArgs)]
 #[allow(clippy::duplicated_attributes, reason = "several arguments are switches")]
-#[command(mut_arg("lock", switch), mut_arg("refresh", switch), mut_arg("input", switch))]
+#[command(mut_arg("lock", switch), mut_arg("input", switch))]
 pub struct WorkArgs {
     /// Values of input variables.
     #[command(flatten)]
@@ -40,9 +40,6 @@ pub struct WorkArgs {
     /// State locking options.
     #[command(flatten)]
     pub locking: LockArgs,
-    /// Check the hosts for drift first; "false" plans from the state alone.
-    #[arg(long, default_value_t = true)]
-    pub refresh: bool,
     /// Prompt for missing values; with "false", a missing value is an error.
     #[arg(long, default_value_t = true)]
     pub input: bool,
@@ -80,11 +77,6 @@ impl WorkArgs {
     /// Fails if the options are incompatible.
     pub fn plan_options(&self, goal: Goal) -> Result<PlanOptions, Diagnostic> {
         let PlanOptionArgs { target, exclude, replace, refresh_only, renew_only } = &self.options;
-        if (*refresh_only || *renew_only) && !self.refresh {
-            let detail = "It doesn't make sense to use -refresh-only or -renew-only at the same \
-                          time as -refresh=false, because there would be nothing to do.";
-            return Err(Diagnostic::error("Incompatible refresh options", detail));
-        }
         if goal == Goal::Destroy && !replace.is_empty() {
             let detail = "Forcing resource instance replacement (with -replace=...) is allowed \
                           only in normal planning mode, not when destroying.";
@@ -101,7 +93,6 @@ impl WorkArgs {
                 (_, true) => Goal::RenewOnly,
                 _ => goal,
             },
-            refresh: if self.refresh { Refresh::Enabled } else { Refresh::Disabled },
             replace: replace.iter().cloned().collect(),
             extent,
             ..PlanOptions::default()

@@ -7,7 +7,7 @@ use crate::checks::Proposed;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::{Goal, Plan, PlanOptions, Refresh};
+use crate::plan::{Goal, Plan, PlanOptions};
 use crate::resource::Seen;
 use crate::state::State;
 use crate::tombstone::{has_returned, is_retired};
@@ -55,7 +55,7 @@ pub(crate) async fn probe_tombstones(
     observed: &Observed,
     look: &dyn Look,
 ) -> Vec<(InstanceAddr, Seen)> {
-    let is_wanted = options.goal == Goal::Converge && options.refresh != Refresh::Disabled;
+    let is_wanted = options.goal == Goal::Converge;
     let probes = state.tombstones(registry).into_iter().map(|(addr, attrs)| async move {
         let resource = registry.find_resource(&addr.block.kind).filter(|_| is_wanted)?;
         let asks = resource.look(&attrs);

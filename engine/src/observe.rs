@@ -18,7 +18,7 @@ use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
 use crate::inspect::{inspect, probe_tombstones};
 use crate::observed::Observed;
-use crate::plan::{Desired, Goal, PlanOptions, Refresh, Targeting};
+use crate::plan::{Desired, Goal, PlanOptions, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, Removals, reinstated, renamed};
@@ -102,7 +102,7 @@ pub async fn observe(
         desired.keep(&targeting);
         let import_id = !desired.imports.is_empty();
         let lookups = lookups(inputs, state, &observed, desired, &targeting);
-        if lookups.is_empty() || options.refresh == Refresh::Disabled {
+        if lookups.is_empty() {
             break;
         }
         // Only data sources and imports can change the set of desired objects.

@@ -2,17 +2,16 @@
 //!
 //! Most plans change no cluster member, so members are not probed by default. If a member does
 //! change, the members are probed for the current membership, leader and health, and the plan is
-//! recomputed. With `-refresh=false`, such a plan is refused.
+//! recomputed.
 
-use crate::addr::InstanceAddr;
 use crate::config_graph::ConfigGraph;
-use crate::diag::{Diagnostic, Diagnostics, Reported};
+use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::files_in_use;
 use crate::inspect::preflight;
 use crate::observe::{ObserveContext, observe, probe_members};
 use crate::observed::Observed;
-use crate::plan::{PlanOptions, Planning, Refresh, make};
+use crate::plan::{PlanOptions, Planning, make};
 use crate::state::State;
 
 /// Observes the hosts and creates a plan.
@@ -31,11 +30,8 @@ pub async fn prepare(
     let before = diagnostics.clone();
     let mut planning = make(inputs, config_graph, state, &observed, options, diagnostics);
     if let Ok(Planning { unprobed, .. }) = &planning
-        && let Some(member) = unprobed.first()
+        && !unprobed.is_empty()
     {
-        if options.refresh == Refresh::Disabled {
-            return Err(diagnostics.error(refresh_required(member)));
-        }
         let (members, remarks) =
             probe_members(inputs, config_graph, state, options, unprobed, context, &observed).await;
         observed.members = Some(members);
@@ -51,20 +47,9 @@ pub async fn prepare(
         diagnostics.extend(others);
     }
     let planning = planning?;
-    if options.refresh != Refresh::Disabled {
-        let (plan, look) = (&planning.plan, context.look);
-        let in_use = files_in_use::check(plan, &inputs.registry, look, diagnostics);
-        let ((), unmet) = tokio::join!(in_use, preflight(inputs, plan, look));
-        unmet.into_iter().for_each(|error| diagnostics.push(error));
-    }
+    let (plan, look) = (&planning.plan, context.look);
+    let in_use = files_in_use::check(plan, &inputs.registry, look, diagnostics);
+    let ((), unmet) = tokio::join!(in_use, preflight(inputs, plan, look));
+    unmet.into_iter().for_each(|error| diagnostics.push(error));
     diagnostics.reported().map(|()| (planning, observed))
-}
-
-fn refresh_required(member: &InstanceAddr) -> Diagnostic {
-    let detail = format!(
-        "This plan affects {member} or its host. With -refresh=false, Quorate cannot check that \
-         this is safe for the cluster. Nothing was changed."
-    );
-    let error = Diagnostic::error("Cannot change a member without a refresh", detail);
-    error.about(member.to_string()).help("Plan again without -refresh=false.")
 }

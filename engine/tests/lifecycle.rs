@@ -1,7 +1,7 @@
 //! Tests for `moved`, `removed` and `lifecycle` blocks, and for planning options.
 
 use crate::bench::Bench;
-use quorate_engine::plan::{Extent, Goal, PlanOptions, Refresh};
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 use quorate_engine::state::Status;
 
 fn file(name: &str, path: &str, more: &str) -> String {
@@ -155,18 +155,6 @@ async fn refresh_only_updates_only_the_state() {
     let (again, _) = bench.run(&hcl, Goal::RefreshOnly, false).await.unwrap();
     assert_eq!(again, "");
     assert_eq!(bench.plan(&hcl).await, "Update toy_file.a\nCreate toy_file.b");
-}
-
-#[tokio::test]
-async fn plan_without_refresh_queries_no_host() {
-    let bench = Bench::new();
-    let hcl = file("a", "/a", "");
-    bench.apply(&hcl).await;
-    bench.world.files.lock().unwrap().clear();
-    *bench.world.round_trips.lock().unwrap() = 0;
-    let options = PlanOptions { refresh: Refresh::Disabled, ..PlanOptions::default() };
-    assert_eq!(bench.run(&hcl, options, false).await.unwrap().0, "");
-    assert_eq!(*bench.world.round_trips.lock().unwrap(), 0);
 }
 
 #[tokio::test]

@@ -92,7 +92,7 @@ mod tests {
             ("-C -dir plan", "-C -dir plan"),
             ("-Cdir plan", "-Cdir plan"),
             ("-chdir=dir plan -no-color", "--chdir=dir plan --no-color"),
-            ("plan -refresh=false -input=false", "plan --refresh=false --input=false"),
+            ("plan -lock=false -input=false", "plan --lock=false --input=false"),
             ("plan -refresh -no-color", "plan --refresh --no-color"),
             ("apply -auto-aprove", "apply --auto-aprove"),
             ("output -json -- -name", "output --json -- -name"),

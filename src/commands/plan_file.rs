@@ -96,11 +96,6 @@ pub fn refuse_flags(work: &WorkArgs, command: Command) -> Result<(), Diagnostic>
             "Save the plan with \"quorate plan -destroy -out=FILE\" and run \"quorate apply \
              FILE\".",
         ),
-        Command::Apply if !work.refresh => (
-            "Planning options with a saved plan",
-            "The option -refresh=false only affects planning. A saved plan cannot be modified.",
-            "Remove the option, or create a new plan with it.",
-        ),
         Command::Apply if work.options != PlanOptionArgs::default() => (
             "Planning options with a saved plan",
             "The options -target, -exclude, -replace, -refresh-only and -renew-only only affect \

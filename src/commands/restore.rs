@@ -95,7 +95,6 @@ impl RestoreArgs {
             parallelism: PARALLELISM,
             lock: true,
             locking: self.locking,
-            refresh: true,
             input: self.input,
         }
     }

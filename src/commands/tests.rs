@@ -33,7 +33,7 @@ fn file(text: &str) -> VarSource {
 fn all_plan_flags_are_parsed() {
     let args = parsed(
         "-chdir=d plan -var a=b -var-file=v -var=c=-1 -parallelism=3 -lock-timeout=1m30s \
-         -refresh=false -input=false -no-color -detailed-exitcode -destroy",
+         -lock=false -input=false -no-color -detailed-exitcode -destroy",
     );
     assert_eq!(args.chdir, Some("d".into()));
     assert!(args.no_color);
@@ -42,7 +42,7 @@ fn all_plan_flags_are_parsed() {
     assert_eq!(plan.work.variables.given, expected, "variables keep their command-line order");
     assert_eq!(plan.work.parallelism, 3);
     assert_eq!(plan.work.locking.lock_timeout.as_secs(), 90);
-    assert!(!plan.work.refresh && !plan.work.input && plan.destroy && plan.detailed_exitcode);
+    assert!(!plan.work.lock && !plan.work.input && plan.destroy && plan.detailed_exitcode);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn usage_errors_include_a_suggestion() {
         ("plan -parallelism=0", "0 is not in 1.."),
         ("plan -lock-timeout=5x", "examples: 30s"),
         ("output -raw", "<NAME>"),
-        ("plan -refresh=no", "possible values: true, false"),
+        ("plan -lock=no", "possible values: true, false"),
     ] {
         let text = refused(line);
         assert!(text.contains(part), "{line}: {text}");

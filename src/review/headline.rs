@@ -1,38 +1,29 @@
 //! Summary sentences for a whole plan.
 
-use quorate_engine::plan::{Action, Goal, Plan, Refresh, Summary};
-
-/// The note for a plan created with `-refresh=false`.
-pub const NOT_REFRESHED: &str = "The hosts were not refreshed (-refresh=false). This plan is based on \
-                           the state and does not show changes made outside of Quorate.";
+use quorate_engine::plan::{Action, Goal, Plan, Summary};
 
 /// Explains what was compared, for a plan without changes.
 pub fn no_changes_sentence(plan: &Plan) -> &'static str {
-    match (plan.options.goal, plan.options.refresh) {
+    match plan.options.goal {
         _ if !plan.unreached.is_empty() => {
             "Quorate found no differences on the reachable hosts. Some hosts are unreachable and \
              may need changes."
         }
-        (Goal::Destroy, _) => {
+        Goal::Destroy => {
             "Either you have not created any objects yet or the existing objects were already \
              deleted outside of Quorate."
         }
-        (Goal::RefreshOnly, _) => {
+        Goal::RefreshOnly => {
             "Quorate has checked that the real hosts still match the result of your most recent \
              changes, and found no differences."
         }
-        (Goal::RenewOnly, _) => {
+        Goal::RenewOnly => {
             "Quorate has checked the certificates in the state, and none is due for renewal. With \
              -renew-only, configuration changes are ignored."
         }
-        (Goal::Converge, Refresh::Enabled) => {
+        Goal::Converge => {
             "Quorate has compared your hosts with your configuration and found no differences, so \
              no changes are needed."
-        }
-        (Goal::Converge, Refresh::Disabled) => {
-            "Quorate has compared the state with your configuration and found no differences. The \
-             hosts were not refreshed (-refresh=false), so changes made outside of Quorate are not \
-             shown."
         }
     }
 }

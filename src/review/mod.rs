@@ -23,7 +23,7 @@ mod value;
 mod value_diff;
 
 pub use folded::is_folded;
-pub use headline::{NOT_REFRESHED, counts, counts_done, no_changes_sentence, plan_counts};
+pub use headline::{counts, counts_done, no_changes_sentence, plan_counts};
 pub use object_diff::{Object, drift, drift_title, mark, outputs, step_line, title};
 pub use pieces::{Piece, pieces};
 pub use row::{Kind, Mark, Row};

@@ -6,12 +6,12 @@ mod tests;
 
 use std::io::{self, Write};
 
-use quorate_engine::plan::{Action, Plan, Refresh, Summary};
+use quorate_engine::plan::{Action, Plan, Summary};
 
 use super::notice::{Notice, Origin};
 use crate::review::{
-    Detail, Kind, Mark, NOT_REFRESHED, Object, Place, Row, Section, counts, drift,
-    no_changes_sentence, outputs, sections, step_line, title,
+    Detail, Kind, Mark, Object, Place, Row, Section, counts, drift, no_changes_sentence, outputs,
+    sections, step_line, title,
 };
 use escape::escape;
 
@@ -65,9 +65,6 @@ fn write_head(
         counts = counts(plan.summary()),
     )?;
     writeln!(out, "<p class=\"origin\">{}</p>", escape(&origin.to_string()))?;
-    if plan.options.refresh == Refresh::Disabled && !plan.is_no_op() {
-        writeln!(out, "<p class=\"warning\">{}</p>", escape(NOT_REFRESHED))?;
-    }
     write_summary(plan, out)?;
     for notice in notices {
         let lines = Vec::from_iter(notice.sentence().lines().map(escape));

@@ -3,12 +3,12 @@
 
 use std::fmt::Write as _;
 
-use quorate_engine::plan::{Plan, Refresh};
+use quorate_engine::plan::Plan;
 
 use super::notice::{Notice, Origin};
 use crate::review::{
-    Detail, Kind, Mark, NOT_REFRESHED, Piece, Row, Summary, drift, no_changes_sentence, outputs,
-    pieces, plan_counts,
+    Detail, Kind, Mark, Piece, Row, Summary, drift, no_changes_sentence, outputs, pieces,
+    plan_counts,
 };
 use crate::text::{clean, count};
 
@@ -54,9 +54,6 @@ fn head(plan: &Plan, origin: &Origin, notices: &[Notice], budget: usize) -> Stri
         let shown = String::from_iter(cell.chars().take(budget / 2 / fields.len()));
         let cut = if shown == cell { "" } else { " … (truncated)" };
         let _ = writeln!(head, "| **{label}** | {shown}{cut} |");
-    }
-    if plan.options.refresh == Refresh::Disabled && !plan.is_no_op() {
-        let _ = write!(head, "\n> [!NOTE]\n> {}\n", escape(NOT_REFRESHED));
     }
     for (index, notice) in notices.iter().enumerate() {
         let text = format!("\n> [!NOTE]\n> {}\n", escape(&notice.sentence()));

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use quorate_engine::diag::Severity;
-use quorate_engine::plan::{Goal, Plan, Refresh};
+use quorate_engine::plan::{Goal, Plan};
 
 use super::page::{Page, Tone, ViewOptions};
 use crate::review::{
-    Detail, Mark, NOT_REFRESHED, Piece, Row, drift, is_folded, mark, no_changes_sentence, outputs,
-    pieces, plan_counts, step_line, unreached,
+    Detail, Mark, Piece, Row, drift, is_folded, mark, no_changes_sentence, outputs, pieces,
+    plan_counts, step_line, unreached,
 };
 
 /// Writes a plan incrementally, so that a large one starts to appear immediately.
@@ -37,10 +37,6 @@ fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
         page.line_after_gap(format!("{} {}.", page.paint(Tone::Bold, "Plan:"), plan_counts(plan)))?;
     }
     write_outputs(page, plan)?;
-    if plan.options.refresh == Refresh::Disabled {
-        page.gap()?;
-        page.prose(NOT_REFRESHED)?;
-    }
     Ok(())
 }
 

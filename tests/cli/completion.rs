@@ -34,7 +34,7 @@ fn bash_completes_commands_flags_and_state_addresses() {
         (&["plan", "-det"], "-detailed-exitcode\n"),
         (&["output", "e"], "endpoints\n"),
         (&["state", "show", "terra"], "'terraform_data.some[\"x\"]'\n"),
-        (&["plan", "-refresh", "=", "f"], "false\n"),
+        (&["plan", "-lock", "=", "f"], "false\n"),
     ] {
         assert_eq!(offered(dir.path(), words), expected, "{words:?}");
     }

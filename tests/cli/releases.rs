@@ -170,7 +170,6 @@ fn each_host_gets_its_architecture_and_an_upgrade_removes_the_previous_version()
 
     forget_downloads(&workspace);
     succeeds(&workspace, IS_CONVERGED);
-    succeeds(&workspace, &format!("{IS_CONVERGED} -refresh=false"));
     assert_eq!(mirror.requests(), 0, "a plan that uploads nothing needs only the lock file");
 
     mirror.publish("3.7.4", &[]);

@@ -193,7 +193,6 @@ fn planning_options_and_lifecycle_blocks() {
     plan("target", &["-var=motd=hello\n", "-target=host_file.motd[\"b\"]"]);
     dir.edit("hosts/a/etc/motd", "welcome", "go away");
     plan("refresh-only", &["-refresh-only"]);
-    plan("state-believed", &["-refresh=false"]);
     dir.edit("hosts/a/etc/motd", "go away", "welcome");
 
     let with = |name: &str, from: &str, to: &str, block: &str| {

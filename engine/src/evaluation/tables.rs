@@ -346,20 +346,6 @@ impl Tables {
         (0..count).map(move |index| InstanceRef { node, module, index })
     }
 
-    /// Returns these nodes and their transitive dependencies.
-    pub(crate) fn transitive_refs(&self, mut queue: Vec<NodeRef>) -> HashSet<NodeRef> {
-        let mut reached = HashSet::default();
-        while let Some(next) = queue.pop() {
-            if reached.insert(next) {
-                queue.extend_from_slice(self.deps(next));
-                if let NodeRef::Block(node, module) = next {
-                    queue.extend(self.instance_refs(node, module).map(NodeRef::Instance));
-                }
-            }
-        }
-        reached
-    }
-
     /// Marks `dep` as unknown because of an error that was already reported.
     pub(super) fn mark_erroneous(&mut self, dep: NodeRef) {
         if let NodeRef::Instance(at) = dep {

@@ -95,7 +95,7 @@ fn not_observed(id: &Text, addr: &InstanceAddr) -> Diagnostic {
     );
     Diagnostic::error("Cannot import an object that was not read", detail)
         .about(addr.to_string())
-        .help("Remove -refresh=false, and make sure that the host is known at plan time.")
+        .help("Make sure that the host is known at plan time.")
 }
 
 /// Reports an import whose target is not declared in the configuration.

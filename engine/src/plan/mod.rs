@@ -23,7 +23,7 @@ pub use cause::{Cause, Causes};
 pub(crate) use desired::Desired;
 pub use desired::configured_values;
 pub(crate) use import::ImportedObject;
-pub use options::{Extent, Goal, PlanOptions, Refresh, Target};
+pub use options::{Extent, Goal, PlanOptions, Target};
 pub use planner::{Planning, Reader, Request, Source, make};
 pub use schedule::{Job, Schedule, schedule};
 pub(crate) use targeting::Targeting;

@@ -25,23 +25,11 @@ pub enum Goal {
     RenewOnly,
 }
 
-/// Whether to refresh objects from the hosts.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refresh {
-    /// Query the hosts.
-    #[default]
-    Enabled,
-    /// Use only the state (`-refresh=false`).
-    Disabled,
-}
-
 /// The options of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanOptions {
     /// The goal of the plan.
     pub goal: Goal,
-    /// Whether to refresh objects from the hosts.
-    pub refresh: Refresh,
     /// The objects to replace even if they are unchanged (`-replace`).
     pub replace: BTreeSet<InstanceAddr>,
     /// The part of the configuration that the plan covers.

@@ -24,15 +24,15 @@ pub use member_inputs::Reader;
 pub use request::Request;
 
 use super::{
-    Action, Change, Desired, Extent, Goal, OutputChange, Plan, PlanOptions, PlannedObject, Refresh,
+    Action, Change, Desired, Extent, Goal, OutputChange, Plan, PlanOptions, PlannedObject,
     Targeting, UnreachableHost,
 };
 use crate::addr::{ConfigAddr, InstanceAddr, Mode, ModulePath};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{
-    Configured, EvalMode, Evaluator, Inputs, InstanceAt, InstanceHandler, InstanceRef, NodeRef,
-    Tables, visible,
+    Configured, EvalMode, Evaluator, Inputs, InstanceAt, InstanceHandler, InstanceRef, Tables,
+    visible,
 };
 use crate::observed::Observed;
 use crate::quorum::{ObservedCluster, ObservedMember};
@@ -239,9 +239,6 @@ impl<'a> Planner<'a> {
             self.check_imports(&evaluator, diagnostics);
         }
         diagnostics.reported()?;
-        if self.options.refresh == Refresh::Disabled {
-            self.defer_data(&evaluator.tables);
-        }
         self.plan_rollouts(diagnostics);
         Ok(evaluator.tables)
     }
@@ -376,31 +373,6 @@ impl Planner<'_> {
         let object = PlannedObject::new(at.addr.clone(), change);
         self.push(object, Source { instance: Some(at.place), ..Source::default() });
         (after, true)
-    }
-
-    /// Defers data sources to apply when refresh is disabled, keeping only those that changes need.
-    fn defer_data(&mut self, tables: &Tables) {
-        let mut queue: Vec<NodeRef> = Vec::new();
-        for (object, source) in self.plan.objects.iter().zip(&self.sources) {
-            let changes = !matches!(object.change.action(), Action::NoOp | Action::Read);
-            queue.extend(source.instance.filter(|_| changes).map(NodeRef::Instance));
-        }
-        for (name, output) in &self.plan.outputs {
-            let is_unknown = output.after.as_ref().is_some_and(|value| !value.is_wholly_known());
-            let node = Node::Output(ModulePath::default(), name.clone());
-            let node = self.config_graph.find(&node).filter(|_| is_unknown);
-            queue.extend(node.map(|node| NodeRef::Value(node, 0)));
-        }
-        let used = tables.transitive_refs(queue);
-        let objects = std::mem::take(&mut self.plan.objects).into_iter();
-        let objects = objects.zip(std::mem::take(&mut self.sources));
-        let kept = objects.filter(|(object, source)| match source.instance {
-            Some(at) if object.change.action() == Action::Read => {
-                used.contains(&NodeRef::Instance(at))
-            }
-            _ => true,
-        });
-        (self.plan.objects, self.sources) = kept.unzip();
     }
 
     /// Plans the outputs of the root module.

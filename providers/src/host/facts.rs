@@ -86,7 +86,7 @@ impl Facts {
         Facts::read(config.attr("host")?).ok()
     }
 
-    /// True if the facts were not gathered (`-refresh=false`). They are gathered before a change.
+    /// True if the facts are not known until apply.
     pub fn are_unread(&self) -> bool {
         self.hostname.known.is_none()
     }

@@ -45,8 +45,8 @@ pub(super) fn lifetime(object: &Value) -> Result<Duration, Refusal> {
 }
 
 /// Refuses to issue a certificate that clock skew would make invalid on its host, locking out the
-/// process that uses it. The engine rejects such plans too, but with `-refresh=false` the host's
-/// clock is known only when the certificate is issued.
+/// process that uses it. The engine rejects such plans too, but a host's clock may be
+/// known only when the certificate is issued.
 pub(super) fn check_clock(
     config: &Value,
     host: &Host,

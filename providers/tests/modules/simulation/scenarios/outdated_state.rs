@@ -1,7 +1,5 @@
 //! Regression scenarios in which the state, or the members that respond, misrepresent the cluster.
 
-use quorate_engine::plan::Refresh;
-
 use super::super::outages::Outage;
 use super::*;
 
@@ -60,32 +58,6 @@ async fn member_that_keeps_its_configuration_keeps_its_binary() {
             run.desired.members.insert("m3".to_owned(), placement(3));
             run.desired.keep_existing_config.insert("m3".to_owned());
             assert_refused(run, PlanOptions::default(), "no configuration to keep").await
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn plan_without_refresh_refuses_member_changes() {
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            let refused = "Plan again without -refresh=false";
-            let options = PlanOptions { refresh: Refresh::Disabled, ..PlanOptions::default() };
-            let unchanged = run.apply(options.clone(), FOREVER).await?;
-            assert_eq!(unchanged.status, ApplyStatus::Complete, "{}", text(&unchanged.diagnostics));
-            let edits: [fn(&mut Desired); 4] = [
-                |desired| desired.flag = 1,
-                |desired| desired.sans = 1,
-                |desired| drop(desired.members.remove("m2")),
-                |desired| drop(desired.members.insert("m3".to_owned(), placement(3))),
-            ];
-            let applied = run.desired.clone();
-            for edit in edits {
-                edit(&mut run.desired);
-                assert_refused(run, options.clone(), refused).await?;
-                run.desired = applied.clone();
-            }
-            assert_refused(run, PlanOptions { goal: Goal::Destroy, ..options }, refused).await
         })
     })
     .await;
