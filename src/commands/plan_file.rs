@@ -211,11 +211,10 @@ impl Replay<'_> {
             sources.map(|source| (&source.name, &source.text)).collect::<BTreeSet<_>>()
         });
         let sources = then.symmetric_difference(&now).map(|(name, _)| *name);
-        let FileSnapshot { contents, listings } = &self.materials.files;
+        let FileSnapshot { contents } = &self.materials.files;
         let disk = &checkout.files;
         let files = contents.keys().filter(|at| disk.read(at).ok().as_ref() != contents.get(*at));
-        let dirs = listings.keys().filter(|at| disk.list(at).ok().as_ref() != listings.get(*at));
-        sources.chain(files).chain(dirs).next().cloned()
+        sources.chain(files).next().cloned()
     }
 
     /// Recomputes the plan and verifies that it is identical to the reviewed one.

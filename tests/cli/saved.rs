@@ -148,7 +148,7 @@ fn step_fails_if_the_host_changed_after_planning() {
 #[test]
 fn a_plan_with_errors_is_not_written() {
     let workspace = workspace();
-    let broken = CONFIGURATION.replace("var.release, at", "var.nothing, at");
+    let broken = CONFIGURATION.replace("name = var.release", "name = var.nothing");
     fs::write(path(&workspace, "main.hcl"), broken).unwrap();
     refused(&workspace, "QUORATE_VAR_token=x quorate plan -out=plan.bin", 1);
     assert!(!path(&workspace, "plan.bin").exists());

@@ -46,12 +46,7 @@ fn confined_configuration_reads_only_its_repository() {
         |call: &str| write(&workspace, "main.hcl", &format!("output \"x\" {{ value = {call} }}"));
     read("file(\"inside\")");
     succeeds(&workspace, "QUORATE_CONFINE=. quorate plan");
-    for call in [
-        "file(\"../outside\")",
-        "file(\"link\")",
-        "file(\".git/config\")",
-        "fileset(\"..\", \"*\")",
-    ] {
+    for call in ["file(\"../outside\")", "file(\"link\")", "file(\".git/config\")"] {
         read(call);
         succeeds(&workspace, "quorate plan");
         for command in ["validate", "plan"] {

@@ -1,4 +1,4 @@
-//! The external inputs of functions: files and the plan timestamp.
+//! The external inputs of functions: files and directories.
 
 use std::sync::Arc;
 
@@ -8,23 +8,19 @@ use crate::value::Text;
 /// Function inputs other than arguments. They stay constant during a run.
 #[derive(Clone, Debug)]
 pub struct Ambient {
-    /// The files that `file`, `templatefile`, `fileset` and related functions can read.
+    /// The files that `file`, `templatefile` and related functions can read.
     pub files: Arc<dyn Files>,
     /// `path.module`: the module's directory. As in Terraform, relative paths are resolved against
     /// `path.cwd`, not against this.
     pub module_dir: Text,
     /// `path.root`: the root module's directory.
     pub root_dir: Text,
-    /// The time of the plan as a Unix timestamp, for `plantimestamp`.
-    pub planned_at: i64,
 }
 
 /// A snapshot of files: reading a path twice gives the same bytes during one run.
 pub trait Files: std::fmt::Debug + Send + Sync {
     /// Returns the contents of a file.
     fn read(&self, path: &str) -> Result<Arc<[u8]>, FileError>;
-    /// Returns the sorted relative paths of all files under `dir`.
-    fn list(&self, dir: &str) -> Result<Vec<String>, FileError>;
     /// Returns `path.cwd`, the base of relative paths, if it is known.
     fn working_dir(&self) -> Option<Text> {
         None
@@ -49,7 +45,6 @@ impl Default for Ambient {
             files: Arc::new(FileSnapshot::default()),
             module_dir: ".".into(),
             root_dir: ".".into(),
-            planned_at: 0,
         }
     }
 }

@@ -40,7 +40,6 @@ impl Evaluator<'_> {
                 files: self.inputs.files.clone(),
                 module_dir: dir(path),
                 root_dir: dir(&ModulePath::default()),
-                planned_at: self.inputs.now,
             },
             each: None,
             own_variable: None,

@@ -15,7 +15,7 @@ data "host" "a" {
 }
 
 resource "terraform_data" "release" {
-  input = { name = var.release, at = plantimestamp() }
+  input = { name = var.release }
 }
 
 resource "host_file" "motd" {

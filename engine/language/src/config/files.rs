@@ -68,11 +68,10 @@ pub struct DiskFiles {
     base: PathBuf,
     /// The only directory that may be read, if any.
     confinement: Option<PathBuf>,
-    contents: Memo<Arc<[u8]>>,
-    listings: Memo<Vec<String>>,
+    contents: Mutex<Reads>,
 }
 
-type Memo<T> = Mutex<BTreeMap<String, Result<T, FileError>>>;
+type Reads = BTreeMap<String, Result<Arc<[u8]>, FileError>>;
 
 impl DiskFiles {
     /// Resolves relative paths against `base` instead of the working directory.
@@ -115,10 +114,10 @@ impl DiskFiles {
 
     /// Returns the files that functions have read so far.
     pub fn snapshot(&self) -> FileSnapshot {
-        FileSnapshot {
-            contents: successful_reads(&self.contents),
-            listings: successful_reads(&self.listings),
-        }
+        let reads = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        let found =
+            reads.iter().filter_map(|(path, read)| Some((path.clone(), read.clone().ok()?)));
+        FileSnapshot { contents: found.collect() }
     }
 
     fn path(&self, path: &str) -> PathBuf {
@@ -176,17 +175,8 @@ impl Source for DiskFiles {
 impl Files for DiskFiles {
     fn read(&self, path: &str) -> Result<Arc<[u8]>, FileError> {
         let read = || self.resolve(path).and_then(|_| Source::read(self, path));
-        memoized(&self.contents, path, || read().map(Arc::from))
-    }
-
-    fn list(&self, dir: &str) -> Result<Vec<String>, FileError> {
-        memoized(&self.listings, dir, || {
-            let mut files = Vec::new();
-            let top = self.resolve(dir)?;
-            walk_dir(&top, &top, &mut files).map_err(|error| file_error(dir, &error))?;
-            files.sort();
-            Ok(files)
-        })
+        let mut reads = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        reads.entry(path.to_owned()).or_insert_with(|| read().map(Arc::from)).clone()
     }
 
     fn working_dir(&self) -> Option<Text> {
@@ -195,59 +185,18 @@ impl Files for DiskFiles {
     }
 }
 
-/// Returns the cached results of successful reads.
-fn successful_reads<T: Clone>(memo: &Memo<T>) -> BTreeMap<String, T> {
-    let memo = memo.lock().unwrap_or_else(PoisonError::into_inner);
-    let found = memo.iter().filter_map(|(key, made)| Some((key.clone(), made.clone().ok()?)));
-    found.collect()
-}
-
-/// The files that functions such as `file` and `fileset` read in an earlier run. Any other path is
+/// The files that functions such as `file` read in an earlier run. Any other path is
 /// reported as missing.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FileSnapshot {
     /// File contents, keyed by the path passed to the function.
     pub contents: BTreeMap<String, Arc<[u8]>>,
-    /// Recursive directory listings, keyed by directory path.
-    pub listings: BTreeMap<String, Vec<String>>,
 }
 
 impl Files for FileSnapshot {
     fn read(&self, path: &str) -> Result<Arc<[u8]>, FileError> {
         self.contents.get(path).cloned().ok_or_else(|| FileError::Absent(path.to_owned()))
     }
-
-    fn list(&self, dir: &str) -> Result<Vec<String>, FileError> {
-        self.listings.get(dir).cloned().ok_or_else(|| FileError::Absent(dir.to_owned()))
-    }
-}
-
-fn memoized<T: Clone>(
-    memo: &Memo<T>,
-    key: &str,
-    make: impl FnOnce() -> Result<T, FileError>,
-) -> Result<T, FileError> {
-    let mut memo = memo.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(known) = memo.get(key) {
-        return known.clone();
-    }
-    let made = make();
-    memo.insert(key.to_owned(), made.clone());
-    made
-}
-
-/// Lists files recursively. Does not follow symlinks to directories, which could form a cycle.
-fn walk_dir(top: &Path, dir: &Path, files: &mut Vec<String>) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            walk_dir(top, &entry.path(), files)?;
-        } else if std::fs::metadata(entry.path()).is_ok_and(|found| found.is_file()) {
-            let path = entry.path();
-            files.extend(path.strip_prefix(top).ok().and_then(Path::to_str).map(str::to_owned));
-        }
-    }
-    Ok(())
 }
 
 fn file_error(path: &str, error: &std::io::Error) -> FileError {
@@ -302,11 +251,6 @@ impl Files for MemoryFiles {
         let found = self.0.get(&normalize(path)).cloned();
         found.ok_or_else(|| FileError::Absent(path.to_owned()))
     }
-
-    fn list(&self, dir: &str) -> Result<Vec<String>, FileError> {
-        let found: Vec<String> = self.within(dir).map(str::to_owned).collect();
-        if found.is_empty() { Err(FileError::Absent(dir.to_owned())) } else { Ok(found) }
-    }
 }
 
 #[cfg(test)]
@@ -347,13 +291,10 @@ mod tests {
                 format!("{:?}", Source::list(files, "none")),
                 format!("{:?}", Source::read(files, "./a.hcl")),
                 format!("{:?}", Files::read(files, "none")),
-                format!("{:?}", Files::list(files, ".")),
-                format!("{:?}", Files::list(files, "none")),
             ]
         }
         let memory: MemoryFiles = files.into_iter().collect();
         assert_eq!(answers(&DiskFiles::relative_to(dir.path())), answers(&memory));
-        assert_eq!(Files::list(&memory, ".").unwrap(), ["a.hcl", "b.hcl", "sub/c.txt"]);
     }
 
     #[test]

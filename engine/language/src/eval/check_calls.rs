@@ -118,7 +118,7 @@ mod tests {
         for (text, instead) in [
             ("bcrypt(var.password)", "Hash the password beforehand"),
             ("assumenotnull(var.x)", "Use the value itself"),
-            ("try(timestamp(), \"\")", "Use plantimestamp"),
+            ("try(timestamp(), \"\")", "Pass the time"),
             ("core::upper(\"a\")", "Remove the core:: prefix"),
             ("provider::terraform::encode_tfvars({})", "Use jsonencode"),
         ] {

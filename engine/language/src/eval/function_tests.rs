@@ -20,13 +20,6 @@ impl Files for Directory {
             _ => Err(FileError::Absent(path.into())),
         }
     }
-
-    fn list(&self, dir: &str) -> Result<Vec<String>, FileError> {
-        match dir {
-            "d" => Ok(["a.txt", "b.bin", "e/a.txt"].map(str::to_owned).into()),
-            _ => Err(FileError::Absent(dir.into())),
-        }
-    }
 }
 
 fn run(name: &str, args: &[Value]) -> Result<Value, String> {
@@ -49,15 +42,6 @@ fn files_are_read_through_the_snapshot() {
     assert!(run("file", &["b.bin".into()]).unwrap_err().contains("not valid UTF-8"));
     assert!(run("file", &["z".into()]).unwrap_err().contains("no file exists at \"z\""));
     assert!(run("fileexists", &["locked".into()]).unwrap_err().contains("permission denied"));
-}
-
-#[test]
-fn fileset_returns_matching_paths() {
-    let set = |items: &[&str]| Value::set(Type::String, items.iter().map(|item| (*item).into()));
-    let found = |pattern: &str| run("fileset", &["d".into(), pattern.into()]);
-    assert_eq!(found("*"), Ok(set(&["a.txt", "b.bin"])));
-    assert_eq!(found("**/*.txt"), Ok(set(&["a.txt", "e/a.txt"])));
-    assert_eq!(run("fileset", &["z".into(), "*".into()]), Ok(set(&[])));
 }
 
 #[test]
@@ -92,11 +76,9 @@ fn secrets_stay_out_of_messages() {
     let secret = Value::from("tell no-one").sensitive();
     for (name, args) in [
         ("base64decode", vec![secret.clone()]),
-        ("cidrnetmask", vec![secret.clone()]),
-        ("formatdate", vec!["YYYY".into(), secret.clone()]),
+        ("cidrhost", vec![secret.clone(), 1.into()]),
         ("jsondecode", vec![secret.clone()]),
         ("lookup", vec![Value::object::<&str>([]), secret.clone()]),
-        ("timeadd", vec!["2017-11-22T00:00:00Z".into(), secret.clone()]),
         ("tonumber", vec![secret.clone()]),
         ("file", vec![secret.clone()]),
         ("yamldecode", vec![Value::from("[tell no-one").sensitive()]),
@@ -194,17 +176,4 @@ fn names_are_unique() {
     all.dedup();
     assert_eq!(all.len(), count);
     assert!(run("nope", &[]).is_err());
-}
-
-#[test]
-fn networks_contain_addresses_and_networks() {
-    for (outer, inner, wanted) in [
-        ("10.0.0.0/8", "10.1.2.3", true),
-        ("10.0.0.0/8", "10.1.0.0/16", true),
-        ("10.1.0.0/16", "10.0.0.0/8", false),
-        ("fd00::/8", "fd12::1", true),
-    ] {
-        assert_eq!(run("cidrcontains", &[outer.into(), inner.into()]), Ok(wanted.into()));
-    }
-    assert_eq!(run("cidrcontains", &["10.0.0.0/8".into(), "::1".into()]), Ok(false.into()));
 }

@@ -1,12 +1,11 @@
 //! Encoding and hash functions: Base64, JSON, YAML and SHA-2.
 
-use aws_lc_rs::digest::{SHA512, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::signature::{Function, FunctionError, Param, Shape};
 use super::yaml;
-use crate::digest::{hex, sha256_hex};
+use crate::digest::sha256_hex;
 use crate::value::Value;
 
 const TEXT: &[Param] = &[Param::new("str", Shape::String)];
@@ -28,7 +27,6 @@ pub const TABLE: &[Function] = &[
     }),
     Function::new("jsonencode", VALUE, Shape::String, |c| Ok(json(&c.args[0])?.into())),
     Function::new("sha256", TEXT, Shape::String, |c| Ok(sha256_hex(c.text(0)?.as_bytes()).into())),
-    Function::new("sha512", TEXT, Shape::String, |c| Ok(sha512_hex(c.text(0)?.as_bytes()).into())),
     Function::new("yamldecode", TEXT, Shape::Any, |c| {
         let json: Result<serde_json::Value, _> = serde_saphyr::from_str(c.text(0)?);
         let json = json.map_err(|error| {
@@ -41,10 +39,6 @@ pub const TABLE: &[Function] = &[
     }),
     Function::new("yamlencode", VALUE, Shape::String, |c| Ok(yaml::write(&c.args[0]).into())),
 ];
-
-pub(super) fn sha512_hex(bytes: &[u8]) -> String {
-    hex(digest(&SHA512, bytes).as_ref())
-}
 
 /// The characters that Terraform escapes in JSON. They can only occur inside strings.
 const ESCAPED: [(char, &str); 5] = [

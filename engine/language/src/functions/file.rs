@@ -4,13 +4,10 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use globset::GlobBuilder;
 
-use super::encoding::sha512_hex;
-use super::signature::{Call, Function, FunctionError, Outcome, Param, Shape};
+use super::signature::{Call, Function, FunctionError, Param, Shape};
 use crate::context::FileError;
 use crate::digest::sha256_hex;
-use crate::value::{Type, Value};
 
 const PATH: &[Param] = &[Param::new("path", Shape::String)];
 
@@ -35,13 +32,6 @@ pub const TABLE: &[Function] = &[
         Err(error) => Err(unreadable(error)),
     }),
     Function::new("filesha256", PATH, Shape::String, |c| Ok(sha256_hex(&bytes(c)?).into())),
-    Function::new("filesha512", PATH, Shape::String, |c| Ok(sha512_hex(&bytes(c)?).into())),
-    Function::new(
-        "fileset",
-        &[Param::new("path", Shape::String), Param::new("pattern", Shape::String)],
-        Shape::Set,
-        fileset,
-    ),
 ];
 
 /// Returns the contents of the file named by the first argument.
@@ -66,19 +56,4 @@ pub fn text(call: &Call) -> Result<String, FunctionError> {
         let why = "the contents are not valid UTF-8; use filebase64 to read binary files";
         FunctionError::at(0, why)
     })
-}
-
-/// Returns the files under a directory that match a pattern. As in Terraform, a missing directory
-/// gives an empty set.
-fn fileset(call: &Call) -> Outcome {
-    let pattern = GlobBuilder::new(call.text(1)?).literal_separator(true).build();
-    let pattern = pattern.map_err(|error| FunctionError::at(1, error.to_string()))?;
-    let pattern = pattern.compile_matcher();
-    let found = match call.ambient.files.list(call.text(0)?) {
-        Ok(found) => found,
-        Err(FileError::Absent(_)) => Vec::new(),
-        Err(error) => return Err(unreadable(error)),
-    };
-    let matching = found.into_iter().filter(|path| pattern.is_match(path));
-    Ok(Value::set(Type::String, matching.map(Value::from)))
 }

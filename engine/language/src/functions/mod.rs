@@ -5,7 +5,6 @@
 //! sensitive values.
 
 mod conversion;
-mod date;
 mod encoding;
 mod file;
 mod format;
@@ -24,7 +23,6 @@ mod yaml;
 #[cfg(test)]
 mod terraform_tests;
 
-pub use date::parse_duration;
 pub use file::text as file_text;
 pub(crate) use removed::replacement;
 pub use signature::{Function, FunctionError};
@@ -34,7 +32,6 @@ pub use yaml::normalize_yaml;
 /// All functions except those that the evaluator implements itself.
 pub(crate) const GROUPS: &[&[Function]] = &[
     conversion::TABLE,
-    date::TABLE,
     encoding::TABLE,
     file::TABLE,
     format::TABLE,

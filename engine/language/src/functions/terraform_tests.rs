@@ -74,11 +74,6 @@ fn paths() {
 }
 
 #[test]
-fn dates() {
-    check_table(include_str!("terraform_answers/date.txt"));
-}
-
-#[test]
 fn numbers() {
     check_table(include_str!("terraform_answers/numeric.txt"));
 }

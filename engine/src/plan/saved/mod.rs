@@ -56,7 +56,6 @@ pub struct Saved {
     pub now: i64,
     state: Base,
     texts: Texts,
-    listings: BTreeMap<String, Vec<String>>,
     variables: Json,
     observed: Json,
     plan: Json,
@@ -126,7 +125,6 @@ pub fn write(contents: &Contents<'_>, seal: &Seal<'_>) -> Result<Vec<u8>, Box<Di
         now: inputs.now,
         state: Base::of(state),
         texts,
-        listings: files.listings.clone(),
         variables,
         observed,
         plan,
@@ -246,7 +244,7 @@ impl Saved {
 
     /// Returns the inputs for recomputing the plan. `opened` is the unsealed secret part.
     pub fn saved_inputs(&self, opened: Option<&[u8]>) -> Result<SavedInputs, PlanFileError> {
-        let Saved { texts, listings, variables, observed, plan, now, .. } = self;
+        let Saved { texts, variables, observed, plan, now, .. } = self;
         let malformed = |_| PlanFileError::Malformed("seal");
         let sealed: Sealed =
             opened.map_or(Ok(Sealed::default()), serde_json::from_slice).map_err(malformed)?;
@@ -262,7 +260,7 @@ impl Saved {
         let config = texts.config.iter().chain(&sealed.texts.config);
         Ok(SavedInputs {
             config: config.map(|(path, text)| (path, text.as_str())).collect(),
-            files: FileSnapshot { contents, listings: listings.clone() },
+            files: FileSnapshot { contents },
             variables,
             observed,
             options: part(&plan["options"], "options")?,

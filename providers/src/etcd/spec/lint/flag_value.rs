@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use quorate_engine::functions::parse_duration;
 use quorate_engine::suggest::nearest;
 
 use super::Setting;
 use super::flag_table::Kind;
+use crate::etcd::spec::duration::parse_duration;
 use crate::etcd::spec::flags::EtcdMember;
 use crate::lint::Finding;
 use crate::transport::path::below;

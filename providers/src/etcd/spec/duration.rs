@@ -1,9 +1,9 @@
-//! Durations such as `1h30m` and `-1.5s`.
+//! Durations in Go's syntax, as in etcd's flags, such as `1h30m` and `-1.5s`.
 
 use time::Duration;
 
 /// Parses a duration. Returns `None` if it is malformed or longer than 292 years.
-pub fn parse(text: &str) -> Option<Duration> {
+pub fn parse_duration(text: &str) -> Option<Duration> {
     let negative = text.starts_with('-');
     let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
     if rest == "0" {
@@ -56,4 +56,19 @@ fn nanoseconds(unit: &str) -> Option<i128> {
         "h" => 3_600_000_000_000,
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_parsed_as_in_go() {
+        for (text, millis) in [("0", 0), ("1h30m", 5_400_000), ("-1.5s", -1500), (".5s", 500)] {
+            assert_eq!(parse_duration(text), Some(Duration::milliseconds(millis)), "{text}");
+        }
+        for text in ["", "5", "1d", "s", "1 s", "9999999999h"] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+    }
 }
