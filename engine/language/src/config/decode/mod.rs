@@ -61,7 +61,6 @@ impl Decoder<'_> {
             "removed" => self.removed(block),
             "import" => self.import(block),
             "quorate" => self.quorate(block),
-            "terraform" => self.terraform(block),
             kind => self.unknown_block(&block, advice(kind, TOP)),
         }
     }

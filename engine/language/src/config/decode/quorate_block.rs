@@ -1,12 +1,11 @@
-//! Decodes the `quorate` settings block, and the `terraform` block, which is ignored.
+//! Decodes the `quorate` settings block.
 
 use std::collections::BTreeMap;
 
 use super::Decoder;
-use super::contents::{Argument, BlockBody, Item};
+use super::contents::{Argument, BlockBody};
 use crate::config::required_version::{self, VERSION};
 use crate::config::{Seal, SettingsBlock, UnsealMethods};
-use crate::diag::Diagnostic;
 use crate::source::Span;
 use crate::syntax::Expr;
 use crate::value::Value;
@@ -101,23 +100,5 @@ impl Decoder<'_> {
             self.error("Unsuitable value", detail, expr.span());
             Vec::new()
         })
-    }
-
-    /// Accepts a `terraform` block so that a configuration can work with both tools. Its version
-    /// constraints apply to Terraform and are ignored.
-    pub(super) fn terraform(&mut self, block: BlockBody) {
-        for item in &block.body {
-            let Item::Block(nested) = item else { continue };
-            let kind = &*nested.kind;
-            if kind == "required_providers" {
-                continue;
-            }
-            let detail = format!(
-                "The {kind:?} block has no effect, because Quorate does not read Terraform \
-                 settings. Put Quorate settings in a \"quorate\" block."
-            );
-            let warning = Diagnostic::warning("Terraform settings are ignored", detail);
-            self.diags.push(warning.at(nested.span));
-        }
     }
 }

@@ -282,10 +282,11 @@ fn settings() {
     )]);
     let config = loaded(&[(
         "main.hcl",
-        "terraform {\n  required_version = \">= 1\"\n  required_providers {\n    x = {}\n  }\n}\nquorate {\n  required_version = \">= 0.1\"\n  backend \"local\" {}\n}\n",
+        "quorate {\n  required_version = \">= 0.1\"\n  backend \"local\" {}\n}\n",
     )])
     .unwrap();
     assert_eq!(config.settings.required_version.as_ref().map(|(text, _)| &**text), Some(">= 0.1"));
+    assert!(load_errors("terraform {}\n").contains("\"quorate\" block"));
     assert_eq!(config.settings.backend.unwrap().label.as_deref(), Some("local"));
     for (version, expected) in [
         (
