@@ -1,8 +1,8 @@
 //! The external inputs of functions: files and directories.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::config::FileSnapshot;
 use crate::value::Text;
 
 /// Function inputs other than arguments. They stay constant during a run.
@@ -24,6 +24,20 @@ pub trait Files: std::fmt::Debug + Send + Sync {
     /// Returns `path.cwd`, the base of relative paths, if it is known.
     fn working_dir(&self) -> Option<Text> {
         None
+    }
+}
+
+/// The files that functions such as `file` read in an earlier run. Any other path is
+/// reported as missing.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct FileSnapshot {
+    /// File contents, keyed by the path passed to the function.
+    pub contents: BTreeMap<String, Arc<[u8]>>,
+}
+
+impl Files for FileSnapshot {
+    fn read(&self, path: &str) -> Result<Arc<[u8]>, FileError> {
+        self.contents.get(path).cloned().ok_or_else(|| FileError::Absent(path.to_owned()))
     }
 }
 

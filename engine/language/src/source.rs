@@ -5,8 +5,13 @@ use std::sync::{Arc, OnceLock};
 
 use unicode_segmentation::UnicodeSegmentation;
 
-use crate::config::TOP;
 use crate::syntax::{Kind, Lexer};
+
+/// The block types allowed at the top level of a file.
+pub(crate) const TOP: &[&str] = &[
+    "data", "import", "locals", "module", "moved", "output", "quorate", "removed", "resource",
+    "variable",
+];
 
 /// Identifies one source text within [`Sources`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -11,7 +11,7 @@ use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::context::{FileError, Files};
+use crate::context::{FileError, FileSnapshot, Files};
 use crate::value::Text;
 
 /// The maximum file size in bytes. Guards against wrong paths and endless device files.
@@ -182,20 +182,6 @@ impl Files for DiskFiles {
     fn working_dir(&self) -> Option<Text> {
         let dir = std::env::current_dir().ok()?.join(&self.base);
         Some(dir.to_str()?.trim_end_matches('/').into())
-    }
-}
-
-/// The files that functions such as `file` read in an earlier run. Any other path is
-/// reported as missing.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct FileSnapshot {
-    /// File contents, keyed by the path passed to the function.
-    pub contents: BTreeMap<String, Arc<[u8]>>,
-}
-
-impl Files for FileSnapshot {
-    fn read(&self, path: &str) -> Result<Arc<[u8]>, FileError> {
-        self.contents.get(path).cloned().ok_or_else(|| FileError::Absent(path.to_owned()))
     }
 }
 

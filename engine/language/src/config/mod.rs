@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-pub(crate) use decode::TOP;
-pub use files::{DiskFiles, FileSnapshot, MAX_FILE_SIZE, MemoryFiles, Source};
+pub use files::{DiskFiles, MAX_FILE_SIZE, MemoryFiles, Source};
 pub use load::{
     Builtins, decode_utf8, has_configuration, is_hcl_file, load, read_text, settings_of,
 };
 pub use variables::{Missing, VarInputs, VarSource, root_values, values_of};
 
+pub use crate::context::FileSnapshot;
 pub use crate::eval::constant;
 
 use crate::addr::{BlockAddr, ConfigAddr, InstanceAddr, Key, ModuleInstance, ModulePath};

@@ -15,16 +15,10 @@ use self::unsupported::advice;
 use super::{Local, Module, Settings, constant};
 use crate::addr::Mode;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
-use crate::source::{Sources, Span};
+use crate::source::{Sources, Span, TOP};
 use crate::suggest;
 use crate::syntax::Expr;
 use crate::value::Value;
-
-/// The block types allowed at the top level of a file.
-pub(crate) const TOP: &[&str] = &[
-    "data", "import", "locals", "module", "moved", "output", "quorate", "removed", "resource",
-    "variable",
-];
 
 /// Decodes the files of a module.
 pub(super) struct Decoder<'a> {
