@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 20] = examples![
+const EXAMPLES: [(&str, &str); 19] = examples![
     "data.etcd_release",
     "data.host",
     "etcd_cluster",
@@ -40,7 +40,6 @@ const EXAMPLES: [(&str, &str); 20] = examples![
     "host_package",
     "host_system_user",
     "kubeadm_cluster",
-    "kubeadm_config",
     "kubeadm_external_etcd",
     "kubeadm_join",
     "kubelet_dropin",

@@ -107,35 +107,6 @@ resource "pki_certificate" "apiserver_etcd_client" {
   keep_existing_config = contains(var.keep_existing_config, each.key) ? true : null
 }
 
-# Unused by Quorate: describes the member to kubeadm, which supports only one etcd per host.
-resource "kubeadm_config" "member" {
-  for_each = { for name, member in local.members : name => member if var.name == "etcd" && !contains(var.keep_existing_config, name) }
-
-  host               = local.hosts[each.key]
-  name               = each.key
-  address            = each.value.address
-  peer_address       = each.value.peer_address
-  dns_name           = each.value.dns_name
-  peer_dns_name      = each.value.peer_dns_name
-  learner            = each.value.learner
-  cluster            = local.voters
-  kubernetes_version = var.kubernetes_version
-  image              = local.image
-  key_algorithm      = var.key_algorithm == "RSA-2048" ? null : var.key_algorithm
-  certificates_dir   = local.certificates_dir
-  data_dir           = local.data_dir
-  client_port        = var.client_port
-  peer_port          = var.peer_port
-  metrics_port       = var.metrics_port
-  listen_on_loopback = var.listen_on_loopback || contains(keys(var.control_planes), each.key)
-  metrics_urls       = var.metrics_urls
-  extra_args         = merge(var.extra_args, lookup(var.member_extra_args, each.key, {}), local.peer_flags, local.crl_flags)
-  extra_envs         = var.extra_envs
-  override_flags     = var.override_flags
-  server_sans        = concat(var.sans, local.member_sans[each.key])
-  peer_sans          = distinct(concat(var.sans, local.member_sans[each.key], local.peer_names))
-}
-
 resource "etcd_static_pod" "member" {
   for_each = local.members
 
@@ -236,6 +207,5 @@ module "snapshots" {
 locals {
   review = {
     "host_file.firewall_service" = {}
-    "kubeadm_config.member"      = {}
   }
 }

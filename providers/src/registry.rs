@@ -8,7 +8,7 @@ use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, safeguards, verify};
 use crate::host;
-use crate::kubeadm::{KubeadmCluster, KubeadmConfig, KubeadmExternalEtcd, KubeadmJoin};
+use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin};
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 
@@ -26,7 +26,6 @@ pub fn registry() -> Registry {
         .resource(Arc::new(EtcdService::default()))
         .resource(Arc::new(EtcdCluster::default()))
         .resource(Arc::new(Tombstone(quorate_engine::tombstone::schema())))
-        .resource(Arc::new(KubeadmConfig))
         .resource(Arc::new(KubeadmExternalEtcd))
         .resource(Arc::new(KubeadmCluster))
         .resource(Arc::new(KubeadmJoin))

@@ -21,13 +21,11 @@ const MARKER: &str = "hunter2";
 const VARIABLE: &str = "variable \"secret\" {\n  type = string\n  sensitive = true\n}\n";
 /// A configuration with a secret in each attribute of [`ACCEPTED`] except the CA key.
 const CONFIGURATION: &str = include_str!("configs/sensitive.hcl");
-const ACCEPTED: [&str; 10] = [
+const ACCEPTED: [&str; 8] = [
     "etcd_service.extra_args",
     "etcd_static_pod.extra_args",
     "etcd_static_pod.extra_envs",
     "host_file.content",
-    "kubeadm_config.extra_args",
-    "kubeadm_config.extra_envs",
     "pki_ca.private_key_pem",
     "systemd_service.restart_on",
     "terraform_data.input",
@@ -157,7 +155,6 @@ fn accepted_secret_is_applied_converges_and_can_be_changed() {
             stored.map(|file| fs::read_to_string(path(&workspace, file)).unwrap()).concat();
         for file in [
             "pod/etc/kubernetes/manifests/etcd.yaml",
-            "pod/etc/kubernetes/kubeadmcfg.yaml",
             "service/etc/default/etcd",
             "other/etc/token",
         ] {

@@ -1,21 +1,12 @@
 """The kubeadm releases and the inputs on which Quorate is compared with them."""
 import json
 from dataclasses import dataclass
-from typing import Optional
 
 # Oldest first. providers/src/etcd/spec/manifest/tests.rs reads the golden manifests of each
 # release, and providers/tests/x509/golden.rs reads the certificate table of the last.
 RELEASES = ["1.29.4", "1.31.4", "1.33.4", "1.34.3"]
 # The members in kubeadm's external etcd guide.
 GUIDE = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
-
-
-@dataclass(frozen=True)
-class Refusal:
-    """Part of the error that Quorate must print for releases before 1.`before_minor`."""
-
-    before_minor: int
-    message: str
 
 
 @dataclass(frozen=True)
@@ -28,13 +19,24 @@ class Case:
     certificates: bool = False
     # The differences that must occur, as the test prints them. Each needs a comment that says why.
     exceptions: tuple = ()
-    refusal: Optional[Refusal] = None
     # The case runs on release 1.`since_minor` and later.
     since_minor: int = 0
 
     def all_inputs(self):
         """Adds defaults that keep the test fast: one member and ECDSA keys."""
         return {"members": {"infra0": "10.0.0.6"}, "key_algorithm": "ECDSA-P256", **self.inputs}
+
+    def config(self, version):
+        """Returns the kubeadm configuration that describes infra0 as the inputs do."""
+        inputs, cluster = self.all_inputs(), {}
+        if "certificates_dir" in inputs:
+            cluster["certificatesDir"] = inputs["certificates_dir"]
+        if has_v1beta4(version):
+            cluster["encryptionAlgorithm"] = inputs["key_algorithm"]
+        elif inputs["key_algorithm"] == "ECDSA-P256":
+            cluster["featureGates"] = {"PublicKeysECDSA": True}
+        etcd = local_etcd(version, "infra0", inputs)
+        return config(version, "infra0", etcd, inputs["members"], **cluster)
 
 
 CASES = [
@@ -66,11 +68,7 @@ CASES = [
     ),
     Case("etcd-3.5-image", {"image": "registry.example.org:5000/k8s/etcd:3.5.21-0"}),
     Case("etcd-3.6-image", {"image": "registry.example.org/etcd:3.6.5-0"}),
-    Case(
-        "one-extra-env",
-        {"extra_envs": {"GOMAXPROCS": "4"}},
-        refusal=Refusal(before_minor=31, message="environment variables"),
-    ),
+    Case("one-extra-env", {"extra_envs": {"GOMAXPROCS": "4"}}, since_minor=31),
     # kubeadm 1.31.4 writes the variables in random order.
     Case("sorted-extra-envs", {"extra_envs": {"GOMAXPROCS": "4", "A": "b"}}, since_minor=33),
     Case(
@@ -94,7 +92,8 @@ def minor(version):
 
 def golden_configs(version):
     """Returns the kubeadm configuration of each golden manifest. None comes from Quorate."""
-    configs = {f"guide-{name}": config(version, name, guide_etcd(version, name)) for name in GUIDE}
+    etcd = {name: local_etcd(version, name, {"members": GUIDE}) for name in GUIDE}
+    configs = {f"guide-{name}": config(version, name, etcd[name]) for name in GUIDE}
     if version == RELEASES[-1]:
         configs["minimal"] = config(version, "infra0", {})
     return configs
@@ -104,36 +103,64 @@ def has_v1beta4(version):
     return minor(version) >= 31
 
 
-def guide_etcd(version, name):
-    """Returns a member's `etcd.local` settings, as in kubeadm's external etcd guide."""
-    address = GUIDE[name]
+def url(address, port):
+    return f"https://[{address}]:{port}" if ":" in address else f"https://{address}:{port}"
+
+
+def named(values):
+    return [{"name": name, "value": value} for name, value in values.items()]
+
+
+def etcd_flags(name, inputs):
+    """Returns the flags of kubeadm's external etcd guide, adjusted to the module's inputs."""
+    peers = {peer: url(ip, inputs.get("peer_port", 2380)) for peer, ip in inputs["members"].items()}
+    client = url(inputs["members"][name], inputs.get("client_port", 2379))
     flags = {
-        "initial-cluster": ",".join(f"{peer}=https://{ip}:2380" for peer, ip in GUIDE.items()),
+        "initial-cluster": ",".join(f"{peer}={at}" for peer, at in peers.items()),
         "initial-cluster-state": "new",
         "name": name,
-        "listen-peer-urls": f"https://{address}:2380",
-        "listen-client-urls": f"https://{address}:2379",
-        "advertise-client-urls": f"https://{address}:2379",
-        "initial-advertise-peer-urls": f"https://{address}:2380",
+        "listen-peer-urls": peers[name],
+        "advertise-client-urls": client,
+        "initial-advertise-peer-urls": peers[name],
     }
-    if has_v1beta4(version):
-        flags = [{"name": flag, "value": value} for flag, value in flags.items()]
-    return {"serverCertSANs": [address], "peerCertSANs": [address], "extraArgs": flags}
+    if not inputs.get("listen_on_loopback"):
+        flags["listen-client-urls"] = client
+    if "metrics_port" in inputs:
+        flags["listen-metrics-urls"] = f"http://127.0.0.1:{inputs['metrics_port']}"
+    if "metrics_urls" in inputs:
+        flags["listen-metrics-urls"] = ",".join(inputs["metrics_urls"])
+    return {**flags, **inputs.get("extra_args", {})}
 
 
-def config(version, name, etcd):
+def local_etcd(version, name, inputs):
+    """Returns a member's `etcd.local` settings."""
+    sans = [inputs["members"][name], *inputs.get("sans", [])]
+    flags = etcd_flags(name, inputs)
+    etcd = {"serverCertSANs": sans, "peerCertSANs": sans}
+    etcd["extraArgs"] = named(flags) if has_v1beta4(version) else flags
+    if "extra_envs" in inputs:
+        etcd["extraEnvs"] = named(inputs["extra_envs"])
+    if "data_dir" in inputs:
+        etcd["dataDir"] = inputs["data_dir"]
+    if "image" in inputs:
+        etcd["imageRepository"], etcd["imageTag"] = inputs["image"].split("/etcd:")
+    return etcd
+
+
+def config(version, name, etcd, members=GUIDE, **settings):
     """Returns a member's kubeadm configuration file."""
     api = "kubeadm.k8s.io/v1beta4" if has_v1beta4(version) else "kubeadm.k8s.io/v1beta3"
     init = {
         "apiVersion": api,
         "kind": "InitConfiguration",
         "nodeRegistration": {"name": name},
-        "localAPIEndpoint": {"advertiseAddress": GUIDE[name]},
+        "localAPIEndpoint": {"advertiseAddress": members[name]},
     }
     cluster = {
         "apiVersion": api,
         "kind": "ClusterConfiguration",
         "kubernetesVersion": f"v{version}",
         "etcd": {"local": etcd},
+        **settings,
     }
     return f"---\n{json.dumps(init)}\n---\n{json.dumps(cluster)}\n"

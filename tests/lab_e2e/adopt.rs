@@ -160,8 +160,7 @@ mod slow {
         check_static_pod_firewall(&maker);
         lab::on(
             "h1",
-            "rm /etc/kubernetes/kubeadmcfg.yaml
-         mv /etc/kubernetes/manifests/etcd.yaml /root
+            "mv /etc/kubernetes/manifests/etcd.yaml /root
          while grep -qsx etcd /proc/[0-9]*/comm; do sleep 0.2; done
          cp -a /var/lib/etcd /var/lib/etcd-from-backup
          sed -i 's,path: /var/lib/etcd$,path: /var/lib/etcd-from-backup,' /root/etcd.yaml

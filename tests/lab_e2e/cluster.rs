@@ -197,23 +197,38 @@ pub fn wait_for_exit(host: &str) {
 }
 
 /// Asserts that the manifest is identical to the one that kubeadm generates, in a scratch
-/// directory, from the host's kubeadm configuration.
-fn assert_manifest_matches_kubeadm(host: &str) {
-    lab::on(
-        host,
-        "set -e; scratch=$(mktemp -d); cd /etc/kubernetes; mkdir -p $scratch/tmp $scratch$PWD
-         cp kubeadmcfg.yaml $scratch$PWD
-         kubeadm init phase etcd local --rootfs $scratch --config $PWD/kubeadmcfg.yaml
-         cmp $scratch$PWD/manifests/etcd.yaml manifests/etcd.yaml
-         rm -r $scratch",
+/// directory, from the configuration of its external etcd guide with the member's URLs.
+fn assert_manifest_matches_kubeadm(host: &str, name: &str, address: &str) {
+    let flags = "initial-cluster|(listen|advertise|initial-advertise)-(client|peer)-urls";
+    let script = format!(
+        r#"set -e; scratch=$(mktemp -d); cd /etc/kubernetes; mkdir $scratch/tmp
+cat > $scratch/config.yaml <<END
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+nodeRegistration: {{ name: {name} }}
+localAPIEndpoint: {{ advertiseAddress: {address} }}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: v1.34.3
+etcd:
+  local:
+    extraArgs:
+    - {{ name: initial-cluster-state, value: existing }}
+$(sed -En 's/--({flags})=(.*)/{{ name: \1, value: "\4" }}/p' manifests/etcd.yaml)
+END
+kubeadm init phase etcd local --rootfs $scratch --config /config.yaml
+diff $scratch$PWD/manifests/etcd.yaml manifests/etcd.yaml
+rm -r $scratch"#
     );
+    lab::on(host, &script);
 }
 
 /// Asserts that the manifests on all hosts match kubeadm's.
 pub fn assert_manifests_match_kubeadm() {
     std::thread::scope(|scope| {
-        for (host, ..) in HOSTS {
-            scope.spawn(move || assert_manifest_matches_kubeadm(host));
+        for (host, name, address) in HOSTS {
+            scope.spawn(move || assert_manifest_matches_kubeadm(host, name, address));
         }
     });
 }

@@ -23,7 +23,7 @@ const check = (name, holds, detail = "") => {
 
   check("only the page itself is loaded", requests.length === 1, requests.join(" "));
   check("the script runs under the content security policy", await page.$eval(".tools", (e) => !e.hidden), errors.join(" "));
-  check("every object is listed", (await page.$$("details.object")).length === 26);
+  check("every object is listed", (await page.$$("details.object")).length === 23);
   const summary = await page.$eval("header .summary", (e) => e.textContent);
   check("the summary heads the page", /Create an etcd.*Data loss/s.test(summary), summary);
 
@@ -34,8 +34,8 @@ const check = (name, holds, detail = "") => {
 
   await page.type("#filter", '["infra2"]');
   const left = await page.$$eval("details.object", (all) => all.filter((one) => !one.hidden).length);
-  check("the filter shows only the objects of one host", left === 8, String(left));
-  check("the filter shows the match count", /8 of 26/.test(await page.$eval("#shown", (e) => e.textContent)));
+  check("the filter shows only the objects of one host", left === 7, String(left));
+  check("the filter shows the match count", /7 of 23/.test(await page.$eval("#shown", (e) => e.textContent)));
   await page.$eval("#filter", (e) => { e.value = ""; e.dispatchEvent(new Event("input")); });
 
   const axe = fs.readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");

@@ -4,7 +4,6 @@ mod api_client;
 pub mod api_servers;
 mod ca_key;
 mod cluster;
-mod config;
 mod external_etcd;
 mod join;
 mod keys;
@@ -15,7 +14,6 @@ mod survey;
 
 pub use api_client::ApiServerCall;
 pub use cluster::{KIND as CLUSTER, KubeadmCluster};
-pub use config::KubeadmConfig;
 pub use external_etcd::KubeadmExternalEtcd;
 pub(crate) use external_etcd::UsedEtcd;
 pub use join::KubeadmJoin;

@@ -17,10 +17,9 @@ use crate::members::{ALL, NAMES, assert_converges, hcl as hcl_of, with_systemd};
 use crate::running::single_host;
 
 /// The attribute that holds the import ID of each resource type.
-const IDS: [(&str, &str); 15] = [
+const IDS: [(&str, &str); 14] = [
     ("host_file", "path"),
     ("host_directory", "path"),
-    ("kubeadm_config", "path"),
     ("kubelet_dropin", "drop_in_path"),
     ("pki_certificate", "cert_path"),
     ("pki_crl", "path"),

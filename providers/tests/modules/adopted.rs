@@ -89,8 +89,6 @@ async fn restored_by_the_guide() -> (Bench, Fakes, Arc<Fake>, Arc<Simulation>) {
 }
 
 fn restore(host: &Fake) {
-    // kubeadm itself does not create this file.
-    host.world().files.remove("/etc/kubernetes/kubeadmcfg.yaml");
     host.put(&format!("{RESTORED}/member/id"), 0o600, b"restored backup");
     let manifest = String::from_utf8(host.world().files[MANIFEST].content.clone()).unwrap();
     let moved = manifest.replace("path: /var/lib/etcd\n", &format!("path: {RESTORED}\n"));

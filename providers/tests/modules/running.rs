@@ -44,12 +44,12 @@ async fn cluster_is_created_updated_and_destroyed() {
     let hosts = MEMBERS.map(|(name, _)| healthy_host(&fakes, name));
     let bench = Bench::with(Hosts::with_fakes(fakes));
     let first = bench.apply(&hcl("")).await;
-    assert_eq!(first.changes.len(), 3 * 8 + 2);
+    assert_eq!(first.changes.len(), 3 * 7 + 2);
     let again = bench.plan(&hcl("")).await;
     assert_eq!(again.changes, [""; 0]);
-    // A CA file, four key pairs, kubelet's drop-in and config, the kubeadm config, and the manifest
+    // A CA file, four key pairs, kubelet's drop-in and config, and the manifest
     // for the bootstrap and after it.
-    assert_eq!(hosts.each_ref().map(|host| writes(host)), [14; 3]);
+    assert_eq!(hosts.each_ref().map(|host| writes(host)), [13; 3]);
 
     let changed = hcl("extra_args = { log-level = \"debug\" }");
     let planned = bench.apply(&changed).await;

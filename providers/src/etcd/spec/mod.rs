@@ -4,7 +4,6 @@ pub(super) mod data_dir;
 mod duration;
 mod flag_table;
 pub mod flags;
-pub mod kubeadm_config;
 pub mod lint;
 pub mod manifest;
 pub mod member;

@@ -9,9 +9,7 @@ mod control_plane;
 pub use control_plane::ExternalEtcd;
 pub(crate) use control_plane::{NodeSettings, Settings};
 
-use std::net::IpAddr;
-
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::version::KubernetesVersion;
 use super::yaml::{self, without_nulls};
@@ -19,33 +17,9 @@ use super::yaml::{self, without_nulls};
 /// An error rendering a kubeadm configuration file.
 #[derive(Debug, thiserror::Error)]
 pub enum KubeadmConfigError {
-    /// The kubeadm API version does not support a requested feature.
-    #[error("{api} cannot express {what}; kubeadm.k8s.io/v1beta4 can")]
-    NotExpressible {
-        /// The API that this kubeadm reads.
-        api: &'static str,
-        /// The missing feature.
-        what: String,
-    },
     /// An extra field conflicts with a field that Quorate sets.
     #[error("`{0}` is set by Quorate, and cannot be an additional field")]
     FieldTaken(String),
-}
-
-/// Returns the `InitConfiguration` fields that identify the node.
-pub(crate) fn init_configuration(
-    version: KubernetesVersion,
-    advertise_address: Option<IpAddr>,
-    name: Option<&str>,
-    cri_socket: Option<&str>,
-) -> Value {
-    let node = json!({ "criSocket": cri_socket, "name": name });
-    json!({
-        "apiVersion": version.kubeadm_api(),
-        "kind": "InitConfiguration",
-        "localAPIEndpoint": advertise_address.map(|ip| json!({ "advertiseAddress": ip })),
-        "nodeRegistration": name.or(cri_socket).map(|_| node),
-    })
 }
 
 /// The `kubernetesVersion` to write.

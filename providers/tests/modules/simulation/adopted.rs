@@ -44,7 +44,6 @@ impl Run {
         self.converge().await?;
         for host in &self.hosts {
             let mut world = host.world();
-            world.files.remove("/etc/kubernetes/kubeadmcfg.yaml");
             if let Some(unit) = world.files.get_mut("/etc/systemd/system/etcd.service") {
                 unit.content.extend(b"\n[Service]\nIOSchedulingClass=2\n");
             }

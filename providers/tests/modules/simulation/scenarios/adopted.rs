@@ -9,27 +9,6 @@ fn from_a_package(desired: &mut Desired) {
     (desired.is_systemd, desired.layout) = (true, Layout::Package);
 }
 
-/// The file was created under the state that was lost.
-#[tokio::test(start_paused = true)]
-async fn previous_kubeadm_config_is_moved_aside() {
-    scenario(1, |run| {
-        Box::pin(async move {
-            run.adopt_with_ca_key().await?;
-            run.desired.keep_existing_config.clear();
-            run.desired.flag = 1;
-            assert_eq!(
-                run.apply(PlanOptions::default(), FOREVER).await?.status,
-                ApplyStatus::Complete
-            );
-            assert!(
-                run.hosts[0].world().files.contains_key("/etc/kubernetes/.kubeadmcfg.yaml-TIME")
-            );
-            Ok(())
-        })
-    })
-    .await;
-}
-
 /// The member's files are marked with a previous CA of the same name.
 #[tokio::test(start_paused = true)]
 async fn member_restarts_for_new_ca_with_reused_name() {
