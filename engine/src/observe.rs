@@ -21,7 +21,7 @@ use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
-use crate::refactor::{Prior, Removals, reinstated, renamed};
+use crate::refactor::{Prior, reinstated, renamed};
 use crate::resource::{Env, Seen, is_tombstone};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
@@ -73,7 +73,6 @@ pub async fn observe(
     diagnostics: &mut Diagnostics,
 ) -> Result<Observed, Reported> {
     let mut prior = Prior::recorded(&inputs.config, state, diagnostics)?;
-    let removals = Removals::of(&inputs.config);
     let ObserveContext { look, events, .. } = context;
     let mut observed = Observed::default();
     let mut declared = BTreeSet::new();
@@ -85,7 +84,7 @@ pub async fn observe(
         let (reached, _) = reconnected(&prior.state, &machines);
         let state = &*reached;
         let mut desired = Desired::find(inputs, config_graph, state, &observed, options);
-        let mut renamed = renamed(state, &desired.objects, &removals, &inputs.registry);
+        let mut renamed = renamed(state, &desired.objects, &inputs.registry);
         let reverted = reinstated(state, &desired.objects, &inputs.registry).into_iter();
         renamed.extend(reverted.filter(|(to, _)| !prior.moved_from.contains_key(to)));
         if !renamed.is_empty() {
@@ -399,7 +398,6 @@ fn lookups(
     desired: Desired,
     targeting: &Targeting,
 ) -> Vec<Lookup> {
-    let removals = Removals::of(&inputs.config);
     let mut lookups = Vec::new();
     for (addr, config) in desired.data.iter().filter(|(_, config)| config.raw.is_wholly_known()) {
         let read = observed.data.get(addr).is_some_and(|(with, _)| *with == config.typed);
@@ -408,12 +406,8 @@ fn lookups(
         let (attrs, asks) = (config.typed.clone(), source.look(&config.typed));
         lookups.push(Lookup { addr: addr.clone(), attrs, data: Some(config.clone()), asks });
     }
-    // Do not query an object that is only being forgotten: its host may no longer exist.
     let stored = state.objects.keys().filter(|addr| {
-        !desired.objects.contains_key(*addr)
-            && !removals.forgets(addr)
-            && !is_tombstone(addr)
-            && targeting.covers_stored(addr)
+        !desired.objects.contains_key(*addr) && !is_tombstone(addr) && targeting.covers_stored(addr)
     });
     for addr in stored.chain(desired.objects.keys()) {
         if observed.objects.contains_key(addr) || addr.block.mode == Mode::Data {

@@ -1,4 +1,4 @@
-//! Tests for `moved`, `removed` and `lifecycle` blocks, and for planning options.
+//! Tests for `moved` and `lifecycle` blocks, and for planning options.
 
 use crate::bench::Bench;
 use quorate_engine::plan::{Extent, Goal, PlanOptions};
@@ -55,24 +55,6 @@ async fn moves_that_contradict_what_is_declared_are_refused() {
     let circle = moved("toy_file.x", "toy_file.y") + &moved("toy_file.y", "toy_file.x");
     let shown = bench.plan(&circle).await;
     assert!(shown.starts_with("Cyclic dependency in move statements"), "{shown}");
-}
-
-#[tokio::test]
-async fn removed_block_forgets_or_destroys() {
-    for (destroy, shown, left) in
-        [("false", "Forget toy_file.a", 1), ("true", "Delete toy_file.a", 0)]
-    {
-        let bench = Bench::new();
-        bench.apply(&file("a", "/a", "")).await;
-        *bench.world.round_trips.lock().unwrap() = 0;
-        let removed =
-            format!("removed {{\nfrom = toy_file.a\nlifecycle {{\ndestroy = {destroy}\n}}\n}}\n");
-        assert_eq!(bench.plan(&removed).await, shown);
-        assert_eq!(*bench.world.round_trips.lock().unwrap(), usize::from(left == 0));
-        bench.apply(&removed).await;
-        assert_eq!(bench.world.files.lock().unwrap().len(), left);
-        assert!(bench.store.peek().unwrap().objects.is_empty());
-    }
 }
 
 fn data(name: &str, input: &str, lifecycle: &str) -> String {

@@ -134,27 +134,6 @@ async fn members_are_removed_only_while_quorum_holds() {
     assert!(bench.run(&all, Goal::Destroy, false).await.is_ok());
 }
 
-#[tokio::test]
-async fn forgotten_member_keeps_running() {
-    let bench = Bench::new();
-    let apart = |name: &str| {
-        format!(
-            r#"resource "toy_file" "{name}" {{
-              host    = {{ name = "{name}" }}
-              path    = "/manifest"
-              content = "x"
-              service = "h1 h2"
-            }}
-            "#
-        )
-    };
-    let forget = "removed {\n  from = toy_file.h1\n  lifecycle {\n    destroy = false\n  }\n}\n";
-    bench.apply(&(apart("h1") + &apart("h2"))).await;
-    let (plan, _) = bench.planned(forget, Goal::Converge, false).await.unwrap();
-    let left = &plan.rollouts[0].stages[0].after;
-    assert_eq!(left.members.len(), 1, "h2 leaves, and h1 carries on");
-}
-
 /// Members are queried before the plan knows the new content of the list.
 #[tokio::test]
 async fn unobserved_member_is_not_created() {

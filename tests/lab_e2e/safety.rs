@@ -30,13 +30,12 @@ enum Method {
     StateMv,
     Import,
     Moved,
-    Removed,
     SavedPlan,
     KilledRun,
 }
 
 /// Each method with at least one change. A row that changes no host passes its cluster on.
-const ROWS: [(Method, Change); 16] = [
+const ROWS: [(Method, Change); 15] = [
     (Method::Plain, Change::SwapCa),
     (Method::Target, Change::SwapCa),
     (Method::Exclude, Change::SwapCa),
@@ -46,7 +45,6 @@ const ROWS: [(Method, Change); 16] = [
     (Method::Moved, Change::SwapCa),
     (Method::StateRm, Change::AddMember),
     (Method::Moved, Change::AddMember),
-    (Method::Removed, Change::AddMember),
     (Method::Plain, Change::AddMember),
     (Method::KilledRun, Change::AddMember),
     (Method::StateMv, Change::RemoveMember),
@@ -116,14 +114,6 @@ impl Method {
             }
             Method::Moved => {
                 workspace.add(&format!("moved {{\n  from = {known}\n  to   = {other}\n}}\n"));
-                workspace.run(&APPLY)
-            }
-            Method::Removed => {
-                workspace.edit("module \"etcd\"", "module \"other\"");
-                workspace.edit("module.etcd.endpoints", "module.other.endpoints");
-                workspace.add(
-                    "removed {\n  from = module.etcd\n  lifecycle {\n    destroy = false\n  }\n}\n",
-                );
                 workspace.run(&APPLY)
             }
             Method::SavedPlan => {

@@ -206,13 +206,6 @@ fn planning_options_and_lifecycle_blocks() {
         "\"host_file\" \"greeting\"",
         "moved {\n  from = host_file.motd\n  to   = host_file.greeting\n}\n",
     );
-    let release = &FILES[FILES.find("resource \"terraform_data\"").unwrap()..];
-    with(
-        "forgotten",
-        release,
-        "",
-        "removed {\n  from = terraform_data.release\n  lifecycle {\n    destroy = false\n  }\n}\n",
-    );
     with(
         "create-before-destroy",
         "triggers_replace = host_file.config.sha256",

@@ -8,10 +8,8 @@ use unicode_segmentation::UnicodeSegmentation;
 use crate::syntax::{Kind, Lexer};
 
 /// The block types allowed at the top level of a file.
-pub(crate) const TOP: &[&str] = &[
-    "data", "import", "locals", "module", "moved", "output", "quorate", "removed", "resource",
-    "variable",
-];
+pub(crate) const TOP: &[&str] =
+    &["data", "import", "locals", "module", "moved", "output", "quorate", "resource", "variable"];
 
 /// Identifies one source text within [`Sources`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -36,7 +36,7 @@ use crate::evaluation::{
 };
 use crate::observed::Observed;
 use crate::quorum::{ObservedCluster, ObservedMember};
-use crate::refactor::{Prior, Removals};
+use crate::refactor::Prior;
 use crate::resource::is_tombstone;
 use crate::state::{State, Stored, StoredOutput, known, reconnected};
 use crate::value::{Type, Value};
@@ -154,7 +154,6 @@ struct Planner<'a> {
     turns: Turns,
     options: &'a PlanOptions,
     targeting: &'a Targeting,
-    removals: Removals<'a>,
     /// Blocks whose new objects are created before the old ones are removed.
     create_before_destroy: BTreeSet<ConfigAddr>,
     references: Vec<Arc<BTreeSet<ConfigAddr>>>,
@@ -199,7 +198,6 @@ impl<'a> Planner<'a> {
             turns: Turns::default(),
             options,
             targeting,
-            removals: Removals::of(&inputs.config),
             create_before_destroy: create_before_destroy(&inputs.config, config_graph, &references),
             references,
             visited: HashSet::default(),

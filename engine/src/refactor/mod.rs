@@ -1,9 +1,8 @@
-//! Applies `moved` and `removed` blocks to the objects of the state.
+//! Applies `moved` blocks to the objects of the state.
 //!
 //! Planning starts from a state whose addresses match the current configuration.
 
 mod moves;
-mod removal;
 mod renamed;
 mod statement;
 #[cfg(test)]
@@ -14,7 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use moves::in_order;
-pub use removal::Removals;
 pub(crate) use renamed::{reinstated, renamed};
 pub use statement::{Statement, statements};
 
@@ -64,7 +62,7 @@ impl<'s> Prior<'s> {
         registry: &Registry,
     ) -> Result<Prior<'s>, Box<Diagnostic>> {
         let prior = Prior::of(config, state)?;
-        let renamed = renamed(&prior.state, configured, &Removals::of(config), registry);
+        let renamed = renamed(&prior.state, configured, registry);
         Ok(prior.readdressed(&renamed))
     }
 

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Removals;
 use crate::addr::{InstanceAddr, ModuleInstance};
 use crate::resource::{Registry, is_tombstone};
 use crate::state::State;
@@ -21,7 +20,6 @@ type Footprint = (Text, BTreeSet<(String, String)>);
 pub(crate) fn renamed(
     state: &State,
     wanted: &BTreeMap<InstanceAddr, Value>,
-    removals: &Removals<'_>,
     registry: &Registry,
 ) -> BTreeMap<InstanceAddr, InstanceAddr> {
     let new = wanted.iter().filter(|(addr, _)| !state.objects.contains_key(*addr));
@@ -31,9 +29,7 @@ pub(crate) fn renamed(
     if new.is_empty() {
         return BTreeMap::new();
     }
-    let is_gone = |addr: &&InstanceAddr| {
-        !wanted.contains_key(*addr) && addr.deposed.is_none() && !removals.forgets(addr)
-    };
+    let is_gone = |addr: &&InstanceAddr| !wanted.contains_key(*addr) && addr.deposed.is_none();
     let successor = |addr: &InstanceAddr| {
         let own = stored_footprint(state, registry, addr)?;
         Some((new.remove(&own)?, addr.clone()))

@@ -175,19 +175,3 @@ fn chained_moves_are_ordered_last_first() {
     let order: Vec<_> = moves::in_order(moves).into_iter().map(|(from, _)| from).collect();
     assert_eq!(order, [addr("t.b"), addr("t.a")]);
 }
-
-#[test]
-fn removed_blocks_match_all_instances() {
-    let root = "removed {\nfrom = module.gone\nlifecycle {\ndestroy = false\n}\n}\n\
-                removed {\nfrom = t.a\n}\n";
-    let config = config(root);
-    let removals = Removals::of(&config);
-    for (addr, forgets) in [
-        ("module.gone[1].module.x.t.a", true),
-        ("module.gone.t.a[\"k\"]", true),
-        ("t.a[0]", false),
-        ("module.other.t.a", false),
-    ] {
-        assert_eq!(removals.forgets(&addr.parse().unwrap()), forgets, "{addr}");
-    }
-}

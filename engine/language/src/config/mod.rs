@@ -102,8 +102,6 @@ pub struct Module {
     pub calls: BTreeMap<Text, Arc<Call>>,
     /// `moved` blocks.
     pub moved: Vec<Moved>,
-    /// `removed` blocks.
-    pub removed: Vec<Removed>,
     /// `import` blocks.
     pub imports: Vec<Import>,
 }
@@ -314,7 +312,7 @@ pub struct Moved {
     pub span: Span,
 }
 
-/// An address in a `moved` or `removed` block: a module call, a resource or an instance.
+/// An address in a `moved` block: a module call, a resource or an instance.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MoveEndpoint {
     /// The module calls, relative to the module that contains the block.
@@ -336,18 +334,6 @@ impl fmt::Display for MoveEndpoint {
         let Some((block, key)) = self.object.clone() else { return module.fmt(f) };
         InstanceAddr { module, block, key, deposed: None }.fmt(f)
     }
-}
-
-/// A `removed` block.
-#[derive(Debug)]
-pub struct Removed {
-    /// The address that was removed from the configuration.
-    pub from: MoveEndpoint,
-    /// True to destroy the object (`lifecycle { destroy = true }`, the default), false to only
-    /// remove it from the state.
-    pub destroy: bool,
-    /// The block's header.
-    pub span: Span,
 }
 
 /// An `import` block.

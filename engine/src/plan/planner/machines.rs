@@ -98,9 +98,8 @@ impl Planner<'_> {
     pub(super) fn stays_on_host(&self, addr: &InstanceAddr) -> bool {
         let is_known = self.state.objects.get(addr);
         let is_imported = is_known.is_none_or(|stored| stored.origin == Origin::Imported);
-        let is_requested = self.options.goal == Goal::Destroy
-            || self.removals.destroys(addr)
-            || self.options.replace.contains(addr);
+        let is_requested =
+            self.options.goal == Goal::Destroy || self.options.replace.contains(addr);
         is_imported && !is_requested
     }
 
@@ -115,7 +114,7 @@ impl Planner<'_> {
                 let index = self.plan.objects.iter().position(|of| of.addr == member.addr);
                 let addr = tombstone::addr_of(&member.addr, &member.attrs).filter(|_| is_lost);
                 let Some((index, addr)) = index.zip(addr) else { continue };
-                self.sources[index].needs_tombstone = !self.removals.forgets(&member.addr);
+                self.sources[index].needs_tombstone = true;
                 help = format!(
                     "`plan` and `status` keep watching for its member. If the machine is gone, run \
                      this afterward:\n  quorate state rm {}",

@@ -10,7 +10,6 @@ use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::plan::Desired;
 use crate::quorum::{ObservedMember, group_into_clusters};
-use crate::refactor::Removals;
 use crate::state::State;
 
 /// Returns true if the configuration and the state have more than one member type between them.
@@ -37,10 +36,8 @@ pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option
     });
     let members: BTreeMap<_, _> = members.collect();
     let differs = |[a, b]: &[&InstanceAddr; 2]| a.block.kind != b.block.kind;
-    let removals = Removals::of(&inputs.config);
     let created = members.keys().filter(|addr| !state.objects.contains_key(*addr));
     let removed = members.keys().filter(|addr| !desired.objects.contains_key(*addr));
-    let removed = removed.filter(|addr| !removals.forgets(addr));
     let replaced = removed.flat_map(|old| created.clone().map(move |new| [old, new]));
     let clusters = group_into_clusters(&members, &membership);
     let peers = clusters.iter().flat_map(|cluster| {

@@ -90,8 +90,7 @@ impl Planner<'_> {
     fn others_stay(&self, cluster: &ObservedCluster, addr: &InstanceAddr) -> bool {
         let stays = |(other, peer): (&InstanceAddr, &ObservedMember)| {
             let declared = peer.desired.is_some() && self.options.goal != Goal::Destroy;
-            let is_out_of_scope =
-                !self.targeting.covers_stored(other) || self.removals.forgets(other);
+            let is_out_of_scope = !self.targeting.covers_stored(other);
             other != addr && (declared || (peer.stored.is_some() && is_out_of_scope))
         };
         cluster.members.iter().any(stays)

@@ -24,16 +24,11 @@ impl Planner<'_> {
             .collect();
         for (addr, stored) in orphans {
             let orphan = match self.options.goal {
-                _ if is_tombstone(addr) && !self.removals.forgets(addr) => {
-                    self.plan_tombstone(addr, stored).map(|()| None)
-                }
+                _ if is_tombstone(addr) => self.plan_tombstone(addr, stored).map(|()| None),
                 Goal::RefreshOnly => self.refreshed_orphan(addr, stored),
                 Goal::RenewOnly => {
                     self.renew(addr, stored).unwrap_or_else(|error| diagnostics.push(error));
                     continue;
-                }
-                Goal::Converge if self.removals.forgets(addr) => {
-                    Ok(Some(self.forgotten(addr, stored)))
                 }
                 Goal::Converge | Goal::Destroy => self.delete(addr, stored).map(Some),
             };
@@ -52,31 +47,14 @@ impl Planner<'_> {
     fn warn_about_forgotten(&mut self) {
         let forgotten = |object: &&PlannedObject| matches!(object.change, Change::Forget { .. });
         let forgotten = self.plan.objects.iter().filter(forgotten).map(|object| &object.addr);
-        let (requested, left): (Vec<_>, Vec<_>) = forgotten
-            .filter(|_| self.options.goal != Goal::RefreshOnly)
-            .partition(|addr| self.removals.forgets(addr));
-        let rows = |addrs: Vec<&InstanceAddr>| -> String {
-            let rows: Vec<String> = addrs.iter().map(|addr| format!(" - {addr}")).collect();
-            rows.join("\n")
-        };
-        let (requested, left) = (rows(requested), rows(left));
-        if !left.is_empty() {
+        let left = forgotten.map(|addr| format!(" - {addr}")).collect::<Vec<_>>().join("\n");
+        if !left.is_empty() && self.options.goal != Goal::RefreshOnly {
             let detail = format!(
                 "These objects were imported and may still be in use. They will be removed from \
                  the state, but their files will not be deleted:\n{left}"
             );
             let help = "Delete the files from the hosts once they are no longer used.";
             let summary = "Imported objects will not be deleted";
-            self.plan.warnings.push(Diagnostic::warning(summary, detail).help(help));
-        }
-        if !requested.is_empty() {
-            let detail = format!(
-                "If you apply this plan, Quorate will discard its tracking information for the \
-                 following objects, but it will not delete them:\n{requested}"
-            );
-            let help = "After applying this plan, Quorate will no longer manage these objects. You \
-                        will need to import them to manage them again.";
-            let summary = "Some objects will no longer be managed by Quorate";
             self.plan.warnings.push(Diagnostic::warning(summary, detail).help(help));
         }
     }
@@ -153,12 +131,6 @@ impl Planner<'_> {
             | Some((Repetition::ForEach(_), Some(Key::Name(_)))) => DeleteReason::NoSuchInstance,
             Some(_) => DeleteReason::WrongRepetition,
         }
-    }
-
-    /// Plans the removal of an object from the state only.
-    fn forgotten(&self, addr: &InstanceAddr, stored: &Stored) -> PlannedObject {
-        let before = stored.value_or_text(addr, &self.inputs.registry);
-        PlannedObject::new(addr.clone(), Change::Forget { before })
     }
 
     fn block(&self, addr: &InstanceAddr) -> Option<&Arc<Block>> {

@@ -10,7 +10,6 @@ use crate::config_graph::{ConfigGraph, Node};
 use crate::evaluation::{Inputs, NodeRef};
 use crate::plan::dependencies::Dependencies;
 use crate::plan::{Desired, Extent, Goal, PlanOptions};
-use crate::refactor::Removals;
 use crate::state::State;
 use crate::value::{Text, Value};
 use crate::world::Host;
@@ -271,11 +270,10 @@ impl<'a> Selector<'a> {
     /// Keeps the skipped objects in the state, along with their dependencies and dependents.
     fn keep_stored(&mut self) {
         let state = self.state;
-        let removals = Removals::of(&self.inputs.config);
         let declared: HashSet<&InstanceAddr> = self.desired.places.values().collect();
         let mut stay = Vec::new();
         for addr in state.objects.keys() {
-            if declared.contains(addr) || removals.forgets(addr) {
+            if declared.contains(addr) {
                 continue;
             }
             if let Some(reason) = self.own_reason(addr) {

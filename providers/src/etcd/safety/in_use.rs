@@ -72,7 +72,7 @@ fn is_on(object: Option<&Value>, host: &Host) -> bool {
     object.is_some_and(|object| attrs::host(object).is_ok_and(|own| own == *host))
 }
 
-/// After `state rm` or a `removed` block, only the `etcd_cluster` knows of a running member. Its
+/// After `state rm`, only the `etcd_cluster` knows of a running member. Its
 /// files are unknown, so nothing may be removed from its host.
 fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<Diagnostic> {
     let before =

@@ -37,8 +37,7 @@ pub(super) fn check_dropped(model: &Model<'_>) -> Option<Diagnostic> {
         "The cluster has not formed yet, and this plan would leave {addr} running although it is \
          no longer configured. It could form a second cluster. Nothing was changed."
     );
-    let help =
-        "Apply without -target, -exclude or a `removed` block, while all hosts are reachable.";
+    let help = "Apply without -target or -exclude, while all hosts are reachable.";
     Some(Diagnostic::error("Dropped initial member would keep running", detail).help(help))
 }
 

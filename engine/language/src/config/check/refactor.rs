@@ -1,8 +1,8 @@
-//! Checks `moved`, `removed` and `import` blocks against the declared configuration.
+//! Checks `moved` and `import` blocks against the declared configuration.
 
 use std::collections::BTreeMap;
 
-use super::super::{Import, MoveEndpoint, Moved, Removed};
+use super::super::{Import, MoveEndpoint, Moved};
 use super::{Bound, Checker};
 use crate::addr::ConfigAddr;
 use crate::diag::Diagnostic;
@@ -34,7 +34,6 @@ impl Checker<'_> {
                 self.error("Ambiguous move statements", detail, moved.span);
             }
         }
-        self.module.removed.iter().for_each(|removed| self.removed(removed));
         self.module.imports.iter().for_each(|import| self.import(import));
     }
 
@@ -59,21 +58,6 @@ impl Checker<'_> {
                 moved.from, moved.to
             );
             self.error("Moved object still exists", detail, moved.span);
-        }
-    }
-
-    fn removed(&mut self, removed: &Removed) {
-        if self.still_declared(&removed.from) {
-            let detail = format!(
-                "This statement declares that {} was removed, but it is still in the \
-                 configuration.",
-                removed.from
-            );
-            let summary = match removed.from.object {
-                Some(_) => "Removed resource still exists",
-                None => "Removed module still exists",
-            };
-            self.error(summary, detail, removed.span);
         }
     }
 

@@ -128,7 +128,7 @@ impl Decoder<'_> {
         self.error(summary, format!("{detail}{quotes}"), part_span(list, item));
     }
 
-    /// Decodes an address such as `module.a["x"].type.name[0]` in a `moved` or `removed` block.
+    /// Decodes an address such as `module.a["x"].type.name[0]` in a `moved` block.
     pub(super) fn move_end(&mut self, expr: &Expr) -> Option<MoveEndpoint> {
         let parts = parts(&expr.node, &constant_key);
         let Some((module, object)) = parts.and_then(|parts| address(&parts)) else {

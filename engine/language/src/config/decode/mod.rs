@@ -52,7 +52,6 @@ impl Decoder<'_> {
             "data" => self.resource(block, Mode::Data),
             "module" => self.call(block),
             "moved" => self.moved(block),
-            "removed" => self.removed(block),
             "import" => self.import(block),
             "quorate" => self.quorate(block),
             kind => self.unknown_block(&block, advice(kind, TOP)),

@@ -1,11 +1,11 @@
-//! `moved`, `removed` and `import` blocks.
+//! `moved` and `import` blocks.
 
 use hcl::edit::expr::Expression;
 
 use super::contents::BlockBody;
 use super::{Decoder, address};
 use crate::addr::Mode;
-use crate::config::{Import, MoveEndpoint, Moved, Removed};
+use crate::config::{Import, MoveEndpoint, Moved};
 use crate::syntax::Expr;
 
 impl Decoder<'_> {
@@ -29,31 +29,6 @@ impl Decoder<'_> {
         } else {
             self.module.moved.push(Moved { from, to, span });
         }
-    }
-
-    pub(super) fn removed(&mut self, block: BlockBody) {
-        let (_, mut contents) = self.contents(block, [], &["from"], &["lifecycle"]);
-        let destroy = self.removed_lifecycle(contents.take_blocks("lifecycle"));
-        let Some(expr) = contents.required("from", self) else { return };
-        let Some(from) = self.move_end(&expr) else { return };
-        if let Some(summary) = instance_key_error(&from) {
-            let detail = "The address must not contain an instance key, because all instances of a \
-                          resource or module are removed together.";
-            self.error(summary, detail, expr.span());
-        } else if is_data(&from) {
-            let detail = "Data sources are not stored in the state, so they cannot be removed.";
-            self.error("Data source address not allowed", detail, expr.span());
-        } else {
-            self.module.removed.push(Removed { from, destroy, span: contents.span });
-        }
-    }
-
-    fn removed_lifecycle(&mut self, blocks: Vec<BlockBody>) -> bool {
-        let mut blocks = blocks.into_iter();
-        let Some(block) = blocks.next() else { return true };
-        blocks.for_each(|second| self.duplicate_block(&second, block.span));
-        let (_, mut contents) = self.contents(block, [], &["destroy"], &[]);
-        self.bool_or(contents.take("destroy"), true)
     }
 
     pub(super) fn import(&mut self, block: BlockBody) {
@@ -83,13 +58,4 @@ impl Decoder<'_> {
 
 fn is_data(end: &MoveEndpoint) -> bool {
     end.object.as_ref().is_some_and(|(block, _)| block.mode == Mode::Data)
-}
-
-/// Returns an error summary if the address contains an instance key.
-fn instance_key_error(end: &MoveEndpoint) -> Option<&'static str> {
-    if end.module.0.iter().any(|(_, key)| key.is_some()) {
-        return Some("Module instance keys not allowed");
-    }
-    let (_, key) = end.object.as_ref()?;
-    key.is_some().then_some("Resource instance keys not allowed")
 }

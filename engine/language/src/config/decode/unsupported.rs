@@ -28,6 +28,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "Quorate does not support provisioners, because a plan cannot show their changes. Use \
          resources such as host_file and systemd_service instead.",
     ),
+    ("removed", "To stop managing an object, run \"quorate state rm ADDRESS\"."),
     ("replace_triggered_by", "To replace a resource, run \"quorate apply -replace=ADDRESS\"."),
     ("terraform", "Put the backend and required_version in a \"quorate\" block."),
     ("version", "Modules are not versioned. They are local directories or built into Quorate."),

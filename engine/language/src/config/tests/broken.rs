@@ -33,9 +33,6 @@ moved {
   from = module.old["é"].t.b
   to   = t.b["c"]
 }
-removed {
-  from = t.gone
-}
 import {
   to = t.b["x"]
   id = "1"

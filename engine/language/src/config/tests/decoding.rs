@@ -222,15 +222,10 @@ fn refactoring_blocks() {
     let module = root(
         "resource \"t\" \"b\" {}\n\
          moved {\n  from = module.a[0].t.a[\"x\"]\n  to = t.b\n}\nmoved {\n  from = module.a\n  to = module.b[\"k\"]\n}\n\
-         removed {\n  from = t.c\n  lifecycle {\n    destroy = false\n  }\n}\n\
          import {\n  to = t.b\n  id = \"x\"\n}\n",
     );
     let ends: Vec<_> = module.moved.iter().map(|m| format!("{} {}", m.from, m.to)).collect();
     assert_eq!(ends, ["module.a[0].t.a[\"x\"] t.b", "module.a module.b[\"k\"]"]);
-    assert_eq!(
-        (module.removed[0].from.to_string(), module.removed[0].destroy),
-        ("t.c".into(), false)
-    );
     assert_eq!(module.imports.len(), 1);
     check(&[
         (
@@ -249,16 +244,10 @@ fn refactoring_blocks() {
   The \"from\" and \"to\" addresses must either both refer to resources or both refer to modules.",
         ),
         (
-            "removed {\n  from = module.m[0]\n}\nremoved {\n  from = data.t.a\n}\n",
-            "2:10: Module instance keys not allowed
-  The address must not contain an instance key, because all instances of a resource or module are removed together.
-5:10: Data source address not allowed
-  Data sources are not stored in the state, so they cannot be removed.",
-        ),
-        (
             "removed {\n  from = t.a[0]\n}\nimport {\n  to = data.t.a\n  id = \"x\"\n}\n",
-            "2:10: Resource instance keys not allowed
-  The address must not contain an instance key, because all instances of a resource or module are removed together.
+            "1:1: Unsupported block type
+  Blocks of type \"removed\" are not expected here.
+  To stop managing an object, run \"quorate state rm ADDRESS\".
 5:8: Invalid address
   The import target must be the address of a managed resource, such as pki_ca.etcd or host_file.hosts[each.key].",
         ),

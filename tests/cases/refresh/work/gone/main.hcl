@@ -1,7 +1,1 @@
-removed {
-  from = host_file.motd
-
-  lifecycle {
-    destroy = false
-  }
-}
+# Nothing is declared.
