@@ -1,4 +1,4 @@
-//! Fuzzes formatting, expression evaluation and template parsing with arbitrary text.
+//! Fuzzes formatting and expression evaluation with arbitrary text.
 //!
 //! A panic, stack overflow, timeout or out-of-memory condition is a bug. So is valid input that
 //! cannot be formatted, and formatted output that is rejected or changes when formatted again.
@@ -9,15 +9,13 @@ use libfuzzer_sys::fuzz_target;
 use quorate_language::diag::{Diagnostics, Fault};
 use quorate_language::eval::{Constants, evaluate_for_console};
 use quorate_language::source::SourceId;
-use quorate_language::syntax::{self, parse_expression, parse_template};
+use quorate_language::syntax::{self, parse_expression};
 
 const SOURCE: SourceId = SourceId(0);
 
 fuzz_target!(|text: &str| {
     check_format(text);
     value(text);
-    // Errors are expected here. Only a crash is a failure.
-    let _ = parse_template(text, SOURCE);
 });
 
 fn check_format(text: &str) {

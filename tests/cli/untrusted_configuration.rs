@@ -22,7 +22,7 @@ fn functions_never_read_the_identity_or_proc() {
     for (file, reason) in
         [(IDENTITY, "age identity"), ("copy", "age identity"), ("link", "/proc exposes")]
     {
-        for call in ["file(F)", "filebase64(F)", "filesha256(F)", "templatefile(F, {})"] {
+        for call in ["file(F)", "filebase64(F)", "filesha256(F)"] {
             let call = call.replace('F', &format!("{file:?}"));
             write(&workspace, "main.hcl", &format!("output \"x\" {{ value = tonumber({call}) }}"));
             let why = refused(&workspace, "quorate validate", 1);

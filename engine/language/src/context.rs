@@ -8,7 +8,7 @@ use crate::value::Text;
 /// Function inputs other than arguments. They stay constant during a run.
 #[derive(Clone, Debug)]
 pub struct Ambient {
-    /// The files that `file`, `templatefile` and related functions can read.
+    /// The files that `file` and related functions can read.
     pub files: Arc<dyn Files>,
     /// `path.module`: the module's directory. As in Terraform, relative paths are resolved against
     /// `path.cwd`, not against this.

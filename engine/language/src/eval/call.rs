@@ -25,9 +25,6 @@ impl Evaluator<'_> {
             }
             "try" => return self.try_each(node, call),
             "can" => return self.can(node, call),
-            "templatefile" if self.in_template => {
-                return self.fail(node, FAILED, "A template cannot render another template.");
-            }
             _ => {}
         }
         let function = resolve_call(node, call, self.source).map_err(|wrong| {

@@ -5,7 +5,6 @@ use hcl::edit::Span as _;
 use hcl::edit::expr::{Expression, FuncCall};
 use hcl::edit::visit::{Visit, visit_expr};
 
-use super::templatefile;
 use crate::diag::Diagnostic;
 use crate::functions::{Function, GROUPS, replacement};
 use crate::source::{SourceId, Span};
@@ -15,7 +14,7 @@ use crate::syntax::{Expr, function_name};
 const LAZY: [&str; 2] = ["can", "try"];
 
 fn functions() -> impl Iterator<Item = &'static Function> {
-    GROUPS.iter().copied().chain([templatefile::TABLE]).flatten()
+    GROUPS.iter().copied().flatten()
 }
 
 /// Finds a function by its name.

@@ -21,8 +21,6 @@ pub(super) struct Evaluator<'a> {
     pub(super) quiet: bool,
     /// Inside `try` and `can`: whether a reference resolved to a value that is not wholly known.
     pub(super) saw_unknown: Option<bool>,
-    /// True while the text of a `templatefile` is evaluated.
-    pub(super) in_template: bool,
     /// True while iterating over a sensitive value. Diagnostics must not show any values then.
     pub(super) redact_values: bool,
     /// The number of enclosing splats.
@@ -60,7 +58,6 @@ impl<'a> Evaluator<'a> {
             bound: Vec::new(),
             quiet: false,
             saw_unknown: None,
-            in_template: false,
             redact_values: false,
             splats: 0,
             budget: BUDGET,

@@ -14,8 +14,6 @@ impl Files for Directory {
         match path {
             "a.txt" => Ok(b"hello".as_slice().into()),
             "b.bin" => Ok([0xFF].as_slice().into()),
-            "c.tftpl" => Ok(b"hi ${name}".as_slice().into()),
-            "loop.tftpl" => Ok(br#"${templatefile("loop.tftpl", {})}"#.as_slice().into()),
             "locked" => Err(FileError::Unreadable(path.into(), "permission denied".into())),
             _ => Err(FileError::Absent(path.into())),
         }
@@ -42,17 +40,6 @@ fn files_are_read_through_the_snapshot() {
     assert!(run("file", &["b.bin".into()]).unwrap_err().contains("not valid UTF-8"));
     assert!(run("file", &["z".into()]).unwrap_err().contains("no file exists at \"z\""));
     assert!(run("fileexists", &["locked".into()]).unwrap_err().contains("permission denied"));
-}
-
-#[test]
-fn templates_see_their_variables_only() {
-    let vars = Value::object([("name", Value::from("you"))]);
-    assert_eq!(run("templatefile", &["c.tftpl".into(), vars]), Ok("hi you".into()));
-    let none = Value::object::<&str>([]);
-    assert!(run("templatefile", &["c.tftpl".into(), none.clone()]).unwrap_err().contains("name"));
-    assert!(run("templatefile", &["loop.tftpl".into(), none]).is_err());
-    let secret = Value::object([("name", Value::from("you").sensitive())]);
-    assert!(run("templatefile", &["c.tftpl".into(), secret]).expect("text").has_sensitive());
 }
 
 #[test]

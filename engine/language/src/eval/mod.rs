@@ -13,7 +13,6 @@ mod function_tests;
 mod operand_values;
 mod operators;
 mod template;
-mod templatefile;
 #[cfg(test)]
 mod terraform_tests;
 #[cfg(test)]

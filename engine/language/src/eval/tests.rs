@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Resolved, Scope, TraversalStep, evaluate, templatefile};
+use super::{Resolved, Scope, TraversalStep, evaluate};
 use crate::context::Ambient;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::source::{SourceId, Span};
@@ -213,25 +213,6 @@ fn each_error_is_reported_once() {
 }
 
 #[test]
-fn text_templates_see_their_variables_only() {
-    let vars = BTreeMap::from([("x".into(), Value::from(2)), ("l".into(), run("[1, 2]").unwrap())]);
-    let scope = templatefile::Vars { vars, ambient: &Ambient::default() };
-    let render = |text: &str| templatefile::render(text, &scope);
-    let shown = |text: &str| render(text).map(|value| value.to_console());
-    assert_eq!(shown("a ${x} $${x}"), Ok("\"a 2 ${x}\"".to_owned()));
-    assert_eq!(shown("${l}"), Ok("[\n  1,\n  2,\n]".to_owned()));
-    assert_eq!(
-        shown("%{ for i in l ~}\n  - ${i}\n%{ endfor ~}\nend\n"),
-        Ok("<<EOT\n  - 1\n  - 2\nend\n\nEOT".to_owned())
-    );
-    let error = |text: &str| render(text).unwrap_err().message;
-    assert!(error("a\n${y}").starts_with("line 2, column 3"), "{}", error("a\n${y}"));
-    assert!(error("${").contains("the end of the file"), "{}", error("${"));
-    let nested = error("${templatefile(\"a\", {})}");
-    assert!(nested.contains("another template"), "{nested}");
-}
-
-#[test]
 fn a_deep_expression_is_refused_or_evaluated() {
     let deep = format!("{}1{}", "(".repeat(60), ")".repeat(60));
     assert_eq!(run(&deep).unwrap(), Value::from(1));
@@ -248,7 +229,6 @@ fn malformed_input_does_not_panic() {
         include_str!("terraform_answers/expressions.txt"),
         include_str!("terraform_answers/templates.txt"),
     ];
-    let none = templatefile::Vars { vars: BTreeMap::new(), ambient: &Ambient::default() };
     for case in tables.iter().flat_map(|table| table.split(">>> ").skip(1)) {
         for (at, c) in case.char_indices().take(120) {
             for broken in [&case[..at], &format!("{}{}", &case[..at], &case[at + c.len_utf8()..])] {
@@ -257,7 +237,6 @@ fn malformed_input_does_not_panic() {
                     crate::syntax::references(&expr);
                 }
                 let _ = crate::syntax::parse_body(&format!("a = {broken}"), SourceId(0));
-                let _ = templatefile::render(broken, &none);
             }
         }
     }

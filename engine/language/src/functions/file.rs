@@ -35,7 +35,7 @@ pub const TABLE: &[Function] = &[
 ];
 
 /// Returns the contents of the file named by the first argument.
-pub fn bytes(call: &Call) -> Result<Arc<[u8]>, FunctionError> {
+fn bytes(call: &Call) -> Result<Arc<[u8]>, FunctionError> {
     call.ambient.files.read(call.text(0)?).map_err(unreadable)
 }
 
@@ -51,7 +51,7 @@ fn unreadable(error: FileError) -> FunctionError {
 }
 
 /// Returns the contents of the file named by the first argument, as a string.
-pub fn text(call: &Call) -> Result<String, FunctionError> {
+fn text(call: &Call) -> Result<String, FunctionError> {
     String::from_utf8(bytes(call)?.to_vec()).map_err(|_| {
         let why = "the contents are not valid UTF-8; use filebase64 to read binary files";
         FunctionError::at(0, why)

@@ -23,10 +23,8 @@ mod yaml;
 #[cfg(test)]
 mod terraform_tests;
 
-pub use file::text as file_text;
 pub(crate) use removed::replacement;
 pub use signature::{Function, FunctionError};
-pub(crate) use signature::{Outcome, Param, Shape};
 pub use yaml::normalize_yaml;
 
 /// All functions except those that the evaluator implements itself.

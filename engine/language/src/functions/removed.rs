@@ -46,7 +46,7 @@ const REMOVED: &[(&str, &str)] = &[
     ),
     ("rsadecrypt", "Decrypt the text beforehand, and pass it in a sensitive variable."),
     ("strrev", "Use join(\"\", reverse(split(\"\", text)))."),
-    ("templatestring", "Use a quoted string template, or templatefile."),
+    ("templatefile templatestring", "Write the template as a heredoc or a quoted string."),
     ("timestamp plantimestamp formatdate timeadd timecmp", "Pass the time in a variable."),
     ("title", "Capitalize the string by hand, or use upper."),
     (

@@ -14,8 +14,6 @@ pub(crate) struct LexError;
 /// A lexer mode. An empty mode stack means plain code.
 enum Mode<'a> {
     Quote,
-    /// A standalone template file.
-    Template,
     Heredoc {
         marker: &'a str,
         line_start: bool,
@@ -51,18 +49,12 @@ impl<'a> Lexer<'a> {
         Lexer { text, at: 0, modes: Vec::new(), braces: 0, spaces: 0 }
     }
 
-    /// Creates a lexer for a standalone template.
-    pub(crate) fn for_template(text: &'a str) -> Self {
-        Lexer { modes: vec![Mode::Template], ..Lexer::new(text) }
-    }
-
     /// Consumes one token and returns its kind and range, or `None` at the end of input.
     pub(crate) fn advance(&mut self) -> Option<Result<(Kind, Range<usize>), LexError>> {
         self.spaces = self.skip_spaces();
         let start = self.at;
         if start == self.text.len() {
-            let whole = matches!(self.modes.as_slice(), [] | [Mode::Template]);
-            return (!whole).then_some(Err(LexError));
+            return (!self.modes.is_empty()).then_some(Err(LexError));
         }
         let kind = self.token();
         Some(kind.map(|kind| (kind, start..self.at)).ok_or(LexError))
@@ -93,7 +85,7 @@ impl<'a> Lexer<'a> {
 
     /// Skips whitespace between code tokens and returns its length.
     fn skip_spaces(&mut self) -> usize {
-        if matches!(self.modes.last(), Some(Mode::Quote | Mode::Template | Mode::Heredoc { .. })) {
+        if matches!(self.modes.last(), Some(Mode::Quote | Mode::Heredoc { .. })) {
             return 0;
         }
         let length = length_while(self.rest().as_bytes(), |byte| matches!(byte, b' ' | b'\t'));
@@ -104,11 +96,6 @@ impl<'a> Lexer<'a> {
     fn token(&mut self) -> Option<Kind> {
         match self.modes.last() {
             Some(Mode::Quote) => self.in_quote(),
-            Some(Mode::Template) => match template_in(self.rest()) {
-                Some(0) => Some(self.open_template()),
-                Some(before) => self.take(before, Kind::HeredocText),
-                None => self.take(self.rest().len(), Kind::HeredocText),
-            },
             Some(&Mode::Heredoc { marker, line_start }) => self.in_heredoc(marker, line_start),
             Some(Mode::Code { .. }) | None => self.in_code(),
         }

@@ -20,18 +20,12 @@ use hcl::edit::visit_mut::{
 
 use super::escape::{unescape, unmark};
 
-/// Normalizes a standalone template.
-pub(super) fn normalize_template(text: &str, template: &mut Template) {
-    rewrite(text, template, Form::Lines);
-    Normalizer { text }.visit_template_mut(template);
-}
-
 /// The syntax of a template's literals.
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
     /// A quoted string: escapes apply, and each literal is one token.
     Quoted,
-    /// A heredoc or template file: each line is one token.
+    /// A heredoc: each line is one token.
     Lines,
     /// A `<<-` heredoc: like `Lines`, but the common indentation is removed.
     Indented,

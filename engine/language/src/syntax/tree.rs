@@ -8,11 +8,10 @@ use hcl::edit::Span as _;
 use hcl::edit::expr::Expression;
 use hcl::edit::parser::Error;
 use hcl::edit::structure::Body;
-use hcl::edit::template::Template;
 use hcl::edit::visit_mut::VisitMut as _;
 
 use super::precheck::{self, EntryPoint, SyntaxError};
-use super::template_literals::{Normalizer, normalize_template};
+use super::template_literals::Normalizer;
 use super::unclosed;
 use crate::diag::Diagnostic;
 use crate::source::{SourceId, Span};
@@ -56,13 +55,6 @@ pub fn parse_expression(text: &str, source: SourceId) -> Result<Expr, Box<Diagno
     let mut node: Expression = tree(text, source, EntryPoint::Expression)?;
     Normalizer { text }.visit_expr_mut(&mut node);
     Ok(Expr::new(source, node))
-}
-
-/// Parses a standalone template, as used by `templatefile`.
-pub fn parse_template(text: &str, source: SourceId) -> Result<Template, Box<Diagnostic>> {
-    let mut template: Template = tree(text, source, EntryPoint::Template)?;
-    normalize_template(text, &mut template);
-    Ok(template)
 }
 
 /// Replaces a byte order mark with spaces of the same length, so that spans stay valid.

@@ -9,7 +9,7 @@ use super::format;
 use crate::diag::{Diagnostics, Fault};
 use crate::eval::{Constants, evaluate_for_console};
 use crate::source::SourceId;
-use crate::syntax::{Expr, parse_body, parse_expression, parse_template};
+use crate::syntax::{Expr, parse_body, parse_expression};
 
 const SOURCE: SourceId = SourceId(0);
 
@@ -68,8 +68,6 @@ fn formatting_preserves_meaning_and_is_idempotent() {
 #[test]
 fn corpus_evaluates_without_panics_or_internal_errors() {
     for text in corpus() {
-        // Errors are expected here. Only a panic is a failure.
-        let _ = parse_template(&text, SOURCE);
         if let Ok(expr) = parse_expression(&text, SOURCE) {
             let _ = console_output(&expr);
         }

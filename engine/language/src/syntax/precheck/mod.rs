@@ -40,8 +40,6 @@ pub(super) enum EntryPoint {
     Body,
     /// One expression.
     Expression,
-    /// A text with interpolations and directives.
-    Template,
 }
 
 /// What the tokens between a pair of delimiters belong to.
@@ -74,11 +72,8 @@ struct Pass<'a> {
 /// # Errors
 /// Returns the first error that the tokens show.
 pub(super) fn check(text: &str, entry: EntryPoint) -> Checked<String> {
-    let (mut lexer, scope) = match entry {
-        EntryPoint::Body => (Lexer::new(text), Scope::Header),
-        EntryPoint::Expression => (Lexer::new(text), Scope::Expression),
-        EntryPoint::Template => (Lexer::for_template(text), Scope::Template(Vec::new())),
-    };
+    let mut lexer = Lexer::new(text);
+    let scope = if entry == EntryPoint::Body { Scope::Header } else { Scope::Expression };
     let position = Position::Start;
     let mut pass = Pass { text, masked: text.into(), scope, open: Vec::new(), position };
     for (count, (kind, at)) in std::iter::from_fn(|| lexer.advance()?.ok()).enumerate() {
@@ -187,7 +182,6 @@ impl Pass<'_> {
             return literals::invalid_character(&self.text[at..], at);
         }
         self.check_delimiters_closed()?;
-        self.check_directives_closed()?;
         self.position.end_line(&(at..at))
     }
 
