@@ -92,9 +92,8 @@ fn by_schema(
 
 /// Reports names in `ignore_changes` that the type does not have.
 fn check_ignore_changes(schema: &Schema, block: &Block, diagnostics: &mut Diagnostics) {
-    let IgnoreChanges::Paths(paths) = &block.lifecycle.ignore_changes else { return };
-    let first = paths.iter().filter_map(|path| path.first());
-    for name in first.filter(|name| schema.attr(name).is_none()) {
+    let IgnoreChanges::Names(ignored) = &block.lifecycle.ignore_changes else { return };
+    for name in ignored.iter().filter(|name| schema.attr(name).is_none()) {
         let detail = format!(
             "\"ignore_changes\" lists {:?}, which is not an attribute of this type.",
             &**name

@@ -5,7 +5,6 @@ mod cause;
 mod check;
 mod dependencies;
 mod desired;
-mod ignore;
 mod import;
 mod options;
 mod planner;

@@ -271,8 +271,8 @@ pub enum IgnoreChanges {
     None,
     /// `all`: every attribute is ignored.
     All,
-    /// Paths of attribute names.
-    Paths(Vec<Vec<Text>>),
+    /// The attributes with these names are ignored.
+    Names(Vec<Text>),
 }
 
 /// A `module` block.

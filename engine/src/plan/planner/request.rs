@@ -6,7 +6,6 @@ use crate::addr::InstanceAddr;
 use crate::config::IgnoreChanges;
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
-use crate::plan::ignore;
 use crate::quorum::{ObservedCluster, Turn};
 use crate::resource::{PlanRequest, Planned, Resource};
 use crate::schema::{Role, Schema};
@@ -96,16 +95,14 @@ fn proposed(
             Role::Required | Role::Optional(_) => false,
         };
         let kept = prior.and_then(|prior| prior.attr(attr.name)).filter(|value| !value.is_null());
+        let is_listed = matches!(ignore, IgnoreChanges::Names(names) if names.contains(&attr.key));
         let value = match kept {
             Some(kept) if computed => kept.clone(),
             Some(kept) if (attr.same)(&written, kept) => kept.clone(),
-            Some(kept) => ignore::apply(ignore, attr.name, written, kept),
+            Some(kept) if is_listed || *ignore == IgnoreChanges::All => kept.clone(),
             // An ignored attribute that was null stays null.
-            None if prior.is_some() && !computed && matches!(ignore, IgnoreChanges::Paths(_)) => {
-                let null = Value::Null(written.type_of());
-                ignore::apply(ignore, attr.name, written, &null)
-            }
-            None => written,
+            None if prior.is_some() && !computed && is_listed => Value::Null(written.type_of()),
+            _ => written,
         };
         (attr.key.clone(), value)
     });

@@ -1,5 +1,5 @@
 //! Decodes static references, which are read as addresses and never evaluated: the arguments of
-//! `depends_on`, `moved` and `ignore_changes`.
+//! `depends_on`, `moved` and `import`.
 
 use hcl::edit::Span as _;
 use hcl::edit::expr::{Expression, TraversalOperator};

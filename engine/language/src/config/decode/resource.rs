@@ -7,10 +7,9 @@ use std::sync::Arc;
 use hcl::edit::expr::Expression;
 
 use super::Decoder;
-use super::address::{self, Part};
 use super::contents::{Argument, BlockBody, Item, missing_equals_hint};
 use super::unsupported::advice;
-use crate::addr::{BlockAddr, Key, Mode};
+use crate::addr::{BlockAddr, Mode};
 use crate::config::check::ROOTS;
 use crate::config::{Block, Call, Depends, IgnoreChanges, Lifecycle, Repetition};
 use crate::source::Span;
@@ -154,8 +153,8 @@ impl Decoder<'_> {
         match &*expr.node {
             Expression::Variable(name) if name.as_str() == "all" => IgnoreChanges::All,
             Expression::Array(items) => {
-                let paths = items.iter().filter_map(|item| self.ignored_path(&expr, item));
-                IgnoreChanges::Paths(paths.collect())
+                let names = items.iter().filter_map(|item| self.ignored_name(&expr, item));
+                IgnoreChanges::Names(names.collect())
             }
             _ => {
                 let detail = "The value of ignore_changes must be a list of attribute names, or \
@@ -166,17 +165,12 @@ impl Decoder<'_> {
         }
     }
 
-    fn ignored_path(&mut self, list: &Expr, item: &Expression) -> Option<Vec<Text>> {
-        let Some(parts) = address::parts(item, &address::constant_key) else {
-            let detail = "An entry of ignore_changes must be an attribute name, or a path such as \
-                          labels[\"role\"].";
+    fn ignored_name(&mut self, list: &Expr, item: &Expression) -> Option<Text> {
+        let Expression::Variable(name) = item else {
+            let detail = "An entry of ignore_changes must be the name of a whole attribute.";
             self.invalid_reference("Invalid ignore_changes", detail, list, item);
             return None;
         };
-        let step = |part| match part {
-            Part::Name(name) | Part::Key(Key::Name(name)) => name,
-            Part::Key(Key::Index(index)) => index.to_string().into(),
-        };
-        Some(parts.into_iter().map(step).collect())
+        Some(name.as_str().into())
     }
 }

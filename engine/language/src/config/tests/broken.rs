@@ -25,7 +25,7 @@ resource "t" "b" {
   E
   depends_on = [data.h.x]
   lifecycle {
-    ignore_changes = [text, sub[0].y]
+    ignore_changes = [text, sub]
   }
 }
 data "h" "x" {}

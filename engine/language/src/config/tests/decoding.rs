@@ -127,7 +127,7 @@ fn meta_arguments_are_separated_from_attributes() {
         "data \"h\" \"d\" {\n  count = 2\n}\n\
          resource \"t\" \"a\" {\n  for_each = toset([])\n  depends_on = [data.h.d, t.b[0]]\n  x = 1\n  \
          lifecycle {\n    prevent_destroy = true\n    create_before_destroy = \"true\"\n    \
-         ignore_changes = [a, b[0].c[\"d\"]]\n  }\n}\n\
+         ignore_changes = [a, b]\n  }\n}\n\
          resource \"t\" \"b\" {\n  lifecycle {\n    ignore_changes = all\n  }\n}\n",
     );
     let addr =
@@ -139,9 +139,7 @@ fn meta_arguments_are_separated_from_attributes() {
     assert_eq!(on, [block_named(Mode::Data, "h", "d"), block_named(Mode::Managed, "t", "b")]);
     assert_eq!(block.attrs.keys().map(|name| &**name).collect::<Vec<_>>(), ["x"]);
     assert!(block.lifecycle.prevent_destroy && block.lifecycle.create_before_destroy);
-    let path = |names: &[&str]| names.iter().map(|name| (*name).into()).collect::<Vec<_>>();
-    let paths = vec![path(&["a"]), path(&["b", "0", "c", "d"])];
-    assert_eq!(block.lifecycle.ignore_changes, IgnoreChanges::Paths(paths));
+    assert_eq!(block.lifecycle.ignore_changes, IgnoreChanges::Names(vec!["a".into(), "b".into()]));
     let other = &module.blocks[&addr(Mode::Managed, "t", "b")];
     assert_eq!(other.lifecycle.ignore_changes, IgnoreChanges::All);
     assert!(matches!(module.blocks[&addr(Mode::Data, "h", "d")].repetition, Repetition::Count(_)));
