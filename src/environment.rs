@@ -72,12 +72,6 @@ impl Environment {
         self.directory("XDG_CACHE_HOME", ".cache")
     }
 
-    /// Returns the user's XDG state directory.
-    #[cfg(feature = "console")]
-    pub fn state_home(&self) -> Option<PathBuf> {
-        self.directory("XDG_STATE_HOME", ".local/state")
-    }
-
     fn directory(&self, variable: &str, below_home: &str) -> Option<PathBuf> {
         let absolute = |name| self.get(name).map(PathBuf::from).filter(|path| path.is_absolute());
         absolute(variable).or_else(|| Some(absolute("HOME")?.join(below_home)))

@@ -93,7 +93,7 @@ fn repl(context: &mut Context, console: &Console<'_>) -> Result<Exit, Stop> {
         context.diagnostics.push(Diagnostic::warning("Incomplete values", detail));
     }
     report(context);
-    let mut lines = Lines::open(&context.environment)?;
+    let mut lines = Lines::open()?;
     let mut pending = Pending::default();
     let mut is_over = false;
     while !is_over {
@@ -124,7 +124,6 @@ fn repl(context: &mut Context, console: &Console<'_>) -> Result<Exit, Stop> {
             }
         }
     }
-    lines.close(context);
     Ok(Exit::Success)
 }
 
