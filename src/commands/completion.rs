@@ -5,11 +5,8 @@ use std::io::Write as _;
 use std::path::Path;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::state::{Signing, peek};
-use quorate_providers::backend::Kind;
 
-use crate::args::completion::{Shell, StateNames, candidates, directory};
-use crate::backend::{SavedBackend, connect};
+use crate::args::completion::{Shell, candidates};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 
@@ -35,24 +32,5 @@ pub fn complete(
     mut request: impl Iterator<Item = OsString>,
 ) -> Vec<String> {
     let index = request.next().and_then(|index| index.to_str()?.parse().ok()).unwrap_or_default();
-    let words: Vec<OsString> = request.collect();
-    if let Some(dir) = directory(&words) {
-        // Ignore the error: completion must not fail on a missing directory.
-        let _ = std::env::set_current_dir(dir);
-    }
-    candidates(command, words, index, &state_names().unwrap_or_default())
-}
-
-/// Reads the names in the local state. Remote backends are too slow for completion.
-fn state_names() -> Option<StateNames> {
-    let settings = SavedBackend::read().ok()?.settings;
-    if settings.kind() != Kind::Local {
-        return None;
-    }
-    let backend = connect(&std::env::vars_os().collect(), &settings).ok()?;
-    let state = peek(&*backend, &Signing::Off).ok()?;
-    Some(StateNames {
-        addresses: state.objects.keys().map(|addr| addr.instance().to_string()).collect(),
-        outputs: state.outputs.keys().map(ToString::to_string).collect(),
-    })
+    candidates(command, request.collect(), index)
 }

@@ -18,22 +18,11 @@ fn offered(dir: &std::path::Path, words: &[&str]) -> String {
 }
 
 #[test]
-fn bash_completes_commands_flags_and_state_addresses() {
+fn bash_completes_commands_and_flags() {
     let dir = tempfile::tempdir().unwrap();
-    let config = "resource \"terraform_data\" \"some\" { for_each = toset([\"x\"]) }\n\
-                  output \"endpoints\" { value = 1 }\n";
-    std::fs::write(dir.path().join("main.hcl"), config).unwrap();
-    let applied = Command::new(env!("CARGO_BIN_EXE_quorate"))
-        .args(["apply", "-auto-approve"])
-        .current_dir(dir.path())
-        .output()
-        .unwrap();
-    assert!(applied.status.success());
     for (words, expected) in [
         (&["val"][..], "validate\n"),
         (&["plan", "-det"], "-detailed-exitcode\n"),
-        (&["output", "e"], "endpoints\n"),
-        (&["state", "show", "terra"], "'terraform_data.some[\"x\"]'\n"),
         (&["plan", "-lock", "=", "f"], "false\n"),
     ] {
         assert_eq!(offered(dir.path(), words), expected, "{words:?}");
