@@ -6,6 +6,7 @@ use quorate_engine::timeout;
 use quorate_engine::world::{FailureEffect, Op, WorldError};
 
 use super::script::Answer;
+pub(crate) use super::script::last_lines;
 
 /// The advice for a connection or a login that timed out.
 pub(crate) const TIMED_OUT: &str = "Check that the address is correct, the host is up, and sshd is \
@@ -153,12 +154,6 @@ fn diagnose(output: &str) -> (&'static str, &'static str) {
     ];
     let known = table.iter().find(|(text, _, _)| output.contains(text));
     known.map_or(("Step failed on a host", ""), |(_, summary, help)| (summary, help))
-}
-
-/// Returns the last non-empty lines of a command's output.
-pub(crate) fn last_lines(output: &str) -> String {
-    let lines: Vec<_> = output.lines().filter(|line| !line.trim().is_empty()).collect();
-    lines[lines.len().saturating_sub(8)..].join("\n")
 }
 
 /// Formats an error and its causes, separated by colons.

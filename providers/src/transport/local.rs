@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 
 use super::error;
 use super::machine::{Answers, Machine, Stream};
-use super::script::{Answer, Request, act, arguments, inline_arguments};
-use super::shell::{Scripts, Shell};
+use super::script::{Answer, Request, Scripts, act, arguments, inline_arguments};
+use super::shell::Shell;
 
 /// The connect timeout. A firewall may drop packets silently.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);

@@ -43,8 +43,8 @@ use self::frame::Frame;
 use self::local::LocalShell;
 use self::login::Login;
 use self::machine::{LockHolder, Machine};
+use self::script::Scripts;
 use self::services::{Caller, Clients, ServiceApi, is_service_query};
-use self::shell::Scripts;
 use self::ssh::SshShell;
 
 /// The batcher of each host, or the error from opening its transport.

@@ -1,29 +1,16 @@
 //! Queries and changes a host through shell scripts, independent of the transport.
 
-use std::sync::Arc;
-
 use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 
-use super::binary_cache::BinaryCache;
 use super::error;
 use super::machine::Answers;
-use super::script::{Answer, Request, act, ask};
+use super::script::{Answer, Request, Scripts, act, ask};
 
 /// A transport that can run scripts.
 #[async_trait::async_trait]
 pub trait Shell: Send + Sync {
     /// Runs one script. Fails only if the script definitely did not start.
     async fn run(&self, request: Request) -> Result<Answer, WorldError>;
-}
-
-/// The scripts for one host.
-pub struct Scripts {
-    /// The host's name, for messages.
-    pub name: String,
-    /// The prefix of every path; empty on a real host.
-    pub root: String,
-    /// The cached versions and digests of binaries.
-    pub binaries: Arc<BinaryCache>,
 }
 
 impl Scripts {

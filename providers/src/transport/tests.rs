@@ -338,7 +338,7 @@ fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
         *owner = "daemon".to_owned();
     }
     let (name, prefix) = ("h1".to_owned(), root.path().display().to_string());
-    let scripts = super::shell::Scripts { name, root: prefix, binaries: Arc::default() };
+    let scripts = super::script::Scripts { name, root: prefix, binaries: Arc::default() };
     let input = super::script::act::request(&scripts, &[vec![op]]).input;
     let (script, content) = input.split_at(input.len() - "content.\n".len());
     let mut sh = Command::new("sh");

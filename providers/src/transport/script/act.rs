@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use quorate_engine::world::{Content, Expect, Op, Reply, StepResults, Tracker, WorldError};
 
-use super::{Answer, HEAD, PATHS, Request, body, decode};
+use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode};
 use crate::rules::no_account;
 use crate::transport::path::{check_step, parent, temp_path};
-use crate::transport::shell::Scripts;
 use crate::transport::{error, sh};
 
 const LIBRARY: &str = include_str!("act.sh");

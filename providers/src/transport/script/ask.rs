@@ -10,9 +10,8 @@ use quorate_engine::world::{
     WorldError,
 };
 
-use super::{Answer, HEAD, PATHS, Request, body, decode, facts};
+use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, facts};
 use crate::transport::machine::Answers;
-use crate::transport::shell::Scripts;
 use crate::transport::{error, path, sh};
 
 const LIBRARY: &str = include_str!("ask.sh");

@@ -9,13 +9,14 @@ pub mod act;
 pub mod ask;
 pub mod facts;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Content, LocalFile, Tracker};
 use zeroize::Zeroizing;
 
-use super::error::last_lines;
+use super::binary_cache::BinaryCache;
 use super::sh;
 
 /// The preamble of every script, which sets the locale and `PATH`.
@@ -46,6 +47,16 @@ fn shell_arguments(command: &str, sudo: bool) -> [String; 2] {
     // `-O /` detects root without a subprocess, because root owns `/`.
     let root = format!("if [ -O / ]; then {command}; else exec sudo -n {nested}; fi");
     ["-c".to_owned(), if sudo { root } else { command.to_owned() }]
+}
+
+/// The scripts for one host.
+pub struct Scripts {
+    /// The host's name, for messages.
+    pub name: String,
+    /// The prefix of every path; empty on a real host.
+    pub root: String,
+    /// The cached versions and digests of binaries.
+    pub binaries: Arc<BinaryCache>,
 }
 
 /// A script to run on a host, with its input.
@@ -124,4 +135,10 @@ fn body<'a>(answer: &'a Answer, kind: &str) -> Option<(Vec<&'a str>, bool)> {
 fn decode(text: &str) -> Option<Vec<u8>> {
     use base64::Engine as _;
     base64::engine::general_purpose::STANDARD.decode(text).ok()
+}
+
+/// Returns the last non-empty lines of a command's output.
+pub(crate) fn last_lines(output: &str) -> String {
+    let lines: Vec<_> = output.lines().filter(|line| !line.trim().is_empty()).collect();
+    lines[lines.len().saturating_sub(8)..].join("\n")
 }

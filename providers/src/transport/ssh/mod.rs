@@ -25,8 +25,8 @@ use super::error::{self, chain};
 use super::host_lock::Answer::{Locked, LockedBy, Unlocked};
 use super::local::communicate;
 use super::machine::{Answers, LockHolder, Machine, Stream};
-use super::script::{Answer, Request, arguments, inline_arguments};
-use super::shell::{Scripts, Shell};
+use super::script::{Answer, Request, Scripts, arguments, inline_arguments};
+use super::shell::Shell;
 use super::{host_lock, sh};
 
 /// Retry delays in milliseconds for opening a session. sshd briefly still counts closed sessions.
