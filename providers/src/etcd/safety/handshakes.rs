@@ -14,7 +14,7 @@ use quorate_engine::value::Value;
 use super::effect::Effect;
 use super::model::{Affected, Model};
 use super::process::Setup;
-use super::refusals::{self, rotation};
+use super::{refusals, rotation};
 use crate::etcd::runner;
 use crate::tls::bundle;
 use crate::{attrs, pki};

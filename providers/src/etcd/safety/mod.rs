@@ -15,6 +15,7 @@ mod process;
 mod quorum;
 mod refusals;
 mod revocation;
+mod rotation;
 mod safeguards;
 #[cfg(test)]
 mod tests;

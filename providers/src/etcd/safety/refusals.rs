@@ -1,7 +1,5 @@
 //! The errors for violated invariants, with their next steps.
 
-pub(super) mod rotation;
-
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::{InstanceAddr, shell_quoted};
@@ -15,11 +13,15 @@ use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY};
 
 const IN_USE: &str = "Cannot remove what a running member depends on";
 
-fn refusal(summary: &'static str, detail: String, help: impl Into<String>) -> Diagnostic {
+pub(super) fn refusal(
+    summary: &'static str,
+    detail: String,
+    help: impl Into<String>,
+) -> Diagnostic {
     Diagnostic::error(summary, detail + " Nothing was changed.").help(help)
 }
 
-fn manage(member: &str) -> NextStep {
+pub(super) fn manage(member: &str) -> NextStep {
     NextStep::RemoveValue { argument: "keep_existing_config", value: member.to_owned() }
 }
 

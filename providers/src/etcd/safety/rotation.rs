@@ -6,10 +6,10 @@ use quorate_engine::addr::{InstanceAddr, Key};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::plan::ScheduledObject;
 
-use super::super::handshakes::{Certificates, Issued, current_bundle, issuer, pem};
-use super::super::model::Model;
-use super::super::process::{Process, Setup};
-use super::{manage, refusal};
+use super::handshakes::{Certificates, Issued, current_bundle, issuer, pem};
+use super::model::Model;
+use super::process::{Process, Setup};
+use super::refusals::{manage, refusal};
 use crate::attrs;
 use crate::tls::{Certificate, bundle};
 
@@ -25,7 +25,7 @@ fn unsafe_rotation(detail: String) -> Diagnostic {
 }
 
 /// Adapts an error to a separate peer CA, which has inputs of its own.
-pub(in crate::etcd::safety) fn of_peer_ca(error: Diagnostic) -> Diagnostic {
+pub(super) fn of_peer_ca(error: Diagnostic) -> Diagnostic {
     let help = format!(
         "This concerns the peer CA, whose module inputs begin with peer_. {}",
         error.help.unwrap_or_default()
@@ -34,7 +34,7 @@ pub(in crate::etcd::safety) fn of_peer_ca(error: Diagnostic) -> Diagnostic {
 }
 
 /// Returns the names of the trusted CAs before and after the plan, if a member's differ.
-pub(in crate::etcd::safety) fn trust_change(model: &Model<'_>) -> Option<[Vec<String>; 2]> {
+pub(super) fn trust_change(model: &Model<'_>) -> Option<[Vec<String>; 2]> {
     let existing = model.members().filter(|of| of.object.before.and(of.object.after).is_some());
     let mut names = Vec::from_iter(existing.map(|member| member.ca_names()));
     if names.is_empty() {
@@ -66,7 +66,7 @@ fn trust_first(model: &Model<'_>, is_new_first: bool) -> Option<NextStep> {
 }
 
 /// Explains why a process would reject a new certificate.
-pub(in crate::etcd::safety) fn untrusted_issuer(
+pub(super) fn untrusted_issuer(
     model: &Model<'_>,
     all: &Certificates<'_, '_>,
     new: &Issued<'_, '_>,
@@ -141,7 +141,7 @@ fn api_server_not_restarted(
 }
 
 /// Names the CAs that the members trust, so that the operator can find the matching key.
-pub(in crate::etcd::safety) fn one_step(model: &Model<'_>, certificates: usize) -> Diagnostic {
+pub(super) fn one_step(model: &Model<'_>, certificates: usize) -> Diagnostic {
     let setups: Vec<&Setup<'_>> =
         model.members().filter_map(|of| of.now.as_ref().or(of.next.as_ref())).collect();
     let bundles = setups.iter().filter_map(|now| current_bundle(model, now));
@@ -161,10 +161,7 @@ pub(in crate::etcd::safety) fn one_step(model: &Model<'_>, certificates: usize) 
 }
 
 /// Lists the certificates that step 2 missed, for example because their host was down.
-pub(in crate::etcd::safety) fn not_reissued(
-    model: &Model<'_>,
-    late: &[&ScheduledObject<'_>],
-) -> Diagnostic {
+pub(super) fn not_reissued(model: &Model<'_>, late: &[&ScheduledObject<'_>]) -> Diagnostic {
     let hosts = late.iter().filter_map(|of| Some(attrs::host(of.before?).ok()?.to_string()));
     let detail = format!(
         "This plan removes a trusted CA whose certificates are still in use on {}: {}. Step 2 of \
@@ -179,12 +176,12 @@ pub(in crate::etcd::safety) fn not_reissued(
 }
 
 /// The CAs that follow a CA which is not created yet are unknown at plan time.
-pub(in crate::etcd::safety) fn new_ca_is_not_last(model: &Model<'_>) -> Diagnostic {
+pub(super) fn new_ca_is_not_last(model: &Model<'_>) -> Diagnostic {
     let detail = "This plan creates a CA, and changes the CA that issues the certificates in use.";
     unsafe_rotation(detail.to_owned()).maybe_next(trust_first(model, false))
 }
 
-pub(in crate::etcd::safety) fn not_trusted(
+pub(super) fn not_trusted(
     model: &Model<'_>,
     Setup { host, ca_file, .. }: &Setup<'_>,
 ) -> Diagnostic {
@@ -195,7 +192,7 @@ pub(in crate::etcd::safety) fn not_trusted(
     unsafe_rotation(detail).maybe_next(trust_first(model, false))
 }
 
-pub(in crate::etcd::safety) fn cannot_load_new_ca(member: &str) -> Diagnostic {
+pub(super) fn cannot_load_new_ca(member: &str) -> Diagnostic {
     let detail = format!(
         "This plan creates a CA that {member} cannot trust, because it keeps its existing \
          configuration. Remove it from keep_existing_config first, and apply while its host is \
@@ -204,7 +201,7 @@ pub(in crate::etcd::safety) fn cannot_load_new_ca(member: &str) -> Diagnostic {
     unsafe_rotation(detail).next(manage(member))
 }
 
-pub(in crate::etcd::safety) fn renewal_required(expired: &InstanceAddr) -> Diagnostic {
+pub(super) fn renewal_required(expired: &InstanceAddr) -> Diagnostic {
     let detail = format!(
         "{expired} has expired, and this plan restarts or changes members of its cluster. A \
          restarted member could not reconnect to its peers."
@@ -213,7 +210,7 @@ pub(in crate::etcd::safety) fn renewal_required(expired: &InstanceAddr) -> Diagn
     refusal("Expired certificates must be renewed first", detail, help).next(NextStep::Renew)
 }
 
-pub(in crate::etcd::safety) fn unrecorded_api_server(name: &str) -> Diagnostic {
+pub(super) fn unrecorded_api_server(name: &str) -> Diagnostic {
     let detail = format!("This plan changes the etcd CAs on {name}, but not its API server.");
     let help = "Apply with the current CAs first. Change them in a later plan.";
     refusal("API server is not managed yet", detail, help)
