@@ -29,7 +29,7 @@ pub use pieces::{Piece, pieces};
 pub use row::{Kind, Mark, Row};
 pub use schemas::is_member;
 pub use sections::{Place, Section, host_of, sections};
-pub use summary::{Field, Summary};
+pub use summary::{Field, Summary, kubernetes_changes};
 pub use unreached::unreached;
 pub use value::attribute_rows;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::ModuleInstance;
-use quorate_engine::plan::{Extent, Plan, PlannedObject};
+use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
 use quorate_engine::quorum::ClusterCondition;
 use serde::Serialize;
 
@@ -160,19 +160,33 @@ fn condition(members: &[&PlannedObject], probed: Option<&ClusterCondition>) -> (
     (problem, true)
 }
 
+fn is_kubernetes(object: &PlannedObject) -> bool {
+    object.addr.block.kind.starts_with("kubeadm_")
+}
+
+/// Describes what a plan does to the control planes and nodes of Kubernetes.
+pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
+    let objects = plan.objects.iter().filter(|object| is_kubernetes(object));
+    let notes =
+        objects.clone().filter_map(|of| of.change.planned()).flat_map(|of| of.notes.clone());
+    let nodes = objects.filter_map(|PlannedObject { change, .. }| {
+        let verb = match change.action() {
+            Action::Create => "add",
+            Action::Replace => "replace",
+            Action::Delete => "remove",
+            _ => return None,
+        };
+        Some((verb, change.after().or(change.before())?.attr("node_name")?.as_str()?))
+    });
+    let nodes = grouped(nodes).into_iter().map(|(verb, all)| format!("{verb} {}", some_of(all)));
+    notes.chain(nodes).map(|line| format!("Kubernetes: {line}")).collect()
+}
+
 /// Describes the changes to Kubernetes, and counts the others that are outside the clusters.
 fn other_changes(plan: &Plan, clusters: &BTreeSet<&ModuleInstance>) -> Vec<String> {
     let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
-    let (kubernetes, mut rest): (Vec<_>, Vec<_>) = changed.partition(|object| {
-        let kind = &*object.addr.block.kind;
-        kind.starts_with("kubeadm_") && kind != "kubeadm_config"
-    });
-    let mut lines = Vec::new();
-    for (block, objects) in grouped(kubernetes.into_iter().map(|of| (&of.addr.block, of))) {
-        lines.push(format!("Kubernetes ({block}): {}", folded::actions(&objects)));
-        let planned = objects.iter().filter_map(|object| object.change.planned());
-        lines.extend(BTreeSet::from_iter(planned.flat_map(|planned| planned.notes.clone())));
-    }
+    let mut rest = Vec::from_iter(changed.filter(|object| !is_kubernetes(object)));
+    let mut lines = kubernetes_changes(plan);
     rest.retain(|object| !clusters.iter().any(|module| is_in(object, module)));
     if !rest.is_empty() && !clusters.is_empty() {
         let resources = count(rest.len(), "resource");

@@ -31,6 +31,7 @@ impl Terminal<'_> {
                 let (mut changes, caution, loss) = self.origin(origin, found);
                 changes
                     .extend(self.version_change(member).into_iter().chain(new_ca(preview, found)));
+                changes.extend(crate::review::kubernetes_changes(preview.plan()));
                 let outage = format!("etcd is unavailable until {} has started.", member.name);
                 vec![
                     ("Changes", changes),

@@ -170,7 +170,7 @@ impl Case<'_> {
                 (None, Some(why))
             }
             Verdict::Pending(what, agreed) => {
-                planned.notes.push(format!("not captured yet: {what}"));
+                planned.notes.push(format!("capture {what} in the state"));
                 self.capture(&hosts, planned);
                 (Some(agreed), None)
             }
