@@ -40,7 +40,7 @@ pub fn wait_for_api_server(host: &str) {
 fn rotate_ca(workspace: &Workspace) {
     let line = |names: &str| format!("  certificate_authorities = [{names}]\n");
     let stages = ["\"etcd-ca\"", "\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\"", "\"next\""];
-    workspace.edit("  members =", &format!("{}  members =", line(stages[0])));
+    workspace.edit("  members   =", &format!("{}  members   =", line(stages[0])));
     for (stage, pair) in stages.windows(2).enumerate() {
         workspace.edit(&line(pair[0]), &line(pair[1]));
         workspace.run(&APPLY).expect_exit(0);
@@ -94,7 +94,7 @@ fn check_api_serves_while_members_restart(workspace: &Workspace) {
         );
         (host, lab::begin(host, &create))
     });
-    let members = "  members =";
+    let members = "  members   =";
     workspace.edit(members, &format!("  extra_args = {{ log-level = \"warn\" }}\n{members}"));
     workspace.run(&APPLY).expect_exit(0);
     for (host, client) in clients {

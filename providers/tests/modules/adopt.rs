@@ -226,7 +226,7 @@ async fn no_certificate_is_issued_without_key_of_trusted_ca() {
     host.world().done.clear();
 
     forget(&bench, |_| true);
-    let on_host = |kind: &str| !["pki_ca", "etcd_cluster"].contains(&kind);
+    let on_host = |kind: &str| !["pki_ca", "etcd_cluster", "kubeadm_cluster"].contains(&kind);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, on_host));
     let refused = bench.attempt(&with_imports, PlanOptions::default(), true).await;
     let Err(refused) = refused else { panic!("the plan issues certificates from another CA") };

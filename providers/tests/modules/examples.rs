@@ -19,12 +19,21 @@ fn in_dirs(hcl: &str, hosts: &Path) -> String {
     let dir = |name: &str| format!("root = \"{}/{name}\"", hosts.display());
     let version =
         if hcl.contains("etcd-static-pod") { "kubernetes_version = \"1.34\"" } else { "" };
-    hcl.replace("host_user = \"root\"", &format!("transport          = \"directory\"\n  {version}"))
-        .replace(
-            "= each.value\n  user    = \"root\"",
-            &format!("= each.value\n  {}", dir("${each.key}")),
-        )
-        .replace("user    = \"root\"", &dir("other"))
+    let nodes = r#"for_each = toset(["cp0", "cp1", "worker0"])"#;
+    let nodes = format!(
+        "data \"host\" \"node\" {{\n{nodes}\nname = each.key\n{}\n}}\n",
+        dir("${each.key}")
+    );
+    hcl.replace(
+        "module \"kubernetes\" {",
+        &(nodes + "module \"kubernetes\" {\nhosts = data.host.node"),
+    )
+    .replace("host_user = \"root\"", &format!("transport          = \"directory\"\n  {version}"))
+    .replace(
+        "= each.value\n  user    = \"root\"",
+        &format!("= each.value\n  {}", dir("${each.key}")),
+    )
+    .replace("user    = \"root\"", &dir("other"))
 }
 
 #[tokio::test]
