@@ -208,7 +208,7 @@ pub struct Question {
     pub unattended: &'static str,
 }
 
-/// The prompt for `apply`.
+/// The prompt for `apply`, `defrag`, `restart` and `reboot`.
 pub const APPLY: Question = Question {
     title: "Do you want to perform these actions?",
     explanation: "Only 'yes' will be accepted to approve.",
@@ -230,22 +230,6 @@ pub const DESTROY: Question = Question {
     explanation: "Quorate will destroy everything that it manages, as shown above.\n\
                   There is no undo. Only 'yes' will be accepted to confirm.",
     unattended: "Review the plan and run the command again with -auto-approve, or in a terminal.",
-};
-
-/// The prompt for `defrag`.
-pub const DEFRAG: Question = Question {
-    title: "Do you want to perform these actions?",
-    explanation: "Members are defragmented one at a time. Each is unavailable during its turn.\n\
-                  Only 'yes' will be accepted to approve.",
-    unattended: "Run the command again with -auto-approve, or in a terminal.",
-};
-
-/// The prompt for `restart` and `reboot`.
-pub const RESTART: Question = Question {
-    title: APPLY.title,
-    explanation: "Each member must be healthy again before the next one stops.\n\
-                  Only 'yes' will be accepted to approve.",
-    unattended: DEFRAG.unattended,
 };
 
 /// The prompt for `restore`.

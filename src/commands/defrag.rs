@@ -17,7 +17,7 @@ use crate::exit::Exit;
 use crate::identity::now;
 use crate::review::rollout::health;
 use crate::session::{lock_state, with_hosts};
-use crate::ui::DEFRAG;
+use crate::ui::APPLY;
 use crate::view::status::{condition, write_cluster};
 
 /// Arguments of `defrag`.
@@ -50,7 +50,7 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
             ))?;
             return Ok(Exit::Success);
         }
-        if !args.auto_approve && !context.ui.approve(&DEFRAG, true)? {
+        if !args.auto_approve && !context.ui.approve(&APPLY, true)? {
             context.ui.line("\nDefrag cancelled.")?;
             return Err(Stop::Cancelled);
         }

@@ -23,7 +23,7 @@ use crate::review::rollout;
 use crate::review::{Field, step_line};
 use crate::session::{lock_state, registry, with_hosts};
 use crate::text::{clean, count, some_of};
-use crate::ui::RESTART;
+use crate::ui::APPLY;
 
 /// Arguments of `restart`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -88,7 +88,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         }
         context.ui.summarize(&summary(&cluster.name.to_string(), verb, before, &plan))?;
         context.report_warnings()?;
-        if !args.auto_approve && !context.ui.approve(&RESTART, true)? {
+        if !args.auto_approve && !context.ui.approve(&APPLY, true)? {
             context.ui.line(format_args!("\nThe {command} was cancelled."))?;
             return Err(Stop::Cancelled);
         }

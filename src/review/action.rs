@@ -29,12 +29,18 @@ pub fn of(object: &PlannedObject) -> &'static str {
     }
 }
 
+/// Returns true if the object is created because it was deleted outside of Quorate.
+pub fn is_recreated(object: &PlannedObject) -> bool {
+    object.drift.is_some() && matches!(object.change, Change::Create { .. })
+}
+
 /// Names the planned action in one word.
 pub fn verb(object: &PlannedObject) -> &'static str {
     match &object.change {
         Change::NoOp { .. } if object.importing.is_some() => "import",
         Change::NoOp { .. } => "move",
         Change::Read { .. } => "read",
+        _ if is_recreated(object) => "recreate",
         Change::Create { .. } => "create",
         Change::Update { .. } if object.importing.is_some() => "import and update",
         Change::Update { .. } if is_state_only(object) => "record",

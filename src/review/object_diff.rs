@@ -12,8 +12,8 @@ use super::row::{Kind, Mark, Row};
 use super::sections::{host_of, is_shown_elsewhere};
 use super::value::{Position, leads};
 use super::value_diff::push_difference;
-use super::{Detail, action, causes};
-use crate::text::clean;
+use super::{Detail, action, causes, grouped, is_folded};
+use crate::text::{clean, count};
 
 /// The rendered parts of one planned object.
 pub struct Object<'p> {
@@ -127,9 +127,18 @@ fn previous_addr(object: &PlannedObject) -> &InstanceAddr {
 }
 
 /// Returns the rows for the drift between the state and the hosts.
-pub fn drift(plan: &Plan) -> Vec<Row> {
-    let mut rows: Vec<Row> = Vec::new();
-    for object in &plan.objects {
+pub fn drift(plan: &Plan, detail: Detail) -> Vec<Row> {
+    // A reinstalled host has lost every object. The folded lines name them, as "recreate".
+    let (recreated, others): (Vec<_>, Vec<_>) = plan
+        .objects
+        .iter()
+        .partition(|of| detail == Detail::Brief && action::is_recreated(of) && is_folded(plan, of));
+    let mut rows = Vec::from_iter(recreated.first().map(|_| Row::gap()));
+    for (host, all) in grouped(recreated.iter().map(|of| (host_of(of).unwrap_or("no host"), of))) {
+        let line = format!("# Deleted on {host}: {} to recreate", count(all.len(), "resource"));
+        rows.push(Row::of(Kind::Title, line));
+    }
+    for object in others {
         let Some(drift) = &object.drift else { continue };
         rows.extend(rows.last().is_none_or(|row| row.kind != Kind::Title).then(Row::gap));
         rows.push(Row::of(Kind::Title, format!("# {}", drift_title(object, drift))));

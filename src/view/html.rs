@@ -30,7 +30,7 @@ pub fn render(
     let sections = sections(plan, Detail::Full);
     write_head(plan, origin, notices, out)?;
     write_contents(plan, &sections, out)?;
-    write_part("Changed outside of Quorate", &drift(plan), out)?;
+    write_part("Changed outside of Quorate", &drift(plan, Detail::Full), out)?;
     let [before, after] = [&plan.safeguards.before, &plan.safeguards.after]
         .map(|steps| Vec::from_iter(steps.iter().map(|step| Row::of(Kind::Step, step_line(step)))));
     write_part("Before any change", &before, out)?;

@@ -23,7 +23,7 @@ pub fn render(plan: &Plan, origin: &Origin, notices: &[Notice], limit: usize) ->
     let budget = limit.saturating_sub(MARGIN);
     let text = head(plan, origin, notices, budget / 2);
     let mut comment = Comment { left: budget.saturating_sub(length(&text)), text, cut: Vec::new() };
-    comment.push_fold(Fold::new("Changed outside of Quorate", &drift(plan), budget));
+    comment.push_fold(Fold::new("Changed outside of Quorate", &drift(plan, Detail::Full), budget));
     let mut fold = Fold::new("Objects", &[], budget);
     // Writing to a string cannot fail.
     let _ = pieces(plan, Detail::Brief, &mut |piece| {

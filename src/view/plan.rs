@@ -41,7 +41,7 @@ fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
 }
 
 fn write_drift(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
-    let rows = drift(plan);
+    let rows = drift(plan, page.options.detail);
     if rows.is_empty() {
         return Ok(());
     }

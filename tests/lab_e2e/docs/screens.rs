@@ -108,6 +108,11 @@ impl Session {
         self.fits(&apply, 60, "Replace infra1");
         self.shows("scale-and-replace-members.md", "replace", summary(&apply));
         self.reader.run(r#"quorate state rm 'module.etcd.tombstone.member["10.77.0.12"]'"#);
+
+        // The other kind of replacement: a new host at the same address.
+        self.reader.reinstall(&["h3"]);
+        let apply = self.run("quorate apply");
+        self.fits(&apply, 60, "Replace infra2");
     }
 
     /// The page loses infra1 and infra2, so the output is shown with those names.
