@@ -106,17 +106,6 @@ variable "certificate_authorities" {
   }
 }
 
-variable "capture_kubernetes_keys" {
-  type        = bool
-  default     = false
-  description = "If true, each apply seals the Kubernetes CAs, service account key, encryption configuration and kubeadm settings of the `control_planes` in the state. Turning it off deletes them from the state."
-
-  validation {
-    condition     = !var.capture_kubernetes_keys || length(var.control_planes) > 0
-    error_message = "capture_kubernetes_keys requires control_planes. The control-plane module always captures its keys."
-  }
-}
-
 variable "revoked_serials" {
   type        = set(string)
   default     = []
@@ -246,6 +235,17 @@ variable "keep_data" {
   type        = bool
   default     = false
   description = "If true, a removed member's data directory is left in place. Otherwise it is renamed, and destroy deletes it."
+}
+
+variable "capture_kubernetes_keys" {
+  type        = bool
+  default     = false
+  description = "If true, each apply seals the Kubernetes CAs, service account key, encryption configuration and kubeadm settings of the `control_planes` in the state. Turning it off deletes them from the state."
+
+  validation {
+    condition     = !var.capture_kubernetes_keys || length(var.control_planes) > 0
+    error_message = "capture_kubernetes_keys requires control_planes. The control-plane module always captures its keys."
+  }
 }
 
 variable "snapshot_before_changes" {
