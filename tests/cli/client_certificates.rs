@@ -156,7 +156,10 @@ fn issued_certificate_is_listed_and_revoked() {
     assert!(listed(&workspace, &app).ends_with("not revoked"));
     revoke(&workspace, SYSTEMD, &[&app, "00:ff:01", "abc"]);
     let printed = succeeds(&workspace, "quorate apply -auto-approve");
-    assert!(printed.contains("no certificate for 00:ff:01, abc in"), "{printed}");
+    assert!(
+        printed.replace("\n│", "").contains("no certificate for 00:ff:01, abc in"),
+        "{printed}"
+    );
     let list = "crl -inform DER -noout -text -in hosts/infra1/etc/etcd/revoked.crl";
     let list = openssl(&workspace, list).unwrap();
     for serial in [&app, "FF01", "0ABC"] {

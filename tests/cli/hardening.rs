@@ -129,6 +129,6 @@ fn confined_run_needs_consent_for_the_bucket_and_hosts_in_the_state() {
     check("", "No credentials for the bucket");
     let confined = "QUORATE_CONFINE=. QUORATE_ALLOW=root_dir=hosts";
     check(confined, "bucket=https://s3.us-east-1.amazonaws.com/b/p");
-    let why = refused(&workspace, "QUORATE_CONFINE=. quorate status", 3);
-    assert!(why.contains("root_dir=hosts requires your consent"), "{why}");
+    let why = refused(&workspace, "QUORATE_CONFINE=. quorate snapshot save", 3);
+    assert!(why.contains("root_dir=hosts") && why.contains("consent"), "{why}");
 }

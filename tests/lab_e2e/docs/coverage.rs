@@ -58,6 +58,8 @@ fn hcl_that_no_procedure_applies_is_valid() {
     for page in guides.chain(readmes.map(|directory| format!("../{directory}README.md"))) {
         let has_pods = page.contains("kubernetes") || page.contains("static-pod");
         let mut blocks = page::blocks(&page);
+        // CI executes this one, which builds on another section.
+        blocks.retain(|block| !block.section.ends_with("#replace-a-control-plane-node"));
         blocks.retain(|block| !block.is_run || has_pods || !COVERED.contains(&&*page));
         for chapter in blocks.chunk_by(|one, next| one.chapter == next.chapter) {
             errors += &validate(if has_pods { "etcd-static-pod" } else { "etcd-systemd" }, chapter);
