@@ -4,7 +4,7 @@
 #                20 ms of added RTT.
 #   first apply  vs. the kubeadm guide over multiplexed SSH connections (tests/lab/guide --mux)
 #   restore      from a snapshot onto new hosts, vs. the guide plus etcd's restore procedure
-#   Kubernetes   etcd plus two control planes, unless the second argument is `etcd`
+#   Kubernetes   etcd plus two control planes, created and rebuilt, unless the second argument is `etcd`
 # Needs root and the lab (tests/lab/setup). Usage: benches/lab.sh [RUNS [etcd|all]]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -110,6 +110,13 @@ if [ "${2:-all}" != etcd ]; then
     sleep 2
   }
   printf 'up to two control planes:       '; timed quorate apply -auto-approve
+  quorate snapshot save "$work/kubernetes.db" >/dev/null
+  cp "$work/quorate.state.json" "$work/kubernetes.json"
+  rebuild() {
+    cp "$work/kubernetes.json" "$work/quorate.state.json"
+    quorate restore kubernetes.db -confirm=module.etcd
+  }
+  printf 'the same, after a total loss:   '; timed rebuild
   printf 'the guides, shared connections: '; timed tests/lab/guide --mux --kubernetes
   mv "$work/etcd-alone" "$work/main.hcl"
 fi
