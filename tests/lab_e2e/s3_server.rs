@@ -47,7 +47,7 @@ impl S3Server {
     /// Sends a signed request with these curl flags. Returns `None` if it fails.
     pub fn request(&self, flags: &[&str], path: &str) -> Option<Vec<u8>> {
         let mut curl = lab::operator("curl");
-        curl.args(["-sf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args(["-sf", "--retry", "3", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
         curl.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-u"]);
         curl.arg(&self.credentials).args(flags).arg(format!("{ENDPOINT}/{path}"));
         let output = curl.current_dir(&self.dir).output().unwrap();
