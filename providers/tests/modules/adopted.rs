@@ -89,7 +89,11 @@ async fn restored_by_the_guide() -> (Bench, Fakes, Arc<Fake>, Arc<Simulation>) {
 }
 
 fn restore(host: &Fake) {
-    host.put(&format!("{RESTORED}/member/id"), 0o600, b"restored backup");
+    host.put(
+        &format!("{RESTORED}/member/id"),
+        0o600,
+        b"restored backup infra0=https://10.0.0.6:2380",
+    );
     let manifest = String::from_utf8(host.world().files[MANIFEST].content.clone()).unwrap();
     let moved = manifest.replace("path: /var/lib/etcd\n", &format!("path: {RESTORED}\n"));
     assert_ne!(moved, manifest);
