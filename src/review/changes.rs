@@ -63,7 +63,14 @@ pub fn changes(
     let moving = BTreeSet::from_iter(moving.map(|member| host_of(member)));
     let changed = objects.iter().copied().filter(|object| !object.is_unchanged());
     let others = changed.clone().filter(|object| !moving.contains(&host_of(object)));
-    let others = others.filter_map(|object| Some((of_object(object)?, host_of(object))));
+    let others = others.flat_map(|object| {
+        // The same step may revert drift and apply a change of the configuration.
+        let reverts = object.drift.is_some()
+            && !object.change.steps().is_empty()
+            && &*object.addr.block.kind != "etcd_cluster";
+        let drift = reverts.then(|| (Drift, "Revert changes made outside of Quorate".to_owned()));
+        of_object(object).into_iter().chain(drift).map(|change| (change, host_of(object)))
+    });
     let everywhere = BTreeSet::from_iter(members.iter().filter_map(|member| host_of(member)));
     for ((kind, text), hosts) in grouped(own.chain(others)) {
         let hosts = BTreeSet::from_iter(hosts.into_iter().flatten());
@@ -166,7 +173,6 @@ fn of_object(object: &PlannedObject) -> Option<Described> {
     let (kind, text) = match (&*object.addr.block.kind, &*object.addr.block.name) {
         ("etcd_cluster", _) => return uploads(before, after?),
         _ if object.change.steps().is_empty() => return None,
-        _ if object.drift.is_some() => (Drift, "Revert changes made outside of Quorate"),
         ("pki_certificate", _) if after.is_some() => (Certificates, "Issue new certificates"),
         ("pki_crl", _) => (Revocation, "Change the list of revoked certificates"),
         ("host_file", "firewall") if after.is_none() => (Firewall, "Remove the firewall rules"),
