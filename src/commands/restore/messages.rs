@@ -115,8 +115,10 @@ impl Terminal<'_> {
                 (format!("Resume the restore of {name} from {}", record.since), vec![], None, loss)
             }
         };
-        let now =
-            found.members.revision().map(|now| format!(" The members are at revision {now}."));
+        let now = found
+            .members
+            .revision()
+            .map(|now| format!(" Reachable members are at revision {now}."));
         let loss =
             format!("{loss}{} The current data is renamed, not deleted.", now.unwrap_or_default());
         ([vec![title], rows].concat(), caution.map(str::to_owned), loss)
