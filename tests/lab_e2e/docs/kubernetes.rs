@@ -67,19 +67,19 @@ fn kubernetes_is_created_and_loses_its_first_node() {
 
 mod slow {
     use super::*;
-    use crate::cluster::{Client, url};
 
     #[test]
     #[ignore = "needs the lab"]
     fn client_that_retries_once_sees_no_failure_with_500_mb() {
         let (reader, _balancer) = create(7, &lab::env("LAB_KUBERNETES"), "");
-        let (client, value) = (Client::new(), tempfile::NamedTempFile::new().unwrap());
-        std::fs::write(&value, "x".repeat(1_000_000)).unwrap();
-        for key in 0..500 {
-            let mut put = client.command(&[url("10.77.0.11")]);
-            put.args(["--command-timeout=60s", "put", &format!("ballast/{key}")]);
-            assert!(put.stdin(value.reopen().unwrap()).output().unwrap().status.success());
-        }
+        reader.run(&format!(
+            "quorate cert issue app; head -c 750000 /dev/urandom | base64 -w 0 > ~/value
+             for key in $(seq 500); do
+               {}/3.6.17/etcdctl --endpoints=https://10.77.0.11:2379 --command-timeout=60s \\
+                 --cacert=app/ca.crt --cert=app/tls.crt --key=app/tls.key put $key < ~/value
+             done",
+            lab::env("LAB_ETCD")
+        ));
         let writer = lab::begin(
             "h4",
             r#"create() { kubectl --kubeconfig=/etc/kubernetes/admin.conf create configmap "$1" 2>&1; }
