@@ -72,7 +72,7 @@ pub async fn observe(
     context: ObserveContext<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Observed, Reported> {
-    let mut prior = Prior::recorded(&inputs.config, state, diagnostics)?;
+    let mut prior = Prior::of(state);
     let ObserveContext { look, events, .. } = context;
     let mut observed = Observed::default();
     let mut declared = BTreeSet::new();
@@ -196,9 +196,7 @@ pub(crate) async fn probe_members(
 ) -> (BTreeMap<InstanceAddr, ObservedMember>, Vec<(InstanceAddr, Diagnostic)>) {
     let mut members = BTreeMap::new();
     let mut lookups = Vec::new();
-    // Cannot fail: `observe` already resolved the same `moved` blocks.
-    let Ok(prior) = Prior::of(&inputs.config, state) else { return Default::default() };
-    let prior = prior.readdressed(&observed.renamed);
+    let prior = Prior::of(state).readdressed(&observed.renamed);
     let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
     let desired = Desired::find(inputs, config_graph, &state, observed, options);
     let targeting =

@@ -20,7 +20,7 @@ pub struct Observed {
     pub objects: BTreeMap<InstanceAddr, Seen>,
     /// Data sources, with the configuration that they were read with and the result.
     pub data: BTreeMap<InstanceAddr, (Value, Value)>,
-    /// The previous address of each object that was renamed without a `moved` block.
+    /// The previous address of each object that was renamed.
     pub renamed: BTreeMap<InstanceAddr, InstanceAddr>,
     /// The members of the clusters that the plan affects, or `None` if they have not been probed.
     pub members: Option<BTreeMap<InstanceAddr, ObservedMember>>,

@@ -93,21 +93,6 @@ async fn references_accept_the_resource_prefix() {
     let shown = bench.apply(&hcl(2)).await;
     assert!(shown.contains("Replace terraform_data.b"), "{shown}");
     assert!(shown.contains("Update terraform_data.a"), "{shown}");
-    let moved = "moved {\nfrom = resource.terraform_data.y\nto = resource.terraform_data.x\n}\n";
-    let hcl = hcl(2).replace("\"y\"", "\"x\"").replace("data.y", "data.x") + moved;
-    assert_eq!(bench.plan(&hcl).await, "move terraform_data.y terraform_data.x");
-}
-
-#[tokio::test]
-async fn move_to_missing_instance_is_not_a_targeting_error() {
-    let bench = Bench::new();
-    bench.apply(&data("a", "")).await;
-    let moved = "moved {\nfrom = terraform_data.a\nto = terraform_data.b[0]\n}\n";
-    let shown = bench.plan(&(data("b", "count = 0") + moved)).await;
-    assert!(shown.contains("Delete terraform_data.b[0]"), "{shown}");
-    let kept = data("b", "count = 0\nlifecycle {\nprevent_destroy = true\n}");
-    let shown = bench.plan(&(kept + moved)).await;
-    assert!(shown.contains("cannot be destroyed") && !shown.contains("targeting"), "{shown}");
 }
 
 #[tokio::test]

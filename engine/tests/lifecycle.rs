@@ -1,4 +1,4 @@
-//! Tests for `moved` and `lifecycle` blocks, and for planning options.
+//! Tests for renames and `lifecycle` blocks, and for planning options.
 
 use crate::bench::Bench;
 use quorate_engine::plan::{Extent, Goal, PlanOptions};
@@ -11,16 +11,12 @@ fn file(name: &str, path: &str, more: &str) -> String {
     )
 }
 
-fn moved(from: &str, to: &str) -> String {
-    format!("moved {{\nfrom = {from}\nto = {to}\n}}\n")
-}
-
 #[tokio::test]
-async fn moved_block_changes_only_the_address() {
+async fn rename_changes_only_the_address() {
     let bench = Bench::new();
     bench.apply(&file("a", "/a", "")).await;
     bench.world.log.lock().unwrap().clear();
-    let after = file("b", "/a", "count = 1") + &moved("toy_file.a", "toy_file.b[0]");
+    let after = file("b", "/a", "count = 1");
     assert_eq!(bench.apply(&after).await, "move toy_file.a toy_file.b[0]");
     assert_eq!(*bench.world.log.lock().unwrap(), Vec::<String>::new(), "no host is changed");
     let state = bench.store.peek().unwrap();
@@ -31,30 +27,14 @@ async fn moved_block_changes_only_the_address() {
 }
 
 #[tokio::test]
-async fn a_chain_of_moves_and_a_change_are_one_plan() {
+async fn renames_and_a_change_are_one_plan() {
     let bench = Bench::new();
     bench.apply(&(file("a", "/a", "") + &file("b", "/b", ""))).await;
-    let moves = moved("toy_file.b", "toy_file.c") + &moved("toy_file.a", "toy_file.d");
-    let after = (file("c", "/b", "") + &file("d", "/a", "") + &moves).replace("one", "two");
+    let after = (file("c", "/b", "") + &file("d", "/a", "")).replace("one", "two");
     assert_eq!(
         bench.apply(&after).await,
         "move toy_file.b toy_file.c\nmove toy_file.a toy_file.d\nUpdate toy_file.c\nUpdate toy_file.d"
     );
-}
-
-#[tokio::test]
-async fn moves_that_contradict_what_is_declared_are_refused() {
-    let bench = Bench::new();
-    let each = "for_each = toset([\"x\"])";
-    bench.apply(&file("a", "/a", "count = 1")).await;
-    let both = file("a", "/a", "count = 1")
-        + &file("b", "/b", each)
-        + &moved("toy_file.a[0]", "toy_file.b[\"x\"]");
-    let shown = bench.plan(&both).await;
-    assert!(shown.starts_with("Moved object still exists"), "{shown}");
-    let circle = moved("toy_file.x", "toy_file.y") + &moved("toy_file.y", "toy_file.x");
-    let shown = bench.plan(&circle).await;
-    assert!(shown.starts_with("Cyclic dependency in move statements"), "{shown}");
 }
 
 fn data(name: &str, input: &str, lifecycle: &str) -> String {

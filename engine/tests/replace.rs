@@ -130,17 +130,16 @@ async fn all_deposed_objects_of_an_instance_are_deleted() {
 }
 
 #[tokio::test]
-async fn deposed_object_is_moved_and_destroyed_with_its_instance() {
+async fn deposed_object_of_a_renamed_block_is_destroyed() {
     let moved = |to: &str| {
         let block = hcl("/2", true, &UPDATED.replace("toy_file.a", &format!("toy_file.{to}")));
         block.replace("\"toy_file\" \"a\"", &format!("\"toy_file\" \"{to}\""))
-            + &format!("moved {{\nfrom = toy_file.a\nto = toy_file.{to}\n}}")
     };
     let bench = Bench::new();
     bench.apply(&hcl("/1", true, UPDATED)).await;
     fails(&bench, &hcl("/2", true, UPDATED), "/b").await;
     fails(&bench, &moved("z"), "/b").await;
-    assert_eq!(state_addresses(&bench), ["toy_file.b", "toy_file.z", "toy_file.z (former)"]);
+    assert_eq!(state_addresses(&bench), ["toy_file.a (former)", "toy_file.b", "toy_file.z"]);
     let (_, outcome) = bench.run(&moved("z"), Goal::Destroy, true).await.unwrap();
     assert!(outcome.unwrap().is_complete());
     assert_eq!((state_addresses(&bench).len(), paths(&bench).len()), (0, 0));

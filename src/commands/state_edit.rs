@@ -4,7 +4,6 @@ use clap::Args as ClapArgs;
 use quorate_engine::addr::{InstanceAddr, shell_quoted};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
-use quorate_engine::refactor::in_order;
 use quorate_engine::state::{Entry, LockedState, State, StoreError};
 use quorate_engine::suggest::did_you_mean;
 
@@ -57,7 +56,7 @@ pub fn mv(context: &mut Context, args: &MoveArgs) -> Result<Exit, Stop> {
     if args.dry_run {
         return Ok(Exit::Success);
     }
-    let entries = in_order(moves).into_iter().map(|(from, to)| Entry::Moved { from, to });
+    let entries = moves.into_iter().map(|(from, to)| Entry::Moved { from, to });
     record(&mut locked, &entries.collect::<Vec<_>>())?;
     context.ui.line(format_args!("Successfully moved {count} object(s)."))?;
     Ok(Exit::Success)

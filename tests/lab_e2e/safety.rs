@@ -29,22 +29,20 @@ enum Method {
     StateRm,
     StateMv,
     Import,
-    Moved,
     SavedPlan,
     KilledRun,
 }
 
 /// Each method with at least one change. A row that changes no host passes its cluster on.
-const ROWS: [(Method, Change); 15] = [
+const ROWS: [(Method, Change); 14] = [
     (Method::Plain, Change::SwapCa),
     (Method::Target, Change::SwapCa),
     (Method::Exclude, Change::SwapCa),
     (Method::Replace, Change::SwapCa),
     (Method::StateRm, Change::SwapCa),
     (Method::Import, Change::SwapCa),
-    (Method::Moved, Change::SwapCa),
+    (Method::StateMv, Change::SwapCa),
     (Method::StateRm, Change::AddMember),
-    (Method::Moved, Change::AddMember),
     (Method::Plain, Change::AddMember),
     (Method::KilledRun, Change::AddMember),
     (Method::StateMv, Change::RemoveMember),
@@ -110,10 +108,6 @@ impl Method {
                 workspace.run(&["state", "rm", known]);
                 let id = known.split('"').nth(1).unwrap_or("etcd-ca");
                 workspace.add(&format!("import {{\n  to = {known}\n  id = {id:?}\n}}\n"));
-                workspace.run(&APPLY)
-            }
-            Method::Moved => {
-                workspace.add(&format!("moved {{\n  from = {known}\n  to   = {other}\n}}\n"));
                 workspace.run(&APPLY)
             }
             Method::SavedPlan => {

@@ -200,12 +200,7 @@ fn planning_options_and_lifecycle_blocks() {
         plan(name, &[]);
     };
     let from = "\"host_file\" \"motd\"";
-    with(
-        "moved",
-        from,
-        "\"host_file\" \"greeting\"",
-        "moved {\n  from = host_file.motd\n  to   = host_file.greeting\n}\n",
-    );
+    with("moved", from, "\"host_file\" \"greeting\"", "");
     with(
         "create-before-destroy",
         "triggers_replace = host_file.config.sha256",

@@ -109,10 +109,7 @@ fn conflict_error(claims: &[Claim<'_>]) -> Option<Diagnostic> {
     };
     let detail = format!("{} and {} both manage {path} on {host}.{more}", one.addr, other.addr);
     let error = Diagnostic::error("Two objects manage the same file", detail);
-    Some(error.about(other.addr.to_string()).help(
-        "Remove one of them, or change its path. If you renamed a block, add a `moved` block to \
-         keep the file unchanged.",
-    ))
+    Some(error.about(other.addr.to_string()).help("Remove one of them, or change its path."))
 }
 
 /// Returns the files managed by an object with these attributes.

@@ -94,8 +94,7 @@ pub fn make(
     options: &PlanOptions,
     diagnostics: &mut Diagnostics,
 ) -> Result<Planning, Reported> {
-    let prior = Prior::recorded(&inputs.config, recorded, diagnostics)?;
-    let prior = prior.readdressed(&observed.renamed);
+    let prior = Prior::of(recorded).readdressed(&observed.renamed);
     observed.remarks.iter().for_each(|(_, remark)| diagnostics.push(remark.clone()));
     let machines = observed.machines(&inputs.registry);
     machines::check(&machines, diagnostics);
@@ -231,7 +230,9 @@ impl<'a> Planner<'a> {
         self.record_new_connections(&prior.state, reconnected);
         self.abandon_lost_hosts();
         self.outputs(&evaluator.tables);
-        self.check_moves(prior, diagnostics);
+        for object in &mut self.plan.objects {
+            object.moved_from = prior.moved_from.get(&object.addr).cloned();
+        }
         self.check_cli_addresses(prior, diagnostics);
         if self.options.goal == Goal::Converge {
             self.check_imports(&evaluator, diagnostics);

@@ -51,11 +51,9 @@ pub fn schedule(
     scheduler.add_jobs();
     scheduler.add_reference_edges();
     scheduler.add_depends_on_edges();
-    let prior = Prior::of(config, state).map_err(|error| *error)?;
     let moved = planning.plan.objects.iter();
     let moved = moved.filter_map(|object| Some((object.addr.clone(), object.moved_from.clone()?)));
-    let renamed = moved.filter(|(to, _)| !prior.moved_from.contains_key(to)).collect();
-    let prior = prior.readdressed(&renamed);
+    let prior = Prior::of(state).readdressed(&moved.collect());
     scheduler.order_replacement_phases();
     scheduler.remove_displaced_first();
     scheduler.delete_dependents_first(&prior.state);

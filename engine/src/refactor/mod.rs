@@ -1,24 +1,14 @@
-//! Applies `moved` blocks to the objects of the state.
-//!
-//! Planning starts from a state whose addresses match the current configuration.
+//! Moves the objects of the state to the addresses that the configuration has for them.
 
-mod moves;
 mod renamed;
-mod statement;
-#[cfg(test)]
-mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use moves::in_order;
 pub(crate) use renamed::{reinstated, renamed};
-pub use statement::{Statement, statements};
 
-use crate::addr::{ConfigAddr, InstanceAddr};
-use crate::config::Config;
-use crate::diag::{Diagnostic, Reported};
+use crate::addr::{ConfigAddr, DeposedKey, InstanceAddr};
 use crate::resource::Registry;
 use crate::state::State;
 use crate::value::Value;
@@ -30,40 +20,21 @@ pub struct Prior<'s> {
     pub state: Cow<'s, State>,
     /// Maps the new address of each moved object to its old address.
     pub moved_from: BTreeMap<InstanceAddr, InstanceAddr>,
-    /// The source and destination of each move whose destination is occupied.
-    pub blocked: Vec<(InstanceAddr, InstanceAddr)>,
 }
 
 impl<'s> Prior<'s> {
-    /// Applies the moves of a configuration to a state.
-    ///
-    /// # Errors
-    /// Fails if the moves form a cycle.
-    pub fn of(config: &Config, state: &'s State) -> Result<Prior<'s>, Box<Diagnostic>> {
-        let mut statements = moves::ordered(statements(config), config)?;
-        statements.extend(moves::implied(config, state, &statements));
-        let (moved_from, blocked) = moves::follow(state, &statements);
-        let state = match moved_from.is_empty() {
-            true => Cow::Borrowed(state),
-            false => Cow::Owned(relocated(state, &moved_from)),
-        };
-        Ok(Prior { state, moved_from, blocked })
+    /// Returns the state without any moves.
+    pub(crate) fn of(state: &'s State) -> Prior<'s> {
+        Prior { state: Cow::Borrowed(state), moved_from: BTreeMap::new() }
     }
 
-    /// Like [`Prior::of`], but also follows the `configured` objects that were renamed without a
-    /// `moved` block.
-    ///
-    /// # Errors
-    /// Fails if the moves form a cycle.
+    /// Follows the `configured` objects that were renamed.
     pub fn with_renames(
-        config: &Config,
         state: &'s State,
         configured: &BTreeMap<InstanceAddr, Value>,
         registry: &Registry,
-    ) -> Result<Prior<'s>, Box<Diagnostic>> {
-        let prior = Prior::of(config, state)?;
-        let renamed = renamed(&prior.state, configured, registry);
-        Ok(prior.readdressed(&renamed))
+    ) -> Prior<'s> {
+        Prior::of(state).readdressed(&renamed(state, configured, registry))
     }
 
     /// Applies additional moves, keyed by new address.
@@ -80,40 +51,6 @@ impl<'s> Prior<'s> {
             self.moved_from.insert(to.clone(), origin);
         }
         self
-    }
-
-    /// Like [`Prior::of`], but adds the error to `diagnostics`.
-    ///
-    /// # Errors
-    /// Fails if the moves form a cycle.
-    pub fn recorded(
-        config: &Config,
-        state: &'s State,
-        diagnostics: &mut crate::diag::Diagnostics,
-    ) -> Result<Prior<'s>, Reported> {
-        Prior::of(config, state).map_err(|diagnostic| diagnostics.error(*diagnostic))
-    }
-
-    /// Returns the warning about blocked moves.
-    pub fn warning(&self) -> Option<Diagnostic> {
-        if self.blocked.is_empty() {
-            return None;
-        }
-        let rows: Vec<String> = self
-            .blocked
-            .iter()
-            .map(|(from, to)| format!("  - {from} could not move to {to}"))
-            .collect();
-        let detail = format!(
-            "Quorate tried to update addresses in the state according to the \"moved\" blocks, \
-             but some moves failed because an object already exists at the destination:\n{}",
-            rows.join("\n")
-        );
-        let help = "Objects left at the old addresses are planned like any other object that is \
-                    not in the configuration. If that is not what you want, first resolve the \
-                    conflict with \"quorate state mv\" or \"quorate state rm\".";
-        let summary = "Unresolved resource instance address changes";
-        Some(Diagnostic::warning(summary, detail).help(help))
     }
 }
 
@@ -138,4 +75,17 @@ fn relocated(state: &State, moved_from: &BTreeMap<InstanceAddr, InstanceAddr>) -
         next.objects.insert(addr.clone(), stored);
     }
     next
+}
+
+/// Returns the steps of moves whose destinations are free. As the only exception, a deposed object
+/// may move to its own instance, and then changes places with the object there.
+pub fn in_order(moves: Vec<(InstanceAddr, InstanceAddr)>) -> Vec<(InstanceAddr, InstanceAddr)> {
+    let steps = |(from, to): (InstanceAddr, InstanceAddr)| {
+        let Some(key) = from.deposed.filter(|_| from.instance() == to) else {
+            return vec![(from, to)];
+        };
+        let spare = to.with_deposed(DeposedKey(!key.0));
+        vec![(to.clone(), spare.clone()), (from.clone(), to), (spare, from)]
+    };
+    moves.into_iter().flat_map(steps).collect()
 }

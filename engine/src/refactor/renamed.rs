@@ -1,4 +1,4 @@
-//! Detects objects that were renamed without a `moved` block, by comparing their files on hosts.
+//! Detects objects that were renamed, by comparing their files on hosts.
 //!
 //! An old and a new object with the same type, host and files are the same object. Otherwise,
 //! destroying the old one would delete the files of the new one. The same holds for packages,
@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::addr::{InstanceAddr, ModuleInstance};
+use crate::addr::{InstanceAddr, Key, ModuleInstance};
 use crate::resource::{Registry, is_tombstone};
 use crate::state::State;
 use crate::value::{Text, Value};
@@ -27,7 +27,7 @@ pub(crate) fn renamed(
         new.filter_map(|(addr, attrs)| Some((footprint(addr, attrs, registry)?, addr.clone())));
     let mut new: BTreeMap<Footprint, InstanceAddr> = new.collect();
     if new.is_empty() {
-        return BTreeMap::new();
+        return recounted(state, wanted);
     }
     let is_gone = |addr: &&InstanceAddr| !wanted.contains_key(*addr) && addr.deposed.is_none();
     let successor = |addr: &InstanceAddr| {
@@ -50,7 +50,25 @@ pub(crate) fn renamed(
             found.entry(to).or_insert_with(|| from.clone());
         }
     }
+    for (to, from) in recounted(state, wanted) {
+        if !found.values().any(|known| *known == from) {
+            found.entry(to).or_insert(from);
+        }
+    }
     found
+}
+
+/// Pairs the only instance of a block with index 0, where `count` was added or removed.
+fn recounted(
+    state: &State,
+    wanted: &BTreeMap<InstanceAddr, Value>,
+) -> BTreeMap<InstanceAddr, InstanceAddr> {
+    let gone = state.objects.keys().filter(|from| !wanted.contains_key(from));
+    let pairs = gone.filter(|from| matches!(from.key, None | Some(Key::Index(0)))).map(|from| {
+        let key = from.key.is_none().then_some(Key::Index(0));
+        (InstanceAddr { key, ..from.clone() }, from.clone())
+    });
+    pairs.filter(|(to, _)| wanted.contains_key(to) && !state.objects.contains_key(to)).collect()
 }
 
 /// Returns the deposed objects that are configured again, by their instance. Each changes places

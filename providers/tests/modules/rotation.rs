@@ -99,3 +99,14 @@ async fn expired_ca_is_replaced_under_its_own_name() {
     assert_eq!(simulation.started(), started + 3);
     assert_eq!(bench.plan(&hcl).await.changes, [""; 0]);
 }
+
+#[tokio::test]
+async fn ca_keeps_its_key_when_count_is_added_or_removed() {
+    let ca =
+        |count| format!("resource \"pki_ca\" \"a\" {{\nalgorithm = \"ECDSA-P256\"\n{count}\n}}");
+    let bench = crate::Bench::new();
+    bench.apply(&ca("")).await;
+    for count in ["count = 1", ""] {
+        assert_eq!(bench.apply(&ca(count)).await.changes, [""; 0]);
+    }
+}

@@ -10,7 +10,6 @@ mod tests;
 mod variables;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 pub use files::{DiskFiles, MAX_FILE_SIZE, MemoryFiles, Source};
@@ -100,8 +99,6 @@ pub struct Module {
     pub blocks: BTreeMap<BlockAddr, Arc<Block>>,
     /// `module` blocks by name.
     pub calls: BTreeMap<Text, Arc<Call>>,
-    /// `moved` blocks.
-    pub moved: Vec<Moved>,
     /// `import` blocks.
     pub imports: Vec<Import>,
 }
@@ -298,41 +295,6 @@ impl Call {
     /// Returns true if the called module is built into Quorate.
     pub fn is_builtin(&self) -> bool {
         self.source.starts_with(load::BUILTIN)
-    }
-}
-
-/// A `moved` block.
-#[derive(Debug)]
-pub struct Moved {
-    /// The previous address, relative to the module.
-    pub from: MoveEndpoint,
-    /// The new address.
-    pub to: MoveEndpoint,
-    /// The block's header.
-    pub span: Span,
-}
-
-/// An address in a `moved` block: a module call, a resource or an instance.
-#[derive(Clone, Debug, PartialEq)]
-pub struct MoveEndpoint {
-    /// The module calls, relative to the module that contains the block.
-    pub module: ModuleInstance,
-    /// The resource and its instance key, or `None` if the address is a module call.
-    pub object: Option<(BlockAddr, Option<Key>)>,
-}
-
-impl MoveEndpoint {
-    /// Returns the resource, unless the address is a module call.
-    pub fn block(&self) -> Option<&BlockAddr> {
-        self.object.as_ref().map(|(block, _)| block)
-    }
-}
-
-impl fmt::Display for MoveEndpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let module = self.module.clone();
-        let Some((block, key)) = self.object.clone() else { return module.fmt(f) };
-        InstanceAddr { module, block, key, deposed: None }.fmt(f)
     }
 }
 

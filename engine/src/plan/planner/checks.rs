@@ -1,5 +1,4 @@
-//! Checks a plan as a whole: `moved` blocks, imports, clocks, and addresses given on the command
-//! line.
+//! Checks a plan as a whole: imports, clocks, and addresses given on the command line.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -10,11 +9,9 @@ use crate::clock_skew;
 use crate::config_graph::Node;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Evaluator;
-use crate::plan::{
-    Change, Desired, Extent, Goal, PlanOptions, PlannedObject, Target, Targeting, import,
-};
+use crate::plan::{Change, Desired, Goal, PlanOptions, PlannedObject, Target, Targeting, import};
 use crate::quorum::ClusterCondition;
-use crate::refactor::{self, Prior};
+use crate::refactor::Prior;
 use crate::resource::Registry;
 use crate::state::State;
 use crate::suggest::did_you_mean;
@@ -51,52 +48,6 @@ pub(super) fn unfinished_restore(
 }
 
 impl Planner<'_> {
-    /// Sets the previous addresses of moved objects, and reports moves that failed or that
-    /// contradict the configuration.
-    pub(super) fn check_moves(&mut self, prior: &Prior<'_>, diagnostics: &mut Diagnostics) {
-        for object in &mut self.plan.objects {
-            object.moved_from = prior.moved_from.get(&object.addr).cloned();
-        }
-        self.plan.warnings.extend(prior.warning());
-        for statement in refactor::statements(&self.inputs.config) {
-            let declared = |object: &&PlannedObject| {
-                statement.destination_of(&object.addr).is_some() && !is_orphan(&object.change)
-            };
-            if let Some(object) = self.plan.objects.iter().find(declared) {
-                let detail = format!(
-                    "This statement declares a move from {}, but that resource instance is still \
-                     declared.",
-                    object.addr
-                );
-                let help = format!(
-                    "Change the configuration so that it is declared as {} instead.",
-                    statement.to
-                );
-                let error = Diagnostic::error("Moved object still exists", detail).help(help);
-                diagnostics.push(statement.span.into_iter().fold(error, Diagnostic::at));
-            }
-        }
-        let unreached: BTreeSet<&InstanceAddr> =
-            self.plan.unreached.iter().flat_map(|unreached| &unreached.objects).collect();
-        let excluded = |(to, _): &(&InstanceAddr, &InstanceAddr)| {
-            let has_moved_block = !self.observed.renamed.contains_key(*to);
-            has_moved_block && !self.visited.contains(*to) && !unreached.contains(*to)
-        };
-        let excluded = match self.options.extent {
-            Extent::All => None,
-            _ => prior.moved_from.iter().find(excluded),
-        };
-        if let Some((to, from)) = excluded {
-            let detail = format!(
-                "{from} has moved to {to}. A plan must include all moved objects, but -target or \
-                 -exclude omits this one."
-            );
-            let help = format!("Remove these options, or add -target={to}.");
-            let summary = "Moved resource instances excluded by targeting";
-            diagnostics.push(Diagnostic::error(summary, detail).help(help));
-        }
-    }
-
     /// Checks that all objects to import are declared.
     pub(super) fn check_imports(&self, evaluator: &Evaluator<'_>, diagnostics: &mut Diagnostics) {
         let import_requests = evaluator.import_requests(diagnostics);

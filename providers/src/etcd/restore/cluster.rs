@@ -59,8 +59,7 @@ impl Cluster {
         let mut configured = BTreeMap::from_iter(configured_values(inputs, config_graph));
         configured.retain(|addr, _| addr.block.mode == Mode::Managed);
         let registry = &inputs.registry;
-        let prior = Prior::with_renames(&inputs.config, state, &configured, registry);
-        let Prior { state, moved_from, .. } = prior.map_err(|error| *error)?;
+        let Prior { state, moved_from } = Prior::with_renames(state, &configured, registry);
         let (mut members, mut hosts) =
             (recorded(&state, registry), BTreeSet::from_iter(state.hosts(registry)));
         let is_recorded = members.keys().any(|addr| is_selected(addr, targets));

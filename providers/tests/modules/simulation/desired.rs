@@ -67,7 +67,7 @@ pub(super) struct Desired {
     /// The certificate of an adopted CA.
     pub ca_certificate: Option<String>,
     pub ca_key: Option<String>,
-    /// `moved` and `import` blocks.
+    /// Additional blocks, such as `import`.
     pub blocks: String,
 }
 

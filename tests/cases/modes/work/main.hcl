@@ -1,5 +1,11 @@
-resource "terraform_data" "old" {
-  input = 1
+data "host" "a" {
+  root = "hosts/a"
+}
+
+resource "host_file" "old" {
+  host    = data.host.a
+  path    = "/etc/motd"
+  content = "one"
 }
 
 resource "terraform_data" "gone" {

@@ -1,7 +1,7 @@
 //! Static validation: finds references to undeclared objects without evaluating anything.
 
+mod import;
 mod names;
-mod refactor;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -155,7 +155,7 @@ impl Checker<'_> {
         for call in self.module.calls.values() {
             self.call(call);
         }
-        self.refactoring();
+        self.module.imports.iter().for_each(|import| self.import(import));
     }
 
     fn variable(&mut self, name: &Text, variable: &Variable) {

@@ -1,12 +1,12 @@
 //! Decodes static references, which are read as addresses and never evaluated: the arguments of
-//! `depends_on`, `moved` and `import`.
+//! `depends_on` and `import`.
 
 use hcl::edit::Span as _;
 use hcl::edit::expr::{Expression, TraversalOperator};
 
 use super::Decoder;
-use crate::addr::{BlockAddr, Key, Mode, ModuleInstance};
-use crate::config::{Depends, DependsOn, MoveEndpoint};
+use crate::addr::{BlockAddr, Key, Mode};
+use crate::config::{Depends, DependsOn};
 use crate::source::Span;
 use crate::syntax::Expr;
 use crate::value::{Text, normalized};
@@ -126,28 +126,6 @@ impl Decoder<'_> {
         let is_text = matches!(item, Expression::String(_));
         let quotes = if is_text { " References must not be quoted." } else { "" };
         self.error(summary, format!("{detail}{quotes}"), part_span(list, item));
-    }
-
-    /// Decodes an address such as `module.a["x"].type.name[0]` in a `moved` block.
-    pub(super) fn move_end(&mut self, expr: &Expr) -> Option<MoveEndpoint> {
-        let parts = parts(&expr.node, &constant_key);
-        let Some((module, object)) = parts.and_then(|parts| address(&parts)) else {
-            let detail = "Expected a resource address, such as pki_ca.etcd or \
-                          host_file.hosts[\"a\"], or a module address, such as module.etcd.";
-            self.error("Invalid address", detail, expr.span());
-            return None;
-        };
-        if let Some((block, _)) = &object
-            && is_reserved(&block.kind)
-        {
-            let detail = format!(
-                "{:?} is not a resource type. Only resource and module addresses are allowed here.",
-                block.kind
-            );
-            self.error("Invalid address", detail, expr.span());
-            return None;
-        }
-        Some(MoveEndpoint { module: ModuleInstance(module), object })
     }
 }
 

@@ -2,8 +2,8 @@
 
 mod address;
 mod contents;
+mod import;
 mod quorate_block;
-mod refactor;
 mod resource;
 mod unsupported;
 mod variable;
@@ -51,7 +51,6 @@ impl Decoder<'_> {
             "resource" => self.resource(block, Mode::Managed),
             "data" => self.resource(block, Mode::Data),
             "module" => self.call(block),
-            "moved" => self.moved(block),
             "import" => self.import(block),
             "quorate" => self.quorate(block),
             kind => self.unknown_block(&block, advice(kind, TOP)),

@@ -17,6 +17,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ),
     ("dynamic", "Resources have no nested blocks. Set the argument to a for expression instead."),
     ("ephemeral", "Declare the variable as sensitive. Its value is never stored in plain text."),
+    ("moved", "A plan detects most renames. For the others, run \"quorate state mv FROM TO\"."),
     ("passphrase passphrase_file", "Secrets are encrypted for age recipients. Set \"recipients\"."),
     (
         "provider providers",

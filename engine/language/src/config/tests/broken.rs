@@ -29,10 +29,6 @@ resource "t" "b" {
   }
 }
 data "h" "x" {}
-moved {
-  from = module.old["é"].t.b
-  to   = t.b["c"]
-}
 import {
   to = t.b["x"]
   id = "1"

@@ -40,10 +40,6 @@ output "o" {
   value      = values(r.keyed)[*].name
   depends_on = [r.keyed, var.a]
 }
-moved {
-  from = r.old
-  to   = r.keyed["x"]
-}
 import {
   for_each = var.a
   to       = r.keyed[each.key]
@@ -144,16 +140,10 @@ fn validation_must_refer_to_its_variable() {
 }
 
 #[test]
-fn contradictory_refactoring_blocks_are_reported() {
+fn undeclared_import_target_is_reported() {
     check(&[(
-        "resource \"r\" \"a\" {}\nmoved {\n  from = r.a\n  to = r.b\n}\nmoved {\n  from = r.x\n  to = r.b\n}\nmoved {\n  from = r.x\n  to = r.c\n}\nimport {\n  to = r.nope\n  id = \"x\"\n}\n",
-        "2:1: Moved object still exists
-  This statement declares a move from r.a, but that address is still declared. Change your configuration so that it is declared as r.b instead.
-6:1: Ambiguous move statements
-  Another statement declared that r.a moved to r.b, but this statement instead declares that r.x moved there. Each resource can have moved from only one source resource.
-10:1: Ambiguous move statements
-  Another statement declared that r.x moved to r.b, but this statement instead declares that it moved to r.c. Each resource can move to only one destination resource.
-15:8: Configuration for import target does not exist
+        "resource \"r\" \"a\" {}\nimport {\n  to = r.nope\n  id = \"x\"\n}\n",
+        "3:8: Configuration for import target does not exist
   The configuration for the given import target r.nope does not exist. All target instances must have an associated configuration to be imported.
   Declare the resource in the root module first: resource \"r\" \"nope\" { ... }",
     )]);

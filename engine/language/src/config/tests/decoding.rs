@@ -219,27 +219,15 @@ fn module_calls() {
 fn refactoring_blocks() {
     let module = root(
         "resource \"t\" \"b\" {}\n\
-         moved {\n  from = module.a[0].t.a[\"x\"]\n  to = t.b\n}\nmoved {\n  from = module.a\n  to = module.b[\"k\"]\n}\n\
          import {\n  to = t.b\n  id = \"x\"\n}\n",
     );
-    let ends: Vec<_> = module.moved.iter().map(|m| format!("{} {}", m.from, m.to)).collect();
-    assert_eq!(ends, ["module.a[0].t.a[\"x\"] t.b", "module.a module.b[\"k\"]"]);
     assert_eq!(module.imports.len(), 1);
     check(&[
         (
-            "moved {\n  from = t.a\n}\nmoved {\n  from = t.a\n  to = module.b\n}\nmoved {\n  from = t.a\n  to = t.a\n}\nmoved {\n  from = \"t.a\"\n  to = local.t\n}\nmoved {\n  from = data.t.a\n  to = data.t.b\n}\nmoved {\n  from = t.a\n  to = data.t.b\n}\n",
-            "1:1: Missing required argument
-  The argument \"to\" is required, but no definition was found.
-4:1: Invalid \"moved\" addresses
-  The \"from\" and \"to\" addresses must either both refer to resources or both refer to modules.
-8:1: Redundant move statement
-  This statement declares a move to the same address.
-13:10: Invalid address
-  Expected a resource address, such as pki_ca.etcd or host_file.hosts[\"a\"], or a module address, such as module.etcd.
-14:8: Invalid address
-  \"local\" is not a resource type. Only resource and module addresses are allowed here.
-20:1: Invalid \"moved\" addresses
-  The \"from\" and \"to\" addresses must either both refer to resources or both refer to modules.",
+            "moved {\n  from = t.a\n}\n",
+            "1:1: Unsupported block type
+  Blocks of type \"moved\" are not expected here.
+  A plan detects most renames. For the others, run \"quorate state mv FROM TO\".",
         ),
         (
             "removed {\n  from = t.a[0]\n}\nimport {\n  to = data.t.a\n  id = \"x\"\n}\n",

@@ -37,11 +37,8 @@ async fn changed_source_is_refused_in_a_renamed_module_on_other_hosts() {
             run.desired.is_systemd = true;
             run.desired.members = [("m3".to_owned(), placement(3))].into();
             let renamed = run.hcl().replace("module \"etcd\"", "module \"other\"");
-            for moved in ["", "moved {\n from = module.etcd\n to = module.other\n}\n"] {
-                let hcl = format!("{renamed}{moved}");
-                let planned = run.bench.attempt(&hcl, PlanOptions::default(), false).await;
-                assert!(planned.is_err_and(|error| error.contains(REFUSED)));
-            }
+            let planned = run.bench.attempt(&renamed, PlanOptions::default(), false).await;
+            assert!(planned.is_err_and(|error| error.contains(REFUSED)));
             Ok(())
         })
     })

@@ -1,10 +1,11 @@
-moved {
-  from = terraform_data.old
-  to   = terraform_data.new
+data "host" "a" {
+  root = "hosts/a"
 }
 
-resource "terraform_data" "new" {
-  input = 1
+resource "host_file" "new" {
+  host    = data.host.a
+  path    = "/etc/motd"
+  content = "one"
 }
 
 resource "terraform_data" "many" {

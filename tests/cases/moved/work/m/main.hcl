@@ -1,3 +1,0 @@
-resource "terraform_data" "inner" {
-  input = "in a module"
-}
