@@ -6,14 +6,13 @@ locals {
 resource "pki_ca" "this" {
   for_each = toset(concat(var.certificate_authorities, local.peer_cas))
 
-  common_name        = each.key
-  kubernetes_version = local.kubernetes_version
-  algorithm          = var.key_algorithm
-  validity_hours     = var.ca_validity_hours
-  certificate_pem    = each.key == var.adopted_ca ? var.ca_certificate_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.certificate_pem : null
-  chain_pem          = each.key == var.adopted_ca ? var.ca_chain_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.chain_pem : null
-  private_key_pem    = each.key == var.adopted_ca ? var.ca_private_key_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.private_key_pem : null
-  labels             = local.restricts_new_clusters && var.restrict_peers != false && length(var.keep_existing_config) == 0 ? { restrict_peers = "true" } : null
+  common_name     = each.key
+  algorithm       = var.key_algorithm
+  validity_hours  = var.ca_validity_hours
+  certificate_pem = each.key == var.adopted_ca ? var.ca_certificate_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.certificate_pem : null
+  chain_pem       = each.key == var.adopted_ca ? var.ca_chain_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.chain_pem : null
+  private_key_pem = each.key == var.adopted_ca ? var.ca_private_key_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.private_key_pem : null
+  labels          = local.restricts_new_clusters && var.restrict_peers != false && length(var.keep_existing_config) == 0 ? { restrict_peers = "true" } : null
 
   # A CA keeps its key. A new algorithm takes effect at the next CA rotation.
   lifecycle {

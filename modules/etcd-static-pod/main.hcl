@@ -2,7 +2,6 @@
 locals {
   name                   = var.name
   runner_unit            = "kubelet.service"
-  kubernetes_version     = var.kubernetes_version
   certificates_dir       = coalesce(var.certificates_dir, var.name == "etcd" ? "/etc/kubernetes/pki" : "/etc/kubernetes/pki/${var.name}")
   restricts_new_clusters = false
   peer_cas               = []
@@ -51,7 +50,6 @@ resource "pki_certificate" "server" {
   name                 = each.key
   address              = each.value
   sans                 = concat(var.default_sans ? [] : [each.value], var.sans, local.member_sans[each.key])
-  kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours
   renew_before_hours   = var.renew_before_hours
@@ -71,7 +69,6 @@ resource "pki_certificate" "peer" {
   name                 = each.key
   address              = each.value
   sans                 = distinct(concat(var.default_sans ? [] : [each.value], var.sans, local.member_sans[each.key], local.peer_names))
-  kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours
   renew_before_hours   = var.renew_before_hours
@@ -85,7 +82,6 @@ resource "pki_certificate" "healthcheck_client" {
   host                 = local.hosts[each.key]
   ca                   = local.ca
   profile              = "healthcheck-client"
-  kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours
   renew_before_hours   = var.renew_before_hours
@@ -99,7 +95,6 @@ resource "pki_certificate" "apiserver_etcd_client" {
   host                 = local.hosts[each.key]
   ca                   = local.ca
   profile              = "apiserver-etcd-client"
-  kubernetes_version   = var.kubernetes_version
   algorithm            = var.key_algorithm
   validity_hours       = var.certificate_validity_hours
   renew_before_hours   = var.renew_before_hours

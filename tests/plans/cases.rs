@@ -71,7 +71,6 @@ resource "pki_certificate" "server" {
   profile            = "server"
   name               = "a"
   address            = "10.0.0.6"
-  kubernetes_version = "1.34"
   algorithm          = "ECDSA-P256"
   sans               = ["etcd.example"]
 }

@@ -1,8 +1,7 @@
-//! The defaults of each Kubernetes release: directories, images, kubeadm APIs and certificates.
+//! The defaults of each Kubernetes release: directories, images and kubeadm APIs.
 
 use super::version::{KubernetesVersion, Since};
 use crate::releases::RELEASES;
-use crate::tls::CertificateFormat;
 
 /// kubeadm's default etcd data directory.
 pub(crate) const DATA_DIR: &str = "/var/lib/etcd";
@@ -12,8 +11,6 @@ pub(crate) const CERTIFICATES_DIR: &str = "/etc/kubernetes/pki";
 /// The releases in which kubeadm's default image repository is registry.k8s.io: 1.25, and the
 /// backports made before k8s.gcr.io was frozen.
 const COMMUNITY_REGISTRY: Since = Since::minor(25).backported(&[(22, 17), (23, 15), (24, 9)]);
-/// The release that removed `O=system:masters` from etcd client certificates (PRs 119859, 120521).
-const MODERN_CERTIFICATES: Since = Since::minor(29);
 /// The release that added kubeadm's v1beta4 API, with `extraEnvs` and `extraArgs` as a list.
 pub(crate) const V1BETA4: Since = Since::minor(31);
 
@@ -38,25 +35,6 @@ impl KubernetesVersion {
             ..=21 => "kubeadm.k8s.io/v1beta2",
             _ if !self.has(&V1BETA4) => "kubeadm.k8s.io/v1beta3",
             _ => "kubeadm.k8s.io/v1beta4",
-        }
-    }
-
-    /// Returns the certificate format closest to what this kubeadm version issues.
-    ///
-    /// The format changed over nine minors. Only the oldest and newest are reproduced exactly:
-    ///
-    /// | since | change |
-    /// |---|---|
-    /// | 1.21 | leaves carry CA:FALSE (PR 97266; the minor is inferred from its date) |
-    /// | 1.22 | the CA's name is its SAN (PR 100324) |
-    /// | 1.28 | the CA has a random serial (PR 117791) and is backdated 5 minutes (PR 118922) |
-    /// | 1.29 | no organization in client certificates (PRs 119859 and 120521) |
-    /// | 1.31 | leaves are backdated 5 minutes, not to the CA's start (PR 124652; inferred) |
-    pub(crate) fn certificate_format(self) -> CertificateFormat {
-        if self.has(&MODERN_CERTIFICATES) {
-            CertificateFormat::Modern
-        } else {
-            CertificateFormat::Classic
         }
     }
 }
@@ -125,18 +103,6 @@ mod tests {
             ("1.37", "kubeadm.k8s.io/v1beta4"),
         ] {
             assert_eq!(at(version).kubeadm_api(), api, "{version}");
-        }
-    }
-
-    #[test]
-    fn certificate_format_changes_in_1_29() {
-        for (version, format) in [
-            ("1.20.2", CertificateFormat::Classic),
-            ("1.28.15", CertificateFormat::Classic),
-            ("1.29.0", CertificateFormat::Modern),
-            ("1.34.1", CertificateFormat::Modern),
-        ] {
-            assert_eq!(at(version).certificate_format(), format, "{version}");
         }
     }
 }

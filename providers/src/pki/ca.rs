@@ -31,7 +31,7 @@ use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
 use super::validity::{Lifetime, Validity, lifetime};
-use super::{Description, Form, algorithm, failed, format, later, moment};
+use super::{Description, algorithm, failed, later, moment};
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
 use crate::tls::{
     Authority, CA_LIFETIME, CaRequest, Certificate, PrivateKey, Subject, bundle, random_serial,
@@ -68,7 +68,7 @@ attributes! {
 pub struct PkiCa;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
-    let attrs = [Ca::schema(), Form::schema(), Description::schema()].concat();
+    let attrs = [Ca::schema(), Description::schema()].concat();
     Schema::new("pki_ca", 1, "A certificate authority whose key is sealed in the state.", attrs)
 });
 
@@ -81,7 +81,6 @@ impl Resource for PkiCa {
         let is_unknown = attrs::any_unknown(config, &[Names::<Lifetime>::validity_hours]);
         let results = [
             name(config).err(),
-            format(config).err(),
             algorithm(config).err(),
             lifetime(config).err().filter(|_| !is_unknown),
             check_chain(config).err(),
@@ -179,7 +178,6 @@ impl Resource for PkiCa {
 fn create(proposed: &Value) -> Result<Planned, Refusal> {
     let algorithm = algorithm(proposed)?;
     let name = name(proposed)?;
-    format(proposed)?;
     lifetime(proposed)?;
     let unknown = [Ca::certificate_pem(Given::later()), Ca::sealed_key(Given::later())];
     let after = attrs::with(proposed, unknown.into_iter().chain(later(Description::NAMES)));
@@ -359,7 +357,6 @@ fn adopted(config: &Value, now: OffsetDateTime) -> Result<Authority, Refusal> {
 
 fn generated(object: &Value, now: OffsetDateTime) -> Result<Authority, Refusal> {
     let request = CaRequest {
-        format: format(object)?,
         common_name: name(object)?,
         serial: random_serial().map_err(|error| failed(&error))?,
         now,

@@ -31,16 +31,16 @@ use super::ca::{self, Ca};
 use super::profile::{self, Identity, Made, Place, Signed};
 use super::validity::{self, Lifetime, check_clock, check_window, lifetime};
 use super::{
-    CERT_MODE, Description, Form, KEY_MODE, algorithm, cannot_sign, check_issuer, failed, format,
-    import, later, moment, renewal,
+    CERT_MODE, Description, KEY_MODE, algorithm, cannot_sign, check_issuer, failed, import, later,
+    moment, renewal,
 };
 use crate::attrs::typed::Names;
 use crate::host::files::{self, WantedFile, plan_files};
 use crate::host::keep_existing::{self, KeepExistingConfig};
 use crate::tls::bundle;
 use crate::tls::{
-    Authority, Certificate, CertificateFormat, CertificateInfo, ExtendedUse, LeafRequest,
-    PrivateKey, Profile, Subject, Template, random_serial,
+    Authority, Certificate, CertificateInfo, ExtendedUse, LeafRequest, PrivateKey, Profile,
+    Subject, Template, random_serial,
 };
 use crate::{attrs, import_id};
 
@@ -50,7 +50,7 @@ pub struct PkiCertificate;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let own = [Signed::schema(), Identity::schema(), Lifetime::schema(), Place::schema()].concat();
-    let made = [Made::schema(), files::file_attrs(), Form::schema(), Description::schema()];
+    let made = [Made::schema(), files::file_attrs(), Description::schema()];
     let attrs = [own, KeepExistingConfig::schema(), made.concat()].concat();
     Schema::new(
         "pki_certificate",
@@ -74,7 +74,6 @@ impl Resource for PkiCertificate {
         let checks = [
             profile::profile(config).err(),
             paths.err().filter(|_| !has_unknown),
-            format(config).err(),
             algorithm(config).err(),
             check_window(config).err(),
         ];
@@ -310,7 +309,7 @@ fn issue(request: &PlanRequest<'_>, host: &Host, wanted: &Value) -> Result<Plann
         return Err(Refusal::of(Names::<Signed>::ca, diagnostic));
     }
     let algorithm = algorithm(wanted)?;
-    check_clock(request.config, host, format(wanted)?, lifetime(wanted)?)?;
+    check_clock(request.config, host, lifetime(wanted)?)?;
     let ca = ca_of(request.config);
     let is_in_use = request.prior.is_some_and(|prior| renewal::is_same_ca(prior, wanted));
     check_issuer(ca, wanted, request.now, is_in_use)?;
@@ -378,7 +377,6 @@ fn sign(
     let authority = authority(ca_of(config), env)?;
     let key = PrivateKey::generate(algorithm(object)?).map_err(|error| failed(&error))?;
     let request = LeafRequest {
-        format: format(object)?,
         profile: profile::profile(object)?,
         serial: random_serial().map_err(|error| failed(&error))?,
         now,
@@ -403,7 +401,6 @@ pub(crate) fn sign_client(
     let subject = Subject::common_name(name).map_err(|error| failed(&error))?;
     let template = Template { subject, alt_names: Vec::new(), uses: vec![ExtendedUse::ClientAuth] };
     let request = LeafRequest {
-        format: CertificateFormat::Modern,
         profile: Profile::Custom(template),
         serial: random_serial().map_err(|error| failed(&error))?,
         now: moment(env.now()),

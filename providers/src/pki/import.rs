@@ -16,12 +16,9 @@ use super::profile::{self, Identity, ImportedSubject, Made, Place, Signed, Signe
 use super::{Description, validity};
 use crate::attrs::typed::Names;
 use crate::host::{files, steps};
-use crate::tls::{Certificate, CertificateFormat, CertificateInfo, PrivateKey, Subject, bundle};
+use crate::tls::{Certificate, CertificateInfo, PrivateKey, Subject, bundle};
 use crate::transport::error::chain;
 use crate::{attrs, import_id};
-
-/// The formats accepted on import. A configured format applies only when a certificate is reissued.
-const FORMATS: [CertificateFormat; 2] = [CertificateFormat::Classic, CertificateFormat::Modern];
 
 /// Queries a certificate's key file. Its content is requested only for an import, or if another
 /// tool has replaced it.
@@ -45,7 +42,7 @@ pub(super) fn renewed_elsewhere(seen: &Value) -> Option<Vec<(&'static str, Value
     let certificate = Certificate::from_pem(&pem).ok()?;
     let (info, profile) = (certificate.info().ok()?, profile::profile(seen).ok()?);
     let subject = subject_of(&certificate)?;
-    let is_renewal = FORMATS.iter().any(|format| profile.template(*format).subject == subject)
+    let is_renewal = profile.has_subject(&subject)
         && differences(seen, &info).ok()?.is_empty()
         && bundle::trusts(&Signed::of(seen).ca()?.certificate_pem?, &pem)
         && Made::of(seen).public_key_fingerprint().as_ref() == Some(&info.key_fingerprint)
@@ -87,7 +84,7 @@ fn other_subject(wanted: &Value, certificate: &Certificate) -> Option<ImportedSu
     let holder = certificate.holder().ok()?;
     let subject = subject_of(certificate)?;
     let profile = profile::profile(wanted).ok()?;
-    let is_other = FORMATS.iter().all(|format| profile.template(*format).subject != subject);
+    let is_other = !profile.has_subject(&subject);
     let cas = Signed::of(wanted).ca()?.certificate_pem?;
     (is_other && bundle::trusts(&cas, &Made::of(wanted).certificate_pem()?)).then_some(
         ImportedSubject { common_name: holder.common_name, organizations: holder.organizations },
@@ -123,7 +120,7 @@ fn differences(
     if attrs::any_unknown(wanted, &Identity::NAMES) {
         return Ok(found);
     }
-    let template = profile::profile(wanted)?.template(CertificateFormat::Modern);
+    let template = profile::profile(wanted)?.template();
     let names: BTreeSet<String> = template.alt_names.iter().map(ToString::to_string).collect();
     if names != info.alt_names.iter().cloned().collect() {
         found.push(Identity::sans(info.alt_names.clone()));
@@ -193,9 +190,8 @@ fn was_imported(prior: &Value, info: &CertificateInfo) -> bool {
     let known = Identity::of(prior);
     Description::of(prior).fingerprint().as_ref() == Some(&info.fingerprint)
         || Made::of(prior).imported_subject().is_some()
-            && profile::profile(prior).is_ok_and(|profile| {
-                profile.template(CertificateFormat::Modern).subject.to_string() == info.subject
-            })
+            && profile::profile(prior)
+                .is_ok_and(|profile| profile.template().subject.to_string() == info.subject)
         || !info.alt_names.is_empty() && known.sans().as_ref() == Some(&info.alt_names)
 }
 

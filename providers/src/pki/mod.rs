@@ -29,27 +29,13 @@ use self::ca::Ca;
 use self::profile::Identity;
 use crate::attrs;
 use crate::attrs::typed::attributes;
-use crate::kube::version::KubernetesVersion;
-use crate::tls::{
-    self, AuthorityError, Certificate, CertificateFormat, CertificateInfo, KeyAlgorithm,
-    constraints,
-};
+use crate::tls::{self, AuthorityError, Certificate, CertificateInfo, KeyAlgorithm, constraints};
 use crate::transport::error::chain;
 
 /// The mode of a certificate file, as in kubeadm.
 const CERT_MODE: u32 = 0o644;
 /// Mode of a key file.
 const KEY_MODE: u32 = 0o600;
-
-attributes! {
-    /// Selects the certificate format.
-    struct Form {
-        /// The Kubernetes version whose kubeadm certificate format is used.
-        optional kubernetes_version: Option<String> = None,
-        /// The certificate format, `classic` or `modern`. Overrides `kubernetes_version`.
-        optional era: Option<String> = None,
-    }
-}
 
 attributes! {
     /// The metadata of an issued certificate.
@@ -82,24 +68,6 @@ fn later<const N: usize>(names: [&'static str; N]) -> [(&'static str, Value); N]
     names.map(|name| (name, Value::unknown(Type::String)))
 }
 
-/// Returns the configured certificate format, which defaults to `modern`.
-fn format(object: &Value) -> Result<CertificateFormat, Refusal> {
-    let form = Form::of(object);
-    match (form.era().as_deref(), form.kubernetes_version()) {
-        (Some("classic"), _) => Ok(CertificateFormat::Classic),
-        (Some("modern"), _) => Ok(CertificateFormat::Modern),
-        (Some(other), _) => {
-            let detail = format!("`{other}` is neither `classic` nor `modern`.");
-            Err(Refusal::of("era", Diagnostic::error("Invalid certificate format", detail)))
-        }
-        (None, Some(version)) => version
-            .parse::<KubernetesVersion>()
-            .map(KubernetesVersion::certificate_format)
-            .map_err(|error| attrs::unusable("kubernetes_version", &error)),
-        (None, None) => Ok(CertificateFormat::default()),
-    }
-}
-
 /// Returns the configured key algorithm.
 fn algorithm(object: &Value) -> Result<KeyAlgorithm, Refusal> {
     match Identity::of(object).algorithm() {
@@ -125,7 +93,7 @@ fn check_issuer(ca: &Value, leaf: &Value, now: i64, is_in_use: bool) -> Result<(
     }
     let template = match attrs::any_unknown(leaf, &Identity::NAMES) {
         true => None,
-        false => Some(profile::profile(leaf)?.template(format(leaf)?)),
+        false => Some(profile::profile(leaf)?.template()),
     };
     let checks = roots.iter().filter_map(|root| constraints::path(&chain, root)).map(|path| {
         let begins = path.iter().filter_map(|one| Some(one.info().ok()?.not_before));

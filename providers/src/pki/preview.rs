@@ -3,10 +3,10 @@
 use quorate_engine::value::Value;
 use time::Duration;
 
+use super::algorithm;
 use super::ca::Ca;
 use super::profile::{self, Identity, Made};
 use super::validity::{Lifetime, lifetime};
-use super::{Form, algorithm, format};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::tls::{AltName, ExtendedUse};
@@ -34,14 +34,14 @@ pub fn preview(kind: &str, object: &Value) -> Option<CertificatePreview> {
     let is_made = pem.is_none_or(|pem| !pem.is_unknown());
     let is_secret = |name: &&str| object.attr(name).is_some_and(Value::has_sensitive);
     let lasts = [Names::<Lifetime>::validity_hours];
-    let made_from = [&Identity::NAMES[..], &Form::NAMES, &lasts].concat();
+    let made_from = [&Identity::NAMES[..], &lasts].concat();
     if is_made || attrs::any_unknown(object, &made_from) || made_from.iter().any(is_secret) {
         return None;
     }
     let (subject, alt_names, uses) = match kind {
         "pki_ca" => (format!("CN={}", Ca::of(object).common_name()?), Vec::new(), Vec::new()),
         "pki_certificate" => {
-            let template = profile::profile(object).ok()?.template(format(object).ok()?);
+            let template = profile::profile(object).ok()?.template();
             let names = template.alt_names.iter().map(AltName::to_string).collect();
             let uses = template.uses.into_iter().map(ExtendedUse::name).collect();
             (template.subject.to_string(), names, uses)

@@ -12,7 +12,7 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::rules::{no_account, no_path};
-use crate::tls::{AltName, CertificateFormat, ExtendedUse, Member, Profile, Subject, Template};
+use crate::tls::{AltName, ExtendedUse, Member, Profile, Subject, Template};
 
 record! {
     /// The part of a `pki_ca` that a certificate stores.
@@ -110,7 +110,7 @@ pub(super) fn profile(object: &Value) -> Result<Profile, Refusal> {
     let Some(imported) = Made::of(object).imported_subject() else { return Ok(configured) };
     let subject = Subject::new(imported.organizations, imported.common_name)
         .map_err(|error| attrs::unusable("imported_subject", &error))?;
-    Ok(Profile::Custom(Template { subject, ..configured.template(super::format(object)?) }))
+    Ok(Profile::Custom(Template { subject, ..configured.template() }))
 }
 
 fn configured_profile(object: &Value) -> Result<Profile, Refusal> {
@@ -170,7 +170,7 @@ pub(super) fn describe(object: &Value) -> String {
 
 /// Returns the set of subject alternative names of the object's certificate.
 pub(super) fn alt_names(object: &Value) -> Option<BTreeSet<AltName>> {
-    let template = profile(object).ok()?.template(CertificateFormat::default());
+    let template = profile(object).ok()?.template();
     Some(template.alt_names.into_iter().collect())
 }
 

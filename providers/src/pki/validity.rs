@@ -11,7 +11,7 @@ use time::{Duration, OffsetDateTime};
 use super::Description;
 use crate::attrs::typed::attributes;
 use crate::host::facts::Facts;
-use crate::tls::{BACKDATE, CertificateFormat, LEAF_LIFETIME};
+use crate::tls::{BACKDATE, LEAF_LIFETIME};
 
 /// By default, a certificate is renewed when less than this percentage of its lifetime is left.
 const RENEW_BELOW_PERCENT: i32 = 30;
@@ -47,17 +47,10 @@ pub(super) fn lifetime(object: &Value) -> Result<Duration, Refusal> {
 /// Refuses to issue a certificate that clock skew would make invalid on its host, locking out the
 /// process that uses it. The engine rejects such plans too, but a host's clock may be
 /// known only when the certificate is issued.
-pub(super) fn check_clock(
-    config: &Value,
-    host: &Host,
-    format: CertificateFormat,
-    lifetime: Duration,
-) -> Result<(), Refusal> {
+pub(super) fn check_clock(config: &Value, host: &Host, lifetime: Duration) -> Result<(), Refusal> {
     let offset = Facts::about(config).and_then(|facts| facts.clock_offset_ms).unwrap_or_default();
     let offset = Duration::milliseconds(offset);
-    // In the classic format, a certificate is valid from its CA's `not_before`.
-    let is_old_enough = offset >= -CLOCK_SKEW || format == CertificateFormat::Classic;
-    if is_old_enough && offset < lifetime {
+    if offset >= -CLOCK_SKEW && offset < lifetime {
         return Ok(());
     }
     let difference = describe_offset(offset.whole_minutes());

@@ -15,9 +15,7 @@ use zeroize::Zeroizing;
 
 use super::alt_name::{self, AltName};
 use super::certificate::{Certificate, ReadError};
-use super::certificate_profile::{
-    BACKDATE, CertificateFormat, Profile, Subject, SubjectError, Template,
-};
+use super::certificate_profile::{BACKDATE, Profile, Subject, SubjectError, Template};
 use super::constraints;
 use super::key::{KeyError, PrivateKey};
 
@@ -39,11 +37,9 @@ pub struct Authority {
 /// The parameters of a self-signed CA certificate.
 #[derive(Clone, Debug)]
 pub struct CaRequest {
-    /// The format to follow.
-    pub format: CertificateFormat,
     /// The CA's common name; kubeadm's is `etcd-ca`.
     pub common_name: String,
-    /// A serial from `random_serial`; [`CertificateFormat::Classic`] writes 0 instead.
+    /// A serial from `random_serial`.
     pub serial: u64,
     /// The current time.
     pub now: OffsetDateTime,
@@ -54,8 +50,6 @@ pub struct CaRequest {
 /// The parameters of a leaf certificate.
 #[derive(Clone, Debug)]
 pub struct LeafRequest {
-    /// The format to follow.
-    pub format: CertificateFormat,
     /// The purpose of the certificate.
     pub profile: Profile,
     /// A serial that this CA has not used before, from `random_serial`.
@@ -171,12 +165,8 @@ impl Authority {
     /// Fails if the request is not valid.
     pub fn create(request: &CaRequest, key: PrivateKey) -> Result<Self, IssueError> {
         let subject = Subject::common_name(&request.common_name)?;
-        let (begin, serial) = match request.format {
-            CertificateFormat::Classic => (Some(request.now), 0),
-            CertificateFormat::Modern => (request.now.checked_sub(BACKDATE), request.serial),
-        };
-        let mut params = params(begin, request.now, request.lifetime)?;
-        params.serial_number = Some(serial.into());
+        let mut params = params(request.now.checked_sub(BACKDATE), request.now, request.lifetime)?;
+        params.serial_number = Some(request.serial.into());
         params.distinguished_name = subject.to_rcgen();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages.push(KeyUsagePurpose::KeyCertSign);
@@ -184,9 +174,7 @@ impl Authority {
         let identifier = digest(&SHA1_FOR_LEGACY_USE_ONLY, key.pair().public_key_raw());
         params.key_identifier_method = KeyIdMethod::PreSpecified(identifier.as_ref().to_vec());
         // client-go adds the CA's common name as a SAN if it is a valid DNS name.
-        if let (CertificateFormat::Modern, Ok(name @ AltName::Dns(_))) =
-            (request.format, request.common_name.parse())
-        {
+        if let Ok(name @ AltName::Dns(_)) = request.common_name.parse() {
             params.subject_alt_names.push(alt_name::to_rcgen(&name)?);
         }
         let certificate = params.self_signed(key.pair())?.into();
@@ -255,20 +243,16 @@ impl Authority {
     ) -> Result<Certificate, IssueError> {
         let issuer = self.issuer(request.now)?;
         let ca = self.signer().info().map_err(AuthorityError::from)?;
-        let template = request.profile.template(request.format);
+        let template = request.profile.template();
         if template.subject.to_string() == ca.subject {
             return Err(IssueError::SameSubject);
         }
-        let begin = match request.format {
-            CertificateFormat::Classic => Some(ca.not_before),
-            CertificateFormat::Modern => request.now.checked_sub(BACKDATE),
-        };
-        let mut params = params(begin, request.now, request.lifetime)?;
+        let mut params = params(request.now.checked_sub(BACKDATE), request.now, request.lifetime)?;
         params.serial_number = Some(SerialNumber::from(request.serial));
         // As in Go, omit the authority key identifier if the CA has no subject key identifier.
         params.use_authority_key_identifier_extension =
             has_key_identifier(&self.signer().parse().map_err(AuthorityError::from)?);
-        describe(&mut params, request.format, &template)?;
+        describe(&mut params, &template)?;
         let certificate = Certificate::from(params.signed_by(key.pair(), &issuer)?);
         certificate.verify_chain(&self.intermediates, &self.certificate)?;
         Ok(certificate)
@@ -362,11 +346,7 @@ fn params(
     Ok(params)
 }
 
-fn describe(
-    params: &mut CertificateParams,
-    format: CertificateFormat,
-    template: &Template,
-) -> Result<(), IssueError> {
+fn describe(params: &mut CertificateParams, template: &Template) -> Result<(), IssueError> {
     if template.subject.is_empty() && template.alt_names.is_empty() {
         return Err(IssueError::Nameless);
     }
@@ -376,11 +356,9 @@ fn describe(
     }
     params.subject_alt_names =
         template.alt_names.iter().map(alt_name::to_rcgen).collect::<Result<_, _>>()?;
-    if format == CertificateFormat::Modern {
-        let (kind, content) = NOT_A_CA;
-        let mut extension = CustomExtension::from_oid_content(kind, content.to_vec());
-        extension.set_criticality(true);
-        params.custom_extensions.push(extension);
-    }
+    let (kind, content) = NOT_A_CA;
+    let mut extension = CustomExtension::from_oid_content(kind, content.to_vec());
+    extension.set_criticality(true);
+    params.custom_extensions.push(extension);
     Ok(())
 }

@@ -17,27 +17,6 @@ pub const CA_LIFETIME: Duration = Duration::days(3650);
 /// Current kubeadm backdates certificates by 5 minutes to tolerate clock skew.
 pub(crate) const BACKDATE: Duration = Duration::minutes(5);
 
-/// The kubeadm version whose certificates are reproduced, field by field.
-///
-/// | field | `Classic` | `Modern` |
-/// |---|---|---|
-/// | CA serial | 0 | random |
-/// | CA alternative name | none | `DNS:` and its common name |
-/// | CA not before | now | now - 5 min |
-/// | leaf basic constraints | none | critical, `CA:FALSE` |
-/// | leaf not before | the CA's | now - 5 min |
-/// | client organization | `system:masters` | none |
-///
-/// Source: the files that kubeadm 1.20.2 and 1.34.3 generate. See tests/kubeadm/run.
-#[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
-pub enum CertificateFormat {
-    /// kubeadm 1.20.2.
-    Classic,
-    /// kubeadm 1.34.3.
-    #[default]
-    Modern,
-}
-
 /// An extended key usage (RFC 5280, section 4.2.1.12).
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum ExtendedUse {
@@ -227,12 +206,21 @@ impl Member {
 }
 
 impl Profile {
-    /// Returns the content of a certificate of this profile in a format.
-    pub fn template(&self, format: CertificateFormat) -> Template {
+    /// Returns true if kubeadm gives this profile that subject. Before 1.29, it put clients in
+    /// `system:masters` (PRs 119859 and 120521), and upgraded clusters may still have those.
+    pub(crate) fn has_subject(&self, subject: &Subject) -> bool {
+        let own = self.template().subject;
+        let is_client = matches!(self, Self::HealthcheckClient | Self::ApiserverEtcdClient);
+        let old = Subject { organizations: vec!["system:masters".to_owned()], ..own.clone() };
+        *subject == own || is_client && *subject == old
+    }
+
+    /// Returns the content of a certificate of this profile.
+    pub fn template(&self) -> Template {
         match self {
             Self::Server(member) | Self::Peer(member) => member.template(),
-            Self::HealthcheckClient => client("kube-etcd-healthcheck-client", format),
-            Self::ApiserverEtcdClient => client("kube-apiserver-etcd-client", format),
+            Self::HealthcheckClient => client("kube-etcd-healthcheck-client"),
+            Self::ApiserverEtcdClient => client("kube-apiserver-etcd-client"),
             Self::Custom(template) => Template {
                 alt_names: alt_name::in_order(template.alt_names.iter().cloned()),
                 ..template.clone()
@@ -241,13 +229,9 @@ impl Profile {
     }
 }
 
-fn client(common_name: &str, format: CertificateFormat) -> Template {
-    let organizations = match format {
-        CertificateFormat::Classic => vec!["system:masters".to_owned()],
-        CertificateFormat::Modern => Vec::new(),
-    };
+fn client(common_name: &str) -> Template {
     Template {
-        subject: Subject { organizations, common_name: Some(common_name.to_owned()) },
+        subject: Subject { organizations: Vec::new(), common_name: Some(common_name.to_owned()) },
         alt_names: Vec::new(),
         uses: vec![ExtendedUse::ClientAuth],
     }

@@ -6,13 +6,12 @@
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use quorate_providers::tls::{
-//!     Authority, CA_LIFETIME, CaRequest, CertificateFormat, KeyAlgorithm, LEAF_LIFETIME,
+//!     Authority, CA_LIFETIME, CaRequest, KeyAlgorithm, LEAF_LIFETIME,
 //!     LeafRequest, Member, PrivateKey, Profile,
 //! };
 //!
 //! let now = time::OffsetDateTime::from_unix_timestamp(1_800_000_000)?;
 //! let request = CaRequest {
-//!     format: CertificateFormat::Modern,
 //!     common_name: "etcd-ca".to_owned(),
 //!     serial: 1,
 //!     now,
@@ -21,7 +20,6 @@
 //! let ca = Authority::create(&request, PrivateKey::generate(KeyAlgorithm::EcdsaP256)?)?;
 //! let member = Member::new("infra0", "10.0.0.6".parse()?, Vec::new())?;
 //! let request = LeafRequest {
-//!     format: CertificateFormat::Modern,
 //!     profile: Profile::Server(member),
 //!     serial: 2,
 //!     now,
@@ -48,7 +46,6 @@ pub(crate) use authority::{check_issuer, random_hex, random_serial};
 pub use certificate::{Certificate, CertificateInfo, ReadError};
 pub(crate) use certificate_profile::BACKDATE;
 pub use certificate_profile::{
-    CA_LIFETIME, CertificateFormat, ExtendedUse, LEAF_LIFETIME, Member, Profile, Subject,
-    SubjectError, Template,
+    CA_LIFETIME, ExtendedUse, LEAF_LIFETIME, Member, Profile, Subject, SubjectError, Template,
 };
 pub use key::{KeyAlgorithm, KeyError, PrivateKey};

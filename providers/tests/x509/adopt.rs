@@ -3,9 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_providers::tls::{
-    Authority, AuthorityError, CertificateFormat, KeyAlgorithm, KeyError, Profile,
-};
+use quorate_providers::tls::{Authority, AuthorityError, KeyAlgorithm, KeyError, Profile};
 use tempfile::TempDir;
 use time::{Duration, OffsetDateTime};
 
@@ -61,17 +59,15 @@ fn adopt(dir: &Path) -> Result<Authority, AuthorityError> {
 fn check_issues(dir: &Path, what: &str) {
     let ca = adopt(dir).unwrap_or_else(|error| panic!("{what}: {error:?}"));
     assert_eq!(*ca.key().to_pem(), last_block(&read(dir, "k.pem")), "{what}: key rewritten");
-    for format in [CertificateFormat::Classic, CertificateFormat::Modern] {
-        let now = OffsetDateTime::now_utc() + Duration::MINUTE;
-        let asked = request(format, Profile::HealthcheckClient, now);
-        let (certificate, _) = leaf(&ca, &asked, KeyAlgorithm::EcdsaP256);
-        fs::write(dir.join("l.pem"), certificate.to_pem()).unwrap();
-        let verify = format!(
-            "verify -CAfile c.pem -purpose sslclient -attime {} l.pem",
-            (now + Duration::MINUTE).unix_timestamp()
-        );
-        openssl::run(dir, &verify).unwrap_or_else(|error| panic!("{what}: {error}"));
-    }
+    let now = OffsetDateTime::now_utc() + Duration::MINUTE;
+    let asked = request(Profile::HealthcheckClient, now);
+    let (certificate, _) = leaf(&ca, &asked, KeyAlgorithm::EcdsaP256);
+    fs::write(dir.join("l.pem"), certificate.to_pem()).unwrap();
+    let verify = format!(
+        "verify -CAfile c.pem -purpose sslclient -attime {} l.pem",
+        (now + Duration::MINUTE).unix_timestamp()
+    );
+    openssl::run(dir, &verify).unwrap_or_else(|error| panic!("{what}: {error}"));
 }
 
 /// Returns the last PEM block, skipping any leading `EC PARAMETERS` block.

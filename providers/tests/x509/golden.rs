@@ -4,16 +4,14 @@
 use std::collections::BTreeMap;
 
 use quorate_providers::tls::{
-    Authority, CA_LIFETIME, CaRequest, Certificate, CertificateFormat, KeyAlgorithm, LeafRequest,
-    PrivateKey, Profile,
+    Authority, CA_LIFETIME, CaRequest, Certificate, KeyAlgorithm, LeafRequest, PrivateKey, Profile,
 };
 use time::{Duration, OffsetDateTime};
 
 use crate::openssl;
 use crate::samples::{self, NOW, Role, directory, member};
 
-const CLASSIC: &str = include_str!("fixtures/kubeadm-1.20.2/certificates.md");
-const MODERN: &str = include_str!("fixtures/kubeadm-1.34.3.md");
+const TABLE: &str = include_str!("fixtures/kubeadm-1.34.3.md");
 
 /// A table row, keyed by column name.
 type Row = BTreeMap<&'static str, String>;
@@ -65,19 +63,13 @@ fn profile(file: &str) -> Option<Profile> {
     }
 }
 
-/// `31536005s (365.0001 d)` to seconds.
-fn seconds(row: &Row) -> i64 {
-    row["validity"].split('s').next().unwrap().parse().unwrap()
-}
-
 /// `62F8A75EC79D42B0 (8 B)` to a number.
 fn serial(row: &Row) -> u64 {
     u64::from_str_radix(row["serial"].split(' ').next().unwrap(), 16).unwrap()
 }
 
-fn create_ca(format: CertificateFormat, row: &Row) -> Authority {
+fn create_ca(row: &Row) -> Authority {
     let request = CaRequest {
-        format,
         common_name: "etcd-ca".to_owned(),
         serial: serial(row).max(1),
         now: NOW,
@@ -86,25 +78,9 @@ fn create_ca(format: CertificateFormat, row: &Row) -> Authority {
     Authority::create(&request, samples::key(KeyAlgorithm::Rsa2048, Role::Ca)).unwrap()
 }
 
-/// A kubeadm 1.20 leaf is valid for one year plus the age of its CA, so the table implies its issue
-/// time.
-fn issue(
-    format: CertificateFormat,
-    ca: &Authority,
-    row: &Row,
-    profile: Profile,
-) -> (Certificate, PrivateKey) {
-    let age = match format {
-        CertificateFormat::Classic => Duration::seconds(seconds(row)) - Duration::days(365),
-        CertificateFormat::Modern => Duration::ZERO,
-    };
-    let request = LeafRequest {
-        format,
-        profile,
-        serial: serial(row),
-        now: NOW + age,
-        lifetime: Duration::days(365),
-    };
+fn issue(ca: &Authority, row: &Row, profile: Profile) -> (Certificate, PrivateKey) {
+    let request =
+        LeafRequest { profile, serial: serial(row), now: NOW, lifetime: Duration::days(365) };
     let key = samples::key(KeyAlgorithm::Rsa2048, Role::Leaf);
     (ca.issue(&request, &key).unwrap(), key)
 }
@@ -171,15 +147,15 @@ fn compare_identifiers(golden: &Row, ours: &Row, ca: &Row) {
     }
 }
 
-fn check_table(format: CertificateFormat, table: &str) {
+fn check_table(table: &str) {
     let rows = rows(table);
     let ca_row = rows.iter().find(|row| row["file"].ends_with("ca.crt")).unwrap();
-    let ca = create_ca(format, ca_row);
+    let ca = create_ca(ca_row);
     let ca_rendered = render(ca.certificate(), ca.key());
     for row in &rows {
         let ours = match profile(&row["file"]) {
             Some(profile) => {
-                let (certificate, key) = issue(format, &ca, row, profile);
+                let (certificate, key) = issue(&ca, row, profile);
                 render(&certificate, &key)
             }
             None => ca_rendered.clone(),
@@ -190,25 +166,18 @@ fn check_table(format: CertificateFormat, table: &str) {
 }
 
 #[test]
-fn classic_certificates_match_kubeadm_1_20_2_in_every_column() {
-    assert_eq!(rows(CLASSIC).len(), 15);
-    check_table(CertificateFormat::Classic, CLASSIC);
-}
-
-#[test]
-fn modern_certificates_match_kubeadm_1_34_3_in_every_column() {
-    assert_eq!(rows(MODERN).len(), 5);
-    check_table(CertificateFormat::Modern, MODERN);
+fn certificates_match_kubeadm_1_34_3_in_every_column() {
+    assert_eq!(rows(TABLE).len(), 5);
+    check_table(TABLE);
 }
 
 /// OpenSSL's text output does not distinguish `PrintableString` from `UTF8String`.
 #[test]
 fn names_are_printable_strings() {
-    let ca = create_ca(CertificateFormat::Classic, &rows(CLASSIC)[1]);
-    let (certificate, _) =
-        issue(CertificateFormat::Classic, &ca, &rows(CLASSIC)[0], Profile::HealthcheckClient);
+    let ca = create_ca(&rows(TABLE)[1]);
+    let (certificate, _) = issue(&ca, &rows(TABLE)[0], Profile::HealthcheckClient);
     let dir = directory(&[("c.pem", &certificate.to_pem())]);
     let tree = openssl::run(dir.path(), "asn1parse -in c.pem").unwrap();
-    assert_eq!(tree.matches("PRINTABLESTRING").count(), 3, "{tree}");
+    assert_eq!(tree.matches("PRINTABLESTRING").count(), 2, "{tree}");
     assert_eq!(tree.matches("UTF8STRING").count(), 0, "{tree}");
 }

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_providers::tls::{
-    Authority, Certificate, CertificateFormat, KeyAlgorithm, PrivateKey, Profile,
-};
+use quorate_providers::tls::{Authority, Certificate, KeyAlgorithm, PrivateKey, Profile};
 use rustls::client::{ClientConfig, ClientConnection};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -62,30 +60,23 @@ fn handshake(
     Ok(())
 }
 
-fn pair(
-    ca: &Authority,
-    format: CertificateFormat,
-    profile: Profile,
-    algorithm: KeyAlgorithm,
-) -> Pair {
-    leaf(ca, &request(format, profile, OffsetDateTime::now_utc()), algorithm)
+fn pair(ca: &Authority, profile: Profile, algorithm: KeyAlgorithm) -> Pair {
+    leaf(ca, &request(profile, OffsetDateTime::now_utc()), algorithm)
 }
 
 #[test]
 fn handshake_succeeds_for_every_format_and_key() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
-    for format in [CertificateFormat::Classic, CertificateFormat::Modern] {
-        for algorithm in KeyAlgorithm::ALL {
-            let ca = ca(format, algorithm, OffsetDateTime::now_utc());
-            let server = || Profile::Server(member("infra0", "10.0.0.6"));
-            let server_pair = pair(&ca, format, server(), algorithm);
-            let clients = [Profile::HealthcheckClient, Profile::ApiserverEtcdClient, server()];
-            for (client, name) in clients.into_iter().zip(["10.0.0.6", "infra0", "::1"]) {
-                let client = pair(&ca, format, client, algorithm);
-                let result =
-                    handshake(client_config(&ca, &client), server_config(&ca, &server_pair), name);
-                assert_eq!(result, Ok(()), "{format:?} {algorithm} {name}");
-            }
+    for algorithm in KeyAlgorithm::ALL {
+        let ca = ca(algorithm, OffsetDateTime::now_utc());
+        let server = || Profile::Server(member("infra0", "10.0.0.6"));
+        let server_pair = pair(&ca, server(), algorithm);
+        let clients = [Profile::HealthcheckClient, Profile::ApiserverEtcdClient, server()];
+        for (client, name) in clients.into_iter().zip(["10.0.0.6", "infra0", "::1"]) {
+            let client = pair(&ca, client, algorithm);
+            let result =
+                handshake(client_config(&ca, &client), server_config(&ca, &server_pair), name);
+            assert_eq!(result, Ok(()), "{algorithm} {name}");
         }
     }
 }
@@ -94,9 +85,9 @@ fn handshake_succeeds_for_every_format_and_key() {
 fn a_wrong_name_and_a_foreign_client_are_refused() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     let now = OffsetDateTime::now_utc();
-    let ours = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, now);
-    let other = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP384, now);
-    let make = |ca, profile| pair(ca, CertificateFormat::Modern, profile, KeyAlgorithm::EcdsaP256);
+    let ours = ca(KeyAlgorithm::EcdsaP256, now);
+    let other = ca(KeyAlgorithm::EcdsaP384, now);
+    let make = |ca, profile| pair(ca, profile, KeyAlgorithm::EcdsaP256);
     let server = make(&ours, Profile::Server(member("infra0", "10.0.0.6")));
     let client = make(&ours, Profile::HealthcheckClient);
     let foreign = make(&other, Profile::HealthcheckClient);

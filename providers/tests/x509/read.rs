@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_providers::tls::{Authority, Certificate, CertificateFormat, KeyAlgorithm, ReadError};
+use quorate_providers::tls::{Authority, Certificate, KeyAlgorithm, ReadError};
 use time::macros::datetime;
 
 use crate::openssl;
@@ -36,7 +36,7 @@ fn a_leaf_of_kubeadm_is_read_in_full() {
 #[test]
 fn key_algorithms_are_reported() {
     for algorithm in KeyAlgorithm::ALL {
-        let info = ca(CertificateFormat::Modern, algorithm, NOW).certificate().info().unwrap();
+        let info = ca(algorithm, NOW).certificate().info().unwrap();
         assert_eq!(info.key_algorithm, algorithm.to_string());
     }
 }
@@ -70,8 +70,8 @@ fn bundles_are_split() {
 
 #[test]
 fn an_adopted_key_finds_its_certificate_in_a_bundle() {
-    let old = ca(CertificateFormat::Modern, KeyAlgorithm::Rsa2048, NOW);
-    let new = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
+    let old = ca(KeyAlgorithm::Rsa2048, NOW);
+    let new = ca(KeyAlgorithm::EcdsaP256, NOW);
     let bundle = [old.certificate().to_pem(), new.certificate().to_pem()].concat();
     for one in [&old, &new] {
         let adopted = Authority::adopt(&bundle, &one.key().to_pem(), NOW).unwrap();

@@ -1,8 +1,8 @@
 //! Invalid certificate requests, and edge cases of the validity period.
 
 use quorate_providers::tls::{
-    Authority, AuthorityError, CA_LIFETIME, CaRequest, CertificateFormat, IssueError, KeyAlgorithm,
-    LeafRequest, Profile, Subject, Template,
+    Authority, AuthorityError, CA_LIFETIME, CaRequest, IssueError, KeyAlgorithm, LeafRequest,
+    Profile, Subject, Template,
 };
 use time::macros::datetime;
 use time::{Duration, OffsetDateTime};
@@ -15,13 +15,13 @@ fn free(subject: Subject) -> Profile {
 }
 
 fn refusal(request: &LeafRequest) -> IssueError {
-    let ca = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
+    let ca = ca(KeyAlgorithm::EcdsaP256, NOW);
     let key = key(KeyAlgorithm::EcdsaP256, Role::Leaf);
     ca.issue(request, &key).unwrap_err()
 }
 
 fn asked(profile: Profile) -> LeafRequest {
-    request(CertificateFormat::Modern, profile, NOW)
+    request(profile, NOW)
 }
 
 #[test]
@@ -49,13 +49,7 @@ fn ca_issues_only_within_its_validity_period() {
 }
 
 fn ca_at(now: OffsetDateTime, name: &str) -> Result<Authority, IssueError> {
-    let request = CaRequest {
-        format: CertificateFormat::Classic,
-        common_name: name.to_owned(),
-        serial: 3,
-        now,
-        lifetime: CA_LIFETIME,
-    };
+    let request = CaRequest { common_name: name.to_owned(), serial: 3, now, lifetime: CA_LIFETIME };
     Authority::create(&request, key(KeyAlgorithm::EcdsaP256, Role::Ca))
 }
 
@@ -70,13 +64,12 @@ fn ca_needs_a_name_and_an_encodable_expiry() {
 fn validity_past_2050_with_fractional_seconds_is_encoded_correctly() {
     let now = datetime!(2045-06-07 10:11:12.999 +2);
     let ca = ca_at(now, "etcd-ca").unwrap();
-    let asked =
-        request(CertificateFormat::Classic, Profile::Server(member("infra0", "10.0.0.6")), now);
+    let asked = request(Profile::Server(member("infra0", "10.0.0.6")), now);
     let (certificate, _) = leaf(&ca, &asked, KeyAlgorithm::EcdsaP256);
     let pem = ca.certificate().to_pem();
     let dir = directory(&[("ca.pem", &pem), ("c.pem", &certificate.to_pem())]);
     let dates = openssl::run(dir.path(), "x509 -in ca.pem -noout -dates").unwrap();
-    let expected = "notBefore=Jun  7 08:11:12 2045 GMT\nnotAfter=Jun  5 08:11:12 2055 GMT\n";
+    let expected = "notBefore=Jun  7 08:06:12 2045 GMT\nnotAfter=Jun  5 08:11:12 2055 GMT\n";
     assert_eq!(dates, expected);
     let at = now.unix_timestamp();
     let verify = format!("verify -x509_strict -CAfile ca.pem -attime {at} c.pem");

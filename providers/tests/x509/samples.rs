@@ -4,8 +4,8 @@ use std::fs;
 use std::sync::LazyLock;
 
 use quorate_providers::tls::{
-    Authority, CA_LIFETIME, CaRequest, Certificate, CertificateFormat, KeyAlgorithm, LEAF_LIFETIME,
-    LeafRequest, Member, PrivateKey, Profile,
+    Authority, CA_LIFETIME, CaRequest, Certificate, KeyAlgorithm, LEAF_LIFETIME, LeafRequest,
+    Member, PrivateKey, Profile,
 };
 use tempfile::TempDir;
 use time::OffsetDateTime;
@@ -42,9 +42,8 @@ pub fn key(algorithm: KeyAlgorithm, role: Role) -> PrivateKey {
     PrivateKey::from_pem(&keys[role as usize]).unwrap()
 }
 
-pub fn ca(format: CertificateFormat, algorithm: KeyAlgorithm, now: OffsetDateTime) -> Authority {
+pub fn ca(algorithm: KeyAlgorithm, now: OffsetDateTime) -> Authority {
     let request = CaRequest {
-        format,
         common_name: "etcd-ca".to_owned(),
         serial: 0x11C9_A4F5_264E_0F3B,
         now,
@@ -57,8 +56,8 @@ pub fn member(name: &str, address: &str) -> Member {
     Member::new(name, address.parse().unwrap(), Vec::new()).unwrap()
 }
 
-pub fn request(format: CertificateFormat, profile: Profile, now: OffsetDateTime) -> LeafRequest {
-    LeafRequest { format, profile, serial: 0x0102_0304, now, lifetime: LEAF_LIFETIME }
+pub fn request(profile: Profile, now: OffsetDateTime) -> LeafRequest {
+    LeafRequest { profile, serial: 0x0102_0304, now, lifetime: LEAF_LIFETIME }
 }
 
 /// Issues a certificate for the cached leaf key of an algorithm.

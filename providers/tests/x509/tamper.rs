@@ -1,15 +1,14 @@
 //! Altering any byte of a certificate fails verification and never panics the parser.
 
-use quorate_providers::tls::{Certificate, CertificateFormat, KeyAlgorithm, Profile};
+use quorate_providers::tls::{Certificate, KeyAlgorithm, Profile};
 
 use crate::samples::{NOW, ca, leaf, member, request};
 
 #[test]
 fn a_certificate_with_any_byte_altered_is_refused() {
     for algorithm in [KeyAlgorithm::Rsa2048, KeyAlgorithm::EcdsaP256, KeyAlgorithm::Ed25519] {
-        let ca = ca(CertificateFormat::Modern, algorithm, NOW);
-        let asked =
-            request(CertificateFormat::Modern, Profile::Server(member("infra0", "10.0.0.6")), NOW);
+        let ca = ca(algorithm, NOW);
+        let asked = request(Profile::Server(member("infra0", "10.0.0.6")), NOW);
         let (certificate, _) = leaf(&ca, &asked, algorithm);
         for index in 0..certificate.der().len() {
             for flip in [0x01, 0x20, 0x80, 0xff] {
@@ -24,8 +23,8 @@ fn a_certificate_with_any_byte_altered_is_refused() {
 
 #[test]
 fn a_ca_with_any_byte_altered_does_not_make_the_reader_panic() {
-    let ca = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
-    let asked = request(CertificateFormat::Modern, Profile::HealthcheckClient, NOW);
+    let ca = ca(KeyAlgorithm::EcdsaP256, NOW);
+    let asked = request(Profile::HealthcheckClient, NOW);
     let (certificate, _) = leaf(&ca, &asked, KeyAlgorithm::EcdsaP256);
     for index in 0..ca.certificate().der().len() {
         for byte in [0x00, 0x01, 0x30, 0x7f, 0x80, 0x84, 0xff] {

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use quorate_providers::tls::{
-    AltName, Authority, CaRequest, Certificate, CertificateFormat, ExtendedUse, KeyAlgorithm,
-    Profile, Subject, Template,
+    AltName, Authority, CaRequest, Certificate, ExtendedUse, KeyAlgorithm, Profile, Subject,
+    Template,
 };
 use time::Duration;
 
@@ -24,30 +24,27 @@ fn accepts(ca: &Authority, certificate: &Certificate, extra: &str) -> Result<Str
 
 #[test]
 fn openssl_accepts_every_profile_of_every_key_and_format() {
-    for format in [CertificateFormat::Classic, CertificateFormat::Modern] {
-        for algorithm in KeyAlgorithm::ALL {
-            let ca = ca(format, algorithm, NOW);
-            let cases = [
-                (Profile::Server(member("infra0", "10.0.0.6")), "-purpose sslserver"),
-                (Profile::Peer(member("infra0", "fd00::6")), "-purpose sslserver"),
-                (Profile::Peer(member("infra0", "fd00::6")), "-purpose sslclient"),
-                (Profile::HealthcheckClient, "-purpose sslclient"),
-                (Profile::ApiserverEtcdClient, "-purpose sslclient"),
-            ];
-            for (profile, purpose) in cases {
-                let (certificate, _) = leaf(&ca, &request(format, profile, NOW), algorithm);
-                accepts(&ca, &certificate, purpose).unwrap();
-            }
+    for algorithm in KeyAlgorithm::ALL {
+        let ca = ca(algorithm, NOW);
+        let cases = [
+            (Profile::Server(member("infra0", "10.0.0.6")), "-purpose sslserver"),
+            (Profile::Peer(member("infra0", "fd00::6")), "-purpose sslserver"),
+            (Profile::Peer(member("infra0", "fd00::6")), "-purpose sslclient"),
+            (Profile::HealthcheckClient, "-purpose sslclient"),
+            (Profile::ApiserverEtcdClient, "-purpose sslclient"),
+        ];
+        for (profile, purpose) in cases {
+            let (certificate, _) = leaf(&ca, &request(profile, NOW), algorithm);
+            accepts(&ca, &certificate, purpose).unwrap();
         }
     }
 }
 
 #[test]
 fn openssl_finds_the_names_and_only_those() {
-    let ca = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
+    let ca = ca(KeyAlgorithm::EcdsaP256, NOW);
     let profile = Profile::Server(member("infra0", "10.0.0.6"));
-    let (certificate, _) =
-        leaf(&ca, &request(CertificateFormat::Modern, profile, NOW), KeyAlgorithm::EcdsaP256);
+    let (certificate, _) = leaf(&ca, &request(profile, NOW), KeyAlgorithm::EcdsaP256);
     for good in ["-verify_hostname infra0", "-verify_hostname localhost", "-verify_ip 10.0.0.6"] {
         accepts(&ca, &certificate, good).unwrap();
     }
@@ -60,7 +57,6 @@ fn openssl_finds_the_names_and_only_those() {
 /// Returns a CA with the same name and algorithm but a different key.
 fn foreign_ca() -> Authority {
     let request = CaRequest {
-        format: CertificateFormat::Modern,
         common_name: "etcd-ca".to_owned(),
         serial: 2,
         now: NOW,
@@ -71,9 +67,9 @@ fn foreign_ca() -> Authority {
 
 #[test]
 fn openssl_refuses_a_client_as_a_server_and_a_foreign_ca() {
-    let ours = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
+    let ours = ca(KeyAlgorithm::EcdsaP256, NOW);
     let other = foreign_ca();
-    let asked = request(CertificateFormat::Modern, Profile::HealthcheckClient, NOW);
+    let asked = request(Profile::HealthcheckClient, NOW);
     let (certificate, _) = leaf(&ours, &asked, KeyAlgorithm::EcdsaP256);
     accepts(&ours, &certificate, "-purpose sslserver").unwrap_err();
     accepts(&other, &certificate, "").unwrap_err();
@@ -83,8 +79,8 @@ fn openssl_refuses_a_client_as_a_server_and_a_foreign_ca() {
 
 #[test]
 fn openssl_reads_the_dates_that_we_read() {
-    let ca = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
-    let asked = request(CertificateFormat::Modern, Profile::HealthcheckClient, NOW);
+    let ca = ca(KeyAlgorithm::EcdsaP256, NOW);
+    let asked = request(Profile::HealthcheckClient, NOW);
     let (certificate, _) = leaf(&ca, &asked, KeyAlgorithm::EcdsaP256);
     let info = certificate.info().unwrap();
     let pem = ca.certificate().to_pem();
@@ -102,14 +98,14 @@ fn openssl_reads_the_dates_that_we_read() {
 
 #[test]
 fn custom_certificate_has_the_requested_fields() {
-    let ca = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
+    let ca = ca(KeyAlgorithm::EcdsaP256, NOW);
     let names = ["b.example.org", "*.example.org", "192.0.2.1"];
     let template = Template {
         subject: Subject::default(),
         alt_names: names.map(|name| name.parse::<AltName>().unwrap()).to_vec(),
         uses: vec![ExtendedUse::ServerAuth],
     };
-    let asked = request(CertificateFormat::Modern, Profile::Custom(template), NOW);
+    let asked = request(Profile::Custom(template), NOW);
     let (certificate, _) = leaf(&ca, &asked, KeyAlgorithm::EcdsaP256);
     let info = certificate.info().unwrap();
     assert_eq!(info.alt_names, ["DNS:*.example.org", "DNS:b.example.org", "IP:192.0.2.1"]);
@@ -120,9 +116,9 @@ fn custom_certificate_has_the_requested_fields() {
 
 #[test]
 fn openssl_accepts_the_keys() {
-    let ca = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
+    let ca = ca(KeyAlgorithm::EcdsaP256, NOW);
     for algorithm in KeyAlgorithm::ALL {
-        let asked = request(CertificateFormat::Modern, Profile::HealthcheckClient, NOW);
+        let asked = request(Profile::HealthcheckClient, NOW);
         let (certificate, key) = leaf(&ca, &asked, algorithm);
         let dir = directory(&[("k.pem", &key.to_pem())]);
         openssl::run(dir.path(), "pkey -in k.pem -check -noout").unwrap();
@@ -134,11 +130,11 @@ fn openssl_accepts_the_keys() {
 
 #[test]
 fn a_certificate_can_have_two_organizations() {
-    let ca = ca(CertificateFormat::Modern, KeyAlgorithm::EcdsaP256, NOW);
+    let ca = ca(KeyAlgorithm::EcdsaP256, NOW);
     let groups = ["system:masters", "Zürich"].map(str::to_owned).to_vec();
     let subject = Subject::new(groups, Some("admin".to_owned())).unwrap();
     let template = Template { subject, alt_names: Vec::new(), uses: vec![ExtendedUse::ClientAuth] };
-    let asked = request(CertificateFormat::Modern, Profile::Custom(template), NOW);
+    let asked = request(Profile::Custom(template), NOW);
     let (certificate, _) = leaf(&ca, &asked, KeyAlgorithm::EcdsaP256);
     assert_eq!(certificate.info().unwrap().subject, "O=system:masters, O=Zürich, CN=admin");
     accepts(&ca, &certificate, "-purpose sslclient").unwrap();

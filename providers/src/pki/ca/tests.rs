@@ -32,16 +32,6 @@ fn ca_is_generated_once() {
 }
 
 #[test]
-fn format_change_keeps_existing_certificate() {
-    let ca = PkiCa;
-    let made = make(&ca, &config(), None).after;
-    let config = but(&config(), [("kubernetes_version", "1.20.2".into())]);
-    let planned = plan(&ca, &config, Some(&made)).unwrap();
-    assert_eq!(planned.steps, []);
-    assert!(attrs::same(&planned.after, &made, &["certificate_pem", "sealed_key"]));
-}
-
-#[test]
 fn lifetime_change_applies_to_next_ca() {
     let made = make(&PkiCa, &config(), None).after;
     let longer = attrs::with(&config(), [("validity_hours", 200_000.into())]);
@@ -154,12 +144,7 @@ fn key_without_matching_certificate_is_rejected() {
 #[test]
 fn settings_are_checked() {
     let ca = PkiCa;
-    for (name, value) in [
-        ("era", Value::string("old")),
-        ("kubernetes_version", "1.2".into()),
-        ("algorithm", "RSA".into()),
-        ("validity_hours", 0.into()),
-    ] {
+    for (name, value) in [("algorithm", "RSA".into()), ("validity_hours", 0.into())] {
         let refusals = ca.check(&Value::object([(name, value)]));
         assert_eq!(refusals.iter().map(|r| r.attr).collect::<Vec<_>>(), [Some(name)]);
     }

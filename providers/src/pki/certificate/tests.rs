@@ -171,7 +171,6 @@ fn configuration_changes_reissue_only_when_needed() {
     assert_eq!(notes([("address", "10.0.0.7".into())]), ["reissued: address changes"]);
     assert_eq!(notes([("sans", Value::tuple(["a".into()]))]), ["reissued: sans changes"]);
     assert_eq!(notes([("ca", ca())]), ["reissued: the CA changes"]);
-    assert_eq!(notes([("kubernetes_version", "1.20.2".into())]), [""; 0]);
     let resealed = but(config.attr("ca").unwrap(), [("sealed_key", "age text".into())]);
     let planned = plan(&resource, &but(&config, [("ca", resealed)]), Some(&object)).unwrap();
     assert_eq!((planned.after, planned.steps), (object.clone(), vec![]));
