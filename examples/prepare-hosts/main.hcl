@@ -2,7 +2,7 @@
 
 locals {
   members = { etcd01 = "10.107.88.15", etcd02 = "10.107.88.16", etcd03 = "10.107.88.17" }
-  version = "1.27.6"
+  version = "1.34.3"
 }
 
 data "host" "etcd" {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_engine::value::Value;
 
+use crate::kube::version::KubernetesVersion;
+
 use crate::etcd::adopt::Runner;
 
 /// The files of one module: name and text.
@@ -96,12 +98,13 @@ impl Runner {
     }
 }
 
-/// Picks kubelet if every host has a kubelet and is not a Kubernetes node, and otherwise systemd.
+/// Picks kubelet if every host has a supported one and is not a Kubernetes node, or else systemd.
 pub fn runner_for(hosts: &[Value]) -> Runner {
     let has_kubelet = |facts: &Value| {
         let version = facts.attr("kubelet_version").and_then(Value::as_str);
         let is_node = facts.attr("readiness").and_then(|found| found.attr("kubernetes_node"));
-        version.is_some() && is_node.and_then(Value::as_bool) != Some(true)
+        version.is_some_and(|text| text.parse::<KubernetesVersion>().is_ok())
+            && is_node.and_then(Value::as_bool) != Some(true)
     };
     match hosts.iter().all(has_kubelet) {
         true => Runner::Kubelet,
@@ -124,6 +127,7 @@ mod tests {
             [host(Some("1.34.1"), false), host(None, false), host(Some("1.34.1"), true)];
         assert_eq!(runner_for(&[own.clone(), own.clone()]), Runner::Kubelet);
         assert_eq!(runner_for(&[own.clone(), none]), Runner::Systemd);
+        assert_eq!(runner_for(&[host(Some("1.28.9"), false)]), Runner::Systemd);
         assert_eq!(runner_for(&[own, node]), Runner::Systemd);
     }
 

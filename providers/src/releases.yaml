@@ -45,15 +45,6 @@ advisories:
 # `SupportedEtcdVersion` in cmd/kubeadm/app/constants/constants.go and the releases' image lists. For
 # some backports, the patch is the first that was released after the merge.
 kubernetes:
-  20: {0: 3.4.13-0}
-  21: {0: 3.4.13-0}
-  22: {0: 3.5.0-0}
-  23: {0: 3.5.1-0, 16: 3.5.6-0}
-  24: {0: 3.5.3-0, 10: 3.5.6-0}
-  25: {0: 3.5.4-0, 5: 3.5.6-0, 16: 3.5.9-0}
-  26: {0: 3.5.6-0, 13: 3.5.10-0}
-  27: {0: 3.5.7-0, 16: 3.5.12-0}
-  28: {0: 3.5.9-0, 6: 3.5.10-0, 10: 3.5.12-0, 14: 3.5.15-0}
   29: {0: 3.5.10-0, 3: 3.5.12-0, 9: 3.5.15-0, 11: 3.5.16-0}
   30: {0: 3.5.12-0, 5: 3.5.15-0}
   31: {0: 3.5.15-0, 14: 3.5.24-0}

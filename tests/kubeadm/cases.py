@@ -7,6 +7,21 @@ from dataclasses import dataclass
 RELEASES = ["1.29.4", "1.31.4", "1.33.4", "1.34.3"]
 # The members in kubeadm's external etcd guide.
 GUIDE = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
+# Flags that override kubeadm's, or that YAML must quote.
+ODD_ARGUMENTS = {
+    "auto-compaction-retention": "",
+    "cipher-suites": "A,B",
+    "log-level": "info",
+    "name": "other",
+    "quota-backend-bytes": "8589934592",
+    "s": " lead",
+    "u": "back\\slash",
+    "v": "tab\there",
+    "w": 'it\'s "q"',
+    "x": "a: b",
+    "y": "a #b",
+    "z": "tail:",
+}
 
 
 @dataclass(frozen=True)
@@ -96,6 +111,12 @@ def golden_configs(version):
     configs = {f"guide-{name}": config(version, name, etcd[name]) for name in GUIDE}
     if version == RELEASES[-1]:
         configs["minimal"] = config(version, "infra0", {})
+    if version == RELEASES[0]:
+        configs["ipv6"] = config(version, "infra0", {}, {"infra0": "fd00::6"})
+        metrics = {"listen-metrics-urls": "https://10.0.0.6:2382,http://127.0.0.1:2381"}
+        configs["metrics"] = config(version, "infra0", {"extraArgs": metrics})
+        odd = local_etcd(version, "infra0", {"members": GUIDE, "extra_args": ODD_ARGUMENTS})
+        configs["arguments"] = config(version, "infra0", odd)
     return configs
 
 

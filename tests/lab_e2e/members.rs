@@ -100,13 +100,14 @@ fn check_membership_changes(workspace: Workspace) {
 
 mod slow {
     use super::*;
+    use crate::workspace::WITH_ETCD_3_4;
 
     /// These run etcd 3.4, the oldest supported version.
     #[test]
     #[ignore = "needs the lab"]
     fn static_pods_come_and_go() {
         let workspace = Workspace::static_pods();
-        workspace.edit("1.34.3", "1.20.2");
+        workspace.edit("1.34.3", WITH_ETCD_3_4);
         check_membership_changes(workspace);
     }
 

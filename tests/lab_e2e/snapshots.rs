@@ -209,6 +209,7 @@ fn snapshot_is_verified_while_the_first_host_is_off() {
 
 mod slow {
     use super::*;
+    use crate::workspace::WITH_ETCD_3_4;
 
     #[test]
     #[ignore = "needs the lab"]
@@ -279,7 +280,7 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn snapshots_of_pods_are_saved_copied_and_checked() {
-        for kubernetes in ["1.20.2", "1.37"] {
+        for kubernetes in [WITH_ETCD_3_4, "1.37"] {
             let workspace = Workspace::static_pods().single_member();
             workspace.edit("1.34.3", kubernetes);
             check_scheduled_snapshots(&workspace);

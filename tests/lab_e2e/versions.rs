@@ -32,19 +32,21 @@ fn runs_version(client: &Client, start: &str) -> bool {
 
 mod slow {
     use super::*;
+    use crate::workspace::WITH_ETCD_3_4;
 
     #[test]
     #[ignore = "needs the lab"]
     fn static_pods_are_upgraded_one_minor_at_a_time() {
         lab::reset();
         let workspace = Workspace::static_pods();
-        workspace.edit("1.34.3", "1.20.2");
+        workspace.edit("1.34.3", WITH_ETCD_3_4);
         workspace.run(&APPLY).expect_exit(0);
         let client = Client::new();
         client.assert_healthy();
         assert!(runs_version(&client, "3.4."));
 
-        let hops = [("1.20.2", "1.33", "3.5."), ("1.33", "1.34", "3.6."), ("1.34", "1.37", "3.7.")];
+        let hops =
+            [(WITH_ETCD_3_4, "1.33", "3.5."), ("1.33", "1.34", "3.6."), ("1.34", "1.37", "3.7.")];
         for (from, to, etcd) in hops {
             workspace.edit(&format!("\"{from}\""), &format!("\"{to}\""));
             apply_rolling_change(&workspace, &client);

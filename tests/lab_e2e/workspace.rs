@@ -428,3 +428,7 @@ fn collect(dir: &Path, all: &mut Vec<(String, String)>) {
         }
     }
 }
+
+/// Replaces the `kubernetes_version` of [`Workspace::static_pods`], between its quotes, to select
+/// etcd 3.4.
+pub const WITH_ETCD_3_4: &str = "1.29\"\n  image = \"registry.k8s.io/etcd:3.4.13-0";

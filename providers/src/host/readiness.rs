@@ -93,7 +93,7 @@ pub(crate) mod tests {
             ("name", "infra0".into()),
             ("hostname", "h1".into()),
             ("addresses", crate::testing::list(["10.0.0.6"])),
-            ("kubelet_version", "1.20.2".into()),
+            ("kubelet_version", "1.29.4".into()),
             ("container_runtime", Value::object(runtime)),
             ("clock_offset_ms", 1000.into()),
         ]);

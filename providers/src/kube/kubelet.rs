@@ -23,11 +23,6 @@ pub(crate) const MANIFESTS_DIR: &str = "/etc/kubernetes/manifests";
 /// The path at which packages install the kubelet.
 pub(crate) const KUBELET_PATH: &str = "/usr/bin/kubelet";
 
-/// The release that removed dockershim, formerly the default runtime, and its flags.
-const DOCKERSHIM_REMOVED: Since = Since::minor(24);
-/// The release that added `containerRuntimeEndpoint` to the configuration and removed
-/// `--container-runtime` (kubernetes/kubernetes PR 114017).
-const RUNTIME_IN_CONFIG: Since = Since::minor(27);
 /// The release that added `failCgroupV1` (kubelet: pkg/kubelet/apis/config/types.go).
 const FAIL_CGROUP_V1: Since = Since::minor(31);
 
@@ -38,9 +33,8 @@ pub struct EtcdKubelet {
     pub version: KubernetesVersion,
     /// `systemd` or `cgroupfs`. No pod starts unless it matches the runtime's driver.
     pub cgroup_driver: String,
-    /// The container runtime socket, such as `unix:///run/containerd/containerd.sock`. `None` means
-    /// dockershim, which is available up to 1.23.
-    pub runtime: Option<String>,
+    /// The container runtime socket, such as `unix:///run/containerd/containerd.sock`.
+    pub runtime: String,
     /// The path of the binary.
     pub kubelet_path: String,
     /// The path that [`Self::config`] is written to.
@@ -58,12 +52,6 @@ pub struct EtcdKubelet {
 /// An error rendering the drop-in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KubeletError {
-    /// This version of kubelet no longer supports Docker.
-    #[error(
-        "kubelet {0} does not support dockershim, which was removed in 1.24; specify a CRI \
-         runtime socket"
-    )]
-    NoDockershim(KubernetesVersion),
     /// A value contains characters that systemd would interpret.
     #[error("`{0}` is not safe in a systemd command line; use only letters, digits and -_./:@=,+")]
     UnsafeArgument(String),
@@ -79,16 +67,6 @@ impl EtcdKubelet {
 
     fn command(&self) -> Result<Vec<String>, KubeletError> {
         let mut args = vec![self.kubelet_path.clone(), format!("--config={}", self.config_path)];
-        match &self.runtime {
-            Some(endpoint) if !self.version.has(&RUNTIME_IN_CONFIG) => args.extend([
-                "--container-runtime=remote".to_owned(),
-                format!("--container-runtime-endpoint={endpoint}"),
-            ]),
-            None if self.version.has(&DOCKERSHIM_REMOVED) => {
-                return Err(KubeletError::NoDockershim(self.version));
-            }
-            _ => {}
-        }
         args.extend(
             self.hostname_override.iter().map(|name| format!("--hostname-override={name}")),
         );
@@ -100,7 +78,6 @@ impl EtcdKubelet {
 
     /// Renders the configuration file.
     pub fn config(&self) -> String {
-        let endpoint = self.runtime.as_ref().filter(|_| self.version.has(&RUNTIME_IN_CONFIG));
         let old_cgroups = self.tolerates_cgroup_v1 && self.version.has(&FAIL_CGROUP_V1);
         yaml::document(&without_nulls(json!({
             // Only this host needs to reach the kubelet.
@@ -110,7 +87,7 @@ impl EtcdKubelet {
             "authentication": { "anonymous": { "enabled": false }, "webhook": { "enabled": false } },
             "authorization": { "mode": "AlwaysAllow" },
             "cgroupDriver": self.cgroup_driver,
-            "containerRuntimeEndpoint": endpoint,
+            "containerRuntimeEndpoint": self.runtime,
             "failCgroupV1": old_cgroups.then_some(false),
             "failSwapOn": self.tolerates_swap.then_some(false),
             "kind": "KubeletConfiguration",
@@ -127,7 +104,7 @@ mod tests {
         EtcdKubelet {
             version: version.parse().unwrap(),
             cgroup_driver: "systemd".to_owned(),
-            runtime: Some("unix:///run/containerd/containerd.sock".to_owned()),
+            runtime: "unix:///run/containerd/containerd.sock".to_owned(),
             kubelet_path: KUBELET_PATH.to_owned(),
             config_path: CONFIG_PATH.to_owned(),
             manifests_dir: MANIFESTS_DIR.to_owned(),
@@ -138,20 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn runtime_is_set_by_flags_before_1_27() {
-        let expected = "\
-[Service]
-ExecStart=
-ExecStart=/usr/bin/kubelet --config=/var/lib/kubelet/etcd-service-manager.yaml --container-runtime=remote --container-runtime-endpoint=unix:///run/containerd/containerd.sock
-Restart=always
-";
-        assert_eq!(kubelet("1.20.2").drop_in().unwrap(), expected);
-        assert_eq!(kubelet("1.26").drop_in().unwrap(), expected);
-        assert!(!kubelet("1.26").config().contains("containerRuntimeEndpoint"));
-    }
-
-    #[test]
-    fn runtime_is_set_in_config_since_1_27() {
+    fn runtime_is_set_in_config() {
         let expected = "\
 address: 127.0.0.1
 apiVersion: kubelet.config.k8s.io/v1beta1
@@ -167,18 +131,11 @@ containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 kind: KubeletConfiguration
 staticPodPath: /etc/kubernetes/manifests
 ";
-        assert_eq!(kubelet("1.27.0").config(), expected);
+        assert_eq!(kubelet("1.29.0").config(), expected);
         assert_eq!(
-            kubelet("1.27.0").drop_in().unwrap(),
+            kubelet("1.29.0").drop_in().unwrap(),
             "[Service]\nExecStart=\nExecStart=/usr/bin/kubelet --config=/var/lib/kubelet/etcd-service-manager.yaml\nRestart=always\n"
         );
-    }
-
-    #[test]
-    fn dockershim_is_rejected_since_1_24() {
-        let docker = |version| EtcdKubelet { runtime: None, ..kubelet(version) };
-        assert_eq!(docker("1.20.2").command().unwrap().len(), 2);
-        assert!(matches!(docker("1.24").drop_in(), Err(KubeletError::NoDockershim(_))));
     }
 
     #[test]

@@ -179,7 +179,7 @@ impl ParsedPod {
 mod tests {
     use super::*;
 
-    const GOLDEN: &str = include_str!("../etcd/spec/testdata/v1.20.2/guide-infra0.etcd.yaml");
+    const GOLDEN: &str = include_str!("../etcd/spec/testdata/v1.29.4/guide-infra0.etcd.yaml");
 
     #[test]
     fn formatting_does_not_change_the_pod() {
@@ -206,7 +206,7 @@ mod tests {
         ];
         let swapped = arguments.iter().rev().copied().collect::<String>();
         for (from, to) in [
-            ("etcd:3.4.13-0", "etcd:3.5.1-0"),
+            ("etcd:3.5.12-0", "etcd:3.5.1-0"),
             ("  hostNetwork: true\n", ""),
             (&arguments.concat(), &swapped),
         ] {
@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn reads_the_command_line() {
         let pod = ParsedPod::parse(GOLDEN).unwrap();
-        assert_eq!(pod.image(), Some("k8s.gcr.io/etcd:3.4.13-0"));
+        assert_eq!(pod.image(), Some("registry.k8s.io/etcd:3.5.12-0"));
         assert_eq!(pod.command()[0], "etcd");
         let flags = pod.flags();
         assert_eq!(flags["name"], "infra0");

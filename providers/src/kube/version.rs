@@ -4,9 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The oldest supported Kubernetes minor version.
-pub(crate) const OLDEST_MINOR: u32 = 20;
+pub(crate) const OLDEST_MINOR: u32 = 29;
 
-/// A supported Kubernetes version, such as `1.20`, `v1.20.2` or `1.34.1`.
+/// A supported Kubernetes version, such as `1.29`, `v1.29.2` or `1.34.1`.
 ///
 /// A version without a patch means the newest patch of its minor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -54,10 +54,6 @@ impl KubernetesVersion {
     /// Returns true if this release contains `change`.
     pub fn has(self, change: &Since) -> bool {
         self.minor >= change.minor
-            || change
-                .backports
-                .iter()
-                .any(|&(minor, patch)| self.minor == minor && self.reaches_patch(patch))
     }
 
     /// Returns true if the patch version is at least `patch`.
@@ -103,22 +99,16 @@ pub(crate) fn number(text: &str) -> Option<u32> {
     if digits { text.parse().ok() } else { None }
 }
 
-/// The releases that contain a change: a minor and all later ones, plus backports.
+/// The releases that contain a change: a minor and all later ones.
 #[derive(Debug, Clone, Copy)]
 pub struct Since {
     minor: u32,
-    backports: &'static [(u32, u32)],
 }
 
 impl Since {
     /// Creates a change that first shipped in the `.0` release of `minor`.
     pub(crate) const fn minor(minor: u32) -> Self {
-        Self { minor, backports: &[] }
-    }
-
-    /// Adds backports, each as (minor, first patch).
-    pub(crate) const fn backported(self, backports: &'static [(u32, u32)]) -> Self {
-        Self { backports, ..self }
+        Self { minor }
     }
 }
 
@@ -129,7 +119,7 @@ mod tests {
     #[test]
     fn parses_common_version_forms() {
         for (text, minor, patch) in
-            [("1.20", 20, None), ("v1.20.2", 20, Some(2)), ("1.34.1", 34, Some(1))]
+            [("1.29", 29, None), ("v1.29.2", 29, Some(2)), ("1.34.1", 34, Some(1))]
         {
             let version: KubernetesVersion = text.parse().unwrap();
             assert_eq!((version.minor(), version.patch()), (minor, patch), "{text}");
@@ -141,30 +131,14 @@ mod tests {
     fn rejects_malformed_and_unsupported_versions() {
         let refusal = |text: &str| text.parse::<KubernetesVersion>().unwrap_err().to_string();
         assert_eq!(
-            refusal("1.19.3"),
-            "Kubernetes 1.19.3 is not supported; use 1.20 or a later 1.x"
+            refusal("1.28.3"),
+            "Kubernetes 1.28.3 is not supported; use 1.29 or a later 1.x"
         );
-        assert_eq!(refusal("2.0"), "Kubernetes 2.0 is not supported; use 1.20 or a later 1.x");
+        assert_eq!(refusal("2.0"), "Kubernetes 2.0 is not supported; use 1.29 or a later 1.x");
         for text in
-            ["", "stable", "1", "1.x", "1.+20", "1.20.", "1.20.2.1", "vv1.20", "1.99999999999"]
+            ["", "stable", "1", "1.x", "1.+20", "1.29.", "1.29.2.1", "vv1.29", "1.99999999999"]
         {
             assert!(refusal(text).contains("is not a Kubernetes version"), "{text}");
-        }
-    }
-
-    #[test]
-    fn earlier_minors_have_a_change_only_if_backported() {
-        let change = Since::minor(27).backported(&[(25, 12), (26, 7)]);
-        for (text, has) in [
-            ("1.24.99", false),
-            ("1.25.11", false),
-            ("1.25.12", true),
-            ("1.26", true),
-            ("1.26.6", false),
-            ("1.27.0", true),
-            ("1.37", true),
-        ] {
-            assert_eq!(text.parse::<KubernetesVersion>().unwrap().has(&change), has, "{text}");
         }
     }
 }

@@ -15,8 +15,6 @@ use crate::rules::{no_path, no_path_in_unit};
 
 /// containerd's default socket.
 const CONTAINERD: &str = "unix:///run/containerd/containerd.sock";
-/// The endpoint value that selects the kubelet's built-in Docker support.
-const DOCKERSHIM: &str = "dockershim";
 
 attributes! {
     /// The attributes of a `kubelet_dropin`, other than the common file attributes.
@@ -27,7 +25,7 @@ attributes! {
         defaulted kubernetes_version: Given<Option<String>>,
         /// The cgroup driver: `systemd` or `cgroupfs`. Defaults to the container runtime's driver.
         defaulted cgroup_driver: Given<Option<String>>,
-        /// The container runtime socket, or `dockershim`. Defaults to the detected socket.
+        /// The container runtime socket. Defaults to the detected socket.
         defaulted container_runtime_endpoint: Given<Option<String>>,
         /// The path of the kubelet binary. Defaults to the one that the host's kubelet unit runs.
         defaulted kubelet_path: Given<Option<String>> [validated_by(no_path_in_unit)],
@@ -104,7 +102,7 @@ pub(super) fn kubelet(object: &Value) -> Result<EtcdKubelet, Refusal> {
     Ok(EtcdKubelet {
         version,
         cgroup_driver,
-        runtime: known.container_runtime_endpoint().filter(|runtime| runtime != DOCKERSHIM),
+        runtime: known.container_runtime_endpoint().unwrap_or_default(),
         kubelet_path: known.kubelet_path().unwrap_or_default(),
         config_path: inputs.config_path,
         manifests_dir: inputs.manifests_dir,

@@ -59,7 +59,7 @@ fn swap_enabled(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
 }
 
 fn lacks_runtime(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
-    let containerd = kubelet.runtime.as_ref()?.ends_with("/run/containerd/containerd.sock");
+    let containerd = kubelet.runtime.ends_with("/run/containerd/containerd.sock");
     let runtime = facts.container_runtime.as_ref().filter(|_| containerd && are_known(facts))?;
     if runtime.name.is_none() {
         return Some(
@@ -107,9 +107,9 @@ mod tests {
 
     fn problems(config: &Value) -> Vec<String> {
         let kubelet = EtcdKubelet {
-            version: "1.20.2".parse().unwrap(),
+            version: "1.29.4".parse().unwrap(),
             cgroup_driver: "cgroupfs".to_owned(),
-            runtime: Some("unix:///run/containerd/containerd.sock".to_owned()),
+            runtime: "unix:///run/containerd/containerd.sock".to_owned(),
             kubelet_path: KUBELET_PATH.to_owned(),
             config_path: String::new(),
             manifests_dir: String::new(),

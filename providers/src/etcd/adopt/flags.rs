@@ -83,7 +83,7 @@ fn custom_metrics_urls(member: &RunningMember) -> Option<&str> {
 
 /// Returns the member as the module would configure it by default.
 fn default_member(member: &RunningMember, listens_on_loopback: bool) -> EtcdMember {
-    let version = member.kubelet.filter(|_| member.is_pod()).unwrap_or(KubernetesVersion::OLDEST);
+    let version = member.kubelet.unwrap_or(KubernetesVersion::OLDEST);
     let tag = member.version.clone();
     let own =
         Peer::new(&member.name, &url(&member.network.peer_host(member.address), member.ports.peer));
@@ -91,6 +91,7 @@ fn default_member(member: &RunningMember, listens_on_loopback: bool) -> EtcdMemb
         network: member.network.clone(),
         ports: member.ports,
         listens_on_loopback,
+        has_kubeadm_flags: member.is_pod() && member.kubelet.is_some(),
         image: EtcdImage { repository: String::new(), tag },
         ..EtcdMember::initial(version, &member.name, member.address, &[own])
     }

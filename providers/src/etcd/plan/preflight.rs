@@ -124,7 +124,7 @@ mod tests {
         let peers = [Peer::at("infra0", address, 2380)];
         for_member(
             config,
-            &EtcdMember::initial("1.20.2".parse().unwrap(), "infra0", address, &peers),
+            &EtcdMember::initial("1.29.4".parse().unwrap(), "infra0", address, &peers),
             Some("etcd.service"),
         )
         .problems

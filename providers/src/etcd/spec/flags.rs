@@ -13,11 +13,7 @@ use crate::kube::version::{KubernetesVersion, Since};
 /// The name that kubeadm gives to the etcd pod and its manifest.
 pub const POD_NAME: &str = "etcd";
 
-/// `--experimental-initial-corrupt-check` (PR 109074, backported after 1.22.9 and 1.23.6).
-const CORRUPT_CHECK: Since = Since::minor(24).backported(&[(22, 10), (23, 7)]);
-/// `--experimental-watch-progress-notify-interval` (PR 111383).
-const WATCH_PROGRESS: Since = Since::minor(25);
-/// The graduated forms of the two flags above, for etcd 3.6 and later images (PR 132838).
+/// The graduated forms of kubeadm's experimental flags, for etcd 3.6 and later images (PR 132838).
 const GRADUATED_FLAGS: Since = Since::minor(34);
 /// The graduated flags for every image (PR 135701).
 const ONLY_GRADUATED_FLAGS: Since = Since::minor(36);
@@ -60,6 +56,8 @@ pub struct EtcdMember {
     pub tls: Option<TlsFiles>,
     /// Whether etcd reads its settings from a YAML file, which cannot express every flag.
     pub has_yaml_file: bool,
+    /// False to omit the flags that depend on `version`, because that version is only a stand-in.
+    pub has_kubeadm_flags: bool,
     /// The image to run.
     pub image: EtcdImage,
     /// Additional flags, which may also override any flag above.
@@ -165,6 +163,7 @@ impl EtcdMember {
             certificates_dir: CERTIFICATES_DIR.to_owned(),
             tls: None,
             has_yaml_file: false,
+            has_kubeadm_flags: true,
             image: EtcdImage::default_of(version),
             extra_args: Vec::new(),
             extra_envs: BTreeMap::new(),
@@ -303,6 +302,9 @@ impl EtcdMember {
         if self.tls.is_some() {
             return Vec::from_iter(self.corrupt_check(image.map(|etcd| etcd.release())));
         }
+        if !self.has_kubeadm_flags {
+            return Vec::new();
+        }
         let is_new = image.is_some_and(|etcd| etcd.at_least(EtcdRelease::v3(6, 0)));
         if self.version.has(&ONLY_GRADUATED_FLAGS) || is_new && self.version.has(&GRADUATED_FLAGS) {
             return vec![
@@ -310,14 +312,10 @@ impl EtcdMember {
                 Arg::new("watch-progress-notify-interval", "5s"),
             ];
         }
-        let mut args = Vec::new();
-        if self.version.has(&CORRUPT_CHECK) {
-            args.push(Arg::new("experimental-initial-corrupt-check", "true"));
-        }
-        if self.version.has(&WATCH_PROGRESS) {
-            args.push(Arg::new("experimental-watch-progress-notify-interval", "5s"));
-        }
-        args
+        vec![
+            Arg::new("experimental-initial-corrupt-check", "true"),
+            Arg::new("experimental-watch-progress-notify-interval", "5s"),
+        ]
     }
 }
 
@@ -344,7 +342,7 @@ impl EtcdImage {
     /// The image that kubeadm of this version deploys.
     pub fn default_of(version: KubernetesVersion) -> Self {
         Self {
-            repository: version.default_image_repository().to_owned(),
+            repository: "registry.k8s.io".to_owned(),
             tag: version.default_etcd_tag().to_owned(),
         }
     }
@@ -422,10 +420,7 @@ mod tests {
             ["experimental-initial-corrupt-check", "experimental-watch-progress-notify-interval"];
         let new = ["feature-gates", "watch-progress-notify-interval"];
         for (version, tag, expected) in [
-            ("1.22.9", "3.5.0-0", &[][..]),
-            ("1.22.10", "3.5.0-0", &old[..1]),
-            ("1.24.0", "3.5.3-0", &old[..1]),
-            ("1.25.0", "3.5.4-0", &old[..]),
+            ("1.29.0", "3.5.4-0", &old[..]),
             ("1.34.1", "3.5.24-0", &old[..]),
             ("1.34.1", "3.6.0-0", &old[..]),
             ("1.34.1", "latest", &old[..]),
@@ -466,7 +461,7 @@ mod tests {
     #[test]
     fn an_ipv6_member_listens_on_ipv6() {
         let member =
-            EtcdMember::new("1.20.2".parse().unwrap(), "infra0", "fd00::6".parse().unwrap());
+            EtcdMember::new("1.29.4".parse().unwrap(), "infra0", "fd00::6".parse().unwrap());
         let flags = member.flags();
         let listen = "https://[::1]:2379,https://[fd00::6]:2379";
         assert_eq!(values(&flags, "listen-client-urls"), [listen]);

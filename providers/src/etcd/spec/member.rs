@@ -208,7 +208,7 @@ pub(crate) fn of_any_version(config: &Value) -> Result<EtcdMember, Refusal> {
     let image = Inputs::of(config).image().map_or(Ok(none), |text| image(&text))?;
     let extra_envs = Inputs::of(config).extra_envs().unwrap_or_default();
     let member = of(config, KubernetesVersion::OLDEST, image)?;
-    Ok(EtcdMember { extra_envs, ..member })
+    Ok(EtcdMember { extra_envs, has_kubeadm_flags: false, ..member })
 }
 
 /// Reads the runner-independent settings of a member.

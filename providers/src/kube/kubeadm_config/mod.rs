@@ -1,7 +1,7 @@
 //! kubeadm configuration files for initializing a control plane with external etcd and for joining
 //! nodes to it.
 //!
-//! The fields follow the v1beta2 to v1beta4 API references. Of the fields used here, only
+//! The fields follow the v1beta3 and v1beta4 API references. Of the fields used here, only
 //! `extraArgs` (a map, later a list) and `extraEnvs` (v1beta4) differ between versions.
 
 mod control_plane;

@@ -123,6 +123,7 @@ impl Case<'_> {
             .or(self.wanted.kubernetes_version.clone())
             .or_else(|| facts.as_ref()?.kubeadm_version.clone());
         check_kubeadm(host, facts, version.as_deref())?;
+        captured.is_none().then(|| initial_settings(self.request.config, name)).transpose()?;
         let mut skipped = Vec::from_iter(self.wanted.skip_phases.iter().map(String::as_str));
         skipped.extend(captured.iter().flat_map(|_| KEPT_IN_ETCD));
         skipped.dedup();
@@ -216,7 +217,7 @@ pub(in crate::kubeadm) fn check_kubeadm(
     version: Option<&str>,
 ) -> Result<(), Diagnostic> {
     let Some(facts) = facts.filter(|facts| !facts.are_unread()) else { return Ok(()) };
-    let minor = |text: &str| text.parse().ok().map(KubernetesVersion::minor);
+    let minor = |text: &str| text.split('.').nth(1).map(str::to_owned);
     let detail = match (facts.kubeadm_version, version) {
         (None, _) => format!("kubeadm is not installed on {host}."),
         (Some(found), Some(version)) if minor(&found) != minor(version) => {

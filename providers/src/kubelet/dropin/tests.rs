@@ -6,7 +6,7 @@ use crate::testing::{but, directory_host_value, file_reply, host_value, lines, m
 
 fn config() -> Value {
     let facts = [
-        ("kubelet_version", Value::string("v1.20.2")),
+        ("kubelet_version", Value::string("v1.29.4")),
         (
             "container_runtime",
             Value::object([
@@ -38,7 +38,7 @@ fn replies(object: &Value) -> [Reply; 3] {
 fn defaults_come_from_host_facts() {
     let planned = plan(&KubeletDropin, &config(), None).unwrap();
     let drop_in = attrs::text(&planned.after, "drop_in").unwrap();
-    assert!(drop_in.contains("--container-runtime=remote"), "{drop_in}");
+    assert!(drop_in.contains("ExecStart=/usr/bin/kubelet --config="), "{drop_in}");
     let text = attrs::text(&planned.after, "config").unwrap();
     assert!(text.contains("cgroupDriver: cgroupfs"), "{text}");
     assert_eq!(
@@ -77,7 +77,7 @@ fn kubelet_path_defaults_to_the_one_in_the_hosts_unit() {
 fn installed_version_takes_precedence_over_configured() {
     let resource = KubeletDropin;
     let made = make(&resource, &config(), None).after;
-    for (configured, warnings) in [("1.34.1", 1), ("1.20.15", 0)] {
+    for (configured, warnings) in [("1.34.1", 1), ("1.29.15", 0)] {
         let config = but(&config(), [("kubernetes_version", configured.into())]);
         let planned = plan(&resource, &config, Some(&made)).unwrap();
         assert_eq!((planned.after, planned.steps), (made.clone(), vec![]));
@@ -87,7 +87,7 @@ fn installed_version_takes_precedence_over_configured() {
     let host = attrs::with(config().attr("host").unwrap(), [("kubelet_version", "v1.19.0".into())]);
     let unsupported = but(&config(), [("host", host)]);
     assert!(plan(&resource, &unsupported, None).is_err());
-    let overruled = but(&unsupported, [("kubernetes_version", "1.20".into())]);
+    let overruled = but(&unsupported, [("kubernetes_version", "1.29".into())]);
     assert!(plan(&resource, &overruled, None).is_ok());
 }
 
@@ -97,7 +97,7 @@ fn unread_facts_leave_attributes_unknown() {
     let unread = ["hostname", "kubelet_version", "container_runtime"]
         .map(|fact| (fact, Value::unknown(Type::Any)));
     let host = attrs::with(config().attr("host").unwrap(), unread);
-    let unread = but(&config(), [("host", host), ("kubernetes_version", "1.20".into())]);
+    let unread = but(&config(), [("host", host), ("kubernetes_version", "1.29".into())]);
     let planned = plan(&resource, &unread, None).unwrap();
     let read = plan(&resource, &config(), None).unwrap();
     assert!(planned.after.attr("cgroup_driver").unwrap().is_unknown());
@@ -111,11 +111,14 @@ fn unread_facts_leave_attributes_unknown() {
 #[test]
 fn kubelet_upgrade_rewrites_the_files() {
     let resource = KubeletDropin;
+    // Only newer kubelets have this setting.
+    let config = || but(&config(), [("tolerate_cgroup_v1", true.into())]);
     let made = make(&resource, &config(), None).after;
     let host = attrs::with(config().attr("host").unwrap(), [("kubelet_version", "v1.34.1".into())]);
     let planned = plan(&resource, &but(&config(), [("host", host)]), Some(&made)).unwrap();
     assert_eq!(attrs::text(&planned.after, "kubernetes_version"), Some("1.34.1"));
-    assert_eq!(planned.steps.len(), 6);
+    assert!(attrs::text(&planned.after, "config").unwrap().contains("failCgroupV1: false"));
+    assert_ne!(planned.steps, []);
 }
 
 #[test]
@@ -184,14 +187,6 @@ fn waits_for_the_health_endpoint() {
     assert_eq!(awaited(http(200)), WaitStatus::Met);
     assert!(matches!(awaited(http(500)), WaitStatus::Pending(_)));
     assert!(matches!(awaited(Reply::Absent), WaitStatus::Pending(_)));
-}
-
-#[test]
-fn rejects_dockershim_since_1_24() {
-    let host = attrs::with(config().attr("host").unwrap(), [("kubelet_version", "v1.24.1".into())]);
-    let config =
-        but(&config(), [("host", host), ("container_runtime_endpoint", "dockershim".into())]);
-    assert!(plan(&KubeletDropin, &config, None).is_err());
 }
 
 #[test]

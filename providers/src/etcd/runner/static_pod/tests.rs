@@ -20,7 +20,7 @@ use crate::testing::{
 
 /// The manifest that kubeadm writes, as it is after the bootstrap.
 static GOLDEN: LazyLock<String> = LazyLock::new(|| {
-    include_str!("../../spec/testdata/v1.20.2/guide-infra0.etcd.yaml")
+    include_str!("../../spec/testdata/v1.29.4/guide-infra0.etcd.yaml")
         .replace("-state=new", "-state=existing")
         .replace(
             "10.0.0.8:2380",
@@ -35,7 +35,7 @@ fn config() -> Value {
         ("name", "infra0".into()),
         ("address", "10.0.0.6".into()),
         ("cluster", Value::object(cluster.map(|(name, ip)| (name, ip.into())))),
-        ("kubernetes_version", "1.20.2".into()),
+        ("kubernetes_version", "1.29.4".into()),
     ])
 }
 
@@ -128,7 +128,7 @@ fn manifest_matches_kubeadm() {
     assert_eq!(attrs::text(&planned.after, "manifest"), Some(&**GOLDEN));
     assert!(created().is_wholly_known());
     let text = |name| attrs::text(&planned.after, name).unwrap();
-    assert_eq!(text("image"), "k8s.gcr.io/etcd:3.4.13-0");
+    assert_eq!(text("image"), "registry.k8s.io/etcd:3.5.12-0");
     assert_eq!(text("client_url"), "https://10.0.0.6:2379");
     assert_eq!(text("peer_url"), "https://10.0.0.6:2380");
     assert_eq!(text("health_url"), "http://127.0.0.1:2381/health");
@@ -145,7 +145,7 @@ fn manifest_matches_kubeadm() {
         ]
     );
     assert_eq!(moves(&planned), []);
-    assert_eq!(planned.warnings[0].summary, "etcd version is end-of-life");
+    assert_eq!(planned.warnings[0].summary, "etcd version has known bugs");
 }
 
 #[test]
@@ -212,19 +212,21 @@ fn change_is_gated_on_quorum_and_health() {
         (vec![GATED[3].into(), GATED[4].into()], 4..5)
     );
 
-    let upgraded = GOLDEN.replace("k8s.gcr.io/etcd:3.4.13-0", "other.example/etcd:3.4.20-0");
+    let upgraded = GOLDEN.replace("registry.k8s.io/etcd:3.5.12-0", "other.example/etcd:3.5.20-0");
     let upgraded = seen(&created, file_reply(upgraded.as_bytes(), 0o600), directory(1));
     let refused = plan_in(&running([true; 3]), &config(), Some(&upgraded)).unwrap_err();
-    assert!(refused.diagnostic.help.unwrap().ends_with("image = \"k8s.gcr.io/etcd:3.4.20-0\""));
+    assert!(
+        refused.diagnostic.help.unwrap().ends_with("image = \"registry.k8s.io/etcd:3.5.20-0\"")
+    );
 
-    let by_hand = GOLDEN.replace("3.4.13-0", "3.4.10-0");
+    let by_hand = GOLDEN.replace("3.5.12-0", "3.5.10-0");
     let drifted = seen(&created, file_reply(by_hand.as_bytes(), 0o600), directory(1));
-    assert_eq!(attrs::text(&drifted, "image"), Some("k8s.gcr.io/etcd:3.4.10-0"));
+    assert_eq!(attrs::text(&drifted, "image"), Some("registry.k8s.io/etcd:3.5.10-0"));
     let lines = step_lines(&config(), &drifted);
-    assert_eq!(lines[0], "pull k8s.gcr.io/etcd:3.4.13-0 if not present");
+    assert_eq!(lines[0], "pull registry.k8s.io/etcd:3.5.12-0 if not present");
     assert_eq!(lines[1..5], GATED[..4]);
     assert!(
-        lines[5].contains("infra0 is healthy again and no longer runs etcd 3.4.10 "),
+        lines[5].contains("infra0 is healthy again and no longer runs etcd 3.5.10 "),
         "{lines:?}"
     );
 }
@@ -277,7 +279,7 @@ fn new_member_joins_the_running_cluster() {
     assert_eq!(
         lines(&planned.steps),
         [
-            "pull k8s.gcr.io/etcd:3.4.13-0 if not present",
+            "pull registry.k8s.io/etcd:3.5.12-0 if not present",
             "add infra3 (https://10.0.0.9:2380) as a learner",
             "create directory /etc/kubernetes/manifests (0700)",
             "create directory /var/lib/etcd (0700)",
@@ -324,7 +326,7 @@ fn changing_host_or_directories_replaces_the_member() {
         assert!(planned.replace.is_some());
         assert_eq!(moves(&planned), [MemberChangeKind::Join]);
     }
-    let image = but(&config(), [("image", "k8s.gcr.io/etcd:3.6.4-0".into())]);
+    let image = but(&config(), [("image", "registry.k8s.io/etcd:3.6.4-0".into())]);
     let refusal = plan_in(&running([true; 3]), &image, Some(&created)).unwrap_err();
     assert_eq!(refusal.attr, Some("image"));
 }
@@ -431,7 +433,7 @@ fn restart_requires_quorum_among_remaining_members() {
     let planned = plan_in(&running([true; 3]), &changed, Some(&created)).unwrap();
     let all = ["infra0", "infra1", "infra2"];
     let member = |name: &str, leader: &str, cluster: &str, known: &[&str]| {
-        [status(name, leader, "3.4.13", cluster), listing(known)]
+        [status(name, leader, "3.5.12", cluster), listing(known)]
     };
     let healthy_member = |name: &str| member(name, "infra1", "c", &all);
     let gate = |replies: [[Reply; 2]; 3]| {
@@ -469,7 +471,7 @@ fn restart_requires_quorum_among_remaining_members() {
 #[test]
 fn member_is_healthy_once_the_new_process_follows_a_leader() {
     let created = created();
-    let image = [("image", "k8s.gcr.io/etcd:3.5.24-0".into())];
+    let image = [("image", "registry.k8s.io/etcd:3.5.24-0".into())];
     let planned = plan_in(&running([true; 3]), &but(&config(), image), Some(&created)).unwrap();
     let gate = |replies: &[Reply]| {
         let is_back = |step: &&Step| step.op.to_string().contains("is healthy again");
@@ -487,7 +489,7 @@ fn member_is_healthy_once_the_new_process_follows_a_leader() {
         [Reply::Processes(vec![]), status("2", "3.5.24"), reads(true)],
         [runs(), Reply::Absent, reads(true)],
         [runs(), status("", "3.5.24"), reads(true)],
-        [runs(), status("2", "3.4.13"), reads(true)],
+        [runs(), status("2", "3.5.12"), reads(true)],
         [runs(), status("2", "3.5.24"), reads(false)],
     ] {
         assert!(matches!(gate(&replies), WaitStatus::Pending(_)), "{replies:?}");

@@ -185,7 +185,7 @@ mod tests {
     /// Returns the findings for a default member with one additional flag or variable.
     fn check(tag: &str, name: &str, value: &str) -> Vec<Finding> {
         let minor = ["3.4", "3.5", "3.6", "3.7"].iter().position(|minor| tag.starts_with(minor));
-        let kubernetes = ["1.21", "1.33", "1.35", "1.37"][minor.unwrap_or(3)];
+        let kubernetes = ["1.29", "1.33", "1.35", "1.37"][minor.unwrap_or(3)];
         let address = "10.0.0.6".parse().unwrap();
         let mut member = EtcdMember::new(kubernetes.parse().unwrap(), "infra0", address);
         member.image.tag = tag.to_owned();

@@ -94,12 +94,12 @@ mod tests {
         const END_OF_LIFE: &str = "etcd version is end-of-life";
         const PROBES: &str = "etcd version does not support the Kubernetes probes";
         for (version, tag, expected) in [
-            ("1.20.2", "3.4.13-0", &[END_OF_LIFE][..]),
-            ("1.20.2", "3.4.22-0", &[END_OF_LIFE]),
-            ("1.22", "3.5.0-0", &[CORRUPT]),
-            ("1.22", "3.5.2-0", &[CORRUPT]),
-            ("1.24.0", "3.5.3-0", &[]),
-            ("1.24.10", "3.5.6-0", &[]),
+            ("1.29.4", "3.4.13-0", &[END_OF_LIFE][..]),
+            ("1.29.4", "3.4.22-0", &[END_OF_LIFE]),
+            ("1.29", "3.5.0-0", &[CORRUPT]),
+            ("1.29", "3.5.2-0", &[CORRUPT]),
+            ("1.29.0", "3.5.3-0", &[]),
+            ("1.29.10", "3.5.6-0", &[]),
             ("1.30", "3.5.10-0", &[]),
             ("1.31", "3.5.10-0", &[PROBES]),
             ("1.31", "3.5.11-0", &[]),

@@ -1,7 +1,7 @@
 //! Renders an etcd member's static pod manifest, byte for byte as the matching kubeadm does.
 //!
 //! See phases/etcd/local.go and util/staticpod/utils.go in cmd/kubeadm/app. Real kubeadm releases
-//! generated the golden files, and tests/kubeadm/run regenerates those of 1.29 and later.
+//! generated the golden files, and tests/kubeadm/run regenerates them.
 
 mod probe;
 
@@ -20,13 +20,6 @@ pub(crate) const MANIFEST_MODE: u32 = 0o600;
 /// The annotation from which kubeadm learns a member's client URL.
 pub(crate) const CLIENT_URL_ANNOTATION: &str = "kubeadm.kubernetes.io/etcd.advertise-client-urls";
 
-/// The ephemeral storage request was removed (PR 102673 and its cherry-picks).
-const NO_EPHEMERAL_STORAGE: Since = Since::minor(22).backported(&[(20, 8), (21, 2)]);
-/// Seccomp profile RuntimeDefault (PR 100234).
-const SECCOMP: Since = Since::minor(22);
-/// A numeric priority accompanies the priority class (PR 114338 and its cherry-picks, whose patch
-/// versions are inferred from their dates).
-const NUMERIC_PRIORITY: Since = Since::minor(27).backported(&[(25, 12), (26, 7)]);
 /// An unset `creationTimestamp` is omitted.
 const NO_CREATION_TIMESTAMP: Since = Since::minor(34);
 
@@ -50,10 +43,8 @@ pub fn render(member: &EtcdMember) -> Result<String, UnsupportedEnvironment> {
 
 /// Builds the pod object. The caller strips null fields.
 fn pod(member: &EtcdMember) -> Value {
-    let has = |change: &Since| member.version.has(change);
     let certificates = format!("{}/etcd", member.certificates_dir);
     let directory = |name: &str, path: &str| json!({ "hostPath": { "path": path, "type": "DirectoryOrCreate" }, "name": name });
-    let seccomp = || json!({ "seccompProfile": { "type": "RuntimeDefault" } });
     json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -70,9 +61,9 @@ fn pod(member: &EtcdMember) -> Value {
         "spec": {
             "containers": [container(member, &certificates)],
             "hostNetwork": true,
-            "priority": has(&NUMERIC_PRIORITY).then_some(2_000_001_000),
+            "priority": 2_000_001_000,
             "priorityClassName": "system-node-critical",
-            "securityContext": has(&SECCOMP).then(seccomp),
+            "securityContext": { "seccompProfile": { "type": "RuntimeDefault" } },
             "volumes": [
                 directory("etcd-certs", &certificates),
                 directory("etcd-data", &member.data_dir),
@@ -83,7 +74,6 @@ fn pod(member: &EtcdMember) -> Value {
 }
 
 fn container(member: &EtcdMember, certificates: &str) -> Value {
-    let has = |change: &Since| member.version.has(change);
     let flags = member.flags();
     let command = std::iter::once("etcd".to_owned()).chain(flags.iter().map(ToString::to_string));
     let [liveness, readiness, startup] = probe::probes(member);
@@ -98,7 +88,6 @@ fn container(member: &EtcdMember, certificates: &str) -> Value {
         "readinessProbe": readiness,
         "resources": { "requests": {
             "cpu": "100m",
-            "ephemeral-storage": (!has(&NO_EPHEMERAL_STORAGE)).then_some("100Mi"),
             "memory": "100Mi",
         } },
         "startupProbe": startup,

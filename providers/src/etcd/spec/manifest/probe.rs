@@ -7,8 +7,6 @@ use serde_json::{Value, json};
 use crate::etcd::spec::flags::{EtcdMember, Ports};
 use crate::kube::version::Since;
 
-/// Liveness no longer depends on the other members (PRs 110072 and 110744).
-const SERIALIZABLE_PROBES: Since = Since::minor(25);
 /// `/livez` and `/readyz`, and a readiness probe (kubernetes/kubeadm issue 3039).
 const LIVEZ: Since = Since::minor(31);
 /// The probes' port has a name (PR 132776).
@@ -42,10 +40,8 @@ pub(super) fn probes(member: &EtcdMember) -> [Value; 3] {
     };
     let (liveness, startup) = if has(&LIVEZ) {
         ("/livez", "/readyz")
-    } else if has(&SERIALIZABLE_PROBES) {
-        ("/health?exclude=NOSPACE&serializable=true", "/health?serializable=false")
     } else {
-        ("/health", "/health")
+        ("/health?exclude=NOSPACE&serializable=true", "/health?serializable=false")
     };
     let readiness = has(&LIVEZ).then(|| probe(startup, 3, None, 1));
     // The kubelet gives etcd four minutes to start, and then kills it even if it makes progress.

@@ -35,28 +35,14 @@ fn check(member: &EtcdMember, golden: &str) {
 }
 
 #[test]
-fn equals_kubeadm_1_20() {
-    check(&minimal("1.20.2", "10.0.0.6"), golden!("v1.20.2/minimal.etcd.yaml"));
-    let goldens = [
-        golden!("v1.20.2/guide-infra0.etcd.yaml"),
-        golden!("v1.20.2/guide-infra1.etcd.yaml"),
-        golden!("v1.20.2/guide-infra2.etcd.yaml"),
-    ];
-    for (index, golden) in goldens.into_iter().enumerate() {
-        check(&guide("1.20.2", "3.4.13-0", index), golden);
-    }
-}
+fn equals_kubeadm_1_29_with_non_default_settings() {
+    check(&minimal("1.29.4", "fd00::6"), golden!("v1.29.4/ipv6.etcd.yaml"));
 
-#[test]
-fn equals_kubeadm_1_20_with_non_default_settings() {
-    check(&minimal("1.20.2", "fd00::6"), golden!("v1.20.2/ipv6.etcd.yaml"));
-
-    let mut metrics = minimal("1.20.2", "10.0.0.6");
+    let mut metrics = minimal("1.29.4", "10.0.0.6");
     metrics.metrics_urls = vec!["https://10.0.0.6:2382".into(), "http://127.0.0.1:2381".into()];
-    check(&metrics, golden!("v1.20.2/metrics.etcd.yaml"));
+    check(&metrics, golden!("v1.29.4/metrics.etcd.yaml"));
 
-    let mut arguments = guide("1.20.2", "3.4.13-0", 0);
-    arguments.initial_cluster.truncate(2);
+    let mut arguments = guide("1.29.4", "3.5.12-0", 0);
     arguments.extra_args = [
         ("auto-compaction-retention", ""),
         ("cipher-suites", "A,B"),
@@ -73,7 +59,7 @@ fn equals_kubeadm_1_20_with_non_default_settings() {
     ]
     .map(|(name, value)| Arg::new(name, value))
     .into();
-    check(&arguments, golden!("v1.20.2/arguments.etcd.yaml"));
+    check(&arguments, golden!("v1.29.4/arguments.etcd.yaml"));
 }
 
 #[test]
@@ -127,7 +113,7 @@ fn equals_kubeadm_1_34() {
 
 /// Returns the differences from the guide's manifest, as `-` and `+` lines.
 fn changes(change: impl FnOnce(&mut EtcdMember)) -> Vec<String> {
-    let before = minimal("1.20.2", "10.0.0.6");
+    let before = minimal("1.29.4", "10.0.0.6");
     let mut after = before.clone();
     change(&mut after);
     let (before, after) = (render(&before).unwrap(), render(&after).unwrap());
@@ -199,7 +185,7 @@ fn a_named_port_follows_the_metrics_url() {
 
 #[test]
 fn ipv6_is_bracketed_in_urls_only() {
-    let text = render(&minimal("1.20.2", "fd00::6")).unwrap();
+    let text = render(&minimal("1.29.4", "fd00::6")).unwrap();
     assert!(text.contains("etcd.advertise-client-urls: https://[fd00::6]:2379\n"));
     assert!(text.contains("    - --listen-metrics-urls=http://[::1]:2381\n"));
     assert_eq!(text.matches("        host: ::1\n").count(), 2);
