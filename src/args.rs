@@ -55,13 +55,10 @@ pub struct PlanOptionArgs {
     #[arg(long, value_name = "ADDR")]
     pub exclude: Vec<Target>,
     /// Force the replacement of this resource instance (repeatable).
-    #[arg(long, value_name = "ADDR", conflicts_with = "refresh_only")]
+    #[arg(long, value_name = "ADDR")]
     pub replace: Vec<InstanceAddr>,
-    /// Only update the state to match changes made outside of Quorate.
-    #[arg(long)]
-    pub refresh_only: bool,
     /// Only renew expiring certificates, using the settings recorded in the state.
-    #[arg(long, conflicts_with_all = ["refresh_only", "replace"])]
+    #[arg(long, conflicts_with = "replace")]
     pub renew_only: bool,
 }
 
@@ -71,12 +68,12 @@ impl WorkArgs {
         self.lock.then_some(self.locking.lock_timeout)
     }
 
-    /// Returns the plan options. `-refresh-only` and `-renew-only` override `goal`.
+    /// Returns the plan options. `-renew-only` overrides `goal`.
     ///
     /// # Errors
     /// Fails if the options are incompatible.
     pub fn plan_options(&self, goal: Goal) -> Result<PlanOptions, Diagnostic> {
-        let PlanOptionArgs { target, exclude, replace, refresh_only, renew_only } = &self.options;
+        let PlanOptionArgs { target, exclude, replace, renew_only } = &self.options;
         if goal == Goal::Destroy && !replace.is_empty() {
             let detail = "Forcing resource instance replacement (with -replace=...) is allowed \
                           only in normal planning mode, not when destroying.";
@@ -88,11 +85,7 @@ impl WorkArgs {
             (true, false) => Extent::Except(exclude.clone()),
         };
         Ok(PlanOptions {
-            goal: match (refresh_only, renew_only) {
-                (true, _) => Goal::RefreshOnly,
-                (_, true) => Goal::RenewOnly,
-                _ => goal,
-            },
+            goal: if *renew_only { Goal::RenewOnly } else { goal },
             replace: replace.iter().cloned().collect(),
             extent,
             ..PlanOptions::default()

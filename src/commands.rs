@@ -113,7 +113,7 @@ pub enum Command {
         // invalid.
         after_help = "Example:\n  quorate destroy",
         mut_arg("file", |arg| arg.hide(true)), mut_arg("replace", |arg| arg.hide(true)),
-        mut_arg("refresh_only", |arg| arg.hide(true)), mut_arg("renew_only", |arg| arg.hide(true)))]
+        mut_arg("renew_only", |arg| arg.hide(true)))]
     Destroy(apply::ApplyArgs),
     /// Restore a cluster from a snapshot, or recover it from quorum loss.
     #[command(after_help = "Example:\n  quorate restore backups/etcd-20261220.db")]

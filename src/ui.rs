@@ -215,15 +215,6 @@ pub const APPLY: Question = Question {
     unattended: "Review the plan and run the command again with -auto-approve, or in a terminal.",
 };
 
-/// The prompt for `apply -refresh-only`.
-pub const REFRESH: Question = Question {
-    title: "Would you like to update the Quorate state to reflect these detected changes?",
-    explanation: "Quorate will write these changes to the state without modifying any host.\n\
-                  There is no undo. Only 'yes' will be accepted to confirm.",
-    unattended: "Review the differences and run the command again with -auto-approve, or in a \
-                 terminal.",
-};
-
 /// The prompt for `destroy`.
 pub const DESTROY: Question = Question {
     title: "Do you really want to destroy all objects?",

@@ -180,9 +180,7 @@ impl Baseline<'_> {
         must(shape(&state) == self.expected, || format!("state: {:?}", shape(&state)))?;
         must(state.under_way.is_empty(), || format!("in progress: {:?}", state.under_way))?;
         let again = match self.scenario.goal {
-            Goal::Converge | Goal::RefreshOnly | Goal::RenewOnly => {
-                bench.plan(self.scenario.hcl).await
-            }
+            Goal::Converge | Goal::RenewOnly => bench.plan(self.scenario.hcl).await,
             Goal::Destroy => String::new(),
         };
         must(again.is_empty(), || format!("the next plan is not empty: {again}"))?;

@@ -103,23 +103,6 @@ async fn target_includes_dependencies() {
 }
 
 #[tokio::test]
-async fn refresh_only_updates_only_the_state() {
-    let bench = Bench::new();
-    let hcl = file("a", "/a", "") + &file("b", "/b", "");
-    bench.apply(&hcl).await;
-    bench.world.files.lock().unwrap().insert("h1:/a".into(), "by hand".into());
-    bench.world.files.lock().unwrap().remove("h1:/b");
-    bench.world.log.lock().unwrap().clear();
-    let (shown, outcome) = bench.run(&hcl, Goal::RefreshOnly, true).await.unwrap();
-    assert_eq!(shown, "Update toy_file.a\nForget toy_file.b");
-    assert!(outcome.unwrap().is_complete());
-    assert_eq!(*bench.world.log.lock().unwrap(), Vec::<String>::new());
-    let (again, _) = bench.run(&hcl, Goal::RefreshOnly, false).await.unwrap();
-    assert_eq!(again, "");
-    assert_eq!(bench.plan(&hcl).await, "Update toy_file.a\nCreate toy_file.b");
-}
-
-#[tokio::test]
 async fn tainted_object_is_replaced() {
     use quorate_engine::state::{Entry, Stored};
     let bench = Bench::new();

@@ -8,7 +8,7 @@ use quorate_engine::suggest::nearest;
 /// Terraform commands that Quorate does not have, each with an alternative.
 const TERRAFORM_ONLY: [(&str, &str); 9] = [
     ("import", "add an import block and apply; for an etcd cluster, run: quorate adopt HOST"),
-    ("refresh", "to record changes made outside of Quorate, run: quorate apply -refresh-only"),
+    ("refresh", "to see changes made outside of Quorate, run: quorate plan"),
     ("get", "modules need no download; to read a key, run \"quorate etcdctl get KEY\""),
     ("providers", "all providers are built into the binary; see \"quorate explain\""),
     ("taint", "to replace an object, run: quorate apply -replace=ADDRESS"),

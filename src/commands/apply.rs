@@ -16,14 +16,14 @@ use tokio::runtime::Runtime;
 
 use super::reporter::Reporter;
 use super::{condition, new_ca, plan_file, resume_hint};
-use crate::args::{PlanOptionArgs, WorkArgs};
+use crate::args::WorkArgs;
 use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::{Interrupts, runtime};
 use crate::session::{PlanResult, Session};
 use crate::store_errors::state_failed;
-use crate::ui::{APPLY, DESTROY, Question, REFRESH};
+use crate::ui::{APPLY, DESTROY, Question};
 use crate::view::progress::{Command, write_next_command};
 
 /// How many times `-auto-approve` plans again if the cluster changes before the first step.
@@ -55,8 +55,7 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
     if args.json && !args.auto_approve {
         return Err(needs_approval().into());
     }
-    let PlanOptionArgs { refresh_only, renew_only, .. } = args.work.options;
-    if command == Command::Destroy && (refresh_only || renew_only) {
+    if command == Command::Destroy && args.work.options.renew_only {
         return Err(incompatible_with_destroy().into());
     }
     let goal = if command == Command::Destroy { Goal::Destroy } else { Goal::Converge };
@@ -92,7 +91,7 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
 fn incompatible_with_destroy() -> Diagnostic {
     Diagnostic::error(
         "Incompatible options",
-        "The options -refresh-only and -renew-only cannot be used with \"quorate destroy\".",
+        "The option -renew-only cannot be used with \"quorate destroy\".",
     )
     .help("Remove the option, or use it with \"quorate apply\".")
 }
@@ -137,7 +136,6 @@ fn approved(context: &mut Context, args: &ApplyArgs, command: Command) -> Result
         return Ok(true);
     }
     let question: &Question = match command {
-        Command::Apply if args.work.options.refresh_only => &REFRESH,
         Command::Apply | Command::Restore => &APPLY,
         Command::Destroy => &DESTROY,
     };

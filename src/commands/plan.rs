@@ -25,7 +25,7 @@ pub struct PlanArgs {
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Plan to destroy all resources.
-    #[arg(long, conflicts_with_all = ["refresh_only", "renew_only"])]
+    #[arg(long, conflicts_with = "renew_only")]
     pub destroy: bool,
     /// Exit with status 2 if there are changes.
     #[arg(long)]

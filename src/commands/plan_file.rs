@@ -98,7 +98,7 @@ pub fn refuse_flags(work: &WorkArgs, command: Command) -> Result<(), Diagnostic>
         ),
         Command::Apply if work.options != PlanOptionArgs::default() => (
             "Planning options with a saved plan",
-            "The options -target, -exclude, -replace, -refresh-only and -renew-only only affect \
+            "The options -target, -exclude, -replace and -renew-only only affect \
              planning. A saved plan cannot be modified.",
             "Remove the options, or create a new plan with them.",
         ),

@@ -29,7 +29,7 @@ pub fn command(
 }
 
 fn options(work: &WorkArgs, config: &Config, outcome: Option<&Outcome>) -> Vec<String> {
-    let PlanOptionArgs { target, exclude, replace, refresh_only, renew_only } = &work.options;
+    let PlanOptionArgs { target, exclude, replace, renew_only } = &work.options;
     // Do not replace an object twice.
     let is_left = |addr: &InstanceAddr, outcome: &Outcome| {
         let failed = outcome.failed.iter().map(|(addr, _)| addr);
@@ -42,7 +42,6 @@ fn options(work: &WorkArgs, config: &Config, outcome: Option<&Outcome>) -> Vec<S
         .chain(target.iter().map(|target| option("target", target)))
         .chain(exclude.iter().map(|target| option("exclude", target)))
         .chain(replace.map(|addr| option("replace", addr)))
-        .chain(refresh_only.then(|| "-refresh-only".to_owned()))
         .chain(renew_only.then(|| "-renew-only".to_owned()))
         .collect()
 }

@@ -164,9 +164,7 @@ fn unsupported_terraform_commands_suggest_an_alternative() {
     let message = |line: &str| parse::<Args>(typed(line), &none).unwrap_err().to_string();
     let text = message("refresh");
     assert!(
-        text.contains(
-            "tip: to record changes made outside of Quorate, run: quorate apply -refresh-only"
-        ),
+        text.contains("tip: to see changes made outside of Quorate, run: quorate plan"),
         "{text}"
     );
     assert!(message("plam").contains("plan"));
@@ -178,5 +176,5 @@ fn unsupported_terraform_commands_suggest_an_alternative() {
         assert!(help.contains("-etcdutl") && !help.contains(flag), "{help}");
     }
     let help = message("destroy -help");
-    assert!(help.contains("--auto-approve") && !help.contains("--refresh-only"), "{help}");
+    assert!(help.contains("--auto-approve") && !help.contains("--renew-only"), "{help}");
 }

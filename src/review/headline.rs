@@ -13,10 +13,6 @@ pub fn no_changes_sentence(plan: &Plan) -> &'static str {
             "Either you have not created any objects yet or the existing objects were already \
              deleted outside of Quorate."
         }
-        Goal::RefreshOnly => {
-            "Quorate has checked that the real hosts still match the result of your most recent \
-             changes, and found no differences."
-        }
         Goal::RenewOnly => {
             "Quorate has checked the certificates in the state, and none is due for renewal. With \
              -renew-only, configuration changes are ignored."

@@ -27,10 +27,6 @@ fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     if plan.is_no_op() {
         return write_no_changes(page, plan);
     }
-    if plan.options.goal == Goal::RefreshOnly {
-        write_refresh(page)?;
-        return write_outputs(page, plan);
-    }
     if plan.objects.iter().any(|object| !object.is_unchanged()) {
         write_symbols(page, plan)?;
         write_objects(page, plan)?;
@@ -55,16 +51,6 @@ fn write_drift(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     page.rule()
 }
 
-/// Explains that a refresh-only plan only updates the state.
-fn write_refresh(page: &mut Page<'_>) -> io::Result<()> {
-    page.gap()?;
-    page.prose(
-        "This is a refresh-only plan, so Quorate will not take any actions to undo these. If you \
-         were expecting these changes then you can apply this plan to record the updated values in \
-         the state without changing any host.",
-    )
-}
-
 fn write_no_changes(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     let rest = match plan.options.goal {
         _ if !plan.unreached.is_empty() => "The reachable hosts need no changes.",
@@ -72,7 +58,6 @@ fn write_no_changes(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
             "The cluster has a problem that an apply cannot fix."
         }
         Goal::Converge => "Your infrastructure matches the configuration.",
-        Goal::RefreshOnly => "Your infrastructure still matches the state.",
         Goal::RenewOnly => "No certificate needs to be renewed.",
         Goal::Destroy => "No objects need to be destroyed.",
     };

@@ -87,7 +87,7 @@ fn check_prompt(workspace: &Workspace, restore: &[&str]) {
     assert!(positions[0].is_some() && positions.is_sorted(), "{screen}");
     assert!(screen[positions[0].unwrap()..].lines().count() < 35, "{screen}");
     let help = workspace.run(&["restore", "-help"]).expect_exit(0).out;
-    assert!(!help.contains("-renew-only") && !help.contains("-refresh-only"), "{help}");
+    assert!(!help.contains("-renew-only"), "{help}");
 }
 
 /// Restores the same snapshot again after clients have written.

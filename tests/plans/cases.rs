@@ -191,7 +191,6 @@ fn planning_options_and_lifecycle_blocks() {
     plan("replace-asked-for", &["-replace=host_file.config"]);
     plan("target", &["-var=motd=hello\n", "-target=host_file.motd[\"b\"]"]);
     dir.edit("hosts/a/etc/motd", "welcome", "go away");
-    plan("refresh-only", &["-refresh-only"]);
     dir.edit("hosts/a/etc/motd", "go away", "welcome");
 
     let with = |name: &str, from: &str, to: &str, block: &str| {

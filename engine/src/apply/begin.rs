@@ -11,7 +11,7 @@ use super::stored::{imported, object_store_error};
 use super::task::{Task, Work};
 use crate::diag::Diagnostic;
 use crate::event::Event;
-use crate::plan::{Action, Goal, ReplaceOrder};
+use crate::plan::{Action, ReplaceOrder};
 use crate::quorum::MemberChangeKind;
 use crate::schema::Schema;
 use crate::state::{Entry, Record, Status, StepProgress, Stored};
@@ -49,11 +49,6 @@ impl Coordinator<'_> {
         Some((task, work))
     }
 
-    /// Returns true if changes are reported and counted. A refresh-only run reports none.
-    pub(super) fn reports_changes(&self) -> bool {
-        self.plan.options.goal != Goal::RefreshOnly
-    }
-
     /// Applies a state-only change. Its journal entry precedes those of its dependents and is
     /// flushed with them.
     pub(super) fn apply_state_only(&mut self, job: usize, index: usize) {
@@ -67,9 +62,7 @@ impl Coordinator<'_> {
         if action == Action::NoOp {
             return self.release(job);
         }
-        if self.reports_changes() {
-            self.run.events.emit(Event::Started { addr: addr.clone(), action });
-        }
+        self.run.events.emit(Event::Started { addr: addr.clone(), action });
         let work = self.resolve_each(index).and_then(|()| self.work(job, index));
         let value = work.and_then(|work| work.run_state_only(&addr, &*self.run.env));
         match value {

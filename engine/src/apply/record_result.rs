@@ -60,10 +60,8 @@ impl Coordinator<'_> {
         if let (Some(value), Some(at)) = (value, self.sources[index].instance) {
             self.evaluator.tables.set_applied(at, value);
         }
-        if self.reports_changes() {
-            self.outcome.done.count(action);
-            self.run.events.emit(Event::Finished { addr: addr.clone(), action, took });
-        }
+        self.outcome.done.count(action);
+        self.run.events.emit(Event::Finished { addr: addr.clone(), action, took });
         self.release(job);
     }
 

@@ -19,8 +19,6 @@ pub enum Goal {
     Converge,
     /// Destroy everything in the state.
     Destroy,
-    /// Update the state from the hosts, without changing them.
-    RefreshOnly,
     /// Renew expiring objects from their stored attributes, ignoring the configuration.
     RenewOnly,
 }

@@ -9,7 +9,6 @@ mod member_inputs;
 mod member_types;
 mod members;
 mod orphans;
-mod refresh;
 mod renewal;
 mod request;
 mod safety;
@@ -332,9 +331,6 @@ impl Planner<'_> {
         if !self.targeting.covers(&at.addr) {
             return Ok((self.as_stored(&at.addr, configured, &*resource), false));
         }
-        if self.options.goal == Goal::RefreshOnly {
-            return self.refresh(at, configured, &*resource).map_err(|d| diagnostics.error(d));
-        }
         let (change, drift, request, importing) = self
             .plan_managed(at, configured, &*resource)
             .map_err(|diagnostic| diagnostics.error(diagnostic))?;
@@ -365,7 +361,7 @@ impl Planner<'_> {
         let source = self.inputs.registry.find_data_source(&at.addr.block.kind);
         let after =
             source.map_or_else(|| configured.typed.clone(), |s| s.unread(&configured.typed));
-        if !self.targeting.covers(&at.addr) || self.options.goal == Goal::RefreshOnly {
+        if !self.targeting.covers(&at.addr) {
             return (after, false);
         }
         let change = Change::Read { after: after.clone() };

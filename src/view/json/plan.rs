@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::plan::{Extent, Goal, Plan, PlannedObject, UnreachableHost};
+use quorate_engine::plan::{Extent, Plan, PlannedObject, UnreachableHost};
 use quorate_engine::resource::Registry;
 use quorate_engine::value::{Text, Value};
 use serde_json::{Map, Value as Json, json};
@@ -21,9 +21,7 @@ pub fn document(
     let mut objects: Vec<&PlannedObject> = plan.objects.iter().collect();
     objects.sort_by_key(|object| &object.addr);
     let drift = objects.iter().filter_map(|o| Some(object_drift(&o.addr, o.drift.as_ref()?)));
-    // A refresh-only plan has no changes, only drift.
-    let listed = objects.iter().filter(|_| plan.options.goal != Goal::RefreshOnly);
-    let planned = listed.clone().filter_map(|o| Some((&o.addr, planned_object(o, registry)?)));
+    let planned = objects.iter().filter_map(|o| Some((&o.addr, planned_object(o, registry)?)));
     let outputs = plan.outputs.iter().map(|(name, o)| (name.to_string(), output_change(o)));
     let variables = variables.iter();
     let variables =
@@ -42,7 +40,7 @@ pub fn document(
     });
     let parts: [(_, Json); 7] = [
         ("output_changes", Json::Object(outputs.collect())),
-        ("resource_changes", listed.map(|object| object_change(object)).collect()),
+        ("resource_changes", objects.iter().map(|object| object_change(object)).collect()),
         ("resource_drift", drift.collect()),
         ("steps_after", plan.safeguards.after.iter().map(super::changes::step_json).collect()),
         ("steps_before", plan.safeguards.before.iter().map(super::changes::step_json).collect()),

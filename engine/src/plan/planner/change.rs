@@ -8,7 +8,7 @@ use crate::addr::{ConfigAddr, InstanceAddr, shell_quoted};
 use crate::config::Config;
 use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::Diagnostic;
-use crate::evaluation::{Configured, InstanceAt};
+use crate::evaluation::{Configured, InstanceAt, visible};
 use crate::plan::import::ImportedObject;
 use crate::plan::{Change, Drift, ReplaceOrder, ReplaceReason};
 use crate::quorum::{ChangePhase, host_address};
@@ -18,6 +18,24 @@ use crate::state::Status;
 use crate::value::{Text, Value};
 
 impl Planner<'_> {
+    /// Returns the stored value of an object that this plan does not cover.
+    pub(super) fn as_stored(
+        &self,
+        addr: &InstanceAddr,
+        configured: &Configured,
+        resource: &dyn Resource,
+    ) -> Value {
+        let stored = self.state.objects.get(addr);
+        let value = stored.and_then(|stored| {
+            // An interrupted creation has recorded its unknown values as null.
+            if stored.status == Status::Creating {
+                return Some(configured.typed.clone());
+            }
+            stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
+        });
+        visible(&value.unwrap_or_else(|| Value::unknown(resource.schema().ty().clone())), addr)
+    }
+
     pub(super) fn plan_managed(
         &mut self,
         at: &InstanceAt<'_>,

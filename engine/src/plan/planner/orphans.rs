@@ -25,7 +25,6 @@ impl Planner<'_> {
         for (addr, stored) in orphans {
             let orphan = match self.options.goal {
                 _ if is_tombstone(addr) => self.plan_tombstone(addr, stored).map(|()| None),
-                Goal::RefreshOnly => self.refreshed_orphan(addr, stored),
                 Goal::RenewOnly => {
                     self.renew(addr, stored).unwrap_or_else(|error| diagnostics.push(error));
                     continue;
@@ -48,7 +47,7 @@ impl Planner<'_> {
         let forgotten = |object: &&PlannedObject| matches!(object.change, Change::Forget { .. });
         let forgotten = self.plan.objects.iter().filter(forgotten).map(|object| &object.addr);
         let left = forgotten.map(|addr| format!(" - {addr}")).collect::<Vec<_>>().join("\n");
-        if !left.is_empty() && self.options.goal != Goal::RefreshOnly {
+        if !left.is_empty() {
             let detail = format!(
                 "These objects were imported and may still be in use. They will be removed from \
                  the state, but their files will not be deleted:\n{left}"
