@@ -343,12 +343,6 @@ pub trait Resource: Send + Sync {
         WaitStatus::Met
     }
 
-    /// Returns warnings derived from step results, such as a slow disk. `replies` is as in
-    /// [`Resource::finish`].
-    fn step_warnings(&self, _after: &Value, _replies: &[Vec<Reply>]) -> Vec<Diagnostic> {
-        Vec::new()
-    }
-
     /// Returns the object after its steps ran. For a wait step, `replies` holds the last poll.
     fn finish(&self, after: Value, _steps: &[Step], _replies: &[Vec<Reply>]) -> Value {
         after

@@ -243,11 +243,6 @@ pub enum Reply {
         /// The absolute paths of the parent directories that were created, outermost first.
         made: Vec<String>,
     },
-    /// The result of the disk benchmark.
-    Synced {
-        /// The number of records synced within one second.
-        records: u32,
-    },
     /// The object does not exist or does not respond.
     Absent,
     /// A file.
@@ -523,15 +518,6 @@ pub enum Op {
         /// A description of the data, such as `etcd data of infra0`.
         what: String,
     },
-    /// Benchmarks the disk by writing and syncing records the size of etcd WAL entries to a
-    /// temporary file for up to one second. Retries once if time runs out, because the disk may
-    /// have been busy. Returns [`Reply::Synced`], or `Done` if the disk cannot be measured.
-    MeasureSyncs {
-        /// The absolute path of a directory. If it is missing, its nearest ancestor is used.
-        path: String,
-        /// The number of records.
-        records: u32,
-    },
     /// Pulls an image if the container runtime lacks it, unless only kubelet may pull it.
     PullImage {
         /// `registry.k8s.io/etcd:3.6.5-0`
@@ -675,9 +661,6 @@ impl fmt::Display for Op {
             Op::RemoveDir { path } => write!(f, "remove directory {path} if empty"),
             Op::RemoveTree { path, what } => write!(f, "remove {path} recursively ({what})"),
             Op::SetAside { path, what } => write!(f, "rename {path} to {path}-TIME ({what})"),
-            Op::MeasureSyncs { path, records } => {
-                write!(f, "benchmark the disk at {path} with {records} small writes (at most 2 s)")
-            }
             Op::PullImage { image } => write!(f, "pull {image} if not present"),
             Op::DaemonReload => f.write_str("systemctl daemon-reload"),
             Op::KeepCopy { path, copy } => write!(f, "keep {path} as {copy} for a rollback"),

@@ -151,8 +151,6 @@ pub struct World {
     pub disks: BTreeMap<String, Disk>,
     /// The names of the executables that are not installed.
     pub missing_executables: BTreeSet<String>,
-    /// The number of records that the disk syncs per second, if it is slow.
-    pub slow_disk: Option<u32>,
     /// Command lines by PID.
     pub processes: BTreeMap<u32, Vec<String>>,
     /// The error lines in the unit logs.
@@ -600,9 +598,6 @@ impl World {
                 return Err(StepError::Failed(format!("chown: invalid group: '{owner}:{owner}'")));
             }
             Op::Chown { paths, owner, .. } => paths.iter().for_each(|path| self.chown(owner, path)),
-            Op::MeasureSyncs { records, .. } => {
-                return Ok(Reply::Synced { records: self.slow_disk.unwrap_or(*records) });
-            }
             Op::KeepCopy { path, copy } => {
                 let file = self.files.get(path).filter(|_| !self.files.contains_key(copy));
                 file.cloned().into_iter().for_each(|file| self.put(copy, file));

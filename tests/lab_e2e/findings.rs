@@ -148,8 +148,7 @@ mod slow {
         check_downgrades(&workspace);
     }
 
-    /// The first apply benchmarks the disk. Later, `status` uses the member's fsync metrics. The
-    /// members are static pods, so that kubelet's log is among the possible causes.
+    /// The members are static pods, so that kubelet's log is among the possible causes.
     #[test]
     #[ignore = "needs the lab"]
     fn status_reports_slow_disk_clock_skew_and_corruption() {
@@ -163,9 +162,7 @@ mod slow {
         slow_down();
         let workspace = Workspace::static_pods();
         workspace.edit("\"1.34.3\"", "\"1.31\"");
-        let printed = workspace.run(&APPLY).expect_exit(0).err;
-        assert!(printed.contains("infra1: an fsync takes "), "{printed}");
-        assert_eq!(printed.matches(": an fsync takes ").count(), 1, "{printed}");
+        workspace.run(&APPLY).expect_exit(0);
         assert_eq!(lab::on("h2", "ls -A /var/lib/etcd"), "lost+found\nmember\n");
 
         slow_down();
@@ -193,8 +190,7 @@ mod slow {
             }
             lab::reset();
             let workspace = Workspace::services(version);
-            let printed = workspace.run(&APPLY).expect_exit(0).err;
-            assert!(!printed.contains("an fsync takes"), "{printed}");
+            workspace.run(&APPLY).expect_exit(0);
             assert_eq!(findings(&workspace, &[], 0), [""; 0]);
             let client = Client::new();
             let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));

@@ -44,7 +44,6 @@ impl Coordinator<'_> {
             is_refused: false,
             begun: work.first_batch_len(),
             done: 0,
-            warnings: Vec::new(),
         };
         Some((task, work))
     }

@@ -30,9 +30,6 @@ impl Coordinator<'_> {
             }
         };
         let Some((job, begun)) = self.in_flight.remove(&done.index) else { return };
-        let addr = self.target(job, done.index).to_string();
-        let warnings = done.warnings.into_iter().map(|warning| warning.about(&addr));
-        self.outcome.warnings.extend(warnings);
         match done.result {
             Ok(value) => self.succeeded(job, done.index, value, begun.elapsed()),
             Err(failure) => self.record_failure(job, done.index, failure),

@@ -86,8 +86,6 @@ pub(super) struct Done {
     pub index: usize,
     /// The object, or `None` if it was removed.
     pub result: Result<Option<Value>, Failure>,
-    /// Warnings derived from step results.
-    pub warnings: Vec<Diagnostic>,
 }
 
 /// A failed change.
@@ -120,8 +118,6 @@ pub(super) struct Task {
     pub begun: usize,
     /// The number of steps that have succeeded.
     pub done: usize,
-    /// Warnings derived from step results.
-    pub warnings: Vec<Diagnostic>,
 }
 
 impl Task {
@@ -140,7 +136,7 @@ impl Task {
         let begun = self.begun.min(done + 1);
         let failure =
             |diagnostic| Failure { diagnostic: Box::new(diagnostic), touched, begun, done };
-        Done { index: self.index, result: result.map_err(failure), warnings: self.warnings }
+        Done { index: self.index, result: result.map_err(failure) }
     }
 
     async fn create_or_update(
@@ -165,7 +161,6 @@ impl Task {
                 return Err(self.roll_back(&*resource, &after, rollback, failure).await);
             }
         };
-        self.warnings = resource.step_warnings(&after, &replies);
         let value = resource.finish(after, &steps, &replies);
         require_known(&self.addr, resource.seal_results(value, &replies, &*self.env)?)
     }
@@ -320,10 +315,7 @@ impl Task {
                 let creates_no_file = |step: &Step| {
                     matches!(
                         step.op,
-                        Op::MakeDir { .. }
-                            | Op::MeasureSyncs { .. }
-                            | Op::KeepCopy { .. }
-                            | Op::Validate { .. }
+                        Op::MakeDir { .. } | Op::KeepCopy { .. } | Op::Validate { .. }
                     )
                 };
                 self.is_refused = error.effect == FailureEffect::NotDone;
@@ -394,7 +386,6 @@ fn fails_without_effect(op: &Op) -> bool {
             | Op::RemoveFile { .. }
             | Op::HideFile { .. }
             | Op::MakeDir { .. }
-            | Op::MeasureSyncs { .. }
             | Op::KeepCopy { .. }
             | Op::Validate { .. }
     )

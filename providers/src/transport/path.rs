@@ -47,7 +47,6 @@ pub(crate) fn check_step(host: &str, op: &Op) -> Result<(), WorldError> {
         | Op::HideFile { path }
         | Op::MakeDir { path, .. }
         | Op::RemoveDir { path }
-        | Op::MeasureSyncs { path, .. }
         | Op::KeepCopy { copy: path, .. }
         | Op::Link { link: path, .. }
         | Op::Validate { path, .. } => (path, objection(path)),

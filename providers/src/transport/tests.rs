@@ -224,16 +224,6 @@ async fn missing_directory_is_created_and_existing_one_is_kept() {
     assert_eq!([mode("log"), mode("srv/wal")], [0o711, 0o755]);
 }
 
-#[tokio::test]
-async fn disk_measurement_leaves_no_files() {
-    let root = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
-    let measure = Op::MeasureSyncs { path: "/var/lib/etcd".into(), records: 1 };
-    let acted = hosts.act(&host, vec![measure]).await;
-    assert_eq!(acted.replies, [Reply::Synced { records: 1 }], "{:?}", acted.failed);
-    assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
-}
-
 /// Checks that removing what a killed run has already removed succeeds.
 #[tokio::test]
 async fn removing_files_in_missing_directory_succeeds() {

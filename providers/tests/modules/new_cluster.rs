@@ -42,25 +42,3 @@ async fn initial_member_that_never_started_is_removed() {
     let (bench, _, simulation) = half_bootstrapped(&[0, 1]).await;
     assert_converges(&bench, &simulation, &hcl(&ALL[..2], ""), &["infra0", "infra1"]).await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn disk_latency_is_measured_before_bootstrap() {
-    let (fakes, _) = simulated();
-    let hosts = ALL.map(|(name, _)| healthy_host(&fakes, name));
-    hosts[1].world().slow_disk = Some(26);
-    let bench = Bench::with(Hosts::with_fakes(fakes));
-    let apply =
-        async |members| bench.attempt(&hcl(members, ""), PlanOptions::default(), true).await;
-    let outcome = apply(&ALL[..3]).await.unwrap().1.unwrap();
-    assert!(outcome.is_complete());
-    let details: Vec<_> = outcome.warnings.iter().map(|warning| &*warning.detail).collect();
-    assert_eq!(
-        details,
-        [
-            "infra1: an fsync takes 38 ms, but etcd recommends less than 10 ms. Expect leader elections."
-        ]
-    );
-    // A joining member's disk is not measured, because the running cluster has its own metrics.
-    hosts[3].world().slow_disk = Some(26);
-    assert_eq!(apply(&ALL[..4]).await.unwrap().1.unwrap().warnings, []);
-}

@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep};
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost, MemberStatus};
 use crate::etcd::api::metrics::{Metrics, Period};
-use crate::etcd::plan::bootstrap_disk::SLOW_DISK_HELP;
 use crate::etcd::spec::lint;
 
 /// The p99 threshold for WAL fsyncs, in seconds. A leader sends heartbeats between fsyncs, every
@@ -204,7 +203,9 @@ impl ClusterMetrics<'_> {
                 false => "If it becomes the leader, it will slow down the whole cluster.",
             }
         );
-        Some(Problem::new("Slow disk", detail, SLOW_DISK_HELP).of(&member.status.name))
+        let help = "Run `iostat -x 5` on the host to check disk load. etcd needs a dedicated \
+                    disk, preferably an SSD.";
+        Some(Problem::new("Slow disk", detail, help).of(&member.status.name))
     }
 
     pub fn elections(&self) -> Option<Problem> {

@@ -7,7 +7,6 @@
 
 mod before_start;
 mod bootstrap;
-pub(super) mod bootstrap_disk;
 mod decision_table;
 mod facts;
 mod firewall;
@@ -150,7 +149,7 @@ fn plan_with_unknowns(
     if !files::is_simulated(&after) {
         planned = bootstrap::end_bootstrap(runner, host, planned, &parts, contents)?;
     }
-    Ok(bootstrap_disk::prepend_measurement(planned, host))
+    Ok(planned)
 }
 
 /// Returns a member that an interrupted run created without recording. It may be running.
@@ -332,7 +331,7 @@ impl MemberPlan<'_> {
         }
         // Ignore the object being replaced.
         let request = PlanRequest { prior: None, ..*self.request };
-        let mut planned = match first_start.state {
+        let planned = match first_start.state {
             ClusterState::New if !files::is_simulated(self.wanted) => self.bootstrap(&request)?,
             _ => {
                 let texts = self.runner.render(&self.member, self.wanted)?;
@@ -342,9 +341,6 @@ impl MemberPlan<'_> {
                 create_and_start(self.runner, &request, self.host, &after, parts, texts)?
             }
         };
-        if first_start.state == ClusterState::New {
-            planned = bootstrap_disk::prepend_measurement(planned, self.host);
-        }
         let warnings = warning.into_iter().collect();
         self.with_membership_steps(first_start, Planned { warnings, ..planned })
     }

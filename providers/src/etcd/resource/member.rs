@@ -15,7 +15,7 @@ use quorate_engine::world::{Ask, Op, Query, Reply, Step};
 use super::import;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::plan::{bootstrap_disk, membership, preflight};
+use crate::etcd::plan::{membership, preflight};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
@@ -230,10 +230,6 @@ impl<R: Runner> Resource for MemberType<R> {
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
         wait::awaited(step, replies)
-    }
-
-    fn step_warnings(&self, after: &Value, replies: &[Vec<Reply>]) -> Vec<Diagnostic> {
-        bootstrap_disk::too_slow(after, replies).into_iter().collect()
     }
 
     fn finish(&self, after: Value, _steps: &[Step], replies: &[Vec<Reply>]) -> Value {

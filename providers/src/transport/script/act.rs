@@ -219,9 +219,6 @@ impl<'a> Writer<'a> {
             Op::RemoveDir { path } => format!("remove_dir {}", self.path(path)),
             Op::RemoveTree { path, .. } => format!("tree {}", self.path(path)),
             Op::SetAside { path, .. } => format!("set_aside {}", self.path(path)),
-            Op::MeasureSyncs { path, records } => {
-                format!("measure_syncs {} {records}", self.path(path))
-            }
             Op::PullImage { image } => format!("pull_image {IMAGE_LIMIT} {}", sh::quote(image)),
             Op::DaemonReload => format!("run {RELOAD_LIMIT} systemctl daemon-reload"),
             Op::Unit { name, verb } => {
@@ -344,7 +341,6 @@ pub fn track(trackers: &[Tracker], output: &[u8]) {
 fn results(scripts: &Scripts, ops: &[Op], lines: &[&str]) -> StepResults {
     let mut results = StepResults { replies: vec![], failed: None };
     let mut made: BTreeMap<usize, Vec<String>> = BTreeMap::new();
-    let mut synced = None;
     for line in lines {
         let at = results.replies.len();
         match line.split_once(' ') {
@@ -353,9 +349,6 @@ fn results(scripts: &Scripts, ops: &[Op], lines: &[&str]) -> StepResults {
                 results.replies.push(match ops.get(at) {
                     Some(Op::WriteFile { .. }) => Reply::Written { made },
                     Some(Op::MakeDir { .. }) if !made.is_empty() => Reply::Written { made },
-                    Some(Op::MeasureSyncs { .. }) => {
-                        synced.map_or(Reply::Done, |records| Reply::Synced { records })
-                    }
                     _ => Reply::Done,
                 });
             }
@@ -367,7 +360,6 @@ fn results(scripts: &Scripts, ops: &[Op], lines: &[&str]) -> StepResults {
                     made.entry(at).or_default().push(path.to_owned());
                 }
             }
-            Some(("s", records)) => synced = records.parse().ok(),
             Some(("f", failure)) => {
                 let staged = failure.get(1..).and_then(|rest| rest.split(' ').next()?.parse().ok());
                 let op = ops.get(staged.unwrap_or(at));

@@ -216,29 +216,6 @@ set_aside() {
     q=$1-$(date -u +%Y%m%dT%H%M%SZ)
     try at "$q" rename "$1" && { [ -L "$q" ] || try pinned "$q" /. chmod 0700 --; }
 }
-sync_records() {
-    rm -f -- "$2"
-    timeout 1 dd if=/dev/zero of="$2" bs=2300 count="$1" conv=excl oflag=dsync
-}
-# Syncs up to $2 records of etcd's size to the disk of directory $1, in up to two attempts of one
-# second each, and prints the higher count. Older busybox `timeout` exits with status 143.
-measure_syncs() {
-    p=$1 most=0
-    while [ ! -d "$p/" ]; do p=${p%/*}; done
-    q=$p/.syncs.quorate
-    T=$T$NL$q N=$((N + 1))
-    for _ in 1 2; do
-        (at "$q" sync_records "$2") >/dev/null 2>&1
-        case $? in 0 | 124 | 143) ;; *) break ;; esac
-        i=$(stat -c %s -- "$q" 2>/dev/null)
-        i=$((${i:-0} / 2300))
-        if [ "$i" -gt "$most" ]; then most=$i; fi
-        if [ "$i" -ge "$2" ]; then break; fi
-    done
-    try at "$q" rm -f -- || return 1
-    N=$((N - 1))
-    if [ "$most" != 0 ]; then printf 's %s\n' "$most"; fi
-}
 # Sets the umask, so that the login's does not decide who can use a command's files.
 attempt() {
     e=$(umask 022; t=$(($1 * SCALE)); shift; timeout -k 5 "$t" "$@" 2>&1 </dev/null)

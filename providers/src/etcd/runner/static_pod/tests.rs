@@ -135,7 +135,6 @@ fn manifest_matches_kubeadm() {
     assert_eq!(
         lines(&planned.steps),
         [
-            "benchmark the disk at /var/lib/etcd with 100 small writes (at most 2 s)",
             "create directory /etc/kubernetes/manifests (0700)",
             "create directory /var/lib/etcd (0700)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",

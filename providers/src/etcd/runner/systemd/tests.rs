@@ -54,7 +54,6 @@ fn initial_member_is_guarded_without_waiting_for_quorum() {
     assert_eq!(
         lines(&planned.steps),
         [
-            "benchmark the disk at /var/lib/etcd with 100 small writes (at most 2 s)",
             "create directory /var/lib/etcd (0700)",
             "write /etc/default/etcd (0644 root:root)",
             "write /etc/systemd/system/etcd.service (0644 root:root)",
