@@ -68,7 +68,7 @@ attributes! {
         computed joining: Option<Joining> [volatile()],
         /// The configured nodes, which a refresh queries in place of the stored ones.
         computed queried: Option<BTreeMap<String, ControlPlane>> [volatile()],
-        /// What those nodes have. Null without a refresh.
+        /// What those nodes have.
         computed observed: Option<BTreeMap<String, ObservedNode>> [volatile()],
     }
 }
@@ -169,7 +169,7 @@ impl Resource for KubeadmCluster {
             return unused_etcd::status(replies);
         }
         let Some(nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
-            return node::has_exited(replies);
+            return node::awaited(replies);
         };
         match Verdict::of(&nodes, None) {
             Verdict::Pending(..) => WaitStatus::Met,

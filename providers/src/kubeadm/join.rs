@@ -142,7 +142,7 @@ impl Resource for KubeadmJoin {
         if restart::is_wait(step) {
             restart::awaited(step, replies)
         } else {
-            node::has_exited(replies)
+            node::awaited(replies)
         }
     }
 
@@ -204,7 +204,7 @@ impl Node {
     ) -> Result<Vec<Step>, Refusal> {
         let (host, token, is_retry) = (&self.host, &*self.token_file(), request.in_flight);
         let mut steps = vec![restart::until_ready(via)];
-        steps.extend(is_retry.then(|| node::wait_for_earlier_run(host, "join")));
+        steps.push(node::gate(host, "join", is_retry));
         // kubeadm rejects the name of a Node that still counts as ready.
         let was_node = is_retry || request.lost.or(request.replaced).is_some();
         steps.extend(was_node.then(|| node::delete(via, &self.node_name)));

@@ -12,6 +12,7 @@ use quorate_engine::resource::WaitStatus;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb};
 use zeroize::Zeroizing;
 
+use super::keys::CA;
 use crate::attrs::typed::attributes;
 use crate::host::files::{self, WantedFile};
 use crate::host::{steps, unit};
@@ -140,10 +141,13 @@ pub(super) fn fill(
     Ok(())
 }
 
-/// Writes a root-only file, overwriting any existing one.
+/// Writes a root-only file. It overwrites any existing one, except for another cluster's CA.
 pub(super) fn write(host: &Host, path: &str, content: Content) -> Step {
     let file = WantedFile::new(path, 0o600, content);
-    Step::on(host, files::write(&file, Expect::Anything))
+    Step::on(
+        host,
+        files::write(&file, if path == CA { Expect::AbsentOrSame } else { Expect::Anything }),
+    )
 }
 
 /// Runs a command.
@@ -170,14 +174,17 @@ fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration)
     )
 }
 
-/// Waits for the kubeadm process of an interrupted run, which keeps running on the host.
-pub(super) fn wait_for_earlier_run(host: &Host, verb: &str) -> Step {
-    wait_for_exit(
-        host,
-        &["kubeadm", verb],
-        format!("no earlier `kubeadm {verb}` is running"),
-        LIMIT,
-    )
+/// Returns the step that precedes `kubeadm VERB` and its files. The kubeadm process of an
+/// interrupted run keeps running on the host, so a retry waits for it.
+pub(super) fn gate(host: &Host, verb: &str, is_retry: bool) -> Step {
+    let what = format!("no earlier `kubeadm {verb}` is running");
+    if is_retry { wait_for_exit(host, &["kubeadm", verb], what, LIMIT) } else { still_empty(host) }
+}
+
+/// Fails if kubeadm has set up the host since the plan, whose keys the next steps would overwrite.
+fn still_empty(host: &Host) -> Step {
+    let asks = [KUBELET_CONF, INIT_CONFIG].map(|path| files::ask_secret(host, path));
+    steps::wait(host, "kubeadm has not set up this host", asks.into(), Duration::from_secs(30))
 }
 
 /// Removes a control plane, stopping its pods first.
@@ -205,10 +212,12 @@ pub(super) fn runs(reply: &Reply) -> bool {
     matches!(reply, Reply::Processes(pids) if !pids.is_empty())
 }
 
-/// Evaluates a wait for a process to exit.
-pub(super) fn has_exited(replies: &[Reply]) -> WaitStatus {
-    match replies.iter().any(runs) {
-        true => WaitStatus::Pending("it is still running".to_owned()),
-        false => WaitStatus::Met,
+/// Evaluates a [`gate`], or a wait for a process to exit.
+pub(super) fn awaited(replies: &[Reply]) -> WaitStatus {
+    let is_node = "it has become a Kubernetes node since the plan. Nothing was changed on it";
+    match replies {
+        [Reply::File(_), Reply::Absent] => WaitStatus::Failed(is_node.to_owned()),
+        _ if replies.iter().any(runs) => WaitStatus::Pending("it is still running".to_owned()),
+        _ => WaitStatus::Met,
     }
 }

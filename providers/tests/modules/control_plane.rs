@@ -145,6 +145,23 @@ async fn lost_control_plane_is_rebuilt_despite_a_failure_at_any_step() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn host_that_kubeadm_sets_up_after_the_plan_keeps_its_keys() {
+    // `kubeadm init` writes the CA first, and the kubelet's kubeconfig later.
+    for file in ["/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/kubelet.conf"] {
+        for nodes in [&[("cp0", 3)][..], &[TWO[0], TWO[1], ("cp2", 3)]] {
+            let (bench, hosts) = created().await;
+            if nodes.len() == 1 {
+                hosts[1..3].iter().for_each(|host| host.fault(0, HostFault::Unreachable));
+            }
+            let pending = bench.make_plan(&config(nodes), &PlanOptions::default()).await.unwrap();
+            [file, CA_KEY].iter().for_each(|path| hosts[3].put(path, 0o600, b"theirs"));
+            assert!(!bench.apply_plan(pending).await.unwrap().1.is_complete(), "{file}");
+            assert_eq!([file, CA_KEY].map(|path| read(&hosts[3], path)), ["theirs"; 2]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn unsuitable_hosts_are_refused() {
     let (bench, hosts) = created().await;
     hosts[3].put("/etc/kubernetes/pki/ca.crt", 0o644, b"another CA");

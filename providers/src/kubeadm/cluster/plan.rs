@@ -69,7 +69,7 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         planned.warnings.extend(node::ignored_settings(&via, "init", &changed));
     }
     if planned.after != *prior || !planned.steps.is_empty() {
-        // A plan without a refresh must not act on these observations again.
+        // A later plan must not act on these observations again.
         planned.after = attrs::with(&planned.after, [Cluster::observed(None)]);
     }
     Ok(planned)
@@ -131,7 +131,7 @@ impl Case<'_> {
         let keys = captured.iter().flat_map(|_| PKI).chain(encryption_file.as_deref());
         let writes = [INIT_CONFIG].into_iter().chain(keys);
         let options = Options::read(self.request.proposed)?;
-        planned.steps.extend(is_retry.then(|| node::wait_for_earlier_run(host, "init")));
+        planned.steps.push(node::gate(host, "init", is_retry));
         if captured.is_none() && self.nodes.values().all(|of| !of.summary.files.contains_key(CA)) {
             planned.steps.push(unused_etcd::gate(host, &self.wanted.endpoints));
         }
