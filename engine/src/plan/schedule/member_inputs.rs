@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::Scheduler;
 use crate::addr::InstanceAddr;
-use crate::quorum::{ClusterCondition, ObservedCluster};
+use crate::quorum::{ClusterCondition, ObservedCluster, ProbeResult};
 use crate::state::State;
 
 /// The jobs that affect one member.
@@ -24,6 +24,8 @@ struct Turn {
     resumed: Vec<usize>,
     /// The jobs that remove its inputs.
     removals: Vec<usize>,
+    /// True if the member is down, and so cannot verify a new input.
+    is_down: bool,
 }
 
 impl Scheduler<'_> {
@@ -47,6 +49,9 @@ impl Scheduler<'_> {
             let job = self.objects[index];
             if let Some(reader) = &source.reader {
                 let turn = turns.entry(reader.addr.clone()).or_default();
+                let probe =
+                    reader.cluster.members.get(&reader.addr).and_then(|of| of.probe.as_ref());
+                turn.is_down = matches!(probe, Some(ProbeResult::Down));
                 let is_resumed = reader.in_flight && object.change.rollback().is_some();
                 turn.resumed.extend(is_resumed.then_some(job));
                 match object.change.after() {
@@ -109,7 +114,12 @@ impl Scheduler<'_> {
             let others = turns.iter().filter(|other| !std::ptr::eq(*other, turn));
             others.flat_map(|other| &other.member).any(|job| waiting.contains(job))
         };
-        let inputs = turns.iter().flat_map(|turn| turn.inputs.iter().map(move |job| (turn, *job)));
+        // A member that is down gets a certificate only after the others have verified theirs.
+        let mut serving_first = Vec::from_iter(turns);
+        serving_first.sort_by_key(|turn| turn.is_down);
+        let inputs = serving_first
+            .into_iter()
+            .flat_map(|turn| turn.inputs.iter().map(move |job| (turn, *job)));
         let shared = inputs.filter(|(turn, job)| is_shared(turn, *job)).map(|(_, job)| job);
         let resumed: Vec<usize> = turns.iter().flat_map(|turn| &turn.resumed).copied().collect();
         let shared = shared.filter(|job| !resumed.contains(job));

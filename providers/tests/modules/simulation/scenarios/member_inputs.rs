@@ -222,18 +222,50 @@ async fn rejected_certificate_is_rolled_back_after_a_kill_during_its_verificatio
     assert_rolled_back_after_a_kill(3, by_peers).await;
 }
 
+async fn kill_during_verification(run: &mut Run) -> Result<(), String> {
+    let before = contents(run, CERTIFICATE);
+    run.desired.sans = 0;
+    for seconds in 1.. {
+        run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await?;
+        if contents(run, CERTIFICATE) != before {
+            break;
+        }
+        assert!(seconds < 60, "no kill fell between the write and the rollback");
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn unverified_certificate_is_rolled_back_although_its_member_was_down() {
+    let edit = |desired: &mut Desired| {
+        (desired.is_systemd, desired.sans) = (true, 1);
+        desired.extra_args = "client-cert-allowed-hostname = \"etcd0.example.org\"";
+    };
+    scenario_from(3, edit, |run| {
+        Box::pin(async move {
+            let before = contents(run, CERTIFICATE);
+            kill_during_verification(run).await?;
+            let now = contents(run, CERTIFICATE);
+            let host = before.iter().zip(&now).position(|(was, is)| was != is).unwrap();
+            for is_down in [true, false] {
+                run.simulation.set_crashing(&format!("h{host}"), is_down);
+                let result = run.apply(PlanOptions::default(), FOREVER).await?;
+                let errors = text(&result.diagnostics);
+                assert!(errors.contains("BadCertificate"), "{errors}");
+            }
+            assert_eq!(contents(run, CERTIFICATE), before);
+            run.desired.sans = 1;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
 async fn assert_rolled_back_after_a_kill(size: usize, edit: fn(&mut Desired)) {
     scenario_from(size, edit, |run| {
         Box::pin(async move {
             let before = (contents(run, CERTIFICATE), contents(run, KEY));
-            run.desired.sans = 0;
-            for seconds in 1.. {
-                run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await?;
-                if contents(run, CERTIFICATE) != before.0 {
-                    break;
-                }
-                assert!(seconds < 60, "no kill fell between the write and the rollback");
-            }
+            kill_during_verification(run).await?;
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
             assert_eq!(result.status, ApplyStatus::Partial);
             assert_eq!((contents(run, CERTIFICATE), contents(run, KEY)), before);
