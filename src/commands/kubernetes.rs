@@ -70,5 +70,5 @@ fn control_plane(context: &mut Context, target: Option<&Target>) -> Result<Value
         _ => "Select one with -target=module.NAME.",
     };
     let detail = format!("The state has the keys of {} matching control planes.", all.len());
-    Err(Diagnostic::error("No single control plane", detail).help(help).into())
+    Err(Diagnostic::error("Cannot select a control plane", detail).help(help).into())
 }
