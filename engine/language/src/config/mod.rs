@@ -4,7 +4,6 @@ pub mod check;
 mod decode;
 mod files;
 mod load;
-mod required_version;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -106,8 +105,6 @@ pub struct Module {
 /// The `quorate` block.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// `required_version`.
-    pub required_version: Option<(String, Span)>,
     /// `backend "type" { ... }`: its type and attributes.
     pub backend: Option<SettingsBlock>,
     /// `seal { ... }`.

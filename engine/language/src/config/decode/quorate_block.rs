@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::Decoder;
 use super::contents::{Argument, BlockBody};
-use crate::config::required_version::{self, VERSION};
 use crate::config::{Seal, SettingsBlock, UnsealMethods};
 use crate::source::Span;
 use crate::syntax::Expr;
@@ -12,14 +11,7 @@ use crate::value::Value;
 
 impl Decoder<'_> {
     pub(super) fn quorate(&mut self, block: BlockBody) {
-        let (_, mut contents) =
-            self.contents(block, [], &["required_version"], &["backend", "seal"]);
-        if let Some(expr) = contents.take("required_version") {
-            let at = expr.span();
-            if let Some(version) = self.string(Some(expr)) {
-                self.required_version(version, at);
-            }
-        }
+        let (_, mut contents) = self.contents(block, [], &[], &["backend", "seal"]);
         for backend in contents.take_blocks("backend") {
             let label = self.labels(&backend, ["type"]);
             let first = self.settings.backend.as_ref().map(|first| first.span);
@@ -33,34 +25,6 @@ impl Decoder<'_> {
                 self.settings.seal = Some(self.seal(seal));
             }
         }
-    }
-
-    fn required_version(&mut self, version: String, at: Span) {
-        if let Some((_, first)) = &self.settings.required_version {
-            let place = self.sources.location(*first);
-            let detail = format!("required_version was already set at {place}.");
-            self.error("Duplicate declaration", detail, at);
-            return;
-        }
-        match required_version::allows(&version, VERSION) {
-            Some(true) => {}
-            Some(false) => {
-                let detail = format!(
-                    "This module requires Quorate {version}, but this is version {VERSION}. Use a \
-                     supported Quorate version, or update the constraint if you know that the \
-                     module works with this one."
-                );
-                self.error("Unsupported Quorate version", detail, at);
-            }
-            None => {
-                let detail = format!(
-                    "{version:?} is not a valid version constraint. Use a constraint such as \
-                     \">= 1.2, < 2.0\" or \"~> 1.2\"."
-                );
-                self.error("Invalid version constraint", detail, at);
-            }
-        }
-        self.settings.required_version = Some((version, at));
     }
 
     fn check_unique_setting(&mut self, block: &BlockBody, first: Option<Span>) -> bool {

@@ -31,6 +31,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ),
     ("removed", "To stop managing an object, run \"quorate state rm ADDRESS\"."),
     ("replace_triggered_by", "To replace a resource, run \"quorate apply -replace=ADDRESS\"."),
-    ("terraform", "Put the backend and required_version in a \"quorate\" block."),
+    ("required_version", "Pin the version of Quorate where your pipeline installs it."),
+    ("terraform", "Put the backend in a \"quorate\" block."),
     ("version", "Modules are not versioned. They are local directories or built into Quorate."),
 ];

@@ -3,7 +3,6 @@
 use super::load_errors;
 
 const SAMPLE: &str = r#"quorate {
-  required_version = ">= 0"
   backend "http" { 
     url = "https://x" 
   }
