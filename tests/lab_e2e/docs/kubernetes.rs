@@ -9,7 +9,7 @@ use crate::kubernetes::until;
 use crate::lab;
 
 /// The lab has no registry, and so no images for kube-proxy and CoreDNS.
-const WITHOUT_REGISTRY: &str =
+pub(super) const WITHOUT_REGISTRY: &str =
     "ignore_preflight_errors = [\"ImagePull\"]\nskip_phases = [\"addon\"]";
 
 pub(super) fn install_kubectl(reader: &Reader) {

@@ -9,6 +9,7 @@ mod backups;
 mod configuration;
 mod coverage;
 mod everyday;
+mod first_contact;
 mod hosts;
 mod kubernetes;
 mod lost_kubernetes;

@@ -110,16 +110,18 @@ impl Reader {
 
     /// Executes the next block of a section, and returns its output.
     pub fn step(&mut self, section: &str) -> String {
-        let mut blocks = self.unfinished.remove(section).unwrap_or_else(|| {
-            let blocks = page::blocks(section.split('#').next().unwrap()).into_iter();
-            blocks.filter(|block| block.section == section && block.is_run).collect()
-        });
+        let mut blocks = self.unfinished.remove(section).unwrap_or_else(|| blocks_of(section));
         let block = blocks.pop_front().unwrap_or_else(|| panic!("{section} has nothing to run"));
         if !blocks.is_empty() {
             self.unfinished.insert(section.to_owned(), blocks);
         }
         println!("{}", block.place);
         self.execute(&block)
+    }
+
+    /// Returns the blocks of a section as one script, for another machine.
+    pub fn code_of(&self, section: &str) -> String {
+        blocks_of(section).iter().map(|block| self.substitute(&block.text)).collect()
     }
 
     fn execute(&self, block: &Block) -> String {
@@ -156,7 +158,7 @@ impl Reader {
     }
 
     /// Replaces documented addresses with the lab's, and GitHub with the lab's mirror.
-    fn substitute(&self, text: &str) -> String {
+    pub fn substitute(&self, text: &str) -> String {
         let address = Regex::new(r"10\.0\.[0-9]+\.[0-9/]+|(https://)?\w+\.example\.org").unwrap();
         let text = address.replace_all(text, |found: &Captures| {
             let host = self.addresses.iter().position(|address| **address == found[0]);
@@ -227,6 +229,11 @@ impl Drop for Reader {
         let skipped: Vec<&String> = skipped.collect();
         assert!(skipped.is_empty() || std::thread::panicking(), "not executed: {skipped:?}");
     }
+}
+
+fn blocks_of(section: &str) -> VecDeque<Block> {
+    let blocks = page::blocks(section.split('#').next().unwrap()).into_iter();
+    blocks.filter(|block| block.section == section && block.is_run).collect()
 }
 
 /// Runs a script in `tests/lab`, and returns its output.
