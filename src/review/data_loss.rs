@@ -13,7 +13,7 @@ pub fn deleted(plan: &Plan) -> Vec<String> {
         Op::RemoveTree { path, what } => Some(format!("{path} ({what})")),
         _ => None,
     });
-    trees.into_iter().chain(plan.objects.iter().filter_map(lost_key)).collect()
+    trees.into_iter().chain(plan.objects.iter().filter_map(|of| lost_key(plan, of))).collect()
 }
 
 /// Lists the data that the plan renames.
@@ -31,11 +31,18 @@ fn on_hosts(plan: &Plan, describe: fn(&Op) -> Option<String>) -> Vec<String> {
 }
 
 /// Describes the key that is lost with an object, if the state holds its only copy.
-fn lost_key(object: &PlannedObject) -> Option<String> {
+fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<String> {
     let is_destroyed = matches!(object.change.action(), Action::Delete | Action::Replace);
     let before = object.change.before()?;
     let is_there = |attr: &Attr| before.attr(attr.name).is_some_and(|value| !value.is_null());
     let attrs = &schema(&object.addr.block.kind)?.attrs;
     let mut sealed = attrs.iter().filter(|attr| attr.is_sealed);
-    (is_destroyed && sealed.any(is_there)).then(|| format!("the private key of {}", object.addr))
+    let addr = (is_destroyed && sealed.any(is_there)).then_some(&object.addr)?;
+    let successor = plan.objects.iter().find(|new| {
+        let is_similar =
+            new.addr.block.kind == addr.block.kind && new.addr.config() != addr.config();
+        is_similar && new.change.action() == Action::Create
+    });
+    let hint = successor.map_or("", |_| " (to rename it instead, first run `quorate state mv`)");
+    Some(format!("the private key of {addr}{hint}"))
 }

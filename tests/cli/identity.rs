@@ -66,3 +66,16 @@ fn a_run_that_signs_needs_its_identity_before_the_first_step() {
     succeeds(&workspace, &format!("{MINE} quorate apply -auto-approve"));
     assert_eq!(motd(), "goodbye\n");
 }
+
+#[test]
+fn renamed_ca_is_kept_by_the_advice_in_the_summary() {
+    use super::saved::{path, succeeds};
+
+    let ca = |name| format!("resource \"pki_ca\" \"{name}\" {{ algorithm = \"ECDSA-P256\" }}\n");
+    let workspace = super::unreachable_hosts::applied(&ca("old"));
+    std::fs::write(path(&workspace, "main.hcl"), ca("new")).unwrap();
+    let plan = Vec::from_iter(succeeds(&workspace, "quorate plan").split_whitespace()).join(" ");
+    assert!(plan.contains("key of pki_ca.old (to rename it instead"), "{plan}");
+    succeeds(&workspace, "quorate state mv pki_ca.old pki_ca.new");
+    succeeds(&workspace, "quorate plan -detailed-exitcode");
+}

@@ -15,7 +15,8 @@ have been lost. To recover it:
   - push a backup: quorate state push FILE. The previous state is kept next to the current one \
 (quorate.state.json.backup, or quorate.backup with a remote backend).
 If there is no backup, import what exists: for an etcd cluster, run quorate adopt HOST in an empty \
-directory.";
+directory.
+If you renamed a module, run: quorate state mv module.OLD module.NEW";
 
 /// Merges the diagnostics for individual conflicts into one if they share a cause.
 pub(super) fn explain_obstacles(diagnostics: &mut Diagnostics) {
