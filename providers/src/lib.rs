@@ -25,3 +25,4 @@ pub mod service_clients;
 mod testing;
 pub mod tls;
 pub mod transport;
+pub mod units;

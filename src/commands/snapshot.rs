@@ -20,11 +20,12 @@ use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource};
 use quorate_providers::etcd::backup::verify::{Restored, Verification, record};
-use quorate_providers::etcd::health::diagnosis::{age, size};
+use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::etcd::health::hashkv::pick_snapshot_source;
 use quorate_providers::etcd::health::status::{MemberHost, clusters, detect_members};
 use quorate_providers::kubeadm::{CLUSTER, recovery::check_kept};
 use quorate_providers::transport::Hosts;
+use quorate_providers::units::size;
 
 use self::catalog::Catalog;
 use super::maintenance::{begin, printer};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 use quorate_engine::activity::{Activity, Amount};
-use quorate_providers::etcd::health::diagnosis::size;
+use quorate_providers::units::size;
 
 use super::progress::{REPORT_INTERVAL, row};
 use crate::text::{clean, seconds};

@@ -2,8 +2,9 @@
 
 use std::io;
 
-use quorate_providers::etcd::health::diagnosis::{age, size};
+use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::etcd::health::status::{ClusterStatus, Expiry, MemberStatus};
+use quorate_providers::units::size;
 
 use crate::review::rollout::health;
 use crate::text::clean;

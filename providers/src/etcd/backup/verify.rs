@@ -17,7 +17,6 @@ use super::snapshot_file::Snapshot;
 use crate::attrs;
 use crate::etcd::api::view::metric;
 use crate::etcd::api::{self, Call, Credentials, DataHash};
-use crate::etcd::health::diagnosis::size;
 use crate::etcd::plan::upgrade;
 use crate::etcd::resource::cluster::Cluster;
 use crate::etcd::runner::temporary::{self, PEER_URL};
@@ -28,6 +27,7 @@ use crate::etcd::topology::probe;
 use crate::host::files::{self, WantedFile, private_dir};
 use crate::host::{steps, unit};
 use crate::transport::error;
+use crate::units::size;
 
 /// The temporary directory, which only root can create. It is removed afterward.
 const DIRECTORY: &str = "/var/lib/quorate-snapshot";

@@ -16,6 +16,7 @@ use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost, MemberStatus};
 use crate::etcd::api::metrics::{Metrics, Period};
 use crate::etcd::spec::lint;
+use crate::units::size;
 
 /// The p99 threshold for WAL fsyncs, in seconds. A leader sends heartbeats between fsyncs, every
 /// 100 ms. etcd recommends 10 ms. (etcd: FAQ, "What does the etcd warning ... mean?")
@@ -369,15 +370,6 @@ pub fn age(seconds: i64) -> String {
         seconds @ ..7_200 => format!("{} minutes", seconds / 60),
         seconds @ ..172_800 => format!("{} hours", seconds / 3_600),
         seconds => format!("{} days", seconds / DAY),
-    }
-}
-
-/// Formats a size in megabytes, or in GiB if it is a whole number of them, as quotas usually are.
-pub fn size(bytes: u64) -> String {
-    match bytes {
-        ..10_000_000 => format!("{:.2} MB", bytes as f64 / 1e6),
-        _ if bytes.is_multiple_of(1 << 30) => format!("{} GiB", bytes >> 30),
-        _ => format!("{:.0} MB", bytes as f64 / 1e6),
     }
 }
 

@@ -4,7 +4,6 @@ use quorate_engine::addr::shell_quoted;
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::world::{Disk, Reply};
 
-use super::diagnosis::size;
 use super::problem::Problem;
 use super::status::MemberHost;
 use super::view::View;
@@ -15,6 +14,7 @@ use crate::etcd::topology::observation::Observation;
 use crate::etcd::topology::probe;
 use crate::transport::path::below;
 use crate::transport::sh;
+use crate::units::size;
 
 /// The size of a WAL file. etcd exits if it cannot preallocate the next one
 /// (`wal.SegmentSizeBytes`).

@@ -9,7 +9,6 @@ use quorate_engine::observe::join_all;
 use quorate_engine::quorum::{ListEntry, MemberId, MemberIdentity, match_members};
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
-use super::diagnosis::size;
 use crate::advice::Advice;
 use crate::etcd::activity;
 use crate::etcd::adopt::process::{self, Supervisor};
@@ -24,6 +23,7 @@ use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
 pub use crate::etcd::topology::observation::Expiry;
 use crate::etcd::topology::observation::{Observation, observe};
 use crate::kubelet::failure_log;
+use crate::units::size;
 
 /// A cluster as seen from one of its members.
 #[derive(Clone, Debug, Default, PartialEq)]
