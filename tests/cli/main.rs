@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod client_certificates;
+mod compatibility;
 mod completion;
 mod deposed;
 mod hardening;

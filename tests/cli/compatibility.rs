@@ -1,0 +1,53 @@
+//! Every later release must read the state and the backup that 0.1.0 wrote on real hosts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_providers::etcd::backup::download;
+use quorate_providers::etcd::backup::snapshot_file::Snapshot;
+use quorate_providers::etcd::backup::source::SnapshotSource;
+use quorate_providers::registry::registry;
+use quorate_providers::seal::Unsealer;
+
+use super::saved::{path, succeeds};
+use super::unreachable_hosts::applied;
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("state-examples/0.1.0").join(name)
+}
+
+#[test]
+fn every_object_in_a_state_of_0_1_0_fits_its_schema() {
+    let text = fs::read(fixture("state.json")).unwrap();
+    let state = quorate_engine::state::parse(&text, "state.json").unwrap();
+    assert_eq!(state.objects.len(), 65);
+    let mut registry = registry();
+    quorate_engine::builtin::register(&mut registry);
+    for (addr, stored) in &state.objects {
+        assert!(stored.value(addr, &registry).is_some(), "{addr}");
+    }
+}
+
+#[test]
+fn keys_and_history_in_a_state_of_0_1_0_are_read() {
+    let workspace = applied("");
+    fs::copy(fixture("state.json"), path(&workspace, "quorate.state.json")).unwrap();
+    fs::copy(fixture("identity.txt"), path(&workspace, "identity.txt")).unwrap();
+    succeeds(&workspace, "QUORATE_IDENTITY=identity.txt quorate kubernetes export-keys keys");
+    assert!(fs::read_to_string(path(&workspace, "keys/sa.key")).unwrap().contains("PRIVATE KEY"));
+    assert_eq!(succeeds(&workspace, "quorate history").matches("succeeded").count(), 2);
+}
+
+#[test]
+fn backup_of_0_1_0_is_decrypted_and_matches_its_manifest() {
+    let identity = fs::read_to_string(fixture("identity.txt")).unwrap();
+    let identity = Unsealer::with_identities(&identity).unwrap();
+    let name = fixture("etcd-20261229T053719Z-23177e176362b417-r599.db.gz.age");
+    let (object, source) = (fs::File::open(&name).unwrap(), SnapshotSource::File(name));
+    let (manifest, plain) = download::decrypt(&source, object, &identity).unwrap();
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    download::copy(&source, plain, &mut file).unwrap();
+    let snapshot = Snapshot::read(file.path()).unwrap();
+    assert_eq!(snapshot.sha256, manifest.sha256);
+    assert!(snapshot.has_checksum && snapshot.revision >= 599 && manifest.hashkv.is_some());
+}
