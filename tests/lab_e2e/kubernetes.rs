@@ -58,7 +58,14 @@ fn guide() -> Workspace {
     lab::lab(&["up", "6"]);
     lab::lab(&[&["reset"], &ALL[..]].concat());
     NODES.iter().for_each(|host| drop(lab::lab(&["kubernetes", host])));
+    let hosts = |names: &str, first: u8| {
+        let host = format!("data.host.lab[tostring({first} + index)]");
+        format!("hosts = {{ for index, name in split(\" \", {names:?}) : name => {host} }}")
+    };
+    let (members, nodes) = (hosts("infra0 infra1 infra2", 11), hosts("cp0 cp1 worker0", 14));
     let changes = [
+        ("host_user = \"root\"", &*members),
+        ("host_user              = \"root\"", &*nodes),
         ("10.0.0.10", "10.77.0.14"),
         ("10.0.0.11", "10.77.0.15"),
         ("10.0.0.20", "10.77.0.16"),
@@ -72,7 +79,7 @@ fn guide() -> Workspace {
         ("10.0.0.7", "10.77.0.12"),
         ("10.0.0.8", "10.77.0.13"),
     ];
-    example("kubernetes-control-plane", 0, &changes)
+    example("kubernetes-control-plane", 6, &changes)
 }
 
 fn wait_for_nodes() {
