@@ -364,3 +364,64 @@ fn a_learner_becomes_a_voter_only_by_promotion() {
     assert_eq!(voters("a* b c", MemberChange { is_learner: true, ..step(Join, "d") }), 3);
     assert_eq!(voters("a* b c d?", step(Join, "d")), 4);
 }
+
+#[test]
+fn restore_is_advised_only_without_quorum() {
+    for (before, is_advised) in [("a* b c-", false), ("a~ b- c-", true)] {
+        let before = cluster(before);
+        let advice = before.after(&step(Join, "d")).unwrap_err().remediation(&before);
+        assert_eq!(advice.contains("quorate restore"), is_advised, "{advice}");
+    }
+}
+
+#[test]
+fn learner_is_promoted_before_another_member_joins() {
+    let grown = order("a* b c e?", &[(3, Join, "d"), (4, Join, "e")]);
+    assert_eq!(grown.unwrap(), ["e joins", "d joins"]);
+}
+
+#[test]
+fn removed_object_belongs_to_the_cluster_whose_member_list_has_it() {
+    let attrs = |name: &str| Some(Value::object([("name", name.into()), ("all", name.into())]));
+    for (listed, clusters) in [("a b", 1), ("b", 2)] {
+        let removed = ObservedMember { stored: attrs("a"), ..ObservedMember::default() };
+        let (stored, desired, probe) = (attrs("b"), attrs("b"), view("b", "b", listed));
+        let stays = ObservedMember { stored, desired, probe, ..ObservedMember::default() };
+        let members = [("m.x[0]", removed), ("m.x[1]", stays)];
+        let members = members.map(|(addr, member)| (addr.parse().unwrap(), member)).into();
+        assert_eq!(group_into_clusters(&members, &|_| Some(&Names)).len(), clusters, "{listed}");
+    }
+}
+
+#[test]
+fn object_without_ids_is_only_in_the_cluster_that_lists_its_peer_url() {
+    let object = MemberIdentity { stored_url: Some("u".into()), ..MemberIdentity::default() };
+    let is_in = |peer_url| object.is_in("c", &[ListEntry { id: "1", name: "a", peer_url }]);
+    assert_eq!(["u", "v"].map(is_in), [true, false]);
+}
+
+/// No object manages x, which has a name but has not published a client URL.
+#[test]
+fn named_member_is_abandoned_only_if_the_configuration_dropped_it() {
+    let attrs = |all: &str| Some(Value::object([("name", "a".into()), ("all", all.into())]));
+    let Some(ProbeResult::Responding(mut list)) = view("a", "a", "a x") else { panic!("a view") };
+    list.members[1].client_url = "".into();
+    for (before, after, expected) in [("a x", "a", true), ("a x", "a x", false), ("a", "a", false)]
+    {
+        let (stored, desired) = (attrs(before), attrs(after));
+        let probe = Some(ProbeResult::Responding(list.clone()));
+        let own = ObservedMember { stored, desired, probe, ..ObservedMember::default() };
+        let all = group_into_clusters(&[("m.a".parse().unwrap(), own)].into(), &|_| Some(&Names));
+        let member = all[0].running().unwrap().find("x").unwrap();
+        assert_eq!(member.is_abandoned, expected, "{before} to {after}");
+    }
+}
+
+#[test]
+fn unstarted_member_takes_the_name_of_its_object() {
+    let Some(ProbeResult::Responding(mut list)) = view("a", "a", "a b") else { panic!("a view") };
+    (list.members[1].id, list.members[1].name) = ("2".into(), "".into());
+    let reports = [("a", Some(ProbeResult::Responding(list))), ("b", Some(ProbeResult::NoData))];
+    let ClusterCondition::Running(cluster) = condition(&reports) else { panic!("running") };
+    assert!(cluster.find("b").is_some_and(|member| !member.is_abandoned), "{cluster:?}");
+}

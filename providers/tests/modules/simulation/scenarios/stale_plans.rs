@@ -1,6 +1,11 @@
 //! Regression scenarios in which the cluster changes between plan and apply, or has no quorum.
 
+use std::collections::BTreeMap;
+
+use quorate_engine::apply::check_unchanged;
 use quorate_engine::plan::PlanOptions;
+use quorate_engine::quorum::{ObservedMember, ProbeResult};
+use tokio::time::Instant;
 
 use super::super::apply::Plan;
 use super::super::outages::Outage;
@@ -172,4 +177,18 @@ async fn member_is_down_only_if_two_probes_fail() {
         })
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn plan_is_stale_only_if_a_difference_outlasts_a_leader_election() {
+    let members = |probe| {
+        let member = ObservedMember { probe, ..ObservedMember::default() };
+        BTreeMap::from([("etcd_service.a".parse().unwrap(), member)])
+    };
+    for (seconds, is_stale) in [(2, false), (10, true)] {
+        let (assumed, start) = (members(Some(ProbeResult::Down)), Instant::now());
+        let is_reachable = || start.elapsed().as_secs() >= seconds;
+        let probe = || async { members(is_reachable().then_some(ProbeResult::Down)) };
+        assert_eq!(check_unchanged(&assumed, probe).await.is_err(), is_stale, "{seconds} s");
+    }
 }
