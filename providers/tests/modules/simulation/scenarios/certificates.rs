@@ -384,3 +384,21 @@ async fn ca_of_a_half_created_member_is_not_rotated_in_one_step() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn member_cannot_join_with_an_untrusted_certificate_from_an_earlier_apply() {
+    let edit = |desired: &mut Desired| desired.is_systemd = true;
+    scenario_from(1, edit, |run| {
+        Box::pin(async move {
+            run.desired.authorities.push(AUTHORITIES[1]);
+            run.apply(exclude(&run.desired.addr_of("m0")), FOREVER).await?;
+            run.desired.authorities.rotate_left(1);
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            let certificate = target("module.etcd.pki_certificate.member[\"m3\"]");
+            assert_eq!(run.apply(certificate, FOREVER).await?.status, ApplyStatus::Complete);
+            let member = target(&run.desired.addr_of("m3"));
+            assert_refused(run, member, "from a CA that m0 does not trust").await
+        })
+    })
+    .await;
+}

@@ -1,5 +1,7 @@
 //! Which plans compare the data, and which save a snapshot.
 
+use quorate_engine::world::Op;
+
 use super::super::outages::Outage;
 use super::*;
 
@@ -50,4 +52,31 @@ async fn only_a_new_risky_change_of_a_serving_cluster_saves_a_snapshot() {
     run.begin_outage(1, Outage::Stopped);
     let note = "No snapshot is taken, because the cluster is not known to have quorum.";
     assert_eq!(before(&run, &run.hcl(), Goal::Destroy).await, [note]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_from_3_5_forces_a_raft_snapshot_and_checks_each_v2_store() {
+    let mut run = Run::new(2, true, 0, SharedTrace::default());
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    run.desired.release = 1;
+    let steps = before(&run, &run.hcl(), Goal::Converge).await;
+    let checks = ["m0", "m1"].map(|name| format!("check that {name} has no v2 keys"));
+    assert!(steps.ends_with(&checks), "{steps:#?}");
+    assert!(steps[1].starts_with("force a Raft snapshot"), "{steps:#?}");
+}
+
+/// A member that leaves after a join could still send its data to the new member.
+#[tokio::test(start_paused = true)]
+async fn comparison_ignores_only_members_that_leave_before_any_member_starts() {
+    let ignored = async |run: &Run| {
+        let steps = run.bench.plan(&run.hcl()).await.safeguards.before;
+        let Op::Call { request, .. } = &steps[0].op else { panic!("{steps:?}") };
+        request["change"]["CompareData"]["ignored"].to_string()
+    };
+    let mut run = Run::new(3, true, 1, SharedTrace::default());
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    run.desired.members.remove("m2");
+    assert_eq!(ignored(&run).await, r#"["m2"]"#);
+    run.desired.members.insert("m3".into(), placement(3));
+    assert_eq!(ignored(&run).await, "[]");
 }
