@@ -1,11 +1,13 @@
 //! Tests clusters after `etcdctl auth enable`. They run etcd 3.6.5, which also denies status
 //! requests to users without the role root.
 
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_providers::etcd::restore::Request;
 
 use crate::Planned;
 use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};
+use crate::restore_command::Session;
 use crate::status::status;
 
 const HEALTHCHECK: &str = "kube-etcd-healthcheck-client";
@@ -81,4 +83,15 @@ async fn each_systemd_member_needs_its_own_user() {
     let planned = bench.plan(&config).await;
     let help = denial(&planned).unwrap().help.as_ref().unwrap();
     assert!(help.ends_with(&(commands("infra0") + &commands("infra2"))), "{help}");
+}
+
+/// Members that deny status requests would otherwise appear to have lost quorum.
+#[tokio::test(start_paused = true)]
+async fn restore_is_refused_without_access() {
+    let (bench, _, simulation) = running(3).await;
+    simulation.enable_auth();
+    let session = &mut Session::default();
+    assert!(!bench.run_restore(&hcl(&ALL[..3], ""), |_| Request::default(), session).await);
+    let found = Vec::from_iter(session.diagnostics.iter().map(|of| (of.severity, of.summary)));
+    assert_eq!(found, [(Severity::Error, "Missing etcd permissions")]);
 }

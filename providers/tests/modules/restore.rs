@@ -124,3 +124,13 @@ async fn snapshot_that_exceeds_the_quota_is_refused() {
     assert!(refused.contains("Snapshot exceeds the space quota"), "{refused}");
     bench.restore_snapshot(&with(4 << 20), snapshot).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn restore_applies_no_changes_outside_the_cluster() {
+    let (bench, ..) = running(1).await;
+    let hcl = hcl(&ALL[..1], "") + "\nresource \"pki_ca\" \"other\" { common_name = \"other\" }\n";
+    let pending = bench.plan(&hcl).await.changes;
+    assert_eq!(pending.len(), 1);
+    bench.restore(&hcl).await.unwrap();
+    assert_eq!(bench.plan(&hcl).await.changes, pending);
+}

@@ -109,3 +109,22 @@ async fn removed_members_stop_before_the_restored_cluster_starts() {
     })
     .await;
 }
+
+/// Building the data needs the binaries, and installing files later would extend the downtime.
+#[tokio::test(start_paused = true)]
+async fn empty_host_is_set_up_before_its_data_is_built() {
+    on_both_runtimes(1, |run| {
+        Box::pin(async move {
+            reinstall(run, 0);
+            run.hosts[0].world().done.clear();
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            let steps = Vec::from_iter(run.hosts[0].world().done.iter().map(Op::to_string));
+            let last = |text| steps.iter().rposition(|step| step.contains(text));
+            for input in [".key", if run.desired.is_systemd { "ca.crt" } else { "kubelet" }] {
+                assert!(last(input).unwrap() < last("--mark-compacted").unwrap(), "{steps:#?}");
+            }
+            Ok(())
+        })
+    })
+    .await;
+}

@@ -364,3 +364,34 @@ async fn cluster_is_restored_at_new_addresses() {
     })
     .await;
 }
+
+/// The cluster briefly regains quorum after the survivor's database was copied.
+#[tokio::test(start_paused = true)]
+async fn recovery_is_refused_when_a_survivor_accepts_writes_during_the_prompt() {
+    let mut run = Run::new(2, true, 0, SharedTrace::default());
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    run.kill_host(1);
+    let (simulation, hosts) = (run.simulation.clone(), run.hosts.clone());
+    run.before_apply(move || {
+        simulation.revive("h1");
+        for host in [1, 0, 1] {
+            simulation.before_query(&format!("h{host}"), &mut hosts[host].world());
+        }
+        simulation.write();
+        simulation.kill("h1");
+    });
+    assert_restore_stops_nothing(&mut run, None, "may have accepted writes").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn recovery_is_refused_while_a_learner_may_have_newer_data() {
+    let mut run = Run::new(1, true, 0, SharedTrace::default());
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    run.desired.members.insert("m1".to_owned(), placement(1));
+    run.simulation.limit_promotions(Some(0));
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    // The voter stops before this write reaches its database.
+    run.simulation.write();
+    run.simulation.kill("h0");
+    assert_restore_stops_nothing(&mut run, None, "The learner m1 may have newer data").await;
+}

@@ -202,3 +202,18 @@ async fn unfinished_restore_starts_over_on_a_replacement_host() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn restore_resumes_on_the_member_that_has_the_restored_data() {
+    scenario(2, |run| {
+        Box::pin(async move {
+            run.snapshot_host = Some(1);
+            restore_without_finishing(run, 1).await?;
+            let restored = run.simulation.clusters();
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!(run.simulation.clusters(), restored);
+            Ok(())
+        })
+    })
+    .await;
+}
