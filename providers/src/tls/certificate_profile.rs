@@ -290,4 +290,19 @@ mod tests {
         let member = Member::new("localhost", "127.0.0.1".parse().unwrap(), Vec::new()).unwrap();
         assert_eq!(names(&member), ["DNS:localhost", "IP:127.0.0.1", "IP:::1"]);
     }
+
+    #[test]
+    fn only_the_group_of_old_kubeadm_clients_is_accepted() {
+        let server = Profile::Server(Member::new("a", [10, 0, 0, 6].into(), Vec::new()).unwrap());
+        for (profile, group, expected) in [
+            (Profile::ApiserverEtcdClient, "system:masters", true),
+            (Profile::HealthcheckClient, "system:masters", true),
+            (Profile::HealthcheckClient, "other", false),
+            (server, "system:masters", false),
+        ] {
+            let subject =
+                Subject { organizations: vec![group.into()], ..profile.template().subject };
+            assert_eq!(profile.has_subject(&subject), expected, "{subject}");
+        }
+    }
 }

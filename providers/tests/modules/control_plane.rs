@@ -209,3 +209,14 @@ async fn running_nodes_are_replaced_while_one_of_them_stays() {
     converge(&bench, &[("cp0", 3), ("cp2", 4)]).await;
     assert!(hosts[1..3].iter().all(|host| host.world().text(CA_KEY).is_none()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn unsupported_kubeadm_is_refused_by_the_plan() {
+    let (bench, hosts, _) = running(1).await;
+    hosts[1].world().facts = Some(facts("infra1").with_parts(|name, value| match name {
+        "kubeadm_version" => "1.28.9".into(),
+        _ => value.clone(),
+    }));
+    let refused = refusal(&bench, &TWO[..1]).await;
+    assert!(refused.contains("1.28.9 is not supported"), "{refused}");
+}
