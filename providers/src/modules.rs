@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_engine::value::Value;
 
-use crate::kube::version::KubernetesVersion;
-
 use crate::etcd::adopt::Runner;
+use crate::kube::version::KubernetesVersion;
 
 /// The files of one module: name and text.
 pub type ModuleFiles = &'static [(&'static str, &'static str)];

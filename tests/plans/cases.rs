@@ -190,8 +190,6 @@ fn planning_options_and_lifecycle_blocks() {
     };
     plan("replace-asked-for", &["-replace=host_file.config"]);
     plan("target", &["-var=motd=hello\n", "-target=host_file.motd[\"b\"]"]);
-    dir.edit("hosts/a/etc/motd", "welcome", "go away");
-    dir.edit("hosts/a/etc/motd", "go away", "welcome");
 
     let with = |name: &str, from: &str, to: &str, block: &str| {
         dir.write("main.hcl", &(FILES.replacen(from, to, 1) + block));

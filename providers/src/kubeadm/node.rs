@@ -181,7 +181,7 @@ pub(super) fn gate(host: &Host, verb: &str, is_retry: bool) -> Step {
     if is_retry { wait_for_exit(host, &["kubeadm", verb], what, LIMIT) } else { still_empty(host) }
 }
 
-/// Fails if kubeadm has set up the host since the plan, whose keys the next steps would overwrite.
+/// Fails if kubeadm has set up the host since the plan. The next steps would overwrite its keys.
 fn still_empty(host: &Host) -> Step {
     let asks = [KUBELET_CONF, INIT_CONFIG].map(|path| files::ask_secret(host, path));
     steps::wait(host, "kubeadm has not set up this host", asks.into(), Duration::from_secs(30))

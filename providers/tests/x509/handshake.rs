@@ -65,7 +65,7 @@ fn pair(ca: &Authority, profile: Profile, algorithm: KeyAlgorithm) -> Pair {
 }
 
 #[test]
-fn handshake_succeeds_for_every_format_and_key() {
+fn handshake_succeeds_for_every_key() {
     rustls::crypto::aws_lc_rs::default_provider().install_default().ok();
     for algorithm in KeyAlgorithm::ALL {
         let ca = ca(algorithm, OffsetDateTime::now_utc());

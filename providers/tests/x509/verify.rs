@@ -23,7 +23,7 @@ fn accepts(ca: &Authority, certificate: &Certificate, extra: &str) -> Result<Str
 }
 
 #[test]
-fn openssl_accepts_every_profile_of_every_key_and_format() {
+fn openssl_accepts_every_profile_of_every_key() {
     for algorithm in KeyAlgorithm::ALL {
         let ca = ca(algorithm, NOW);
         let cases = [
