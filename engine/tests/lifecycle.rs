@@ -118,13 +118,3 @@ async fn tainted_object_is_replaced() {
     assert_eq!(bench.apply(&hcl).await, "Replace toy_file.a");
     assert!(bench.world.files.lock().unwrap().contains_key("h1:/a"));
 }
-
-#[tokio::test]
-async fn removed_dependent_of_a_renamed_block_is_destroyed_first() {
-    let bench = Bench::new();
-    bench.apply(&(file("a", "/a", "") + &file("z", "/z", "depends_on = [toy_file.a]"))).await;
-    bench.world.log.lock().unwrap().clear();
-    bench.run(&file("b", "/a", ""), Goal::Destroy, true).await.unwrap();
-    let log = bench.world.log.lock().unwrap().clone();
-    assert!(log[0].contains("/z") && log.last().unwrap().contains("/a"), "{log:?}");
-}

@@ -89,3 +89,22 @@ pub fn in_order(moves: Vec<(InstanceAddr, InstanceAddr)>) -> Vec<(InstanceAddr, 
     };
     moves.into_iter().flat_map(steps).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dependents_of_a_renamed_block_get_its_new_address() {
+        let example = include_bytes!("../../../state-examples/v4.json");
+        let mut state = crate::state::parse(example, "v4.json").unwrap();
+        let [old, new, dependent] =
+            ["t.a", "t.b", "t.z"].map(|addr| addr.parse::<InstanceAddr>().unwrap());
+        let (_, mut stored) = state.objects.pop_first().unwrap();
+        state.objects.insert(old.clone(), stored.clone());
+        Arc::make_mut(&mut stored.depends_on).insert(old.config());
+        state.objects.insert(dependent.clone(), stored);
+        let moved = relocated(&state, &[(new.clone(), old)].into());
+        assert!(moved.objects[&dependent].depends_on.contains(&new.config()));
+    }
+}
