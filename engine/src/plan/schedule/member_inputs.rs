@@ -37,7 +37,9 @@ impl Scheduler<'_> {
                 continue;
             }
             let members = self.in_rollout_order(cluster, state).into_iter();
-            let turns: Vec<Turn> = members.filter_map(|addr| turns.remove(addr)).collect();
+            let mut turns: Vec<Turn> = members.filter_map(|addr| turns.remove(addr)).collect();
+            // A member that stays down must not get an input that no other member has verified.
+            turns.sort_by_key(|turn| turn.is_down && turn.member.is_empty());
             self.chain(&turns, cluster.running().is_some());
         }
     }
@@ -114,7 +116,7 @@ impl Scheduler<'_> {
             let others = turns.iter().filter(|other| !std::ptr::eq(*other, turn));
             others.flat_map(|other| &other.member).any(|job| waiting.contains(job))
         };
-        // A member that is down gets a certificate only after the others have verified theirs.
+        // A member that is down may restart first, but still gets its certificate last.
         let mut serving_first = Vec::from_iter(turns);
         serving_first.sort_by_key(|turn| turn.is_down);
         let inputs = serving_first

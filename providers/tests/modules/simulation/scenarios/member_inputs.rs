@@ -10,7 +10,7 @@ use super::super::desired::{BadBinary, Desired, Layout, RELEASES, placement};
 use super::super::invariants::binary_of;
 use super::super::outages::Outage;
 use super::super::run::{ApplyStatus, FOREVER, Run};
-use super::{scenario_from, scenario_on_empty_hosts};
+use super::{scenario_from, scenario_on_empty_hosts, target};
 use crate::text;
 
 const CERTIFICATE: &str = "/etc/etcd/member.crt";
@@ -247,9 +247,19 @@ async fn unverified_certificate_is_rolled_back_although_its_member_was_down() {
             kill_during_verification(run).await?;
             let now = contents(run, CERTIFICATE);
             let host = before.iter().zip(&now).position(|(was, is)| was != is).unwrap();
-            for is_down in [true, false] {
+            let (all, same) = (PlanOptions::default, run.desired.extra_args);
+            let changed =
+                "client-cert-allowed-hostname = \"etcd0.example.org\", log-level = \"warn\"";
+            // The plans restart no member, only the one that is down, and every member.
+            for (is_down, options, extra_args) in [
+                (true, target("module.etcd.pki_certificate.member"), same),
+                (true, all(), same),
+                (true, all(), changed),
+                (false, all(), same),
+            ] {
                 run.simulation.set_crashing(&format!("h{host}"), is_down);
-                let result = run.apply(PlanOptions::default(), FOREVER).await?;
+                run.desired.extra_args = extra_args;
+                let result = run.apply(options, FOREVER).await?;
                 let errors = text(&result.diagnostics);
                 assert!(errors.contains("BadCertificate"), "{errors}");
             }
