@@ -6,6 +6,7 @@ use quorate_engine::resource::Registry;
 
 use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
+use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, safeguards, verify};
 use crate::host;
 use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin};
@@ -15,9 +16,15 @@ use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 /// Lists every resource type and data source type.
 pub fn registry() -> Registry {
     let mut registry = Registry::default();
-    host::register(&mut registry);
     registry
+        .data_source(Arc::new(host::data::HostData))
         .data_source(Arc::new(EtcdReleaseData::default()))
+        .resource(Arc::new(host::file::HostFile))
+        .resource(Arc::new(host::directory::HostDirectory))
+        .resource(Arc::new(host::kernel::HostKernel))
+        .resource(Arc::new(host::package::HostPackage { lint: lint::package }))
+        .resource(Arc::new(host::system_user::HostSystemUser))
+        .resource(Arc::new(host::unit::SystemdService))
         .resource(Arc::new(PkiCa))
         .resource(Arc::new(PkiCertificate))
         .resource(Arc::new(PkiCrl))

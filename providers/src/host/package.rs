@@ -28,7 +28,7 @@ use super::keep_existing::KeepExistingConfig;
 use super::{place, steps};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
-use crate::etcd::spec::lint::end_of_life;
+use crate::lint::Finding;
 use crate::{attrs, import_id, lint};
 
 /// The versions that apt offers. Only an observed object that is not in the state has this entry.
@@ -57,7 +57,10 @@ attributes! {
 
 /// The resource type `host_package`.
 #[derive(Debug)]
-pub struct HostPackage;
+pub struct HostPackage {
+    /// Checks a package that is about to be installed, given its name and version.
+    pub lint: fn(&str, &str) -> Option<Finding>,
+}
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let doc = "Packages that are installed on a host with apt.";
@@ -164,7 +167,7 @@ impl Resource for HostPackage {
         let replace = place::moved(request.prior, &after);
         let unpinned = missing.into_iter().filter(|name| !wanted.versions.contains_key(*name));
         let planned = Planned { replace, ..Planned::new(after, steps) };
-        Ok(with_available_versions(planned, unpinned, request.found))
+        Ok(with_available_versions(self, planned, unpinned, request.found))
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
@@ -266,8 +269,9 @@ impl Packages {
     }
 }
 
-/// Adds notes with the versions that apt offers, and warns if that of etcd is end-of-life.
+/// Adds notes with the versions that apt offers, and warnings about them.
 fn with_available_versions<'n>(
+    resource: &HostPackage,
     mut planned: Planned,
     names: impl Iterator<Item = &'n String>,
     found: Option<&Value>,
@@ -275,8 +279,7 @@ fn with_available_versions<'n>(
     let available = found.map(|found| attrs::text_map(found, AVAILABLE)).unwrap_or_default();
     for (name, version) in names.filter_map(|name| available.get_key_value(name)) {
         planned.notes.push(format!("apt currently offers {name} {version}"));
-        let etcd = version.parse().ok().filter(|_| name == "etcd-server");
-        planned.warnings.extend(etcd.as_ref().and_then(end_of_life).as_ref().map(lint::diagnostic));
+        planned.warnings.extend((resource.lint)(name, version).as_ref().map(lint::diagnostic));
     }
     planned
 }
@@ -301,6 +304,8 @@ mod tests {
     use super::*;
     use crate::testing::{but, directory_host_value, host_value, lines, plan};
 
+    const PACKAGE: HostPackage = HostPackage { lint: crate::etcd::spec::lint::package };
+
     fn config() -> Value {
         Value::object([
             ("host", host_value("infra0")),
@@ -311,7 +316,7 @@ mod tests {
     fn seen(object: &Value, versions: [Option<&str>; 2]) -> Option<Value> {
         let reply =
             |version: Option<&str>| version.map_or(Reply::Absent, |v| Reply::Value(v.into()));
-        match HostPackage.seen(object, &versions.map(reply)) {
+        match PACKAGE.seen(object, &versions.map(reply)) {
             Seen::Present(object) => Some(object),
             Seen::Absent => None,
         }
@@ -319,7 +324,7 @@ mod tests {
 
     #[test]
     fn missing_packages_are_installed_and_removed_on_destroy() {
-        let resource = HostPackage;
+        let resource = PACKAGE;
         let planned = plan(&resource, &config(), None).unwrap();
         assert_eq!(
             lines(&planned.steps),
@@ -359,31 +364,31 @@ mod tests {
     fn plan_shows_the_available_version_and_warns_about_end_of_life() {
         for (version, warnings) in [("3.4.23-4+b4", 1), ("3.5.16-4", 0)] {
             let (config, offered) = (config(), Reply::Value(version.into()));
-            let proposed = crate::testing::propose(HostPackage.schema(), &config, None);
-            assert_eq!(HostPackage.look(&proposed).len(), 4);
+            let proposed = crate::testing::propose(PACKAGE.schema(), &config, None);
+            assert_eq!(PACKAGE.look(&proposed).len(), 4);
             let replies = [Reply::Absent, Reply::Absent, offered, Reply::Absent];
-            let Seen::Present(found) = HostPackage.seen(&proposed, &replies) else { panic!() };
+            let Seen::Present(found) = PACKAGE.seen(&proposed, &replies) else { panic!() };
             let case = crate::testing::PlanCase::of(&config).proposed(&proposed).found(&found);
-            let planned = HostPackage.plan(&case.request()).unwrap();
+            let planned = PACKAGE.plan(&case.request()).unwrap();
             assert_eq!(planned.notes, [format!("apt currently offers etcd-server {version}")]);
             assert_eq!((planned.warnings.len(), planned.steps.len()), (warnings, 2));
-            assert_eq!(HostPackage.look(&planned.after).len(), 2);
+            assert_eq!(PACKAGE.look(&planned.after).len(), 2);
         }
     }
 
     #[test]
     fn hold_is_repaired_and_lifted_for_changes_and_removal() {
         let config = but(&config(), [("hold", true.into())]);
-        let planned = plan(&HostPackage, &config, None).unwrap();
+        let planned = plan(&PACKAGE, &config, None).unwrap();
         assert_eq!(lines(&planned.steps)[1], "apt-mark hold etcd-server etcd-client");
         let observed = |holds: [Reply; 2]| {
             let versions = ["3.4.23-4"; 2].map(|version| Reply::Value(version.into()));
-            let seen = HostPackage.seen(&planned.after, &[versions, holds].concat());
+            let seen = PACKAGE.seen(&planned.after, &[versions, holds].concat());
             let Seen::Present(object) = seen else { panic!("expected the packages") };
             object
         };
         let steps = |config: &Value, prior: &Value| {
-            lines(&plan(&HostPackage, config, Some(prior)).unwrap().steps)
+            lines(&plan(&PACKAGE, config, Some(prior)).unwrap().steps)
         };
         let held = observed([Reply::Done, Reply::Done]);
         assert_eq!(steps(&config, &held), [""; 0]);
@@ -398,12 +403,12 @@ mod tests {
         let upgrade = steps(&but(&config, [pin]), &adopted);
         assert_eq!(upgrade[0], "apt-mark unhold etcd-server etcd-client");
         assert_eq!(steps(&but(&config, [("hold", false.into())]), &held), [lift]);
-        assert_eq!(lines(&HostPackage.destroy(&DestroyRequest::of(&held)))[0], lift);
+        assert_eq!(lines(&PACKAGE.destroy(&DestroyRequest::of(&held)))[0], lift);
     }
 
     #[test]
     fn preinstalled_packages_are_kept() {
-        let resource = HostPackage;
+        let resource = PACKAGE;
         let proposed = crate::testing::propose(resource.schema(), &config(), None);
         let found = seen(&proposed, [Some("3.4.23-4"), None]).unwrap();
         let config = config();

@@ -22,6 +22,11 @@ pub fn image(version: KubernetesVersion, image: &EtcdImage) -> Vec<Finding> {
     safety.into_iter().chain(too_new(version, &etcd)).chain(probes(version, &etcd)).collect()
 }
 
+/// Checks a Debian package, by its name and version, if it is etcd's.
+pub fn package(name: &str, version: &str) -> Option<Finding> {
+    end_of_life(&version.parse().ok().filter(|_| name == "etcd-server")?)
+}
+
 /// Reports releases that must not be installed.
 pub fn corrupts_data(etcd: &EtcdVersion) -> Option<Finding> {
     let (advisory, _) = etcd.release().advisories().find(|(of, _)| of.is_refused)?;

@@ -10,7 +10,7 @@ mod image;
 
 pub use cluster::{addresses, member_count, member_names};
 pub(in crate::etcd) use etcd_flags::is_owned;
-pub use image::{advisories, corrupts_data, end_of_life, image};
+pub use image::{advisories, corrupts_data, end_of_life, image, package};
 
 use std::fmt;
 
