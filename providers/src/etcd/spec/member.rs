@@ -428,7 +428,7 @@ pub(crate) fn health_url_from(metrics_urls: &str) -> Option<String> {
     Some(format!("{}/health", url.trim_end_matches('/')))
 }
 
-pub(crate) fn kubernetes(version: &str) -> Result<KubernetesVersion, Refusal> {
+fn kubernetes(version: &str) -> Result<KubernetesVersion, Refusal> {
     version.parse().map_err(|error| attrs::unusable("kubernetes_version", &error))
 }
 

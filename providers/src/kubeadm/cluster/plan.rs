@@ -11,7 +11,6 @@ use quorate_engine::world::{Content, Host, Step};
 use super::{Captured, Cluster, Joining, SCHEMA, unused_etcd};
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::spec::member::kubernetes;
 use crate::host::facts::Facts;
 use crate::host::{files, steps};
 use crate::kube::kubeadm_config::Settings;
@@ -257,7 +256,8 @@ pub(super) fn initial_settings(config: &Value, node: &str) -> Result<Settings, R
     let mut settings = Settings { cluster: fields(cluster)?, kubelet: fields(kubelet)? };
     let (wanted, facts) = (Cluster::of(config), facts(config, node));
     let version = wanted.kubernetes_version().or_else(|| facts.as_ref()?.kubeadm_version.clone());
-    let version = version.map_or(Ok(KubernetesVersion::OLDEST), |text| kubernetes(&text))?;
+    let version = version.map_or(Ok(KubernetesVersion::OLDEST), |text| text.parse());
+    let version = version.map_err(|error| attrs::unusable("kubernetes_version", &error))?;
     if let Some(driver) = facts.and_then(|facts| facts.container_runtime?.cgroup_driver) {
         settings.kubelet.entry("cgroupDriver").or_insert_with(|| driver.into());
     }
