@@ -91,6 +91,14 @@ pub fn suggest(mut error: clap::Error, root: &clap::Command, line: &[OsString]) 
         return error;
     };
     let typed = typed.trim_start_matches('-').split('=').next().unwrap_or_default();
+    // The nearest flag, `-renew-only`, does something else.
+    if typed.starts_with("refresh") {
+        let tip = "every plan reads the hosts; see docs/drift.md";
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::Usage);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        return error;
+    }
     let accepted =
         [root, selected_subcommand(root, line)].into_iter().flat_map(clap::Command::get_arguments);
     let accepted: Vec<&str> = accepted.filter_map(clap::Arg::get_long).collect();
