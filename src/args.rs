@@ -9,7 +9,7 @@ mod variables;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::{Arg, ArgAction, Args as ClapArgs, Parser};
+use clap::{Arg, ArgAction, Args as ClapArgs, ColorChoice, Parser};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Extent, Goal, PlanOptions, Target};
@@ -118,7 +118,11 @@ pub fn parse<P: Parser>(
     let completed = from_environment::insert_args(&typed, &command, &flags, variable)
         .map_err(|text| command.clone().error(clap::error::ErrorKind::InvalidValue, text))?;
     let line = normalize::normalize(completed, &flags);
-    P::try_parse_from(&line).map_err(|error| mistyped::suggest(error, &command, &line))
+    let is_plain = line.iter().any(|arg| arg == "--no-color");
+    let command = command.color(if is_plain { ColorChoice::Never } else { ColorChoice::Auto });
+    let matches = command.clone().try_get_matches_from(&line);
+    let parsed = matches.and_then(|matches| P::from_arg_matches(&matches));
+    parsed.map_err(|error| mistyped::suggest(error, &command, &line))
 }
 
 /// Parses a duration in Terraform's syntax: `30s`, `5m`, `1h`, `1m30s`.

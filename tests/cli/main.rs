@@ -172,3 +172,16 @@ fn every_case_gives_its_transcript() {
     });
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
+
+#[test]
+fn no_color_applies_to_help_and_argument_errors() {
+    let workspace = Workspace::of(&cases().join("refresh"));
+    for arguments in ["-help", "-unknown"] {
+        let is_colored = |flag: &str| {
+            let output =
+                workspace.run(&format!("CLICOLOR_FORCE=1 quorate plan {flag} {arguments}"));
+            [output.stdout, output.stderr].concat().contains(&0x1b)
+        };
+        assert_eq!(["", "-no-color"].map(is_colored), [true, false], "{arguments}");
+    }
+}
