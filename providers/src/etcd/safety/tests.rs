@@ -11,10 +11,11 @@ use quorate_engine::quorum::{
     group_into_clusters,
 };
 use quorate_engine::value::{Type, Value};
-use quorate_engine::world::{Op, Step, UnitVerb};
+use quorate_engine::world::{Content, Expect, Op, Step, UnitVerb};
 
 use crate::attrs;
-use crate::host::{files, unit};
+use crate::host::files::{self, WantedFile};
+use crate::host::unit;
 use crate::registry::registry;
 use crate::testing::{host, host_value, list};
 
@@ -109,6 +110,17 @@ fn healthy(own: &str, all: &[&str]) -> ProbeResult {
 
 /// Returns the summaries of the findings. The jobs run in order, or else all at once.
 fn verify(objects: &[Object], is_ordered: bool) -> Vec<&'static str> {
+    let found = with_plan(objects, is_ordered, &[], super::verify);
+    found.iter().map(|found| found.summary).collect()
+}
+
+/// Schedules the objects. The existing members are healthy, except for those that are `down`.
+fn with_plan<T>(
+    objects: &[Object],
+    is_ordered: bool,
+    down: &[&str],
+    check: fn(&ScheduledPlan<'_>) -> T,
+) -> T {
     let registry = registry();
     let members = objects.iter().filter(|object| registry.membership(&object.addr).is_some());
     fn name(object: &Object) -> Option<&str> {
@@ -116,7 +128,11 @@ fn verify(objects: &[Object], is_ordered: bool) -> Vec<&'static str> {
     }
     let names: Vec<&str> = members.clone().filter_map(name).collect();
     let members = members.map(|object| {
-        let probe = Some(name(object).map_or(ProbeResult::NoData, |own| healthy(own, &names)));
+        let probe = Some(match name(object) {
+            None => ProbeResult::NoData,
+            Some(own) if down.contains(&own) => ProbeResult::Down,
+            Some(own) => healthy(own, &names),
+        });
         let (stored, desired) = (object.before.clone(), object.after.clone());
         (object.addr.clone(), ObservedMember { stored, desired, probe, ..Default::default() })
     });
@@ -139,14 +155,43 @@ fn verify(objects: &[Object], is_ordered: bool) -> Vec<&'static str> {
     });
     let precedes = |a, b| is_ordered && matches!((a, b), (Job::Object(a), Job::Object(b)) if a < b);
     let (objects, clusters) = (scheduled.collect(), clusters.into_iter().map(Arc::new).collect());
-    let found = super::verify(&ScheduledPlan {
-        objects,
-        clusters,
-        precedes: &precedes,
-        is_lost: &|_| false,
-        now: 0,
-    });
-    found.iter().map(|found| found.summary).collect()
+    check(&ScheduledPlan { objects, clusters, precedes: &precedes, is_lost: &|_| false, now: 0 })
+}
+
+#[test]
+fn data_is_compared_only_while_a_majority_is_known_to_be_healthy() {
+    let plan = [changed(MemberChangeKind::Restart, "a"), member("b"), member("c"), member("d")];
+    let steps = |down| with_plan(&plan, true, down, super::safeguards).before.len();
+    assert_eq!((steps(&["d"]), steps(&["c", "d"])), (1, 0));
+}
+
+/// etcd reads its certificate at every handshake, so it presents a new one before it restarts.
+#[test]
+fn member_that_distrusts_a_new_ca_stops_before_its_certificates_are_written() {
+    // The verifier only compares these certificates, so a leaf can stand for the new CA.
+    const OLD: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/ca.crt");
+    const NEW: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/peer.crt");
+    let trusting = |object: Object, bundle: &str| {
+        let with = |of: Value| attrs::with(&of, [("ca_certificate_pem", bundle.into())]);
+        Object { before: object.before.map(with), after: object.after.map(with), ..object }
+    };
+    let issued_by = |ca: &str| {
+        let ca = Value::object([("certificate_pem", ca.into())]);
+        let path = SERVER_CERTIFICATE.into();
+        Value::object([("host", host_value("a")), ("cert_path", path), ("ca", ca)])
+    };
+    let file = WantedFile::new(SERVER_CERTIFICATE, 0o644, Content::Unknown);
+    let reissued = Object {
+        after: Some(issued_by(NEW)),
+        steps: vec![Step::on(&host("a"), files::write(&file, Expect::Anything))],
+        ..unchanged("pki_certificate.a", issued_by(OLD))
+    };
+    let restarts = trusting(changed(MemberChangeKind::Restart, "a"), &format!("{OLD}{NEW}"));
+    let leaves = trusting(leaving("b"), OLD);
+    let is_refused =
+        |plan: &[Object]| verify(plan, true).contains(&"Cannot rotate the CA in one step");
+    assert!(!is_refused(&[leaves.clone(), reissued.clone(), restarts.clone()]));
+    assert!(is_refused(&[reissued, leaves, restarts]));
 }
 
 #[test]
