@@ -276,6 +276,11 @@ mod slow {
             lab::succeeds_on("h4", "grep -qs 'maxage=[7]' /proc/*/cmdline")
         });
         ["h3", "h4"].into_iter().for_each(wait_for_api_server);
+        let manifests = || ["h3", "h4"].map(|host| read(host, API_SERVER));
+        let upgraded = manifests();
+        let captured = workspace.run(&APPLY).expect_exit(0).out;
+        assert!(captured.contains("capture the Kubernetes version in the state"), "{captured}");
+        assert_eq!(manifests(), upgraded);
         workspace.run(&PLAN).expect_exit(0);
 
         workspace.edit("  skip_phases ", "  kubernetes_version = \"1.33.6\"\n  skip_phases ");
