@@ -223,7 +223,7 @@ mod slow {
     #[ignore = "needs the lab"]
     fn defrag_recovers_a_full_database() {
         lab::reset();
-        let workspace = Workspace::new();
+        let mut workspace = Workspace::new();
         workspace.with_argument("quota-backend-bytes = \"16777216\"");
         workspace.run(&APPLY).expect_exit(0);
         let client = Client::new();
@@ -265,6 +265,8 @@ mod slow {
         if !lab::is_step_selected("high peer latency") {
             return;
         }
+        // At this round-trip time, an SSH login takes about as long as the default limit.
+        workspace.set_env("QUORATE_TIMEOUT_SCALE", "3");
         lab::lab(&["lat", "h3", "200"]);
         assert_eq!(findings(&workspace, &["-for=50s"], 2), ["\"high_peer_latency\" \"infra2\""]);
         lab::lab(&["lat", "h3", "0"]);
