@@ -6,7 +6,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::resource::Env;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Look, Query, Reply, WantContent};
+use quorate_engine::world::{Host, Look, Query, Reply, WantContent};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
@@ -31,6 +31,12 @@ impl ObservedControlPlane {
             Some((name, NodeReply::of(replies.ok()?.first()?)?.observed()))
         });
         Self { object, nodes: join_all(nodes).await.into_iter().flatten().collect() }
+    }
+
+    /// Returns the hosts of the nodes in the state whose keys could not be read.
+    pub fn unread(&self) -> impl Iterator<Item = Host> {
+        let all = real_nodes(&self.object).into_iter();
+        all.filter(|(name, _)| !self.nodes.contains_key(name)).map(|(_, of)| of.host.into_host())
     }
 
     /// Warns if the state lacks keys that the nodes have.

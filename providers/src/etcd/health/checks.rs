@@ -324,6 +324,13 @@ pub const CHECKS: &[Check] = &[
         },
     },
     Check {
+        name: "control_plane_not_checked",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A control plane node's keys or etcd client certificate cannot be read.",
+        run: super::certificates::not_checked,
+    },
+    Check {
         name: "clock_skew",
         severity: Warning,
         in_plan: false,

@@ -77,18 +77,19 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
             cluster.has_failed_restore = own.restore_failed() == Some(true);
         }
     }
-    // Hashing a large database takes minutes.
+    // Hashing a large database takes minutes, and reading the keys takes several round trips.
     let compared = clusters.iter().filter(|of| request.hashkv || stopped(of).is_some());
     let hashes = join_all(Vec::from_iter(compared.map(|of| Hashes::of(patient, hosts, of)))).await;
     let hashes = hashes.into_iter().flatten().collect();
     let keys = request.control_planes.iter();
     let (control_planes, metrics, clocks, mut api_servers) = tokio::join!(
-        join_all(keys.map(|of| ObservedControlPlane::read(look, of, of.clone()))),
+        join_all(keys.map(|of| ObservedControlPlane::read(patient, of, of.clone()))),
         measure(look, hosts, &clusters, *now, request.period),
         Clocks::read(look, hosts),
         super::certificates::of_api_servers(look, &request.certificates)
     );
     api_servers.retain(|(host, expiry)| {
+        let Some(expiry) = expiry else { return hosts.iter().all(|of| of.host != *host) };
         !observations.iter().any(|of| of.member.host == *host && of.certificates.contains(expiry))
     });
     let view = View {

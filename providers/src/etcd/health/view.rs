@@ -34,7 +34,7 @@ pub(super) struct View<'a> {
     pub restores: &'a [RestoreRecord],
     pub metrics: Vec<ClusterMetrics<'a>>,
     /// The etcd client certificates of the API servers, except those in `observations`.
-    pub api_servers: Vec<(Host, Expiry)>,
+    pub api_servers: Vec<(Host, Option<Expiry>)>,
     pub control_planes: Vec<ObservedControlPlane>,
     pub clocks: Clocks,
     pub hashes: Vec<Hashes>,
