@@ -124,6 +124,17 @@ pub fn peek(context: &mut Context) -> Result<State, Stop> {
     Ok(state)
 }
 
+/// Returns the inputs of a command that evaluates the configuration, but reads no host.
+pub fn offline_inputs(
+    context: &mut Context,
+    config: Config,
+    variables: BTreeMap<Text, Value>,
+) -> Result<Inputs, Stop> {
+    let now = context.identity(&config.settings)?.now();
+    let files = Arc::new(context.environment.files());
+    Ok(Inputs { config: Arc::new(config), variables, registry: registry(), files, now })
+}
+
 /// Loads the configuration of the working directory without reporting errors. Variables that have
 /// no value are unknown.
 pub fn checkout(environment: &Environment) -> Option<Inputs> {

@@ -4,17 +4,14 @@ mod entry;
 mod lines;
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use clap::Args as ClapArgs;
 use quorate_engine::config::{Config, DiskFiles, Missing, has_configuration};
 use quorate_engine::config_graph::build;
 use quorate_engine::console::Console;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::evaluation::Inputs;
 use quorate_engine::event::IgnoreEvents;
 use quorate_engine::plan::PlanOptions;
-use quorate_engine::resource::Env;
 use quorate_engine::state::{FileStore, State};
 use quorate_engine::syntax::parse_expression;
 
@@ -25,7 +22,7 @@ use crate::args::VariableArgs;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::runtime;
-use crate::session::{Session, peek, registry};
+use crate::session::{Session, offline_inputs, peek};
 use crate::view::state::clean_lines;
 
 /// Arguments of `console`.
@@ -55,14 +52,7 @@ pub fn run(context: &mut Context, args: &ConsoleArgs) -> Result<Exit, Stop> {
     let variables = context.variables(Missing::Unknown, &config, &args.variables)?;
     let config_graph = build(&config, &mut context.diagnostics)?;
     let state = state(context, args)?;
-    let now = context.identity(&config.settings)?.now();
-    let inputs = Inputs {
-        config: Arc::new(config),
-        variables,
-        registry: registry(),
-        files: Arc::new(context.environment.files()),
-        now,
-    };
+    let inputs = offline_inputs(context, config, variables)?;
     let console = Console::open(&inputs, &config_graph, &state, &mut context.diagnostics);
     repl(context, &console)
 }

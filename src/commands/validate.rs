@@ -1,19 +1,16 @@
 //! The command `quorate validate`.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use clap::Args as ClapArgs;
 use quorate_engine::config::Missing;
-use quorate_engine::evaluation::Inputs;
-use quorate_engine::resource::Env as _;
 use quorate_engine::validate::{unknown_variables, validate};
 
 use crate::args::VariableArgs;
 use crate::backend::configured_settings;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
-use crate::session::registry;
+use crate::session::offline_inputs;
 use crate::view::diagnostic::validation_json;
 use crate::view::page::Tone;
 
@@ -63,13 +60,6 @@ fn check(context: &mut Context, args: &VariableArgs) -> Result<(), Stop> {
         &BTreeMap::new(),
         &mut context.diagnostics,
     )?;
-    let now = context.identity(&config.settings)?.now();
-    let inputs = Inputs {
-        config: Arc::new(config),
-        variables,
-        registry: registry(),
-        files: Arc::new(context.environment.files()),
-        now,
-    };
+    let inputs = offline_inputs(context, config, variables)?;
     Ok(validate(&inputs, &mut context.diagnostics)?)
 }
