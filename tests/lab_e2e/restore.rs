@@ -163,14 +163,11 @@ fn check_snapshot_restore(workspace: Workspace, etcdutl: Option<&str>) {
             cluster::url(ADDRESSES[0])
         ),
     );
-    let resumed = workspace.run(&["restore", "-confirm=module.etcd"]).expect_exit(0).out;
-    let order = [
-        "Resume the restore",
-        "disarm any alarms",
-        &format!("write {MANIFEST}"),
-        "Restore complete",
-    ];
-    let positions = order.map(|text| resumed.find(text));
+    let resumed =
+        workspace.run(&["restore", "-verbose", "-confirm=module.etcd"]).expect_exit(0).out;
+    let (_, progress) = resumed.split_once("Resume the restore").expect(&resumed);
+    let order = ["disarm any alarms", &format!("write {MANIFEST}"), "Restore complete"];
+    let positions = order.map(|text| progress.find(text));
     assert!(positions[0].is_some() && positions.is_sorted(), "{resumed}");
     lab::on("h3", &format!("rm {MANIFEST}"));
     assert_cluster_has_keys(&workspace, &["key/before"]);
