@@ -157,11 +157,8 @@ mod slow {
         for (_, member, _) in HOSTS {
             let line =
                 status.out.lines().find(|line| line.trim_start().starts_with(member)).unwrap();
-            assert!(
-                line.contains("cannot be queried") && line.contains(" expired "),
-                "{}",
-                status.out
-            );
+            let cause = format!("{member}: cannot be queried");
+            assert!(line.contains(" expired ") && status.out.contains(&cause), "{}", status.out);
         }
         workspace.edit(given, "  certificate_authorities = [\"next\"]\n");
         let applied = workspace.run(&APPLY).expect_exit(0);
