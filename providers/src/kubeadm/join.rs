@@ -235,3 +235,27 @@ fn unknown_node(host: &Host) -> Refusal {
     let help = "Import it using its node name as the ID, or choose another host.";
     Refusal::of("host", Diagnostic::error("Host is already a Kubernetes node", detail).help(help))
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_engine::schema::Role;
+    use quorate_engine::world::{Query, WantContent};
+
+    use super::*;
+    use crate::testing::host_value;
+
+    #[test]
+    fn refresh_reads_no_file_content() {
+        let asks = KubeadmJoin.look(&Value::object([("host", host_value("node1"))]));
+        assert!(!asks.is_empty());
+        for Ask { query, .. } in asks {
+            assert!(matches!(query, Query::File { content: WantContent::Never, .. }));
+        }
+    }
+
+    #[test]
+    fn host_cannot_choose_the_node_that_is_deleted() {
+        let name = Node::schema().into_iter().find(|attr| attr.name == "node_name").unwrap();
+        assert!(matches!(name.role, Role::Required));
+    }
+}
