@@ -65,7 +65,6 @@ pub fn join(dir: &str, path: &str) -> String {
 /// Files on disk. Reads by functions such as `file` are cached, so their results never change.
 #[derive(Debug, Default)]
 pub struct DiskFiles {
-    base: PathBuf,
     /// The only directory that may be read, if any.
     confinement: Option<PathBuf>,
     contents: Mutex<Reads>,
@@ -74,11 +73,6 @@ pub struct DiskFiles {
 type Reads = BTreeMap<String, Result<Arc<[u8]>, FileError>>;
 
 impl DiskFiles {
-    /// Resolves relative paths against `base` instead of the working directory.
-    pub fn relative_to(base: impl Into<PathBuf>) -> Self {
-        DiskFiles { base: base.into(), ..Self::default() }
-    }
-
     /// Reads only below `confinement`, if given, and not in its `.git` directories.
     pub fn confined_to(confinement: Option<PathBuf>) -> Self {
         DiskFiles { confinement, ..Self::default() }
@@ -101,7 +95,7 @@ impl DiskFiles {
 
     /// Resolves symlinks, and rejects paths that a configuration must not read.
     fn resolve(&self, path: &str) -> Result<PathBuf, FileError> {
-        let real = self.path(path).canonicalize().map_err(|error| file_error(path, &error))?;
+        let real = os_path(path).canonicalize().map_err(|error| file_error(path, &error))?;
         let reason = if real.starts_with("/proc") {
             "/proc exposes the secrets of running processes"
         } else if self.is_outside(&real) {
@@ -119,11 +113,11 @@ impl DiskFiles {
             reads.iter().filter_map(|(path, read)| Some((path.clone(), read.clone().ok()?)));
         FileSnapshot { contents: found.collect() }
     }
+}
 
-    fn path(&self, path: &str) -> PathBuf {
-        // The base may be empty too, and the OS does not accept an empty path as a directory.
-        self.base.join(if path.is_empty() { "." } else { path })
-    }
+/// The OS does not accept an empty path as a directory.
+fn os_path(path: &str) -> PathBuf {
+    PathBuf::from(if path.is_empty() { "." } else { path })
 }
 
 impl Source for DiskFiles {
@@ -146,7 +140,7 @@ impl Source for DiskFiles {
     fn read(&self, path: &str) -> Result<Vec<u8>, FileError> {
         let real = match self.resolve(path) {
             // A pipe, as in `-var-file=<(...)`, has no canonical path.
-            Err(FileError::Absent(_)) if self.confinement.is_none() => self.path(path),
+            Err(FileError::Absent(_)) if self.confinement.is_none() => os_path(path),
             resolved => resolved?,
         };
         let file = std::fs::File::open(real).map_err(|error| file_error(path, &error))?;
@@ -166,7 +160,7 @@ impl Source for DiskFiles {
     }
 
     fn identity(&self, dir: &str) -> String {
-        let real = std::fs::canonicalize(self.path(dir)).ok();
+        let real = std::fs::canonicalize(os_path(dir)).ok();
         real.and_then(|path| path.into_os_string().into_string().ok())
             .unwrap_or_else(|| normalize(dir))
     }
@@ -180,8 +174,7 @@ impl Files for DiskFiles {
     }
 
     fn working_dir(&self) -> Option<Text> {
-        let dir = std::env::current_dir().ok()?.join(&self.base);
-        Some(dir.to_str()?.trim_end_matches('/').into())
+        Some(std::env::current_dir().ok()?.to_str()?.trim_end_matches('/').into())
     }
 }
 
@@ -270,27 +263,25 @@ mod tests {
         for (path, text) in files {
             std::fs::write(dir.path().join(path), text).unwrap();
         }
-        fn answers(files: &(impl Source + Files)) -> Vec<String> {
-            vec![
-                format!("{:?}", Source::list(files, ".")),
-                format!("{:?}", Source::list(files, "sub")),
-                format!("{:?}", Source::list(files, "none")),
-                format!("{:?}", Source::read(files, "./a.hcl")),
-                format!("{:?}", Files::read(files, "none")),
-            ]
+        fn answers(files: &(impl Source + Files), root: &str) -> String {
+            let at = |path: &str| format!("{root}{path}");
+            let lists = [".", "sub", "none"].map(|dir| Source::list(files, &at(dir)));
+            let reads = (Source::read(files, &at("./a.hcl")), Files::read(files, &at("none")));
+            format!("{lists:?} {reads:?}").replace(root, "")
         }
         let memory: MemoryFiles = files.into_iter().collect();
-        assert_eq!(answers(&DiskFiles::relative_to(dir.path())), answers(&memory));
+        let root = format!("{}/", dir.path().display());
+        assert_eq!(answers(&DiskFiles::default(), &root), answers(&memory, ""));
     }
 
     #[test]
     fn function_reads_are_cached() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("a"), "before").unwrap();
-        let disk = DiskFiles::relative_to(dir.path());
-        assert_eq!(&*Files::read(&disk, "a").unwrap(), b"before");
+        let (disk, path) = (DiskFiles::default(), format!("{}/a", dir.path().display()));
+        assert_eq!(&*Files::read(&disk, &path).unwrap(), b"before");
         std::fs::write(dir.path().join("a"), "after").unwrap();
-        assert_eq!(&*Files::read(&disk, "a").unwrap(), b"before");
+        assert_eq!(&*Files::read(&disk, &path).unwrap(), b"before");
     }
 
     #[test]
