@@ -80,8 +80,9 @@ pub struct ScheduledObject<'a> {
 
 impl<'a> ScheduledObject<'a> {
     /// Returns an object that the plan does not change.
-    pub fn unchanged(addr: &'a InstanceAddr, object: &'a Value) -> Self {
-        let (before, after, depends_on) = (Some(object), Some(object), Vec::new());
+    pub fn unchanged(addr: &'a InstanceAddr, object: impl Into<Option<&'a Value>>) -> Self {
+        let object = object.into();
+        let (before, after, depends_on) = (object, object, Vec::new());
         let (destroy, apply, member_changes) = (None, None, &[][..]);
         ScheduledObject {
             addr,

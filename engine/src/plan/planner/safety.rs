@@ -121,18 +121,8 @@ impl<'a> ScheduledObject<'a> {
         };
         let apply = change.planned().map(|planned| (Job::Object(index), &*planned.steps));
         let [destroy, apply] = [destroy, apply].map(|job| job.filter(|job| !job.1.is_empty()));
-        let (before, after, depends_on) = (change.before(), change.after(), Vec::new());
-        let member_changes = change.member_changes();
-        ScheduledObject {
-            addr,
-            before,
-            after,
-            destroy,
-            apply,
-            member_changes,
-            depends_on,
-            is_planned: true,
-            is_imported: importing.is_some(),
-        }
+        let (after, member_changes) = (change.after(), change.member_changes());
+        let (is_imported, object) = (importing.is_some(), Self::unchanged(addr, change.before()));
+        Self { after, destroy, apply, member_changes, is_planned: true, is_imported, ..object }
     }
 }
