@@ -317,9 +317,10 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Returns false if a different error was already reported for the same argument of a built-in
-    /// module. `problem` is then only a consequence of that error.
+    /// module. `problem` is then only a consequence of that error, which a file conflict never is.
     fn is_first(&mut self, node: usize, problem: &Diagnostic) -> bool {
-        let place = problem.span.filter(|_| problem.severity == Severity::Error);
+        let may_follow = problem.severity == Severity::Error && problem.obstacle.is_none();
+        let place = problem.span.filter(|_| may_follow);
         match (place, self.places[node].get()) {
             (Some(place), Some(places)) if places.is_argument(place) => {
                 let detail = &problem.detail;

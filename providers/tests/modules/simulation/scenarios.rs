@@ -458,6 +458,17 @@ async fn member_rename_can_be_reverted() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn one_refusal_names_the_existing_files_of_all_hosts() {
+    let mut run = Run::new(3, true, 0, SharedTrace::default());
+    run.hosts[..3].iter().for_each(|host| host.put("/usr/local/bin/etcdctl", 0o755, b"other"));
+    let result = run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let Some(NextStep::Import { objects }) = result.next() else {
+        panic!("{}", text(&result.diagnostics))
+    };
+    assert_eq!(objects.len(), 3);
+}
+
 /// A learner is waiting for promotion when an older etcd version is configured.
 #[tokio::test(start_paused = true)]
 async fn learner_finishes_joining_with_running_version() {
