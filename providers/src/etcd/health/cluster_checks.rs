@@ -210,6 +210,11 @@ pub(super) fn missing_members(cluster: &ClusterStatus, hosts: &[MemberHost]) -> 
     let has_unnamed = cluster.members.iter().any(|member| member.name.is_empty());
     let Some(id) = cluster.id.as_ref().filter(|_| !has_unnamed) else { return Vec::new() };
     let own = hosts.iter().filter(|host| cluster.members.iter().any(|member| host.is_of(member)));
+    let own = own.filter(|host| host.cluster_id().is_none_or(|recorded| **recorded == **id));
+    // A renamed member that keeps its existing configuration could also be any of them.
+    if own.clone().any(|host| !host.peers.contains(&host.name)) {
+        return Vec::new();
+    }
     // The record of a member that the last apply skipped may still name a removed peer.
     let configured = own.map(|host| host.peers.clone()).reduce(|a, b| &a & &b).unwrap_or_default();
     let finding = |name: &String| {

@@ -451,6 +451,7 @@ async fn member_rename_can_be_reverted() {
             run.desired.members = [("other".to_owned(), placement(0))].into();
             run.desired.keep_existing_config = ["other".to_owned()].into();
             run.apply(PlanOptions::default(), FOREVER).await?;
+            assert!(run.findings().await.iter().all(|of| of.name != "member_missing"));
             run.desired.members = members;
             run.converge().await
         })
