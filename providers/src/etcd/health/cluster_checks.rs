@@ -14,9 +14,9 @@ use crate::etcd::plan::upgrade::minor_of;
 use crate::etcd::resource::cluster::{self, Cluster};
 use crate::etcd::topology::observation::Observation;
 
-const REGAIN_QUORUM: &str = "Bring the hosts back with their data, check that they can reach each \
-    other, and run `quorate apply` to start their members. If a majority is permanently lost, run \
-    `quorate restore` to recover the cluster from the remaining members.";
+const REGAIN_QUORUM: &str = "Bring the hosts back with their data disks mounted, check that they \
+    can reach each other, and run `quorate apply` to start their members. If a majority is \
+    permanently lost, run `quorate restore` to recover the cluster from the remaining members.";
 const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their disks mounted. If \
     the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
 
