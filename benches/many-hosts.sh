@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Measures time and memory for the first apply and for no-op plans on 1, 10 and 100 benches/fleet
-# hosts with 15 small files each, compared with pyinfra and Ansible. The second plan reuses SSH
-# connections. Finally repeats the first apply with one host that hangs after connecting.
+# Measures time and memory for the first apply and for a no-op plan on 1, 10 and 100 benches/fleet
+# hosts with 15 small files each, compared with pyinfra and Ansible. Finally repeats the first apply
+# with one host that hangs after connecting.
 # Needs root and the lab (tests/lab/setup). Usage: benches/many-hosts.sh [HOSTS...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -78,9 +78,7 @@ for count in "$@"; do
   rm -f "$work"/quorate.state*
   "$quorate" -C "$work" init >/dev/null
   timed "first apply" "$quorate" -C "$work" apply -auto-approve
-  rm -rf "$work/quorate" # the SSH control sockets
-  timed "first quiet plan" "$quorate" -C "$work" plan
-  timed "second quiet plan" "$quorate" -C "$work" plan
+  timed "quiet plan" "$quorate" -C "$work" plan
   timed "pyinfra, first" "$peers/bin/pyinfra" -y "$work/inventory.py" "$work/deploy.py"
   timed "pyinfra, nothing to do" "$peers/bin/pyinfra" -y "$work/inventory.py" "$work/deploy.py"
   timed "Ansible, first" "$peers/bin/ansible-playbook" -i "$work/inventory" "$work/playbook.yml"
@@ -89,7 +87,7 @@ for count in "$@"; do
   [ "$count" != 1 ] || continue
   benches/fleet up "$count"
   benches/fleet hang "$count"
-  rm -rf "$work"/quorate.state* "$work/quorate" # the SSH connections go to the previous hosts
+  rm -rf "$work"/quorate.state*
   ends=3 timed "first apply, one hangs" "$quorate" -C "$work" apply -auto-approve
   [ "$("$quorate" -C "$work" state list | grep -c host_file)" = $((15 * (count - 1))) ] || { cat "$work/log"; exit 1; }
   benches/fleet down
