@@ -229,7 +229,7 @@ pub(crate) async fn probe_members(
     // One dropped connection must not refuse a plan, so a member is down only if two probes fail.
     lookups.retain(|lookup| {
         let probe = members.get(&lookup.addr).and_then(|member| member.probe.as_ref());
-        matches!(probe, None | Some(ProbeResult::Down))
+        matches!(probe, None | Some(ProbeResult::Down(_)))
     });
     remarks.retain(|(addr, _)| lookups.iter().all(|lookup| lookup.addr != *addr));
     remarks.extend(run_probes(inputs, lookups, context, &mut members).await);

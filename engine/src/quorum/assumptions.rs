@@ -29,7 +29,7 @@ impl ProbeResult {
             ProbeResult::NoData => "without data",
             ProbeResult::Unmounted(_) => "missing its data mount",
             ProbeResult::WaitingForPeers => "waiting for the cluster to bootstrap",
-            ProbeResult::Down => "down",
+            ProbeResult::Down(_) => "down",
             ProbeResult::Simulated => "simulated",
             ProbeResult::QueryFailed { has_leader: true, .. } => "voting but failing queries",
             ProbeResult::QueryFailed { .. } => "running but failing queries",

@@ -95,8 +95,8 @@ pub enum ProbeResult {
     /// The member has been waiting for its peers since bootstrap. The cluster never had quorum, so
     /// no client can have written anything.
     WaitingForPeers,
-    /// The member has data but does not respond.
-    Down,
+    /// The member has data but does not respond. Has the IDs in that data, if they are known.
+    Down(Option<MemberId>),
     /// The member has data on a simulated host and is assumed to be running.
     Simulated,
     /// The member is running, but the member list query was rejected or timed out.
@@ -342,7 +342,7 @@ impl ClusterCondition {
         let down = names_with(|probe| {
             // Only a learner responds without a member list.
             use ProbeResult::{Down, Responding, Unmounted};
-            matches!(probe, Some(Down | Unmounted(_) | Responding(_)))
+            matches!(probe, Some(Down(_) | Unmounted(_) | Responding(_)))
         });
         let unreached = names_with(Option::is_none);
         let waiting = names_with(|probe| *probe == Some(ProbeResult::WaitingForPeers));

@@ -187,7 +187,7 @@ fn condition(reports: &[(&str, Option<ProbeResult>)]) -> ClusterCondition {
 
 #[test]
 fn derives_cluster_condition_from_probe_results() {
-    let (no_data, down) = (Some(ProbeResult::NoData), Some(ProbeResult::Down));
+    let (no_data, down) = (Some(ProbeResult::NoData), Some(ProbeResult::Down(None)));
     let names = |names: &[&str]| names.iter().map(|name| Text::from(*name)).collect::<Vec<_>>();
     assert_eq!(
         condition(&[("a", no_data.clone()), ("b", no_data.clone())]),

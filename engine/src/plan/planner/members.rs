@@ -265,7 +265,7 @@ impl Planner<'_> {
             cluster.members.keys().any(|addr| warning.address == Some(addr.to_string()))
         });
         let may_have_expired = |member: &ObservedMember| match member.probe {
-            Some(ProbeResult::Down) => !has_other_cause,
+            Some(ProbeResult::Down(_)) => !has_other_cause,
             _ => matches!(member.probe, Some(ProbeResult::QueryFailed { .. })),
         };
         // A member with a leader proves quorum, even if too few members were probed to count it.
@@ -386,7 +386,8 @@ fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<Stri
     all.clone().find(|(_, of)| of.probe.is_none() && now.healthy() == 0)?;
     let voters = all.filter(|(_, of)| of.listed.as_ref().is_some_and(|own| own.is_voter));
     let running = voters.clone().filter(|(_, of)| of.view().is_some()).count();
-    let stopped = voters.filter(|of| of.0 != refused && of.1.probe == Some(ProbeResult::Down));
+    let stopped =
+        voters.filter(|of| of.0 != refused && matches!(of.1.probe, Some(ProbeResult::Down(_))));
     let targets = Vec::from_iter(stopped.map(|of| format!(" -target={}", shell_quoted(of.0))));
     let help = "That has to wait until the unreachable hosts are back or removed. To regain quorum \
                 now, start only the stopped members:\n  quorate apply";

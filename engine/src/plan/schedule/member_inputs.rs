@@ -53,7 +53,7 @@ impl Scheduler<'_> {
                 let turn = turns.entry(reader.addr.clone()).or_default();
                 let probe =
                     reader.cluster.members.get(&reader.addr).and_then(|of| of.probe.as_ref());
-                turn.is_down = matches!(probe, Some(ProbeResult::Down));
+                turn.is_down = matches!(probe, Some(ProbeResult::Down(_)));
                 let is_resumed = reader.in_flight && object.change.rollback().is_some();
                 turn.resumed.extend(is_resumed.then_some(job));
                 match object.change.after() {

@@ -1,7 +1,7 @@
 //! Gathers the inputs of the decision table: cluster status, host state and configuration diff.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::quorum::{ClusterCondition, Member, ObservedMember, ProbeResult};
+use quorate_engine::quorum::{ClusterCondition, Member, MemberId, ObservedMember, ProbeResult};
 use quorate_engine::value::Value;
 
 use super::{MemberPlan, Prior};
@@ -101,33 +101,25 @@ impl<'r> MemberPlan<'r> {
     }
 
     /// Returns true if the host lacks the data that the cluster expects: it has none, the member
-    /// was added manually over a previous member's data, or its data is of another bootstrap.
+    /// was added manually over a previous member's data, or its data is of another cluster.
     fn has_lost_its_data(&self, known: &Member) -> bool {
         let peers = self.request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
         let mut entries = peers.filter_map(ObservedMember::view).flat_map(|view| &view.members);
-        let has_run = known.is_voter || !known.client_url.is_empty();
+        let Some(now) = self.request.cluster.and_then(|of| of.running()) else { return false };
+        // A previous member's data cannot form a cluster, so it must not block one without quorum.
+        let is_other = |id: &MemberId| {
+            id.cluster_id != now.id || id.member_id != known.id && now.healthy() >= now.quorum()
+        };
         !known.healthy
             && match self.request.member.and_then(|own| own.probe.as_ref()) {
-                Some(ProbeResult::NoData) => has_run,
-                Some(ProbeResult::Down) => {
+                Some(ProbeResult::NoData) => known.is_voter || !known.client_url.is_empty(),
+                Some(ProbeResult::Down(id)) => {
                     entries.any(|of| of.id == known.id && of.name.is_empty())
-                        || self.replaces_recorded_member(known)
+                        || id.as_ref().is_some_and(is_other)
                 }
                 Some(ProbeResult::WaitingForPeers) => self.waits_for_another_cluster(),
                 _ => false,
             }
-    }
-
-    /// Returns true for a learner that was added manually in place of the member in the state. It
-    /// may have started once on a bare mount point, while its disk has the previous member's data.
-    /// The recorded ID may be outdated, so this must not block a cluster that has lost quorum.
-    fn replaces_recorded_member(&self, known: &Member) -> bool {
-        let recorded = self.request.member.and_then(|own| own.id.as_ref());
-        let running = self.request.cluster.and_then(|cluster| cluster.running());
-        self.cluster(Some(known)) == Cluster::Learner
-            && running.is_some_and(|now| now.healthy() >= now.quorum())
-            && !self.request.in_flight
-            && recorded.is_some_and(|id| id.member_id != known.id)
     }
 
     /// Returns true if the member was bootstrapped with other peers than the running cluster has.

@@ -11,7 +11,7 @@ use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
 use crate::etcd::plan::membership::ClusterAtTurn;
-use crate::etcd::plan::{membership, upgrade};
+use crate::etcd::plan::{bootstrap, membership, upgrade};
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
@@ -89,6 +89,7 @@ impl MemberPlan<'_> {
     /// Restarts the member without waiting for health, which is impossible without quorum.
     pub(super) fn start_alone(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         self.check_no_preparation_needed(prior)?;
+        bootstrap::other_cluster_error(self.request).map_or(Ok(()), Err)?;
         let planned = self.run(prior)?;
         let (_, process) = self.next_process(prior, &planned.after)?;
         // The cluster may have recovered by the time the step runs.
@@ -112,7 +113,8 @@ impl MemberPlan<'_> {
         case: Case,
     ) -> Result<Option<Step>, Refusal> {
         let probe = self.request.member.and_then(|own| own.probe.as_ref());
-        let is_silent = matches!(probe, Some(ProbeResult::Down | ProbeResult::QueryFailed { .. }));
+        let is_silent =
+            matches!(probe, Some(ProbeResult::Down(_) | ProbeResult::QueryFailed { .. }));
         let stops = match case {
             Case::ResumeJoin => !self.is_joining(prior),
             _ => matches!(case, Case::Rejoin | Case::Restart | Case::StartAlone),

@@ -120,7 +120,7 @@ impl MemberPlan<'_> {
         };
         let probe = self.request.member.and_then(|own| own.probe.as_ref());
         service.running().is_some_and(|cluster| cluster.members.iter().any(is_it))
-            || !matches!(probe, None | Some(ProbeResult::NoData | ProbeResult::Down))
+            || !matches!(probe, None | Some(ProbeResult::NoData | ProbeResult::Down(_)))
     }
 
     /// Pulls the new image on every host that needs it while the old processes still run. A pull

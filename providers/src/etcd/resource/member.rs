@@ -309,7 +309,7 @@ fn probe_member(
     }
     let log = runner.log(attrs).ok().map(probe::recent).map(|of| (of.clone(), ask(of)));
     // A running process may still be starting.
-    let log = log.filter(|_| state.is_stopped && result == ProbeResult::Down);
+    let log = log.filter(|_| state.is_stopped && matches!(result, ProbeResult::Down(_)));
     let fatal = log.and_then(|(query, reply)| failure_log::last_fatal_message(&query, &reply));
     let name = Inputs::of(attrs).name().unwrap_or_default();
     let exited = fatal.map(|(text, advice)| probe::exited(&name, addr, &text, advice.as_ref()));

@@ -121,7 +121,7 @@ impl<'p> Process<'p> {
         let name = Inputs::of(object.after.or(object.before)?).name().unwrap_or_default();
         let probe = cluster.members.get(object.addr)?.probe.as_ref();
         let is_down = |probe: &ProbeResult| {
-            matches!(probe, ProbeResult::NoData | ProbeResult::Down | ProbeResult::Unmounted(_))
+            matches!(probe, ProbeResult::NoData | ProbeResult::Down(_) | ProbeResult::Unmounted(_))
         };
         let is_running = probe.map(|probe| !is_down(probe)).or(cluster.running().map(|_| false));
         // The probe may find data that the refresh did not, as on a disk that is not mounted.

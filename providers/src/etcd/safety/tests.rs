@@ -130,7 +130,7 @@ fn with_plan<T>(
     let members = members.map(|object| {
         let probe = Some(match name(object) {
             None => ProbeResult::NoData,
-            Some(own) if down.contains(&own) => ProbeResult::Down,
+            Some(own) if down.contains(&own) => ProbeResult::Down(None),
             Some(own) => healthy(own, &names),
         });
         let (stored, desired) = (object.before.clone(), object.after.clone());

@@ -14,7 +14,6 @@ use super::probe;
 use crate::attrs;
 use crate::etcd::api::{self, Call, Status};
 use crate::etcd::spec::member::LoadedCas;
-use crate::etcd::spec::wal;
 use crate::tls::bundle;
 
 /// What a former member's host has.
@@ -67,18 +66,14 @@ impl FormerMember<'_> {
             }),
             other => (other == Reply::Absent).then_some(false),
         };
-        let id = match ask(Query::Listing { path: self.at.wal_dir.clone().unwrap_or_default() }) {
-            Reply::Listing { files, .. } => files.iter().find_map(|of| wal::member_id(&of.head)),
-            _ => None,
-        };
         let recorded = |name, found: &str| Some(attrs::text(self.tombstone, name)? == found);
-        let is_same = id.and_then(|id| {
+        let is_same = self.at.id_of_data(ask).and_then(|id| {
             recorded("cluster_id", &id.cluster_id).zip(recorded("member_id", &id.member_id))
         });
         match (&result, is_same.or(has_cas.zip(has_cas))) {
             (_, Some((false, _))) => Remains::Nothing,
             (_, Some((true, true))) if result.has_leader() => Remains::Serving,
-            (NoData | Down | Responding(_), Some((true, true))) => Remains::Idle,
+            (NoData | Down(_) | Responding(_), Some((true, true))) => Remains::Idle,
             _ => Remains::Unknown,
         }
     }

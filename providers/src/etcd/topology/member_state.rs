@@ -1,10 +1,11 @@
 //! A member's process and data, as plans, the checks, `restart` and `restore` all read them.
 
+use quorate_engine::quorum::MemberId;
 use quorate_engine::world::{Host, Query, Reply};
 
 use super::exchange::Ask;
 use crate::etcd::api::{Call, Credentials, Response};
-use crate::etcd::spec::data_dir;
+use crate::etcd::spec::{data_dir, wal};
 
 /// Where a member runs.
 #[derive(Clone, Debug)]
@@ -24,6 +25,13 @@ impl Location {
         let queries = self.endpoints.iter().map(|at| self.credentials.ask(&self.host, call, at));
         let rank = |reply: &Reply| (matches!(reply, Reply::Message(_)), *reply != Reply::Absent);
         queries.map(|of| ask(of.query)).max_by_key(rank).unwrap_or(Reply::Absent)
+    }
+
+    /// Reads the IDs in the write-ahead log, which identify the data of a stopped member.
+    pub fn id_of_data(&self, ask: &mut Ask<'_>) -> Option<MemberId> {
+        let path = self.wal_dir.clone()?;
+        let Reply::Listing { files, .. } = ask(Query::Listing { path }) else { return None };
+        files.iter().find_map(|of| wal::member_id(&of.head))
     }
 
     /// Returns the data directory and the WAL directory.

@@ -82,6 +82,7 @@ pub(crate) fn read(
         let trusted_until = trusted_until(metrics.and(cas.as_ref()));
         ProbeResult::QueryFailed { why: why.into(), trusted_until, has_leader }
     };
+    let down = ProbeResult::Down(at.id_of_data(ask));
     let is_silent = own.api.status_reply == Reply::Absent && follows != Some(true);
     let result = match (&own.api.view(), &own.missing_mount) {
         (Ok(view), _) => ProbeResult::Responding(MemberView {
@@ -92,7 +93,7 @@ pub(crate) fn read(
         _ if !own.has_data => ProbeResult::NoData,
         _ if files::is_simulated(object) => ProbeResult::Simulated,
         _ if is_silent && is_empty(&log, &snap) => ProbeResult::NoData,
-        _ if own.is_stopped => ProbeResult::Down,
+        _ if own.is_stopped => down,
         _ if initial_size.is_some_and(|count| never_had_a_quorum(count, metrics)) => {
             ProbeResult::WaitingForPeers
         }
@@ -102,7 +103,7 @@ pub(crate) fn read(
         }
         // A stopped member refuses connections, whereas a slow member still votes.
         (Err(why), _) if matches!(metrics, Some(Reply::Failed(_))) => failed(why, false),
-        _ => ProbeResult::Down,
+        _ => down,
     };
     (result, own)
 }
@@ -236,7 +237,10 @@ mod tests {
         };
         assert_eq!(probe(&[7], 0), ProbeResult::WaitingForPeers);
         assert!(probe(&[7], 1).has_leader());
-        assert_eq!([probe(&[], 0), probe(&[], 1)], [ProbeResult::Down, ProbeResult::Down]);
+        assert_eq!(
+            [probe(&[], 0), probe(&[], 1)],
+            [ProbeResult::Down(None), ProbeResult::Down(None)]
+        );
     }
 
     #[test]

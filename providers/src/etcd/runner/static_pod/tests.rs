@@ -78,7 +78,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
         let name = format!("infra{index}");
         let attrs = but(&created(), [("name", name.as_str().into()), ("host", host_value(&name))]);
         let addr: InstanceAddr = format!("etcd_static_pod.m[\"{name}\"]").parse().unwrap();
-        let heard = if up[index] { ProbeResult::Simulated } else { ProbeResult::Down };
+        let heard = if up[index] { ProbeResult::Simulated } else { ProbeResult::Down(None) };
         (
             addr,
             Known {

@@ -119,17 +119,59 @@ async fn member_moves_from_a_lost_host_under_its_name() {
     .await;
 }
 
+fn bootstrap_m1_alone(run: &mut Run) {
+    run.simulation.kill("h1");
+    run.hosts[1].world().files.remove("/var/lib/etcd/member/revision");
+    let alone = b"restored by-hand m1=https://10.0.0.11:2380".to_vec();
+    run.hosts[1].world().files.get_mut("/var/lib/etcd/member/id").unwrap().content = alone;
+    run.recover_host(1);
+    run.wait();
+    run.clusters += 1;
+}
+
+/// Applies, and asserts that m1 has joined its peers and that its own data was kept.
+async fn assert_m1_rejoins(run: &mut Run) -> Result<(), String> {
+    assert_eq!(run.apply(PlanOptions::default(), FOREVER).await?.status, ApplyStatus::Complete);
+    let running = run.simulation.running();
+    assert_eq!(running["h1"].0, running["h0"].0);
+    assert!(run.hosts[1].world().files.contains_key("/var/lib/etcd/member-TIME/id"));
+    run.converge().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            bootstrap_m1_alone(run);
+            run.begin_outage(1, Outage::Stopped);
+            assert_m1_rejoins(run).await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_cluster_starts_without_the_member_that_has_other_data() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            bootstrap_m1_alone(run);
+            (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            let extent = Extent::Except(vec![run.desired.addr_of("m1").parse().unwrap()]);
+            run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+            assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h0", "h2"]);
+            assert_m1_rejoins(run).await
+        })
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn member_that_was_bootstrapped_alone_rejoins_without_a_restore_of_its_peers() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            run.simulation.kill("h1");
-            run.hosts[1].world().files.remove("/var/lib/etcd/member/revision");
-            let alone = b"restored by-hand m1=https://10.0.0.11:2380".to_vec();
-            run.hosts[1].world().files.get_mut("/var/lib/etcd/member/id").unwrap().content = alone;
-            run.recover_host(1);
-            run.wait();
-            run.clusters += 1;
+            bootstrap_m1_alone(run);
+            assert!(run.findings().await.iter().all(|of| of.name != "member_missing"));
             let before = run.simulation.running();
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
             assert_eq!(result.next(), Some(&NextStep::Restore));

@@ -186,9 +186,9 @@ async fn plan_is_stale_only_if_a_difference_outlasts_a_leader_election() {
         BTreeMap::from([("etcd_service.a".parse().unwrap(), member)])
     };
     for (seconds, is_stale) in [(2, false), (10, true)] {
-        let (assumed, start) = (members(Some(ProbeResult::Down)), Instant::now());
+        let (assumed, start) = (members(Some(ProbeResult::Down(None))), Instant::now());
         let is_reachable = || start.elapsed().as_secs() >= seconds;
-        let probe = || async { members(is_reachable().then_some(ProbeResult::Down)) };
+        let probe = || async { members(is_reachable().then_some(ProbeResult::Down(None))) };
         assert_eq!(check_unchanged(&assumed, probe).await.is_err(), is_stale, "{seconds} s");
     }
 }
