@@ -9,7 +9,7 @@ use std::io::{self, Read as _, Write as _};
 use age::armor::{ArmoredReader, ArmoredWriter, Format};
 use age::secrecy::ExposeSecret as _;
 use age::stream::StreamReader;
-use age::{DecryptError, Decryptor, EncryptError, Encryptor, x25519};
+use age::{DecryptError, Decryptor, Encryptor, x25519};
 use thiserror::Error;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -43,10 +43,7 @@ pub enum SealError {
     IdentityAsRecipient,
     /// The library could not encrypt.
     #[error("sealing failed")]
-    Encrypt(#[from] EncryptError),
-    /// Writing to memory failed.
-    #[error("sealing failed")]
-    Write(#[from] io::Error),
+    Encrypt(#[from] io::Error),
 }
 
 /// An error in creating an unsealer or in unsealing. No variant contains a secret.
@@ -94,8 +91,9 @@ impl Sealer {
     /// Fails if the age library fails.
     pub fn seal(&self, secret: &[u8]) -> Result<String, SealError> {
         let recipients = self.0.iter().map(|one| one as &dyn age::Recipient);
+        let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
         let armored = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
-        let mut writer = Encryptor::with_recipients(recipients)?.wrap_output(armored)?;
+        let mut writer = encryptor.wrap_output(armored)?;
         writer.write_all(secret)?;
         let text = writer.finish()?.finish()?;
         Ok(String::from_utf8(text).map_err(io::Error::other)?)
