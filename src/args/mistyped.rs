@@ -80,8 +80,7 @@ pub fn suggest(mut error: clap::Error, root: &clap::Command, line: &[OsString]) 
         error.remove(ContextKind::SuggestedSubcommand);
         error.remove(ContextKind::Suggested);
         if let Some(tip) = tip {
-            let tip = ContextValue::StyledStrs(vec![tip.into()]);
-            error.insert(ContextKind::Suggested, tip);
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         } else if let Some(name) = near {
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(name));
         }
@@ -103,8 +102,7 @@ pub fn suggest(mut error: clap::Error, root: &clap::Command, line: &[OsString]) 
         [root, selected_subcommand(root, line)].into_iter().flat_map(clap::Command::get_arguments);
     let accepted: Vec<&str> = accepted.filter_map(clap::Arg::get_long).collect();
     if let Some(flag) = nearest(typed, accepted) {
-        let flag = ContextValue::String(format!("--{flag}"));
-        error.insert(ContextKind::SuggestedArg, flag);
+        error.insert(ContextKind::SuggestedArg, ContextValue::String(format!("--{flag}")));
     }
     error
 }

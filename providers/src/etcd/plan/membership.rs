@@ -373,9 +373,7 @@ pub(crate) fn remove_unstarted_initial_members(
     let is_first = first.is_some_and(|first| *first.name == *member);
     let all = ClusterAtTurn::of(service, None).and_then(|at| at.others("")).filter(|_| is_first);
     let left_over = cluster.members.iter().filter(|known| known.is_abandoned);
-    all.map_or_else(Vec::new, |all| {
-        left_over.map(|known| all.step(Change::remove(known))).collect()
-    })
+    Vec::from_iter(left_over.filter_map(|known| Some(all.as_ref()?.step(Change::remove(known)))))
 }
 
 fn learner_conflict(name: &str, learner: &Member) -> Refusal {

@@ -414,8 +414,7 @@ impl MemberPlan<'_> {
     /// restarting under its old identity and leaves an empty data directory behind.
     fn rejoin(self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let previous = self.set_aside(prior);
-        let at =
-            self.request.cluster.and_then(|service| ClusterAtTurn::of(service, self.request.turn));
+        let at = self.request.cluster.and_then(|of| ClusterAtTurn::of(of, self.request.turn));
         let lost = self.listed();
         let spared = at.zip(lost).and_then(|(at, lost)| at.wait_for_quorum_without(&lost.name));
         let mut steps: Vec<Step> = spared.into_iter().collect();
