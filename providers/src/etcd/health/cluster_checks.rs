@@ -120,7 +120,9 @@ pub(super) fn member_never_started(own: &Observation, _: &Status) -> Vec<Problem
         Problem::new("Member was added but never started", detail, advice.to_string())
     };
     let listed = own.state.api.list.iter().flat_map(|list| &list.members);
-    listed.filter(|of| of.name.is_empty() && of.client_urls.is_empty()).map(problem).collect()
+    // An initial member has its name from the beginning, and may since have left the configuration.
+    let unconfigured = listed.filter(|of| !own.member.peers.contains(&of.name));
+    unconfigured.filter(|of| of.client_urls.is_empty()).map(problem).collect()
 }
 
 /// Any member may report it, because those that already run etcd 3.5 cannot.

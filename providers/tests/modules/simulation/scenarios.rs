@@ -299,6 +299,21 @@ async fn initial_member_that_never_started_can_be_removed() {
     assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
 }
 
+/// The plan that drops the member cannot query the cluster, and so cannot remove it.
+#[tokio::test(start_paused = true)]
+async fn initial_member_that_was_dropped_without_a_removal_is_reported() {
+    let mut run = Run::new(3, true, 0, SharedTrace::default());
+    run.hosts[2].fault(6, HostFault::Fail);
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    run.desired.members.remove("m2");
+    run.simulation.overload(["h0".to_owned(), "h1".to_owned()]);
+    let planned = run.bench.make_plan(&run.hcl(), &PlanOptions::default()).await.unwrap();
+    run.simulation.overload([]);
+    run.bench.apply_plan(planned).await.unwrap();
+    let warnings = text(&run.apply(PlanOptions::default(), FOREVER).await.unwrap().diagnostics);
+    assert!(warnings.contains("etcdctl member remove"), "{warnings}");
+}
+
 /// A stale state predates a change of data directory. Applying with it must neither
 /// bootstrap the members again nor restart them together.
 #[tokio::test(start_paused = true)]

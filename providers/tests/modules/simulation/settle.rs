@@ -148,14 +148,15 @@ impl Run {
         let is_listed =
             diagnostics.iter().any(|d| d.summary == "Member was added but never started");
         let voters = self.simulation.voters();
-        let voters: Vec<&String> =
-            voters.iter().filter(|name| !name.is_empty() || !is_listed).collect();
         let wanted: Vec<&String> = self.desired.members.keys().collect();
+        let may_be_renamed = !self.desired.keep_existing_config.is_empty();
+        let has_started =
+            |name: &&String| wanted.contains(name) || may_be_renamed && !name.is_empty();
+        let voters = Vec::from_iter(voters.iter().filter(|name| !is_listed || has_started(name)));
         let (running, spare) = (self.simulation.running().len(), self.simulation.fault_tolerance());
         self.simulation.drop_connections();
         // A member that keeps its existing configuration also keeps its name.
-        let is_named = voters == wanted
-            || !self.desired.keep_existing_config.is_empty() && voters.len() == wanted.len();
+        let is_named = voters == wanted || may_be_renamed && voters.len() == wanted.len();
         if is_named && running == wanted.len() && self.simulation.fault_tolerance() == spare {
             return self.check_api_servers_reach_etcd();
         }
