@@ -294,7 +294,10 @@ pub(super) async fn survey(
         }
     }
     let mut clusters: BTreeMap<String, ClusterStatus> = BTreeMap::new();
-    for report in &reports {
+    // A firewall or a partition can hide members from one host, so use the host that sees the most.
+    let mut witnesses = Vec::from_iter(&reports);
+    witnesses.sort_by_key(|of| of.members.iter().filter(|member| !member.is_healthy).count());
+    for report in witnesses {
         let Ok(list) = &report.own.state.api.list else { continue };
         let id = &list.header.cluster_id;
         clusters.entry(id.clone()).or_insert_with(|| report.cluster(list, &member_hosts, &reports));
