@@ -1,5 +1,5 @@
-//! Connects a joining member with the members that are listed but no longer configured. The
-//! firewall of each admits only the members that were configured when it was written.
+//! Connects a member that joins or restarts with those that are listed but no longer configured.
+//! The firewall of each admits only the members that were configured when it was written.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ const ADMIT: &str =
     r#"! nft list set "$0" "$1" >/dev/null 2>&1 || nft add element "$0" "$1" "{ $2 }""#;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns the steps that must precede a planned join.
+/// Returns the steps that must precede a planned join or restart.
 pub(super) fn admit_listed(request: &PlanRequest<'_>, planned: &Planned) -> Vec<Step> {
     let joins = planned.member_changes.iter().any(|of| of.kind == MemberChangeKind::Join);
-    let own = request.proposed;
+    let (own, starts) = (request.proposed, !planned.member_changes.is_empty());
     let admit = |on: &Value, from: &Value| {
         let (host, (address, network)) = (attrs::host(on).ok()?, member::network(from).ok()?);
-        let table = Lifecycle::of(on).firewall().filter(|_| joins)?.table;
+        let table = Lifecycle::of(on).firewall().filter(|_| starts)?.table;
         Some([address].into_iter().chain(network.peer_address).map(move |source| {
             let set = if source.is_ipv6() { "listed_ip6" } else { "listed_ip" };
             steps::run(&host, &["sh", "-c", ADMIT, &table, set, &source.to_string()], TIMEOUT)

@@ -222,10 +222,13 @@ impl<'a> Reader<'a> {
         planned.rollback = Some(Rollback { covers, steps: restore.chain([serves]).collect() });
     }
 
-    /// Returns test requests to the member's client and peer ports, and to healthy peers' ports.
+    /// Returns test requests to the member's client and peer ports, and to the ports of the healthy
+    /// peers that stay. The firewall of a peer that leaves is no longer updated.
     fn connections(&self, cluster: &ObservedCluster) -> Vec<Ask> {
         let others = cluster.running().into_iter().flat_map(|running| &running.members);
-        let others = others.filter(|other| other.is_serving());
+        let leaving = cluster.members.values().filter(|of| of.desired.is_none());
+        let leaving = Vec::from_iter(leaving.flat_map(|of| &of.listed));
+        let others = others.filter(|other| other.is_serving() && !leaving.contains(other));
         let own = Lifecycle::of(self.attrs).peer_url();
         let others = others.map(|other| other.peer_url.to_string());
         let urls = own.clone().into_iter().chain(others.filter(|url| Some(url) != own.as_ref()));
