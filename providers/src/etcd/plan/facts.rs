@@ -106,17 +106,17 @@ impl<'r> MemberPlan<'r> {
         let peers = self.request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
         let mut entries = peers.filter_map(ObservedMember::view).flat_map(|view| &view.members);
         let Some(now) = self.request.cluster.and_then(|of| of.running()) else { return false };
-        // A previous member's data cannot form a cluster, so it must not block one without quorum.
-        let is_other = |id: &MemberId| {
-            id.cluster_id != now.id || id.member_id != known.id && now.healthy() >= now.quorum()
+        let is_other = |id: &MemberId| match id.cluster_id == now.id {
+            // A previous member's data forms no cluster, so it must not block one without quorum.
+            true => id.member_id != known.id && now.healthy() >= now.quorum(),
+            // If the state records this data, the cluster that responds may be the wrong one.
+            false => self.request.member.is_some_and(|own| own.id.as_ref() != Some(id)),
         };
+        let is_unnamed = entries.any(|of| of.id == known.id && of.name.is_empty());
         !known.healthy
             && match self.request.member.and_then(|own| own.probe.as_ref()) {
                 Some(ProbeResult::NoData) => known.is_voter || !known.client_url.is_empty(),
-                Some(ProbeResult::Down(id)) => {
-                    entries.any(|of| of.id == known.id && of.name.is_empty())
-                        || id.as_ref().is_some_and(is_other)
-                }
+                Some(ProbeResult::Down(id)) => is_unnamed || id.as_ref().is_some_and(is_other),
                 Some(ProbeResult::WaitingForPeers) => self.waits_for_another_cluster(),
                 _ => false,
             }
