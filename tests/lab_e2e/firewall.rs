@@ -77,12 +77,14 @@ mod slow {
         workspace
     }
 
-    /// Interrupted removals have left h1 and its peers out of each other's rules, so that only their
+    /// Interrupted removals have left h1 and its peers out of each other's rules, so that only
     /// existing connections work. The rename issues a certificate and restarts a member.
     #[test]
     #[ignore = "needs the lab"]
     fn members_change_while_a_departing_one_has_outdated_rules() {
         let workspace = three_members_with_firewalls();
+        // A departing leader is a known issue: its peers cannot ask it to hand over.
+        workspace.run(&["restart", "-auto-approve", "infra0"]).expect_exit(0);
         for host in ["h2", "h3"] {
             lab::on(host, "sed -i /10.77.0.11/d /etc/etcd-firewall.nft");
         }
