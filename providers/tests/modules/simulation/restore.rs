@@ -9,7 +9,7 @@ use quorate_providers::etcd::restore::{Cluster, KnownMember, Request};
 use quorate_providers::etcd::simulation::revision;
 use quorate_providers::registry::registry;
 
-use super::desired::{AUTHORITIES, DATA_DIRS, RELEASES};
+use super::desired::{AUTHORITIES, DATA_DIRS, Layout, RELEASES};
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
 use super::script::Act;
 use crate::restore_command::Session;
@@ -96,6 +96,13 @@ impl Run {
             match *attribute {
                 "version" | "image" => {
                     desired.release = RELEASES.iter().position(|of| text.contains(of)).unwrap();
+                    // Only the version of a package has a revision.
+                    if desired.is_systemd
+                        && desired.layout == Layout::Package
+                        && !text.contains('-')
+                    {
+                        desired.layout = Layout::Quorate;
+                    }
                 }
                 "data_dir" => {
                     desired.data_dir = DATA_DIRS.iter().position(|of| *of == text).unwrap()
