@@ -44,7 +44,7 @@ pub struct Snapshot {
     pub saved: Option<i64>,
     /// Whether the file has a checksum, which was verified.
     pub has_checksum: bool,
-    /// The cluster version, such as `3.5.0`, if the cluster had already decided on one.
+    /// The cluster version, such as `3.5.0`, unless it was still the `3.0.0` of a new cluster.
     pub version: Option<String>,
 }
 
@@ -216,7 +216,7 @@ fn key_value(mut record: &[u8]) -> Option<(&[u8], &[u8])> {
 fn version(database: &Database<impl ReadAt>) -> io::Result<Option<String>> {
     let Some(bucket) = database.bucket("cluster")? else { return Ok(None) };
     let Some(entry) = database.get(bucket, "clusterVersion")? else { return Ok(None) };
-    Ok(String::from_utf8(database.value(&entry)?).ok())
+    Ok(String::from_utf8(database.value(&entry)?).ok().filter(|version| version != "3.0.0"))
 }
 
 fn read_error(path: &Path, error: &io::Error) -> Box<Diagnostic> {

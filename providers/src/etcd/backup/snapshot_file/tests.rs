@@ -24,6 +24,16 @@ fn reads_metadata_of_a_valid_snapshot() {
     assert_eq!(snapshot.version.as_deref(), Some("3.6.0"));
 }
 
+/// A new cluster has etcd's `MinClusterVersion` until its leader has asked every member.
+#[test]
+fn version_of_a_new_cluster_is_unknown() {
+    let mut database = SAVED[..SAVED.len() - 32].to_vec();
+    for at in memchr::memmem::find_iter(SAVED, b"clusterVersion3.6.0") {
+        database[at + "clusterVersion3.".len()] = b'0';
+    }
+    assert_eq!(read(&database).unwrap().version, None);
+}
+
 #[test]
 fn truncation_is_detected_from_the_first_bytes() {
     let size = SAVED.len() as u64;
