@@ -13,7 +13,7 @@ use quorate_engine::config_graph::{ConfigGraph, build};
 use quorate_engine::context::Files;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::evaluation::Inputs;
-use quorate_engine::event::Events;
+use quorate_engine::event::{Events, IgnoreEvents};
 use quorate_engine::observe::ObserveContext;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::SavedInputs;
@@ -347,6 +347,15 @@ impl Session {
             diagnostics.extend_with(bucket.check_recipients(&self.identity.public_keys()));
         }
         Ok(PlanResult { planning, observed })
+    }
+
+    /// Plans without showing progress, closes the connections, and reports the unreachable hosts.
+    pub async fn plan_quietly(&self, of: &State, to: &mut Diagnostics) -> Result<Planning, Stop> {
+        let made = self.plan(of, &PlanOptions::default(), &IgnoreEvents, to).await;
+        self.hosts.close().await;
+        let planning = made?.planning;
+        planning.plan.unreached.iter().for_each(|host| to.push(host.diagnostic()));
+        Ok(planning)
     }
 
     /// Returns the order in which the plan is applied.

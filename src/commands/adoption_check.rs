@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::diag::{Diagnostic, Severity};
-use quorate_engine::event::IgnoreEvents;
-use quorate_engine::plan::{Action, Plan, PlanOptions};
+use quorate_engine::plan::{Action, Plan};
 use quorate_engine::state::State;
 
 use super::adopted_configuration::Files;
-use super::reporter::report_unreached;
 use crate::context::{Context, Stop};
 use crate::interrupt::runtime;
 use crate::review::plan_counts;
@@ -57,15 +55,10 @@ pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), 
 fn plan(context: &mut Context, files: Files) -> Result<Plan, Stop> {
     let session = Session::of_files(context, files.into_iter().collect())?;
     let (runtime, _interrupts) = runtime(None, session.hosts.clone())?;
-    let made = runtime.block_on(async {
-        let (state, options) = (State::default(), PlanOptions::default());
-        let made = session.plan(&state, &options, &IgnoreEvents, &mut context.diagnostics).await;
-        session.hosts.close().await;
-        made
-    })?;
-    report_unreached(context, &made.planning.plan);
+    let made =
+        runtime.block_on(session.plan_quietly(&State::default(), &mut context.diagnostics))?;
     context.diagnostics.reported()?;
-    Ok(made.planning.plan)
+    Ok(made.plan)
 }
 
 /// Lists each kind of change with its hosts, one per line.

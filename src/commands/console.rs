@@ -10,14 +10,11 @@ use quorate_engine::config::{Config, DiskFiles, Missing, has_configuration};
 use quorate_engine::config_graph::build;
 use quorate_engine::console::Console;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::event::IgnoreEvents;
-use quorate_engine::plan::PlanOptions;
 use quorate_engine::state::{FileStore, State};
 use quorate_engine::syntax::parse_expression;
 
 use self::entry::{Entry, HELP, Pending};
 use self::lines::{Input, Lines};
-use super::reporter::report_unreached;
 use crate::args::VariableArgs;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
@@ -61,15 +58,8 @@ pub fn run(context: &mut Context, args: &ConsoleArgs) -> Result<Exit, Stop> {
 fn with_plan(context: &mut Context, args: &ConsoleArgs) -> Result<Exit, Stop> {
     let session = Session::open(context, &args.variables)?;
     let state = state(context, args)?;
-    let options = PlanOptions::default();
     let (runtime, _interrupts) = runtime(None, session.hosts.clone())?;
-    let made = runtime.block_on(async {
-        let made = session.plan(&state, &options, &IgnoreEvents, &mut context.diagnostics).await;
-        session.hosts.close().await;
-        made
-    })?;
-    report_unreached(context, &made.planning.plan);
-    let tables = made.planning.tables;
+    let tables = runtime.block_on(session.plan_quietly(&state, &mut context.diagnostics))?.tables;
     let console = Console::planned(&session.inputs, &session.config_graph, tables);
     repl(context, &console)
 }

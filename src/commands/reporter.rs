@@ -75,7 +75,7 @@ impl Reporter {
 
     /// Reports a plan that has already been reviewed, without rendering it as text.
     pub fn report_reviewed(&self, context: &mut Context, plan: &Plan) -> Summary {
-        report_unreached(context, plan);
+        plan.unreached.iter().for_each(|host| context.diagnostics.push(host.diagnostic()));
         plan.warnings.iter().for_each(|warning| context.diagnostics.push(warning.clone()));
         let summary = Summary::of(plan, context.diagnostics.iter().map(|found| found.summary));
         match self {
@@ -121,11 +121,4 @@ pub fn progress(context: &mut Context) -> Result<Arc<Progress>, Stop> {
         true => Progress::live(view),
         false => Progress::new(context.ui.live(), view),
     }))
-}
-
-/// Reports each unreachable host as an error: the plan is valid, but incomplete.
-pub fn report_unreached(context: &mut Context, plan: &Plan) {
-    for host in &plan.unreached {
-        context.diagnostics.error(host.diagnostic());
-    }
 }
