@@ -70,7 +70,7 @@ impl Evaluator<'_> {
     ) -> Reported {
         let FunctionError { arg, message } =
             if self.redact_values { error.redacted() } else { error };
-        let blamed = arg.and_then(|at| Some((argument(call, at)?, function.param_name(at)?)));
+        let blamed = arg.and_then(|at| Some((argument(call, at)?, function.param(at)?.name)));
         let (at, problem) = match blamed {
             Some((argument, param)) => {
                 let detail = format!("Invalid value for {param:?} parameter: {message}.");

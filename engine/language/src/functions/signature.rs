@@ -60,7 +60,7 @@ pub struct Function {
 /// A parameter.
 #[derive(Clone, Copy, Debug)]
 pub struct Param {
-    name: &'static str,
+    pub(crate) name: &'static str,
     shape: Shape,
     form: Form,
     nullable: bool,
@@ -284,13 +284,8 @@ impl Function {
         }
     }
 
-    fn param(&self, index: usize) -> Option<&Param> {
+    pub(crate) fn param(&self, index: usize) -> Option<&Param> {
         self.params.get(index).or(self.rest.as_ref())
-    }
-
-    /// The name of a parameter.
-    pub(crate) fn param_name(&self, index: usize) -> Option<&'static str> {
-        self.param(index).map(|param| param.name)
     }
 
     /// Returns a message fragment if `given` is not a valid number of arguments.
