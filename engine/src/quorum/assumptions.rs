@@ -18,6 +18,9 @@ pub fn change_since(planned: &ProbeResult, now: Option<&ProbeResult>) -> Option<
         (ProbeResult::Responding(before), ProbeResult::Responding(after)) => {
             identity_change(before, after)
         }
+        (ProbeResult::Down(before), ProbeResult::Down(after @ Some(_))) if before != after => {
+            Some("is still down, but now has the data of another member or cluster".to_owned())
+        }
         _ => None,
     }
 }

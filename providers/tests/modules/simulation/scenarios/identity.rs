@@ -151,6 +151,22 @@ async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn plan_is_stale_once_a_stopped_member_has_other_data() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.begin_outage(1, Outage::Stopped);
+            let plan = run.plan(PlanOptions::default()).await?;
+            bootstrap_m1_alone(run);
+            run.begin_outage(1, Outage::Stopped);
+            let errors = crate::text(&run.apply_plan(plan, FOREVER).await?.diagnostics);
+            assert!(errors.contains("the data of another member or cluster"), "{errors}");
+            assert_m1_rejoins(run).await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn stopped_cluster_starts_without_the_member_that_has_other_data() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
