@@ -83,8 +83,15 @@ mod slow {
     #[ignore = "needs the lab"]
     fn members_change_while_a_departing_one_has_outdated_rules() {
         let workspace = three_members_with_firewalls();
-        // A departing leader is a known issue: its peers cannot ask it to hand over.
-        workspace.run(&["restart", "-auto-approve", "infra0"]).expect_exit(0);
+        // Its peers must be able to ask a departing leader to hand over.
+        let status = workspace.run(&["status", "-json"]).out;
+        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+        let mut members = status["clusters"][0]["members"].as_array().unwrap().iter();
+        let first = members.clone().find(|member| member["name"] == "infra0").unwrap();
+        let leader = members.find(|member| member["is_leader"] == true).unwrap();
+        let through = format!("-member={}", leader["name"].as_str().unwrap());
+        let id = first["id"].as_str().unwrap();
+        workspace.run(&["etcdctl", &through, "move-leader", id]).expect_exit(0);
         for host in ["h2", "h3"] {
             lab::on(host, "sed -i /10.77.0.11/d /etc/etcd-firewall.nft");
         }

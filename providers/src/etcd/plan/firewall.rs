@@ -23,17 +23,19 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) fn admit_listed(request: &PlanRequest<'_>, planned: &Planned) -> Vec<Step> {
     let joins = planned.member_changes.iter().any(|of| of.kind == MemberChangeKind::Join);
     let (own, starts) = (request.proposed, !planned.member_changes.is_empty());
-    let admit = |on: &Value, from: &Value| {
-        let (host, (address, network)) = (attrs::host(on).ok()?, member::network(from).ok()?);
-        let table = Lifecycle::of(on).firewall().filter(|_| starts)?.table;
-        Some([address].into_iter().chain(network.peer_address).map(move |source| {
-            let set = if source.is_ipv6() { "listed_ip6" } else { "listed_ip" };
-            steps::run(&host, &["sh", "-c", ADMIT, &table, set, &source.to_string()], TIMEOUT)
-        }))
-    };
     let pairs = peers(request).filter_map(departing).flat_map(|old| [(own, old), (old, own)]);
-    let admitted = pairs.filter_map(|(on, from)| admit(on, from)).flatten();
+    let admitted = pairs.filter(|_| starts).filter_map(|(on, from)| admit(on, from)).flatten();
     admitted.chain(until_connected(request).filter(|_| joins)).collect()
+}
+
+/// Returns the steps that open the firewall of one member, if it has one, to another member.
+pub(super) fn admit(on: &Value, from: &Value) -> Option<impl Iterator<Item = Step> + use<>> {
+    let (host, (address, network)) = (attrs::host(on).ok()?, member::network(from).ok()?);
+    let table = Lifecycle::of(on).firewall()?.table;
+    Some([address].into_iter().chain(network.peer_address).map(move |source| {
+        let set = if source.is_ipv6() { "listed_ip6" } else { "listed_ip" };
+        steps::run(&host, &["sh", "-c", ADMIT, &table, set, &source.to_string()], TIMEOUT)
+    }))
 }
 
 /// Tests the peer ports, which the plan cannot do while this firewall has its previous rules.

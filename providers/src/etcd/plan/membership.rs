@@ -14,8 +14,8 @@ use quorate_engine::resource::{DestroyRequest, PlanRequest, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Step};
 
-use super::learner;
 use super::upgrade::{self, Minor, PeerVersions};
+use super::{firewall, learner};
 use crate::advice::Advice;
 use crate::attrs;
 use crate::attrs::typed::Names;
@@ -353,7 +353,10 @@ pub(crate) fn leave(request: &DestroyRequest<'_>) -> Vec<Step> {
     let Some(known) = at.cluster.find(&listed.name) else { return Vec::new() };
     let name = &*known.name;
     let Some(others) = at.others(name) else { return Vec::new() };
-    let mut steps = at.remove(&others, name);
+    // The member may be the leader, which its peers must reach to ask it to hand over.
+    let staying = at.service.members.values().flat_map(|of| &of.desired).filter(|_| known.healthy);
+    let admitted = staying.filter_map(|peer| firewall::admit(request.prior, peer)).flatten();
+    let mut steps = Vec::from_iter(admitted.chain(at.remove(&others, name)));
     steps.push(others.wait_for_quorum_without(name, &at.cluster.id));
     if known.healthy {
         steps.push(others.step(Change::MoveLeader { member: name.to_owned() }));
