@@ -161,7 +161,7 @@ impl Cluster {
         assert_eq!(self.as_root(&["get", "after", "c"]), "before\nx\n");
         self.as_root(&["put", "again", "x"]);
         lab::lab(&["reset", "h2", "h4"]);
-        workspace.run(restore).expect_exit(0);
+        workspace.run(&[restore, &["-exclude-survivor=infra1,infra3"]].concat()).expect_exit(0);
         assert_eq!(self.as_root(&["get", "after", "c"]), "again\nx\nbefore\nx\n");
         workspace.run(&APPLY).expect_exit(0);
     }

@@ -102,7 +102,8 @@ mod slow {
         for host in ["h2", "h3"] {
             lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
         }
-        workspace.run(&["restore", "-confirm=module.etcd", &lab::etcdutl_flag()]).expect_exit(0);
+        let (lost, etcdutl) = ("-exclude-survivor=infra1,infra2", lab::etcdutl_flag());
+        workspace.run(&["restore", "-confirm=module.etcd", lost, &etcdutl]).expect_exit(0);
         assert!(client.keys("app").contains("app"));
     }
 

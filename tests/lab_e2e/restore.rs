@@ -229,6 +229,11 @@ fn check_quorum_loss_recovery(workspace: Workspace, members: usize, left: usize)
     assert!(refused.err.contains("quorate restore"), "{}", refused.err);
     // Without confirmation, nothing is copied.
     let restore = &["restore", "-powered-off=infra4"][..=away.len()];
+    // A new machine looks like one that has booted without its data disk.
+    let new = format!("-exclude-survivor=infra{}", left + 1);
+    let stopped = workspace.run(restore).expect_exit(3).err;
+    assert!(stopped.contains("Is its disk mounted?") && stopped.contains(&new), "{stopped}");
+    let restore = &[restore, &[&new]].concat()[..];
     let asked = workspace.run(restore);
     assert!(
         asked.out.contains("Inspect the data of the surviving members") && asked.code != Some(0)

@@ -292,8 +292,9 @@ mod slow {
         for host in ["h2", "h3"] {
             lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
         }
-        assert_temporary_etcd_is_private(&workspace, &RESTORE, "quorate-etcd.service");
-        workspace.run(&RESTORE).expect_exit(0);
+        let restore = [&RESTORE[..], &["-exclude-survivor=infra1,infra2"]].concat();
+        assert_temporary_etcd_is_private(&workspace, &restore, "quorate-etcd.service");
+        workspace.run(&restore).expect_exit(0);
     }
 
     #[test]

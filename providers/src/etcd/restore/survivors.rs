@@ -47,26 +47,32 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     /// Returns the voters that have data and that the operator has not excluded.
-    fn survivors<'s>(&self, found: &'s Survey) -> Result<Vec<&'s KnownMember>, Diagnostic> {
+    fn survivors<'s>(&mut self, found: &'s Survey) -> Result<Vec<&'s KnownMember>, O::Error> {
         let counts = |of: &KnownMember| !self.request.excluded_survivors.contains(&*of.name);
         let mut unreached = self.cluster.unreached(&found.members).filter(|of| counts(of));
         if let Some(member) = unreached.find(|of| !self.request.powered_off.contains(&*of.name)) {
-            return Err(unreadable(&member.name, "Its host is unreachable.", ""));
+            return Err(unreadable(&member.name, "Its host is unreachable.", "").into());
         }
         let reached = found.members.members.iter().filter(|member| counts(&member.known));
-        if let Some((of, path)) =
-            reached.clone().find_map(|of| Some((of, of.state.missing_mount.as_ref()?)))
-        {
-            return Err(unreadable(&of.known.name, &format!("{path} is not mounted."), ""));
-        }
         // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
-        let voters = reached.filter(|member| !member.is_learner());
+        let voters = reached.clone().filter(|member| !member.is_learner());
         let survivors = Vec::from_iter(voters.filter(|of| of.state.has_data).map(|of| &of.known));
+        for of in reached {
+            let why = match &of.state.missing_mount {
+                Some(path) => format!("{path} is not mounted."),
+                None if of.state.has_data || of.is_learner() || survivors.is_empty() => continue,
+                // After a reboot, a disk that was mounted by hand looks like a lost one.
+                None => format!("{} has no member data. Is its disk mounted?", of.known.data_dir),
+            };
+            self.diagnostics.push(unreadable(&of.known.name, &why, ""));
+        }
+        self.diagnostics.reported()?;
         let detail = "No voting member that is reachable and not excluded has data.";
         let help = "Bring a host with member data back online. If all are lost, restore from a \
                     snapshot: quorate restore SNAPSHOT";
         let none = Diagnostic::error("No surviving data", detail).help(help);
-        if survivors.is_empty() { Err(none.next(NextStep::RestoreSnapshot)) } else { Ok(survivors) }
+        let none = none.next(NextStep::RestoreSnapshot);
+        if survivors.is_empty() { Err(none.into()) } else { Ok(survivors) }
     }
 
     /// Fails if a learner may have a higher revision than the newest voter.

@@ -315,6 +315,24 @@ async fn recovery_waits_until_the_newest_survivor_can_be_read() {
     .await;
 }
 
+/// Hosts that boot without their hand-mounted disks look like this too.
+#[tokio::test(start_paused = true)]
+async fn only_the_operator_gives_up_the_members_without_data() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            (1..3).for_each(|host| run.lose_data(host));
+            assert_restore_stops_nothing(run, None, "-exclude-survivor=m1").await;
+            run.excluded_survivors.set(vec!["m1".to_owned()]);
+            assert_restore_stops_nothing(run, None, "-exclude-survivor=m2").await;
+            run.excluded_survivors.set(vec!["m1".to_owned(), "m2".to_owned()]);
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!(run.simulation.voters(), ["m0", "m1", "m2"]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn operator_can_exclude_an_unreadable_survivor() {
     scenario(5, |run| {
