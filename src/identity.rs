@@ -94,16 +94,6 @@ pub struct LocalIdentity {
 }
 
 impl LocalIdentity {
-    /// Uses the identity at `location`, and also encrypts for `recipients`.
-    #[cfg(test)]
-    pub fn new(location: Location, recipients: Vec<String>) -> LocalIdentity {
-        LocalIdentity {
-            location,
-            recipients,
-            ..LocalIdentity::from_environment(&Environment::default())
-        }
-    }
-
     /// Uses only the environment, without a configuration.
     pub fn from_environment(environment: &Environment) -> LocalIdentity {
         LocalIdentity::opening(environment, &UnsealMethods::default())
@@ -232,6 +222,17 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    impl LocalIdentity {
+        /// Uses the identity at `location`, and also encrypts for `recipients`.
+        pub fn new(location: Location, recipients: Vec<String>) -> LocalIdentity {
+            LocalIdentity {
+                location,
+                recipients,
+                ..LocalIdentity::from_environment(&Environment::default())
+            }
+        }
+    }
 
     #[test]
     fn generated_identity_is_private_and_round_trips() {

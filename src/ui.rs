@@ -57,27 +57,6 @@ impl Ui {
         }
     }
 
-    /// Creates a colorless UI for tests.
-    #[cfg(test)]
-    pub fn new(
-        out: impl Write + Send + 'static,
-        err: impl Write + Send + 'static,
-        input: Option<Box<dyn BufRead + Send>>,
-    ) -> Ui {
-        let view = ViewOptions::new(false, 80);
-        Ui {
-            out: Box::new(out),
-            view,
-            err: Box::new(err),
-            err_view: view,
-            input,
-            live: || Box::new(io::sink()),
-            is_live: false,
-            stream: None,
-            last: Vec::new(),
-        }
-    }
-
     /// Returns a second handle to standard output for lines that must appear immediately.
     pub fn live(&self) -> Box<dyn Write + Send> {
         (self.live)()
@@ -290,6 +269,28 @@ fn cannot_prompt(question: &Question, word: &str, may_ask: bool) -> Diagnostic {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Ui {
+        /// Creates a colorless UI for tests.
+        pub fn new(
+            out: impl Write + Send + 'static,
+            err: impl Write + Send + 'static,
+            input: Option<Box<dyn BufRead + Send>>,
+        ) -> Ui {
+            let view = ViewOptions::new(false, 80);
+            Ui {
+                out: Box::new(out),
+                view,
+                err: Box::new(err),
+                err_view: view,
+                input,
+                live: || Box::new(io::sink()),
+                is_live: false,
+                stream: None,
+                last: Vec::new(),
+            }
+        }
+    }
 
     fn answer(text: &str) -> bool {
         let input: Box<dyn BufRead + Send> = Box::new(io::Cursor::new(text.to_owned()));
