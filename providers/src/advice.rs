@@ -37,11 +37,9 @@ pub enum Advice {
 impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Advice::NeverStarted(id) => write!(
-                f,
-                "To remove it, run `quorate etcdctl member remove {id}`. Otherwise, the next plan \
-                 that changes the membership removes it first."
-            ),
+            Advice::NeverStarted(id) => {
+                write!(f, "To remove it, run `quorate etcdctl member remove {id}`.")
+            }
             Advice::UnknownLearner(id) => write!(
                 f,
                 "Find out who uses this learner. Then promote it with `quorate etcdctl member \
