@@ -3,6 +3,7 @@
 //! Each host reports its certificates and the local member list, and then queries every listed
 //! member. The first host's view is reported: it is what clients in that network see.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::observe::join_all;
@@ -296,7 +297,7 @@ pub(super) async fn survey(
     let mut clusters: BTreeMap<String, ClusterStatus> = BTreeMap::new();
     // A firewall or a partition can hide members from one host, so use the host that sees the most.
     let mut witnesses = Vec::from_iter(&reports);
-    witnesses.sort_by_key(|of| of.members.iter().filter(|member| !member.is_healthy).count());
+    witnesses.sort_by_key(|of| Reverse(of.members.iter().filter(|it| it.is_healthy).count()));
     for report in witnesses {
         let Ok(list) = &report.own.state.api.list else { continue };
         let id = &list.header.cluster_id;
