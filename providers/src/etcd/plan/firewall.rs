@@ -51,7 +51,7 @@ fn until_connected(request: &PlanRequest<'_>) -> Option<Step> {
 }
 
 /// Returns a listed, reachable member whose addresses are no longer configured.
-fn departing(peer: &ObservedMember) -> Option<&Value> {
+pub(super) fn departing(peer: &ObservedMember) -> Option<&Value> {
     let old = peer.stored.as_ref().filter(|_| peer.listed.is_some() && peer.probe.is_some())?;
     let stays = peer.desired.iter().any(|new| attrs::same(old, new, &["address", "peer_address"]));
     (!stays).then_some(old)

@@ -226,7 +226,8 @@ impl<'a> Reader<'a> {
     /// peers that stay. The firewall of a peer that leaves is no longer updated.
     fn connections(&self, cluster: &ObservedCluster) -> Vec<Ask> {
         let others = cluster.running().into_iter().flat_map(|running| &running.members);
-        let leaving = cluster.members.values().filter(|of| of.desired.is_none());
+        let leaving =
+            cluster.members.values().filter(|of| super::firewall::departing(of).is_some());
         let leaving = Vec::from_iter(leaving.flat_map(|of| &of.listed));
         let others = others.filter(|other| other.is_serving() && !leaving.contains(other));
         let own = Lifecycle::of(self.attrs).peer_url();
