@@ -320,7 +320,9 @@ impl<O: Operator> Restoring<'_, O> {
         let Some(own) = record.unfinished.clone() else { return Ok(Some(record)) };
         let (preview, found) = self.preview(found).await?;
         let mut resumable = None;
-        if !self.request.excluded_survivors.contains(&*own.name) {
+        // The flag may be left from the first run, and must not discard the writes made since.
+        let serves = found.members.serving().iter().any(|id| **id == *record.cluster_id);
+        if serves || !self.request.excluded_survivors.contains(&*own.name) {
             let is_own = |of: &&KnownMember| of.peer_url == own.peer_url && !of.is_learner;
             let member = preview.members.iter().find(is_own).ok_or_else(|| unavailable(&own))?;
             self.check_settings(&preview, &found, own.version.as_deref())?;

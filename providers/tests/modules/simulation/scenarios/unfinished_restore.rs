@@ -136,6 +136,22 @@ async fn only_the_operator_gives_up_the_restored_member() {
     .await;
 }
 
+/// The flag was meant for the empty host that then received the restored data.
+#[tokio::test(start_paused = true)]
+async fn repeated_exclusion_keeps_a_restored_member_that_serves() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            restore_without_finishing(run, 0).await?;
+            let restored = run.simulation.running()["h0"].0.clone();
+            run.excluded_survivors.set(vec!["m0".to_owned()]);
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!(run.simulation.running()["h0"].0, restored);
+            run.converge().await
+        })
+    })
+    .await;
+}
+
 /// Two members cannot be stopped, so the previous cluster keeps its quorum.
 #[tokio::test(start_paused = true)]
 async fn abandoned_restore_keeps_the_record_of_the_previous_one() {
