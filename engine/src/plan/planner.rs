@@ -12,6 +12,7 @@ mod orphans;
 mod renewal;
 mod request;
 mod safety;
+mod stopped_members;
 mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -210,6 +210,12 @@ impl ObservedMember {
         self.probe.as_ref()?.view()
     }
 
+    /// Returns the ID of the cluster whose data the member has, if it is down.
+    pub fn stopped_in(&self) -> Option<&Text> {
+        let Some(ProbeResult::Down(Some(id))) = &self.probe else { return None };
+        Some(&id.cluster_id)
+    }
+
     /// Returns the attributes that describe the member's current location.
     pub fn attrs(&self) -> Option<&Value> {
         self.stored.as_ref().or(self.desired.as_ref())

@@ -212,6 +212,7 @@ impl Planner<'_> {
             _ => None,
         });
         self.plan.warnings.extend(split);
+        services.iter().for_each(|of| diagnostics.extend_with(self.check_stopped_members(&of.0)));
         for (cluster, member_changes) in
             services.iter().filter(|(_, member_changes)| !member_changes.is_empty())
         {

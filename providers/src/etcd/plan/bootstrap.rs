@@ -6,7 +6,6 @@
 //! prevents the unit from starting when the member's data is missing. A static pod gets an
 //! `--initial-cluster` with which it cannot join.
 
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::quorum::{ObservedMember, ProbeResult};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
@@ -22,7 +21,6 @@ use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::host::files;
-use crate::transport::sh;
 
 const TOKEN_FLAG: &str = "initial-cluster-token";
 
@@ -156,25 +154,6 @@ pub(super) fn with_drop_in(
     planned.after = guard.installed(&planned.after);
     planned.steps.extend(guard.install(host));
     Ok(planned)
-}
-
-/// Refuses to start a member on another cluster's data while a stopped peer has the data of the
-/// recorded cluster. Both clusters could then accept writes.
-pub(super) fn other_cluster_error(request: &PlanRequest<'_>) -> Option<Diagnostic> {
-    let stopped_in = |member: &ObservedMember| match &member.probe {
-        Some(ProbeResult::Down(Some(id))) => Some(id.cluster_id.clone()),
-        _ => None,
-    };
-    let (members, own) = (&request.cluster?.members, request.member?);
-    let (found, recorded) = (stopped_in(own)?, &own.id.as_ref()?.cluster_id);
-    members.values().filter_map(stopped_in).find(|of| of == recorded && *of != found)?;
-    let addr = sh::quote(&members.iter().find(|of| of.1 == own)?.0.to_string()).to_string();
-    let detail = format!("Its data is of cluster {found}, but the state records {recorded}.");
-    let help = format!(
-        "Start the other members first. The apply after that renames this member's data, and adds \
-         it again:\n  quorate apply -exclude={addr}"
-    );
-    Some(Diagnostic::error("Member has the data of another cluster", detail).help(help))
 }
 
 /// Refuses to change a member whose data file system is not mounted. The member would seem to have

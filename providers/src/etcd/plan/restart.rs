@@ -11,7 +11,7 @@ use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::etcd::api::{Call, Credentials};
 use crate::etcd::plan::membership::ClusterAtTurn;
-use crate::etcd::plan::{bootstrap, membership, upgrade};
+use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
@@ -89,7 +89,6 @@ impl MemberPlan<'_> {
     /// Restarts the member without waiting for health, which is impossible without quorum.
     pub(super) fn start_alone(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         self.check_no_preparation_needed(prior)?;
-        bootstrap::other_cluster_error(self.request).map_or(Ok(()), Err)?;
         let planned = self.run(prior)?;
         let (_, process) = self.next_process(prior, &planned.after)?;
         // The cluster may have recovered by the time the step runs.

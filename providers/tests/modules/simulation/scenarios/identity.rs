@@ -151,6 +151,59 @@ async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn member_with_other_data_is_not_started_while_its_peers_are_unreachable() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            bootstrap_m1_alone(run);
+            run.begin_outage(1, Outage::Stopped);
+            for host in [0, 2] {
+                run.hosts[host].fault(0, HostFault::Unreachable);
+            }
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            assert!(!run.simulation.running().contains_key("h1"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_members_join_another_cluster_only_on_request() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            bootstrap_m1_alone(run);
+            [0, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
+            assert_refused(run, PlanOptions::default(), "Only the other cluster responds").await?;
+            let replace = ["m0", "m2"].map(|name| run.desired.addr_of(name).parse().unwrap());
+            let options = PlanOptions { replace: replace.into(), ..PlanOptions::default() };
+            let result = run.apply(options, FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            let running = run.simulation.running();
+            assert!(["h0", "h2"].iter().all(|host| running[*host].0 == running["h1"].0));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_a_restore_left_out_are_not_started_beside_it() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.restore_minority().await?;
+            (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            let others = ["m1", "m2"].map(|name| run.desired.addr_of(name).parse().unwrap());
+            let extent = Extent::Except(others.into());
+            run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+            assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h0"]);
+            assert_m1_rejoins(run).await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn plan_is_stale_once_a_stopped_member_has_other_data() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
