@@ -131,6 +131,8 @@ impl Inner {
         // No host has data left to show that this cluster was bootstrapped before.
         if !self.data.values().any(|clusters| clusters.contains(&cluster)) {
             self.clusters.remove(&cluster);
+            // From here on, the second cluster is simulated, and is counted when it has quorum.
+            self.rebootstrapped.remove(&cluster);
         }
         let started = self.bootstrap(flags.get("initial-cluster")?, own, cluster.clone(), token);
         if started.is_none() {
