@@ -444,7 +444,8 @@ def survivor(cluster):
     script = f"cp {DATA}/member/snap/db {copy}; {etcdutl_restore(1, copy, [1])} --skip-hash-check"
     manual = timed(lab.on, 1, script)
     lab.on(1, f"rm -r {DATA}/manual*")
-    quorate = observed(cluster, cluster.quorate, "restore", "-confirm=module.etcd")
+    arguments = "restore", "-confirm=module.etcd", "-exclude-survivor=m2,m3"
+    quorate = observed(cluster, cluster.quorate, *arguments)
     first_write = min(quorate.writes) - quorate.start
     yield ratio("From a survivor, until writes work", first_write, manual, 2)
 
