@@ -102,7 +102,7 @@ mod slow {
         for host in ["h2", "h3"] {
             lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
         }
-        let (lost, etcdutl) = ("-exclude-survivor=infra1,infra2", lab::etcdutl_flag());
+        let (lost, etcdutl) = ("-exclude-survivor=etcd2,etcd3", lab::etcdutl_flag());
         workspace.run(&["restore", "-confirm=module.etcd", lost, &etcdutl]).expect_exit(0);
         assert!(client.keys("app").contains("app"));
     }
