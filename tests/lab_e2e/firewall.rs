@@ -87,10 +87,11 @@ mod slow {
         let status = workspace.run(&["status", "-json"]).out;
         let status: serde_json::Value = serde_json::from_str(&status).unwrap();
         let mut members = status["clusters"][0]["members"].as_array().unwrap().iter();
-        let first = members.clone().find(|member| member["name"] == "infra0").unwrap();
         let leader = members.find(|member| member["is_leader"] == true).unwrap();
         let through = format!("-member={}", leader["name"].as_str().unwrap());
-        let id = first["id"].as_str().unwrap();
+        let list = workspace.run(&["etcdctl", "member", "list"]).out;
+        let first = list.lines().find(|line| line.contains("infra0")).unwrap();
+        let (id, _) = first.split_once(',').unwrap();
         workspace.run(&["etcdctl", &through, "move-leader", id]).expect_exit(0);
         for host in ["h2", "h3"] {
             lab::on(host, "sed -i /10.77.0.11/d /etc/etcd-firewall.nft");

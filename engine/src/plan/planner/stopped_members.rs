@@ -35,11 +35,11 @@ impl Planner<'_> {
         let help = match running {
             None => {
                 "If the recorded cluster is lost, run `quorate restore`. Otherwise, bring back \
-                     its hosts and start only its members. The next apply rebuilds the others:"
+                 its hosts and start only its members. The next apply rebuilds the others:"
             }
             Some(_) => {
                 "Only the other cluster responds. If it was started by mistake, stop it and \
-                        apply again. To join it instead, and give up the recorded cluster's data:"
+                 apply again. To join it instead, and give up the recorded cluster's data:"
             }
         };
         let error =

@@ -1,7 +1,7 @@
 //! Collects the status of clusters and their members for `quorate status`.
 //!
 //! Each host reports its certificates and the local member list, and then queries every listed
-//! member. The first host's view is reported: it is what clients in that network see.
+//! member. The view of the host that sees the most healthy members is reported.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
