@@ -95,6 +95,10 @@ impl Run {
         self.check_adoptable()
     }
 
+    fn is_restoring(&self) -> bool {
+        self.bench.lock().state().restores.values().any(|record| record.unfinished.is_some())
+    }
+
     /// After the states diverged, neither is complete. Checks that `quorate adopt` can still work.
     fn check_adoptable(&self) -> Result<(), String> {
         let is_served = self.simulation.fault_tolerance().is_some();
@@ -303,7 +307,8 @@ impl Run {
                 };
             }
             NextStep::ApplyAll | NextStep::PlanAgain => return Ok(true),
-            NextStep::Import { objects } if !self.has_diverged_states => {
+            // A cluster that a restore has stopped cannot be adopted instead.
+            NextStep::Import { objects } if !self.has_diverged_states || self.is_restoring() => {
                 let block = |(to, id): &(String, String)| {
                     format!("import {{\n to = {to}\n id = {id:?}\n}}\n")
                 };
