@@ -1,7 +1,6 @@
 //! Batches concurrent calls to one host into few round trips over one connection.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_engine::world::{Op, Query, Reply, StepResults, Tracker, WorldError};
@@ -21,7 +20,6 @@ type Calls<I, O> = Vec<(I, oneshot::Sender<O>)>;
 pub struct HostBatcher {
     /// The connection.
     pub machine: Arc<dyn Machine>,
-    round_trips: AtomicUsize,
     asks: Mutex<Calls<Vec<Query>, Result<Answers, WorldError>>>,
     acts: Mutex<Calls<(Vec<Op>, Tracker), StepResults>>,
     at_once: Semaphore,
@@ -34,17 +32,11 @@ impl HostBatcher {
     pub fn new(machine: Arc<dyn Machine>) -> HostBatcher {
         HostBatcher {
             machine,
-            round_trips: AtomicUsize::new(0),
             asks: Mutex::default(),
             acts: Mutex::default(),
             at_once: Semaphore::new(MAX_CONCURRENT_ROUND_TRIPS),
             acting: tokio::sync::Mutex::default(),
         }
-    }
-
-    /// Returns the number of round trips so far.
-    pub fn round_trips(&self) -> usize {
-        self.round_trips.load(Ordering::Relaxed)
     }
 
     /// Runs queries, in one round trip with those of other waiting callers.
@@ -58,7 +50,6 @@ impl HostBatcher {
             let Ok(_permit) = self.at_once.acquire().await else { return };
             let calls = take(&self.asks);
             if !calls.is_empty() {
-                self.round_trips.fetch_add(1, Ordering::Relaxed);
                 answer_all(&*self.machine, calls).await;
             }
         });
@@ -73,7 +64,6 @@ impl HostBatcher {
             let Ok(_permit) = self.at_once.acquire().await else { return };
             let calls = take(&self.acts);
             if !calls.is_empty() {
-                self.round_trips.fetch_add(1, Ordering::Relaxed);
                 let ((objects, trackers), callers): ((Vec<_>, Vec<_>), Vec<_>) =
                     calls.into_iter().unzip();
                 let outcomes = self.machine.act(&objects, &trackers).await;

@@ -111,11 +111,6 @@ impl Hosts {
         Hosts { fakes, ..Hosts::default() }
     }
 
-    /// Returns the number of round trips to a host so far.
-    pub fn round_trips(&self, host: &Host) -> usize {
-        self.batcher_for(host).map_or(0, |batcher| batcher.round_trips())
-    }
-
     /// Keeps other runs from changing these hosts until [`Hosts::close`].
     ///
     /// # Errors

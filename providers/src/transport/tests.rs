@@ -1,12 +1,16 @@
 //! Runs the same tests against every transport that needs no network.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_engine::world::{
-    Act as _, Content, Expect, Host, Look as _, Op, Query, Reply, WantContent,
+    Act as _, Content, Expect, Host, Look as _, Op, Query, Reply, StepResults, Tracker,
+    WantContent, WorldError,
 };
 
 use super::Hosts;
+use super::batching::HostBatcher;
+use super::machine::{Answers, Machine, Stream};
 use crate::transport::connection::{Connection, Transport};
 use quorate_engine::digest::sha256_hex;
 
@@ -29,6 +33,38 @@ fn hosts() -> Hosts {
     let fakes = super::fake::Fakes::default();
     fakes.host("h1");
     Hosts::with_fakes(fakes)
+}
+
+/// A connection that counts its round trips.
+struct Counted(Arc<dyn Machine>, AtomicUsize);
+
+impl Counted {
+    fn open(hosts: &Hosts, host: &Host) -> Arc<Counted> {
+        let counted = Arc::new(Counted(hosts.open(host).unwrap(), AtomicUsize::new(0)));
+        hosts.all_batchers().insert(host.clone(), Ok(Arc::new(HostBatcher::new(counted.clone()))));
+        counted
+    }
+
+    fn round_trips(&self) -> usize {
+        self.1.load(Ordering::Relaxed)
+    }
+}
+
+#[async_trait::async_trait]
+impl Machine for Counted {
+    async fn ask(&self, queries: &[Query]) -> Result<Answers, WorldError> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.ask(queries).await
+    }
+
+    async fn act(&self, objects: &[Vec<Op>], trackers: &[Tracker]) -> Vec<StepResults> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.act(objects, trackers).await
+    }
+
+    async fn dial(&self, host: &str, port: u16) -> std::io::Result<Box<dyn Stream>> {
+        self.0.dial(host, port).await
+    }
 }
 
 /// Returns the user and group of this process, so that the tests do not need root.
@@ -436,6 +472,7 @@ async fn one_failing_object_does_not_stop_the_others() {
         ],
         vec![write("/three", 0o644, b"3", Expect::AbsentOrSame)],
     ];
+    let counted = Counted::open(&hosts, &host);
     let acts = objects.map(|ops| {
         let (hosts, host) = (hosts.clone(), host.clone());
         tokio::spawn(async move { hosts.act(&host, ops).await })
@@ -445,7 +482,7 @@ async fn one_failing_object_does_not_stop_the_others() {
         failed.push(act.await.unwrap().failed.is_some());
     }
     assert_eq!(failed, [false, true, true, false]);
-    assert!(hosts.round_trips(&host) <= 2, "{}", hosts.round_trips(&host));
+    assert!((1..=2).contains(&counted.round_trips()), "{}", counted.round_trips());
     let read = |name: &str| std::fs::read_to_string(root.path().join(name)).ok();
     assert_eq!(read("three").as_deref(), Some("3"));
     assert_eq!(read("taken").as_deref(), Some("foreign"));
@@ -525,6 +562,7 @@ async fn this_machine_has_facts_and_processes() {
         Query::Locked { path: "/bin/sh".to_owned() },
     ];
     later.as_file().lock().unwrap();
+    let counted = Counted::open(&hosts, &host);
     let replies = hosts.ask(&host, queries).await;
     child.kill().unwrap();
     let _ = child.wait();
@@ -543,7 +581,7 @@ async fn this_machine_has_facts_and_processes() {
     for fact in ["hostname", "arch", "cgroup_version", "clock_ms"] {
         assert!(facts.attr(fact).is_some_and(|value| !value.is_null()), "{fact} of {facts:?}");
     }
-    assert_eq!(hosts.round_trips(&host), 1);
+    assert_eq!(counted.round_trips(), 1);
 }
 
 #[tokio::test]
