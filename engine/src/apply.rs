@@ -235,10 +235,6 @@ impl Coordinator<'_> {
         }
     }
 
-    fn may_begin(&self) -> bool {
-        *self.run.stop.borrow() == Stop::Run && self.outcome.store_error.is_none()
-    }
-
     /// Completes the ready jobs that need no task, and prepares tasks for the rest.
     fn prepare_ready(&mut self) -> Vec<(Task, Work)> {
         let mut tasks = Vec::new();
@@ -252,7 +248,7 @@ impl Coordinator<'_> {
             let is_no_op = object.change.action() == Action::NoOp;
             if is_no_op && object.importing.is_none() {
                 self.release(job);
-            } else if !self.may_begin() {
+            } else if *self.run.stop.borrow() != Stop::Run || self.outcome.store_error.is_some() {
                 later.push_back(job);
             } else if is_no_op || object.change.is_state_only() {
                 self.apply_state_only(job, index);

@@ -15,8 +15,8 @@ impl KubernetesVersion {
     /// The tag of the etcd image that kubeadm deploys by default, or the last known one.
     pub(crate) fn default_etcd_tag(self) -> &'static str {
         let tags = RELEASES.kubernetes.range(..=self.minor()).flat_map(|(minor, tags)| {
-            tags.iter()
-                .filter(move |(patch, _)| *minor < self.minor() || self.reaches_patch(**patch))
+            let last = self.patch().filter(|_| *minor == self.minor());
+            tags.iter().filter(move |(patch, _)| last.is_none_or(|last| **patch <= last))
         });
         tags.last().map_or("", |(_, tag)| tag)
     }

@@ -55,11 +55,6 @@ impl KubernetesVersion {
     pub fn has(self, change: &Since) -> bool {
         self.minor >= change.minor
     }
-
-    /// Returns true if the patch version is at least `patch`.
-    pub(crate) fn reaches_patch(self, patch: u32) -> bool {
-        self.patch.is_none_or(|own| own >= patch)
-    }
 }
 
 impl fmt::Display for KubernetesVersion {

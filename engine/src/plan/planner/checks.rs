@@ -71,7 +71,7 @@ impl Planner<'_> {
         for addr in &self.options.replace {
             match self.plan.objects.iter().find(|object| object.addr == *addr) {
                 None => diagnostics.push(self.nothing_to_replace(addr)),
-                Some(object) if is_orphan(&object.change) => {
+                Some(of) if matches!(of.change, Change::Delete { .. } | Change::Forget { .. }) => {
                     let detail = format!(
                         "The option -replace={addr} has no effect: {addr} is not in the \
                          configuration, so it will be destroyed and not recreated."
@@ -142,8 +142,4 @@ impl Planner<'_> {
             diagnostics.push(refusal);
         }
     }
-}
-
-fn is_orphan(change: &Change) -> bool {
-    matches!(change, Change::Delete { .. } | Change::Forget { .. })
 }

@@ -171,7 +171,8 @@ impl ReleaseStore {
     fn extract(&self, release: &Release, sum: &str) -> Result<BinarySums, Diagnostic> {
         let location = release.location(&release.archive());
         let cached = self.cache.as_ref().map(|cache| cache.join(release.archive()));
-        let bytes = match cached.as_ref().and_then(|path| read_verified(path, sum)) {
+        let bytes = cached.as_ref().and_then(|path| download::read(path).ok());
+        let bytes = match bytes.filter(|bytes| sha256_hex(bytes) == sum) {
             Some(bytes) => bytes,
             None => {
                 (self.report)(DownloadEvent::Started(&location));
@@ -230,10 +231,6 @@ fn not_locked(release: &Release) -> Diagnostic {
         "Run \"quorate plan\" without -input=false, or copy the archive's line from {sums} to \
          {LOCK_FILE}. Then commit the file."
     ))
-}
-
-fn read_verified(path: &Path, sum: &str) -> Option<Vec<u8>> {
-    download::read(path).ok().filter(|bytes| sha256_hex(bytes) == sum)
 }
 
 fn verify(what: &str, found: &str, expected: &str) -> Result<(), Diagnostic> {
