@@ -77,6 +77,11 @@ pub enum NextStep {
         /// The names of the members.
         names: Vec<String>,
     },
+    /// Apply with `-replace`, if the members' data may be lost.
+    Replace {
+        /// The addresses of the members.
+        members: Vec<String>,
+    },
     /// Run `quorate restore` without a snapshot. It also resumes an interrupted restore.
     Restore,
     /// Run `quorate restore` with a snapshot, because no member has data.

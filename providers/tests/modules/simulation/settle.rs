@@ -307,6 +307,13 @@ impl Run {
                 };
             }
             NextStep::ApplyAll | NextStep::PlanAgain => return Ok(true),
+            NextStep::Replace { members }
+                if !self.has_diverged_states || self.other_state.is_none() =>
+            {
+                let replace = members.iter().map(|addr| addr.parse().unwrap()).collect();
+                remediation.first.push((now, PlanOptions { replace, ..PlanOptions::default() }));
+                return Ok(true);
+            }
             // A cluster that a restore has stopped cannot be adopted instead.
             NextStep::Import { objects } if !self.has_diverged_states || self.is_restoring() => {
                 let block = |(to, id): &(String, String)| {
@@ -315,7 +322,7 @@ impl Run {
                 let blocks = objects.iter().map(block).collect::<String>() + &now.blocks;
                 Desired { blocks, ..now }
             }
-            NextStep::RestoreState | NextStep::Import { .. } => {
+            NextStep::RestoreState | NextStep::Import { .. } | NextStep::Replace { .. } => {
                 let other = self.other_state.take();
                 return Ok(other.inspect(|files| self.put_state_files(files)).is_some());
             }

@@ -1,6 +1,6 @@
 //! Regression scenarios in which a member or a cluster could be mistaken for another.
 
-use quorate_engine::state::Entry;
+use quorate_engine::state::{Entry, Stored};
 use quorate_engine::world::Op;
 
 use super::super::outages::Outage;
@@ -129,9 +129,20 @@ fn bootstrap_m1_alone(run: &mut Run) {
     run.clusters += 1;
 }
 
-/// Applies, and asserts that m1 has joined its peers and that its own data was kept.
-async fn assert_m1_rejoins(run: &mut Run) -> Result<(), String> {
-    assert_eq!(run.apply(PlanOptions::default(), FOREVER).await?.status, ApplyStatus::Complete);
+/// Asserts that a plan is refused until it replaces these members, and applies it.
+async fn assert_replaced_on_request(run: &mut Run, names: &[&str]) -> Result<(), String> {
+    let addrs = Vec::from_iter(names.iter().map(|name| run.desired.addr_of(name)));
+    let refused = run.apply(PlanOptions::default(), FOREVER).await?;
+    assert_eq!(refused.status, ApplyStatus::Refused);
+    assert_eq!(refused.next(), Some(&NextStep::Replace { members: addrs.clone() }));
+    let replace = addrs.iter().map(|addr| addr.parse().unwrap()).collect();
+    let result = run.apply(PlanOptions { replace, ..PlanOptions::default() }, FOREVER).await?;
+    assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+    Ok(())
+}
+
+/// Asserts that m1 has joined its peers and that its own data was kept.
+async fn assert_m1_has_rejoined(run: &mut Run) -> Result<(), String> {
     let running = run.simulation.running();
     assert_eq!(running["h1"].0, running["h0"].0);
     assert!(run.hosts[1].world().files.contains_key("/var/lib/etcd/member-TIME/id"));
@@ -144,7 +155,8 @@ async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
         Box::pin(async move {
             bootstrap_m1_alone(run);
             run.begin_outage(1, Outage::Stopped);
-            assert_m1_rejoins(run).await
+            assert_replaced_on_request(run, &["m1"]).await?;
+            assert_m1_has_rejoined(run).await
         })
     })
     .await;
@@ -173,11 +185,7 @@ async fn stopped_members_join_another_cluster_only_on_request() {
         Box::pin(async move {
             bootstrap_m1_alone(run);
             [0, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
-            assert_refused(run, PlanOptions::default(), "Only the other cluster responds").await?;
-            let replace = ["m0", "m2"].map(|name| run.desired.addr_of(name).parse().unwrap());
-            let options = PlanOptions { replace: replace.into(), ..PlanOptions::default() };
-            let result = run.apply(options, FOREVER).await?;
-            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            assert_replaced_on_request(run, &["m0", "m2"]).await?;
             let running = run.simulation.running();
             assert!(["h0", "h2"].iter().all(|host| running[*host].0 == running["h1"].0));
             Ok(())
@@ -197,7 +205,92 @@ async fn members_that_a_restore_left_out_are_not_started_beside_it() {
             let extent = Extent::Except(others.into());
             run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
             assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h0"]);
-            assert_m1_rejoins(run).await
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            assert_m1_has_rejoined(run).await
+        })
+    })
+    .await;
+}
+
+/// Restores m0 alone and stops it. Its peers return, and so does the state from before the restore.
+async fn forget_a_restore(run: &mut Run) -> Result<(), String> {
+    let outdated = run.state_files();
+    run.restore_minority().await?;
+    run.wait();
+    run.begin_outage(0, Outage::Stopped);
+    run.put_state_files(&outdated);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn outdated_state_does_not_give_up_a_restored_member() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            forget_a_restore(run).await?;
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            let extent = Extent::Except(vec![run.desired.addr_of("m0").parse().unwrap()]);
+            run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+            assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h1", "h2"]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn outdated_state_can_keep_a_restored_member() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            forget_a_restore(run).await?;
+            [1, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
+            run.end_outage(0);
+            run.wait();
+            let restored = run.simulation.running()["h0"].0.clone();
+            assert_replaced_on_request(run, &["m1", "m2"]).await?;
+            assert!(run.simulation.running().values().all(|of| of.0 == restored));
+            assert_eq!(run.simulation.healthy().len(), 3);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn state_without_ids_starts_only_one_of_two_stopped_clusters() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            bootstrap_m1_alone(run);
+            (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
+            let mut state = run.bench.lock();
+            let members = state.state().objects.iter().filter(|(_, of)| of.member.is_some());
+            let entries = Vec::from_iter(members.map(|(addr, stored)| Entry::Became {
+                addr: addr.clone(),
+                object: Box::new(Stored { member: None, ..stored.clone() }),
+            }));
+            state.record(&entries).unwrap();
+            state.fold().unwrap();
+            drop(state);
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_with_other_data_is_restored_if_its_peers_are_lost() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            bootstrap_m1_alone(run);
+            run.begin_outage(1, Outage::Stopped);
+            [0, 2].into_iter().for_each(|host| run.kill_host(host));
+            let refused = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(refused.next(), Some(&NextStep::Restore));
+            run.abandon_unreachable_hosts();
+            let result = run.restore_from(None, FOREVER).await?;
+            let healthy = Vec::from_iter(run.simulation.healthy());
+            assert_eq!(healthy, ["h1"], "{}", text(&result.diagnostics));
+            Ok(())
         })
     })
     .await;
@@ -213,7 +306,8 @@ async fn plan_is_stale_once_a_stopped_member_has_other_data() {
             run.begin_outage(1, Outage::Stopped);
             let errors = crate::text(&run.apply_plan(plan, FOREVER).await?.diagnostics);
             assert!(errors.contains("the data of another member or cluster"), "{errors}");
-            assert_m1_rejoins(run).await
+            assert_replaced_on_request(run, &["m1"]).await?;
+            assert_m1_has_rejoined(run).await
         })
     })
     .await;
@@ -229,7 +323,8 @@ async fn stopped_cluster_starts_without_the_member_that_has_other_data() {
             let extent = Extent::Except(vec![run.desired.addr_of("m1").parse().unwrap()]);
             run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
             assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h0", "h2"]);
-            assert_m1_rejoins(run).await
+            assert_replaced_on_request(run, &["m1"]).await?;
+            assert_m1_has_rejoined(run).await
         })
     })
     .await;
