@@ -72,10 +72,7 @@ impl Planner<'_> {
             match self.plan.objects.iter().find(|object| object.addr == *addr) {
                 None => diagnostics.push(self.nothing_to_replace(addr)),
                 Some(of) if matches!(of.change, Change::Delete { .. } | Change::Forget { .. }) => {
-                    let detail = format!(
-                        "The option -replace={addr} has no effect: {addr} is not in the \
-                         configuration, so it will be destroyed and not recreated."
-                    );
+                    let detail = format!("{addr} is not configured, so it will only be destroyed.");
                     self.plan.warnings.push(Diagnostic::warning("Object is not replaced", detail));
                 }
                 Some(_) => {}

@@ -3,7 +3,8 @@
 use super::Planner;
 use crate::addr::shell_quoted;
 use crate::diag::{Diagnostic, NextStep};
-use crate::quorum::{ObservedCluster, ObservedMember, ProbeResult};
+use crate::plan::{Change, Goal};
+use crate::quorum::{MemberChangeKind, ObservedCluster, ObservedMember, ProbeResult};
 use crate::value::Text;
 
 impl Planner<'_> {
@@ -11,11 +12,11 @@ impl Planner<'_> {
         let running = cluster.running().map(|now| &now.id);
         let changed = self.plan.objects.iter().filter(|of| !of.change.steps().is_empty());
         let refused = Vec::from_iter(changed.filter_map(|object| {
-            let own = object.change.after().and(cluster.members.get(&object.addr))?;
-            let id = own.stopped_in()?;
+            let (own, change) = (cluster.members.get(&object.addr)?, &object.change);
+            let id = own.stopped_in().filter(|_| self.options.goal != Goal::Destroy)?;
             let is_allowed = match running {
-                Some(now) => id == now || own.is_replaced || self.is_decided(cluster, own, now),
-                None => self.may_start(cluster, id),
+                Some(now) => id == now || own.is_replaced || self.is_decided(own, change, now),
+                None => change.after().is_none() || self.may_start(cluster, id),
             };
             (!is_allowed).then_some((&object.addr, id))
         }));
@@ -27,33 +28,35 @@ impl Planner<'_> {
         let (detail, help, next) = match running {
             None => (
                 "No member responds, and these may not have the current data:".to_owned(),
-                "If the other members are lost, run `quorate restore`. Otherwise, bring back \
-                 their hosts, and start only them:"
+                "To keep their data, run `quorate restore` if the other members are lost, or else \
+                 start these by hand. To start only the others, bring back their hosts and run:"
                     .to_owned(),
                 NextStep::Restore,
             ),
             Some(now) => (
                 format!("Cluster {now} responds, but stopped members may have other writes:"),
                 format!(
-                    "Check that the state is the newest. To keep the stopped members' data, stop \
-                     cluster {now}, start them by hand, and plan again. To give it up instead:\n  \
-                     quorate apply{}\nTo leave them stopped for now:",
+                    "To keep their data, stop cluster {now}, start them by hand, and plan again. \
+                     To give it up instead:\n  quorate apply{}\nTo leave them stopped for now:",
                     flags("-replace")
                 ),
                 NextStep::Replace { members: refused.iter().map(|of| of.0.to_string()).collect() },
             ),
         };
-        let detail = detail + &String::from_iter(rows);
-        let error = Diagnostic::error("Member has the data of another cluster", detail);
-        Some(error.help(format!("{help}\n  quorate apply{}", flags("-exclude"))).next(next))
+        let title = "Member has the data of another cluster";
+        let help = format!("Use the newest state. {help}\n  quorate apply{}", flags("-exclude"));
+        Some(Diagnostic::error(title, detail + &String::from_iter(rows)).help(help).next(next))
     }
 
-    /// Returns true if a recorded restore has chosen between a member's data and the cluster `now`.
-    fn is_decided(&self, cluster: &ObservedCluster, own: &ObservedMember, now: &Text) -> bool {
-        let is_restored = |id| self.state.restores.contains_key(id);
-        let is_previous = cluster.members.values().any(|of| recorded(of) == Some(now));
+    /// Returns true if a recorded restore replaced the member's data with the cluster `now`, or if
+    /// it replaced `now` with that data, on which the change only starts the member.
+    fn is_decided(&self, own: &ObservedMember, change: &Change, now: &Text) -> bool {
+        let revision = |id| self.state.restores.get(id).map(|record| record.revision);
+        let mut ids = self.state.objects.values().filter_map(|of| of.member.as_ref());
+        let starts = ids.any(|id| id.cluster_id == *now)
+            && matches!(change.member_changes(), [of] if of.kind == MemberChangeKind::Restart);
         let id = recorded(own).filter(|id| own.stopped_in() == Some(id));
-        id.is_some_and(|id| is_restored(now) || is_restored(id) && is_previous)
+        id.is_some_and(|id| revision(id) < revision(now) || starts && revision(id) > revision(now))
     }
 
     /// Returns true if `id` is the current cluster, or if no member can have the data of another.

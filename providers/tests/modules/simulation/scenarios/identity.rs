@@ -1,5 +1,7 @@
 //! Regression scenarios in which a member or a cluster could be mistaken for another.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::state::{Entry, Stored};
 use quorate_engine::world::Op;
 
@@ -249,8 +251,43 @@ async fn outdated_state_can_keep_a_restored_member() {
             let restored = run.simulation.running()["h0"].0.clone();
             assert_replaced_on_request(run, &["m1", "m2"]).await?;
             assert!(run.simulation.running().values().all(|of| of.0 == restored));
+            let replace = [run.desired.addr_of("m0").parse().unwrap()].into();
+            run.apply(PlanOptions { replace, ..PlanOptions::default() }, FOREVER).await?;
             assert_eq!(run.simulation.healthy().len(), 3);
+            let state = run.bench.lock();
+            let ids = state.state().objects.values().filter_map(|of| of.member.as_ref());
+            assert_eq!(BTreeSet::from_iter(ids.map(|id| &id.cluster_id)).len(), 1);
             Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_with_other_data_is_removed_only_on_request() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            bootstrap_m1_alone(run);
+            run.begin_outage(1, Outage::Stopped);
+            run.desired.members.remove("m1");
+            assert_replaced_on_request(run, &["m1"]).await?;
+            assert_eq!(Vec::from_iter(run.simulation.voters()), ["m0", "m2"]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// The previous cluster responds, and no longer lists the member that the restore chose.
+#[tokio::test(start_paused = true)]
+async fn restored_member_is_not_rebuilt_into_the_previous_cluster() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.restore_minority().await?;
+            run.wait();
+            run.begin_outage(0, Outage::Stopped);
+            run.simulation.remove_by_hand("m0");
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await
         })
     })
     .await;
