@@ -75,7 +75,7 @@ resource "host_file" "script" {
     [ "$available" -ge $((2 * db_size)) ] ||
       fail "Not enough disk space in $PWD: $available bytes are free, and twice the database size of $db_size bytes is required."
 
-    # Compares the voters' data, as providers/src/etcd/api/hashkv.rs does. All hosts use the same
+    # Compares the voters' data, as providers/src/etcd_api/hashkv.rs does. All hosts use the same
     # order, so that jobs which overlap do not keep all members from applying writes.
     declare -A votes=()
     seen=() ahead=0 voters=0 first='' request=0 own='' hashkv=''

@@ -7,6 +7,7 @@ pub mod advice;
 mod attrs;
 pub mod backend;
 pub mod etcd;
+pub mod etcd_api;
 pub mod host;
 mod import_id;
 pub mod kube;

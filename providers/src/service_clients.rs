@@ -4,7 +4,7 @@ use quorate_engine::world::{Reply, WorldError};
 use serde::Deserialize as _;
 use serde_json::Value as Json;
 
-use crate::etcd::EtcdClient;
+use crate::etcd_api::client::EtcdClient;
 use crate::kubeadm::ApiServerCall;
 use crate::transport::services::{Caller, ServiceApi};
 

@@ -7,10 +7,10 @@ use quorate_engine::world::Reply;
 use tonic::Code;
 
 use super::{Inner, Simulation};
-use crate::etcd::api::connection::sent_as;
-use crate::etcd::api::denial::certificate_user;
-use crate::etcd::api::replies::rejected;
-use crate::etcd::api::{Call, Rpc, etcdserverpb as pb};
+use crate::etcd_api::connection::sent_as;
+use crate::etcd_api::denial::certificate_user;
+use crate::etcd_api::replies::rejected;
+use crate::etcd_api::{Call, Rpc, etcdserverpb as pb};
 
 impl Simulation {
     /// Simulates `etcdctl auth enable`. Snapshots have no content, so a restore keeps all users.

@@ -4,7 +4,7 @@
 use std::mem::swap;
 
 use super::{Etcd, Inner, Process, Simulation, derive_id, new_member};
-use crate::etcd::api::{ListedMember, Status};
+use crate::etcd_api::{ListedMember, Status};
 
 /// The field that a compromised member swaps between the first and the last entry of its list.
 #[derive(Clone, Copy, Debug)]

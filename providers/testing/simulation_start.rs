@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::simulation_access::{may_start, user_of};
 use super::simulation_trust::TlsFiles;
 use super::{Etcd, Inner, Process, derive_id, minor, new_member, revision, simulation_host};
-use crate::etcd::api::ListedMember;
 use crate::etcd::restore::cluster_id;
+use crate::etcd_api::ListedMember;
 use crate::transport::fake::{FakeFile, World};
 
 impl Inner {

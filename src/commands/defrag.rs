@@ -3,9 +3,9 @@
 use clap::Args as ClapArgs;
 use quorate_engine::apply::{Halt, Stop::Finish};
 use quorate_engine::world::{Host, Step};
-use quorate_providers::etcd::api::alarm::Alarm;
 use quorate_providers::etcd::defrag;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
+use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_providers::transport::Hosts;
 
 use super::maintenance::{begin, printer};

@@ -153,7 +153,7 @@ fn aligned(rows: &[[String; 9]]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_providers::etcd::api::alarm::Alarm;
+    use quorate_providers::etcd_api::alarm::Alarm;
 
     use super::*;
     use crate::view::ViewOptions;

@@ -6,8 +6,8 @@
 use quorate_engine::activity::{Activity, Amount};
 use quorate_engine::world::{Ask, Host, Query, Reply};
 
-use super::api::view::metric;
-use super::api::{self, Status};
+use crate::etcd_api::view::metric;
+use crate::etcd_api::{self, Status};
 
 /// The CPU seconds that count as one unit of effort. A process that is blocked needs far longer
 /// than any timeout to use them.
@@ -45,7 +45,8 @@ pub(super) fn asks(
 /// Returns what a member is working on, according to the replies to [`asks`].
 pub(super) fn of(replies: &[Reply]) -> Option<Activity> {
     let [Reply::Usage(usage), metrics, peers @ ..] = replies else { return None };
-    let peers: Vec<Status> = peers.iter().filter_map(|peer| api::status(Some(peer)).ok()).collect();
+    let peers: Vec<Status> =
+        peers.iter().filter_map(|peer| etcd_api::status(Some(peer)).ok()).collect();
     let value = |name| metric(Some(metrics), name).map(|value| value as u64);
     // etcd serves metrics once it has opened its database and read its log, with or without quorum
     // (etcd: server/embed/etcd.go, `StartEtcd`). It opens a received snapshot in the same way.
@@ -87,7 +88,7 @@ mod tests {
             );
             Reply::Http { status: 200, body: text.into_bytes().into() }
         };
-        let peer = Status::new(api::Header::new("c", "a", 1), Some("a"), "3.6.5");
+        let peer = Status::new(etcd_api::Header::new("c", "a", 1), Some("a"), "3.6.5");
         let peer = Status { raft_index: 5000, db_size: 90, ..peer }.reply();
         let spinning = Usage { cpu: Duration::from_secs(100_000), ..usage.clone() };
         let loading = Some(Amount::Effort { spent: 5 });

@@ -4,11 +4,11 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, Query, Reply, Step};
 
-use super::api::Endpoints;
-use super::api::alarm::{Alarm, DEFAULT_QUOTA};
-use super::api::membership::Change;
 use super::health::status::{ClusterStatus, MemberHost, MemberStatus};
 use crate::etcd::topology::exchange::ask_one;
+use crate::etcd_api::Endpoints;
+use crate::etcd_api::alarm::{Alarm, DEFAULT_QUOTA};
+use crate::etcd_api::membership::Change;
 
 /// Returns the steps that defragment a cluster. The leader goes last and transfers leadership
 /// first, so that writes continue. Unless the database is full, the history is kept, and a member
@@ -100,8 +100,8 @@ fn refused(why: &str, help: &str) -> Box<Diagnostic> {
 #[cfg(test)]
 mod tests {
     use super::{Alarm, ClusterStatus, MemberStatus, changes};
-    use crate::etcd::api::membership::{Next, clear_alarm, defragment};
-    use crate::etcd::api::{Header, ListedMember, Rpc, Status, etcdserverpb as pb};
+    use crate::etcd_api::membership::{Next, clear_alarm, defragment};
+    use crate::etcd_api::{Header, ListedMember, Rpc, Status, etcdserverpb as pb};
 
     fn listed(id: &str, is_learner: bool) -> ListedMember {
         let urls = |port: u16| vec![format!("https://{id}:{port}")];

@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::activity;
-use super::api::view::{cluster_version, metric};
-use super::api::{self, Call, Credentials, Endpoints, Poll, Response};
 use super::spec::data_dir;
 use super::spec::member::{storage_dirs, wait_timeout};
 use super::spec::version::EtcdRelease;
 use crate::attrs;
+use crate::etcd_api::view::{cluster_version, metric};
+use crate::etcd_api::{self, Call, Credentials, Endpoints, Poll, Response};
 use crate::host::files;
 use crate::kubelet::failure_log;
 
@@ -356,11 +356,11 @@ pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
 
 fn accepts_connections(member: &str, poll: &Poll<'_>) -> WaitStatus {
     // A denial comes after a successful handshake.
-    let mut own = poll.members.iter().filter(|of| api::Denial::of(&of.status_reply).is_none());
+    let mut own = poll.members.iter().filter(|of| etcd_api::Denial::of(&of.status_reply).is_none());
     let as_client = own.find_map(|of| Some(format!("{member} {}", of.status.as_ref().err()?)));
     match as_client.or(accepts_peers(poll).err()).filter(|_| !poll.lacks_file) {
         None => WaitStatus::Met,
-        Some(why) if api::is_certificate_error(&why) => WaitStatus::Failed(why),
+        Some(why) if etcd_api::is_certificate_error(&why) => WaitStatus::Failed(why),
         Some(why) => WaitStatus::Pending(why),
     }
 }
@@ -514,7 +514,8 @@ impl Identity {
     /// this.
     fn mismatch(&self, now: &Response) -> Option<String> {
         // The member has served a linearizable read by now, so its revision is current.
-        let now = api::header(Some(&now.read_reply)).or(api::header(Some(&now.status_reply)))?;
+        let now = etcd_api::header(Some(&now.read_reply))
+            .or(etcd_api::header(Some(&now.status_reply)))?;
         let Identity { cluster, id, revision } = self;
         if now.cluster_id != *cluster {
             Some(format!("its cluster ID changed from {cluster} to {}", now.cluster_id))
@@ -574,8 +575,8 @@ mod tests {
         asks.push(Ask { host: host.clone(), query: data_dir::lock("/data") });
         let step = condition.step(&host, asks, RESTART_TIMEOUT);
         let back = |cluster: &str, member: &str, revision: u64, as_peer: Reply| {
-            let header = api::Header::new(cluster, member, revision);
-            let reply = api::Status::new(header, Some("a"), "3.6.5").reply();
+            let header = etcd_api::Header::new(cluster, member, revision);
+            let reply = etcd_api::Status::new(header, Some("a"), "3.6.5").reply();
             awaited(&step, &[reply.clone(), reply, as_peer, Reply::Processes(vec![1])])
         };
         let ok = || Reply::Http { status: 200, body: b"".as_slice().into() };

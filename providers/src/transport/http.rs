@@ -231,7 +231,7 @@ mod tests {
         let alert = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
         assert!(tls_text(&alert).contains("clock"));
         for error in invalid.into_iter().chain([alert]) {
-            assert!(crate::etcd::api::is_certificate_error(&tls_text(&error)), "{error}");
+            assert!(crate::etcd_api::is_certificate_error(&tls_text(&error)), "{error}");
         }
     }
 

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
-use quorate_providers::etcd::api::DataHash;
 use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket, Opened};
 use quorate_providers::etcd::backup::download;
 use quorate_providers::etcd::backup::list::{SnapshotLocation, confirmed_hash};
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote, timestamp_in_name};
 use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, UPLOAD_TIME, latest};
+use quorate_providers::etcd_api::DataHash;
 use quorate_providers::transport::Hosts;
 
 use crate::commands::init;

@@ -7,10 +7,10 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Look, Query};
 
 use super::{Probe, RunningMember, ask, refused};
-use crate::etcd::api::ListedMember;
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::network::{Network, is_dns_name};
 use crate::etcd::topology::routes;
+use crate::etcd_api::ListedMember;
 
 /// Returns true if other hosts can connect to an address.
 fn is_routable(address: &IpAddr) -> bool {

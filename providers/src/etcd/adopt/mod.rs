@@ -24,9 +24,9 @@ pub use self::authorities::TrustedCa;
 pub use self::generate_config::Imports;
 pub use self::member::RunningMember;
 use self::process::{Process, Supervisor};
-use super::api::{self, Call, ListedMember, MemberList, Response, Status};
 use super::topology::exchange::{ask_one, in_one_round_trip};
 use crate::advice::Advice;
+use crate::etcd_api::{self, Call, Denial, ListedMember, MemberList, Response, Status};
 
 const NO_MEMBER: &str = "No etcd member found";
 /// The unit that the `etcd-systemd` module adopts.
@@ -140,7 +140,7 @@ async fn not_found(
     let query = first.process.credentials().ask(&first.host, Call::Status, member.client_url());
     let reply = ask_one(look, &first.host, query.query).await.ok();
     let ListedMember { id, name, .. } = member;
-    if api::status(reply.as_ref()).is_ok_and(|status| status.header.member_id == *id) {
+    if etcd_api::status(reply.as_ref()).is_ok_and(|status| status.header.member_id == *id) {
         let help = format!("{name} is running. Add the SSH address of its host to the command.");
         return Box::new(refusal.help(help));
     }
@@ -242,7 +242,7 @@ async fn probe_host(
         Response::of(|call| ask(credentials.ask(&host, call, url).query))
     });
     let response = response.await.map_err(|error| unreachable_host(&error))?;
-    if let Some(finding) = api::Denial::finding([&response.status_reply, &response.list_reply]) {
+    if let Some(finding) = Denial::finding([&response.status_reply, &response.list_reply]) {
         return Err(refused(finding.summary, finding.detail, finding.help.unwrap_or_default()));
     }
     let is_learner = response.is_learner();

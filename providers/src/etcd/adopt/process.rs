@@ -5,10 +5,10 @@ use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
 use super::mounts::Mounts;
 use super::{file, text};
-use crate::etcd::api::Credentials;
 use crate::etcd::runner::Flags;
 use crate::etcd::spec::settings_file::SettingsFormat;
 use crate::etcd::topology::member_host::kubeadm_certificates;
+use crate::etcd_api::Credentials;
 use crate::kube::pod::flags_in;
 
 /// The supervisor that starts a member after a reboot.

@@ -7,9 +7,9 @@ use super::member::MANIFEST;
 use super::process::{Process, Supervisor};
 use super::{RunningMember, refused};
 use crate::advice::Advice;
-use crate::etcd::api::ListedMember;
 use crate::etcd::runner::sandbox::written_paths;
 use crate::etcd::spec::lint;
+use crate::etcd_api::ListedMember;
 use crate::tls::bundle;
 use crate::transport::path::parent;
 

@@ -9,9 +9,9 @@ use quorate_engine::world::{Host, ListedFile, Look, Query, Reply, WantContent, W
 use super::snapshot_file::{is_complete, remote, timestamp_in_name};
 use super::source::{CatalogEntry, SnapshotSource};
 use crate::attrs;
-use crate::etcd::api::DataHash;
 use crate::etcd::resource::cluster::{Cluster, Snapshots};
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
+use crate::etcd_api::DataHash;
 use crate::host::files::is_simulated;
 use crate::transport::Hosts;
 

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 
 use super::source::{CatalogEntry, Upload};
-use crate::etcd::api::DataHash;
+use crate::etcd_api::DataHash;
 
 /// The comment in an object's gzip header, which `modules/etcd-snapshots/s3.hcl` writes.
 #[derive(Debug, Deserialize)]

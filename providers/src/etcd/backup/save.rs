@@ -12,9 +12,9 @@ use quorate_engine::world::{Host, Reply};
 use tempfile::NamedTempFile;
 
 use super::snapshot_file::{Digests, Snapshot};
-use crate::etcd::api::client::Session;
-use crate::etcd::api::etcdserverpb::SnapshotResponse;
-use crate::etcd::api::{self, Credentials, Denial};
+use crate::etcd_api::client::Session;
+use crate::etcd_api::etcdserverpb::SnapshotResponse;
+use crate::etcd_api::{self, Credentials, Denial};
 use crate::transport::Hosts;
 
 /// The maximum wait between two chunks.
@@ -96,7 +96,7 @@ async fn receive(
 }
 
 fn request_error(source: &Source, failure: &Reply) -> Box<Diagnostic> {
-    match (Denial::of(failure), api::success_body(failure)) {
+    match (Denial::of(failure), etcd_api::success_body(failure)) {
         (Some(denial), _) => {
             let help = format!("No file was saved. {}", Denial::help([&denial]));
             Box::new(save_error(source, &denial.to_string()).help(help))

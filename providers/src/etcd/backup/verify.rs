@@ -15,8 +15,6 @@ use quorate_engine::world::{
 
 use super::snapshot_file::Snapshot;
 use crate::attrs;
-use crate::etcd::api::view::metric;
-use crate::etcd::api::{self, Call, Credentials, DataHash};
 use crate::etcd::plan::upgrade;
 use crate::etcd::resource::cluster::Cluster;
 use crate::etcd::runner::temporary::{self, PEER_URL};
@@ -24,6 +22,8 @@ use crate::etcd::runner::{self, Binaries, sandbox, systemd};
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::etcd::topology::probe;
+use crate::etcd_api::view::metric;
+use crate::etcd_api::{self, Call, Credentials, DataHash};
 use crate::host::files::{self, WantedFile, private_dir};
 use crate::host::{steps, unit};
 use crate::transport::error;
@@ -238,7 +238,7 @@ impl Verification {
             let revision = count("etcd_debugging_mvcc_current_revision");
             match (revision.zip(count("etcd_debugging_mvcc_keys_total")), &metrics, unit) {
                 (Some(counted), ..) => return Ok(counted),
-                (_, Reply::Failed(why), _) if api::is_certificate_error(why) => {
+                (_, Reply::Failed(why), _) if etcd_api::is_certificate_error(why) => {
                     return Err(self.not_queried(why));
                 }
                 (.., Reply::Unit(unit)) if unit.active.starts_with("activ") => {}

@@ -2,9 +2,9 @@
 
 use zeroize::Zeroizing;
 
-use crate::etcd::api::tool::Tools;
 use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::topology::probe;
+use crate::etcd_api::tool::Tools;
 use crate::transport::login::Login;
 use crate::transport::sh;
 

@@ -8,8 +8,8 @@ use super::hashkv::Hashes;
 use super::problem::Problem;
 use super::view::View;
 use super::{cluster_checks as cluster, host_checks as host, recommendations};
-use crate::etcd::api::alarm::Alarm;
 use crate::etcd::spec::lint;
+use crate::etcd_api::alarm::Alarm;
 
 /// How a finding affects the exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

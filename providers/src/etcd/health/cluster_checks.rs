@@ -8,11 +8,11 @@ use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
 use super::view::View;
 use crate::advice::Advice;
-use crate::etcd::api::alarm::Alarm;
-use crate::etcd::api::{Denial, ListedMember, Status};
 use crate::etcd::plan::upgrade::minor_of;
 use crate::etcd::resource::cluster::{self, Cluster};
 use crate::etcd::topology::observation::Observation;
+use crate::etcd_api::alarm::Alarm;
+use crate::etcd_api::{Denial, ListedMember, Status};
 
 const REGAIN_QUORUM: &str = "Bring the hosts back with their data disks mounted, check that they \
     can reach each other, and run `quorate apply` to start their members. If a majority is \

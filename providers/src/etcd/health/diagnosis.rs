@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost, MemberStatus};
-use crate::etcd::api::metrics::{Metrics, Period};
 use crate::etcd::spec::lint;
+use crate::etcd_api::metrics::{Metrics, Period};
 use crate::units::size;
 
 /// The p99 threshold for WAL fsyncs, in seconds. A leader sends heartbeats between fsyncs, every

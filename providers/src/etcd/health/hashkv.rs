@@ -9,10 +9,10 @@ use quorate_engine::world::{Look, Reply};
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
 use crate::advice::Advice;
-use crate::etcd::api::DataHash;
-use crate::etcd::api::hashkv::Comparison;
 use crate::etcd::backup::save::Source;
 use crate::etcd::topology::exchange::ask_one;
+use crate::etcd_api::DataHash;
+use crate::etcd_api::hashkv::Comparison;
 
 /// The comparison of one cluster's voters. Learners serve no hash.
 pub(super) struct Hashes {

@@ -13,9 +13,6 @@ use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 use crate::advice::Advice;
 use crate::etcd::activity;
 use crate::etcd::adopt::process::{self, Supervisor};
-use crate::etcd::api::alarm::Alarm;
-use crate::etcd::api::metrics::Metrics;
-use crate::etcd::api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
 use crate::etcd::backup::list::HostSnapshots;
 use crate::etcd::backup::snapshot_file::is_complete;
 use crate::etcd::topology::exchange::in_one_round_trip;
@@ -23,6 +20,9 @@ pub use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
 pub use crate::etcd::topology::observation::Expiry;
 use crate::etcd::topology::observation::{Observation, observe};
+use crate::etcd_api::alarm::Alarm;
+use crate::etcd_api::metrics::Metrics;
+use crate::etcd_api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
 use crate::kubelet::failure_log;
 use crate::units::size;
 
@@ -398,8 +398,8 @@ fn member(listed: &ListedMember, cluster: &str, response: Response) -> MemberSta
         }
         Err(why) => {
             // Some releases deny status requests. That must not be mistaken for a loss of quorum.
-            let is_denied = api::Denial::of(&response.status_reply).is_some();
-            let is_healthy = is_denied && api::health(Some(&response.read_reply)).is_ok();
+            let is_denied = etcd_api::Denial::of(&response.status_reply).is_some();
+            let is_healthy = is_denied && etcd_api::health(Some(&response.read_reply)).is_ok();
             return MemberStatus { error: Some(why), is_healthy, ..known };
         }
         Ok(status) if status.header.cluster_id != cluster => {

@@ -10,9 +10,9 @@ use super::diagnosis::{Clocks, ClusterMetrics};
 use super::hashkv::Hashes;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
-use crate::etcd::api::Status;
 use crate::etcd::topology::former_member::Returned;
 use crate::etcd::topology::observation::{Expiry, Observation};
+use crate::etcd_api::Status;
 use crate::kubeadm::recovery::ObservedControlPlane;
 
 /// The members and their hosts. A plan leaves the fields after `now` empty: they take further

@@ -10,11 +10,11 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Step, UnitVerb};
 
 use crate::attrs;
-use crate::etcd::api::{Call, Credentials};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::{Inputs, Lifecycle};
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
+use crate::etcd_api::{Call, Credentials};
 use crate::host::files;
 
 /// An existing member.

@@ -11,12 +11,12 @@ use quorate_engine::value::Value;
 use super::membership::{self, FirstStart, desired_name};
 use super::{MemberPlan, Prior};
 use crate::attrs;
-use crate::etcd::api::membership::Change;
-use crate::etcd::api::{Call, Endpoints};
 use crate::etcd::spec::flags::ClusterState;
 use crate::etcd::spec::member::is_learner;
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
+use crate::etcd_api::membership::Change;
+use crate::etcd_api::{Call, Endpoints};
 use crate::host::files;
 
 /// Returns true if a member is configured as a permanent learner.

@@ -19,15 +19,15 @@ use super::{firewall, learner};
 use crate::advice::Advice;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::api::membership::Change;
-use crate::etcd::api::safeguard::CompareData;
-use crate::etcd::api::{self, Endpoints};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::flags::{self as model, ClusterState, EtcdMember};
 use crate::etcd::spec::member::Inputs;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{self, Probe};
+use crate::etcd_api::membership::Change;
+use crate::etcd_api::safeguard::CompareData;
+use crate::etcd_api::{self, Endpoints};
 
 /// How a member first starts.
 pub(crate) struct FirstStart {
@@ -476,10 +476,10 @@ pub(crate) fn cannot_update_peer_url(
 
 /// Returns help and a next step for a running member that does not return the member list.
 fn member_list_help(why: &str) -> (&'static str, Option<NextStep>) {
-    if api::is_auth_error(why) {
+    if etcd_api::is_auth_error(why) {
         return ("Run `quorate status` for the commands that grant Quorate access to etcd.", None);
     }
-    if api::is_certificate_error(why) {
+    if etcd_api::is_certificate_error(why) {
         return (
             "If certificates have expired, run `quorate apply -renew-only` first. It renews the \
              certificates in use and changes nothing else. If none has expired, the members trust \
@@ -500,7 +500,7 @@ fn member_list_help(why: &str) -> (&'static str, Option<NextStep>) {
 /// than another member's timeout, and a renewal may resolve both.
 fn certificate_failure(service: &ObservedCluster) -> Option<(&str, &str)> {
     service.members.values().find_map(|member| match &member.probe {
-        Some(ProbeResult::QueryFailed { why, .. }) if api::is_certificate_error(why) => {
+        Some(ProbeResult::QueryFailed { why, .. }) if etcd_api::is_certificate_error(why) => {
             Some((attrs::text(member.attrs()?, "name")?, &**why))
         }
         _ => None,

@@ -6,8 +6,8 @@ use quorate_engine::quorum::ObservedMember;
 use quorate_engine::resource::Refusal;
 
 use super::{MemberPlan, Prior};
-use crate::etcd::api::alarm::DEFAULT_QUOTA;
 use crate::etcd::runner::Flags;
+use crate::etcd_api::alarm::DEFAULT_QUOTA;
 
 pub(crate) const FLAG: &str = "quota-backend-bytes";
 

@@ -9,7 +9,6 @@ use quorate_engine::world::{Ask, Op, Step};
 use super::decision_table::{Case, Cluster};
 use super::{MemberPlan, Prior};
 use crate::attrs;
-use crate::etcd::api::{Call, Credentials};
 use crate::etcd::plan::membership::ClusterAtTurn;
 use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::systemd::Certificates;
@@ -17,6 +16,7 @@ use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{Identity, Probe};
+use crate::etcd_api::{Call, Credentials};
 
 /// Substrings that identify the flags affecting peer connections and leader election.
 const PEER_FLAGS: [&str; 5] = ["peer-", "cipher-", "tls-", "heartbeat-", "election-"];

@@ -5,11 +5,11 @@ use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 
 use super::{MemberPlan, create_and_start, plain};
-use crate::etcd::api::Endpoints;
-use crate::etcd::api::membership::Change;
 use crate::etcd::plan::decision_table::Case;
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
+use crate::etcd_api::Endpoints;
+use crate::etcd_api::membership::Change;
 use crate::host::files;
 
 /// Returns the member that may run on a planned member's host until a restore stops it.

@@ -4,10 +4,10 @@
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::resource::{PlanRequest, Refusal};
 
-use crate::etcd::api::membership::Change;
 use crate::etcd::runner::RunnerKind;
 use crate::etcd::spec::member::Pod;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
+use crate::etcd_api::membership::Change;
 
 /// Whether one release may replace another on the same data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

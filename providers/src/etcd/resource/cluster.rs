@@ -24,11 +24,11 @@ use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::etcd::activity;
-use crate::etcd::api::{self, Call, Credentials, MemberList, Poll, Status};
 use crate::etcd::spec::flags::POD_NAME;
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::probe;
+use crate::etcd_api::{self, Call, Credentials, MemberList, Poll, Status};
 use crate::import_id;
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::kubelet::failure_log;
@@ -289,7 +289,7 @@ fn unverified_id(prior: &Value) -> Option<String> {
 /// Returns the lowest version and revision, if every member's status has this cluster ID. An import
 /// changes no host, so no health check would record the revision.
 fn verify_import(id: &str, replies: &[Reply]) -> Option<[(&'static str, Value); 2]> {
-    let own = |reply| api::status(Some(reply)).ok().filter(|of| of.header.cluster_id == id);
+    let own = |reply| etcd_api::status(Some(reply)).ok().filter(|of| of.header.cluster_id == id);
     let all: Vec<Status> = replies.iter().map(own).collect::<Option<_>>()?;
     let version = all.iter().map(|of| of.version.clone()).min_by_key(|of| numbers(of))?;
     let revision = i64::try_from(all.iter().map(|of| of.header.revision).min()?).ok();

@@ -20,8 +20,8 @@ use quorate_engine::world::Host;
 
 use super::{KnownMember, ObservedCluster};
 use crate::attrs;
-use crate::etcd::api::{ListedMember, MemberList};
 use crate::etcd::resource::cluster as resource;
+use crate::etcd_api::{ListedMember, MemberList};
 
 type Members = BTreeMap<InstanceAddr, ObservedMember>;
 

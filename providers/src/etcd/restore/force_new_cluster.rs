@@ -17,11 +17,11 @@ use tokio::time::Instant;
 use super::KnownMember;
 use super::preflight::WAL_BYTES;
 use super::restored_data::restore_dir;
-use crate::etcd::api::{self, Call, Credentials, Denial, Header};
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, systemd};
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
+use crate::etcd_api::{self, Call, Credentials, Denial, Header};
 use crate::host::{steps, unit};
 use crate::kubelet::failure_log;
 use crate::transport::error;
@@ -162,7 +162,7 @@ impl Survivor {
     async fn poll(&self, look: &dyn Look) -> Result<Header, WorldError> {
         let query = |call| self.credentials.ask(&self.host, call, &self.endpoint).query;
         let (mut why, end) = (String::new(), Instant::now() + scaled(START_TIMEOUT));
-        while Instant::now() < end && !api::is_certificate_error(&why) {
+        while Instant::now() < end && !etcd_api::is_certificate_error(&why) {
             let read = in_one_round_trip(look, &self.host, |ask| {
                 let unit = ask(Query::Unit { name: UNIT.to_owned() });
                 (unit, ask(query(Call::Status)), ask(query(Call::Permissions)))
@@ -177,7 +177,7 @@ impl Survivor {
                 let detail = format!("The data of {} is protected, and {denial}.", self.name);
                 return Err(error::world("Cannot read the member's data", detail, PASSWORD_HELP));
             }
-            match api::status(Some(&status)) {
+            match etcd_api::status(Some(&status)) {
                 Ok(status) if status.leader.is_some() => return Ok(status.header),
                 Ok(_) => "has no leader".clone_into(&mut why),
                 Err(error) => why = error,
@@ -188,7 +188,7 @@ impl Survivor {
             "etcd was started on a copy of the data of {} on {}, but {why}.",
             self.name, self.host
         );
-        let help = match api::is_certificate_error(&why) {
+        let help = match etcd_api::is_certificate_error(&why) {
             true => RENEW_HELP.to_owned(),
             false => format!("Check `journalctl --unit={UNIT}` on the host."),
         };

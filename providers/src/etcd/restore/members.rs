@@ -12,7 +12,6 @@ use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError};
 
 use super::restored_data::{STAGING_DIR, remove, restore_dir};
 use crate::attrs;
-use crate::etcd::api::{Credentials, Header};
 use crate::etcd::backup::save::Source;
 use crate::etcd::plan::upgrade;
 use crate::etcd::runner::{self, systemd};
@@ -21,6 +20,7 @@ use crate::etcd::spec::{data_dir, member};
 use crate::etcd::topology::exchange::{Ask, in_one_round_trip};
 use crate::etcd::topology::member_state::{Location, MemberState};
 use crate::etcd::topology::probe;
+use crate::etcd_api::{Credentials, Header};
 use crate::host::steps;
 use crate::transport::path::parent;
 

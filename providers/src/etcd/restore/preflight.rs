@@ -9,11 +9,11 @@ use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
 use super::{Cluster, KnownMember, ObservedCluster, ObservedMember, Request, Survey};
-use crate::etcd::api::{self, Call};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::plan::{quota, upgrade};
 use crate::etcd::runner;
 use crate::etcd::topology::probe;
+use crate::etcd_api::{self, Call};
 use crate::host::files;
 
 /// The bytes that etcd needs for two WAL files.
@@ -32,7 +32,8 @@ pub(super) fn check_hosts_are_real(cluster: &Cluster) -> Result<(), Diagnostic> 
 
 /// Fails if a member denies access to its status, because it would appear to be down.
 pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic> {
-    let denial = api::Denial::finding(observed.members.iter().map(|of| &of.state.api.status_reply));
+    let denial =
+        etcd_api::Denial::finding(observed.members.iter().map(|of| &of.state.api.status_reply));
     denial.map_or(Ok(()), |finding| Err(Diagnostic { severity: Severity::Error, ..finding }))
 }
 
@@ -94,7 +95,8 @@ pub(super) async fn check_no_split(
     let left_out =
         BTreeMap::from_iter(unreached.map(|of| (&*of.name, &of.client_url)).chain(unmanaged));
     let replies = join_all(left_out.values().map(|url| query_excluded(look, &from, url))).await;
-    let theirs = Vec::from_iter(replies.iter().filter_map(|of| api::members(of.as_ref()).ok()));
+    let theirs =
+        Vec::from_iter(replies.iter().filter_map(|of| etcd_api::members(of.as_ref()).ok()));
     let sizes = lists.chain(&theirs).map(|of| of.members.iter().filter(|m| !m.is_learner).count());
     let quorum =
         sizes.filter(|size| *size > 0).fold(recorded_voters(cluster, found), usize::min) / 2 + 1;
@@ -147,7 +149,7 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     };
     let replies = join_all(from.iter().map(ask)).await.into_iter().flatten();
     let running = replies.filter(probe::is_from_server);
-    running.max_by_key(|reply| api::members(Some(reply)).is_ok())
+    running.max_by_key(|reply| etcd_api::members(Some(reply)).is_ok())
 }
 
 /// Chooses the member to restore among the `planned` ones: the one that has the snapshot, or else

@@ -8,8 +8,8 @@ use quorate_engine::quorum::RestoreRecord;
 
 use super::force_new_cluster::Survivor;
 use super::{KnownMember, Operator, Preview, Proposal, Restoring, Survey, preflight};
-use crate::etcd::api::Header;
 use crate::etcd::backup::snapshot_file::Snapshot;
+use crate::etcd_api::Header;
 
 impl<O: Operator> Restoring<'_, O> {
     /// Restores the cluster from a copy of the newest surviving data.

@@ -21,7 +21,7 @@ use quorate_engine::world::{FailureEffect, Host, WorldError};
 pub use plan::{Plan, plan};
 pub use turn::{BOOT_ID, Turn, WAITS};
 
-use crate::etcd::api::hashkv::MISMATCH;
+use crate::etcd_api::hashkv::MISMATCH;
 use crate::transport::error;
 
 /// The arguments of `quorate restart` or `quorate reboot`.

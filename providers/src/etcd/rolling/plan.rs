@@ -17,10 +17,10 @@ use quorate_engine::world::{Host, Look, Step};
 use super::turn::{ListedObject, Method, Turn, before_command};
 use super::{Request, preflight, safety};
 use crate::attrs;
-use crate::etcd::api::membership::Change;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, unknown_status};
 use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::wait;
+use crate::etcd_api::membership::Change;
 use crate::kubeadm::{api_servers, restart};
 
 /// The turns of a rolling restart or reboot.

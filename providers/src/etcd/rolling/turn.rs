@@ -18,13 +18,13 @@ use serde_json::json;
 use super::Reboot;
 use crate::attrs;
 use crate::etcd::activity;
-use crate::etcd::api::Call;
 use crate::etcd::plan::membership::{ClusterAtTurn, before_restart, serving_peers};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::data_dir;
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{self, Identity, Probe};
+use crate::etcd_api::Call;
 use crate::host::{steps, unit};
 use crate::kubeadm;
 

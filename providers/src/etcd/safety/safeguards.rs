@@ -9,15 +9,15 @@ use quorate_engine::world::Step;
 
 use super::model::{CLUSTER, Index, Model};
 use crate::attrs;
-use crate::etcd::api::membership::Change;
-use crate::etcd::api::safeguard::{CheckV2Store, SaveSnapshot};
-use crate::etcd::api::tool::Tools;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, release_of};
 use crate::etcd::plan::upgrade;
 use crate::etcd::resource::cluster;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
+use crate::etcd_api::membership::Change;
+use crate::etcd_api::safeguard::{CheckV2Store, SaveSnapshot};
+use crate::etcd_api::tool::Tools;
 
 /// The default `--snapshot-count` of etcd 3.5.
 const SNAPSHOT_COUNT: usize = 100_000;

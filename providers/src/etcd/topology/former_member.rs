@@ -12,8 +12,8 @@ use super::member_host::MemberHost;
 use super::member_state::Location;
 use super::probe;
 use crate::attrs;
-use crate::etcd::api::{self, Call, Status};
 use crate::etcd::spec::member::LoadedCas;
+use crate::etcd_api::{self, Call, Status};
 use crate::tls::bundle;
 
 /// What a former member's host has.
@@ -48,7 +48,7 @@ impl FormerMember<'_> {
     async fn is_serving(&self, look: &dyn Look, peer: &MemberHost) -> bool {
         let at = Location { credentials: peer.credentials.clone(), ..self.at.clone() };
         let reply = in_one_round_trip(look, &peer.host, |ask| at.call(Call::Status, ask)).await;
-        let Ok(Status { header, leader, .. }) = api::status(reply.as_ref().ok()) else {
+        let Ok(Status { header, leader, .. }) = etcd_api::status(reply.as_ref().ok()) else {
             return false;
         };
         let recorded = ["cluster_id", "member_id"].map(|name| attrs::text(self.tombstone, name));

@@ -4,8 +4,8 @@ use quorate_engine::quorum::MemberId;
 use quorate_engine::world::{Host, Query, Reply};
 
 use super::exchange::Ask;
-use crate::etcd::api::{Call, Credentials, Response};
 use crate::etcd::spec::{data_dir, wal};
+use crate::etcd_api::{Call, Credentials, Response};
 
 /// Where a member runs.
 #[derive(Clone, Debug)]

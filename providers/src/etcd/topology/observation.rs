@@ -8,9 +8,9 @@ use super::member_host::MemberHost;
 use super::member_state::{Location, MemberState};
 use super::requirement::{check, tools};
 use crate::attrs;
-use crate::etcd::api::{Call, Denial};
 use crate::etcd::runner::bootstrap_guard;
 use crate::etcd::spec::flags::{Ports, https};
+use crate::etcd_api::{Call, Denial};
 use crate::tls::bundle;
 
 /// A member and its host. Whatever the host could not tell is absent.

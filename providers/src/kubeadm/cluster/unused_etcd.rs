@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
 
-use crate::etcd::api::{self, Call, Credentials};
+use crate::etcd_api::{self, Call, Credentials};
 use crate::kube::kubeadm_config::ExternalEtcd;
 
 /// The condition of the [`gate`].
@@ -26,8 +26,8 @@ pub(super) fn gate(host: &Host, endpoints: &[String]) -> Step {
 
 /// Evaluates the [`gate`]. The read is linearizable, so one response is enough.
 pub(super) fn status(replies: &[Reply]) -> WaitStatus {
-    let responses = replies.iter().map(|reply| api::has_key(Some(reply)));
-    match responses.reduce(Result::or).unwrap_or_else(|| api::has_key(None)) {
+    let responses = replies.iter().map(|reply| etcd_api::has_key(Some(reply)));
+    match responses.reduce(Result::or).unwrap_or_else(|| etcd_api::has_key(None)) {
         Ok(false) => WaitStatus::Met,
         Ok(true) => WaitStatus::Failed(IN_USE.to_owned()),
         Err(why) => WaitStatus::Pending(format!("etcd {why}")),

@@ -1,5 +1,5 @@
 use super::*;
-use crate::etcd::api::{Header, ListedMember};
+use crate::etcd_api::{Header, ListedMember};
 use crate::testing::{directory_host_value, host_value, lines, make, plan};
 
 fn config(host: fn(&str) -> Value) -> Value {

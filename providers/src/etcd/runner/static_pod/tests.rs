@@ -13,7 +13,7 @@ use quorate_engine::value::{Text, Type};
 use super::*;
 use crate::attrs;
 use crate::etcd::EtcdStaticPod;
-use crate::etcd::api::{self, Header, MemberList};
+use crate::etcd_api::{self, Header, MemberList};
 use crate::testing::{
     PlanCase, but, directory_host_value, file_reply, host_value, lines, make, moves, plan, propose,
 };
@@ -412,11 +412,12 @@ fn id_of(name: &str) -> String {
 }
 
 fn status(own: &str, leader: &str, version: &str, cluster: &str) -> Reply {
-    api::Status::new(Header::new(cluster, &id_of(own), 0), Some(&id_of(leader)), version).reply()
+    etcd_api::Status::new(Header::new(cluster, &id_of(own), 0), Some(&id_of(leader)), version)
+        .reply()
 }
 
 fn listing(names: &[&str]) -> Reply {
-    let member = |name: &&str| api::ListedMember {
+    let member = |name: &&str| etcd_api::ListedMember {
         id: id_of(name),
         name: name.to_string(),
         ..Default::default()

@@ -481,7 +481,7 @@ fn disarm_inherited(members: &[ListedMember], status: &Status) -> Next {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::api::requests::Header;
+    use crate::etcd_api::requests::Header;
 
     fn listed(id: &str, name: &str, is_learner: bool) -> ListedMember {
         let port = |port: u16| format!("https://{name}:{port}");

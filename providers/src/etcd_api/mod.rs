@@ -1,24 +1,24 @@
 //! The etcd API: requests and responses, the client, membership and maintenance operations.
 
 pub mod alarm;
-pub(super) mod client;
-pub(super) mod connection;
-pub(super) mod denial;
+pub(crate) mod client;
+pub(crate) mod connection;
+pub(crate) mod denial;
 #[allow(clippy::all, reason = "generated from rpc.proto")]
-pub(super) mod etcdserverpb;
-pub(super) mod hashkv;
-pub(super) mod membership;
-pub(super) mod metrics;
+pub(crate) mod etcdserverpb;
+pub(crate) mod hashkv;
+pub(crate) mod membership;
+pub(crate) mod metrics;
 mod rejection;
 #[cfg(any(test, feature = "testing"))]
-#[path = "../../../testing/etcd_replies.rs"]
-pub(super) mod replies;
+#[path = "../../testing/etcd_replies.rs"]
+pub(crate) mod replies;
 mod requests;
 mod response;
 mod rpc;
-pub(super) mod safeguard;
-pub(super) mod tool;
-pub(super) mod view;
+pub(crate) mod safeguard;
+pub(crate) mod tool;
+pub(crate) mod view;
 
 pub(crate) use self::denial::Denial;
 pub(crate) use self::rejection::Rejection;
