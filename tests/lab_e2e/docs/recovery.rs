@@ -74,3 +74,34 @@ fn lost_state_is_recovered() {
     assert_eq!(invocations(), before);
     reader.run("quorate cert issue app");
 }
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn restored_member_is_kept_with_a_state_from_before_the_restore() {
+        let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+        reader.run("cp quorate.state.json ~/outdated.json");
+        ["h2", "h3"].iter().for_each(|host| drop(lab::lab(&["off", host])));
+        reader.run_expecting("quorate restore -powered-off=infra1,infra2", 3);
+        reader.run("quorate etcdctl -member=infra0 put restored written");
+        boot_into_split_brain(&mut reader);
+        lab::on("h1", "systemctl stop etcd");
+        reader.run("rm quorate.state.json* && cp ~/outdated.json quorate.state.json");
+        let refusal = reader.run_expecting("quorate apply", 1);
+        println!("{refusal}");
+        assert_contains(&refusal, "Member has the data of another cluster");
+
+        // A first start that failed during the boot would be reported as the reason for the stop.
+        let stop = "systemctl stop etcd && journalctl -q --rotate --vacuum-size=1";
+        ["h2", "h3"].iter().for_each(|host| drop(lab::on(host, stop)));
+        lab::on("h1", "systemctl start etcd");
+        let replace = |name| format!("-replace='module.etcd.etcd_service.member[\"{name}\"]'");
+        assert_contains(&reader.run_expecting("quorate apply", 1), &replace("infra2"));
+        reader.run(&format!("quorate apply {} {}", replace("infra1"), replace("infra2")));
+        reader.run(&format!("quorate apply {}", replace("infra0")));
+        reader.assert_converged(&THREE);
+        assert_eq!(reader.value("restored"), "written");
+    }
+}
