@@ -29,7 +29,7 @@ impl Planner<'_> {
             None => (
                 "No member responds, and these may not have the current data:".to_owned(),
                 "To keep their data, run `quorate restore` if the other members are lost, or else \
-                 start these by hand. To start only the others, bring back their hosts and run:"
+                 stop those and start these by hand. To start only the others once they are back:"
                     .to_owned(),
                 NextStep::Restore,
             ),
