@@ -87,7 +87,8 @@ fn encrypt_failed(error: SealError) -> Box<Diagnostic> {
 /// The current user's identity, and the system clock.
 pub struct LocalIdentity {
     environment: Environment,
-    location: Location,
+    /// Where the decryption key is.
+    pub location: Location,
     recipients: Vec<String>,
     sealer: OnceLock<Result<Sealer, Box<Diagnostic>>>,
     identity: OnceLock<Result<Unsealer, Box<Diagnostic>>>,
@@ -121,11 +122,6 @@ impl LocalIdentity {
             sealer: OnceLock::new(),
             identity: OnceLock::new(),
         }
-    }
-
-    /// Describes the location of the decryption key, for messages.
-    pub fn key_location(&self) -> String {
-        self.location.describe()
     }
 
     /// Checks a run's secrets up front, so that a missing identity cannot stop it partway through.

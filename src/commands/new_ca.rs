@@ -36,7 +36,7 @@ pub fn print_next_steps(
          need both to recover the CA key:",
     )?;
     page.line(format!("  {}", locked.location()))?;
-    page.line(format!("  {}", session.identity.key_location()))?;
+    page.line(format!("  {}", session.identity.location.describe()))?;
     page.prose("To renew the certificates, run \"quorate apply\" at least every three months.")?;
     Ok(())
 }
