@@ -77,7 +77,7 @@ pub(super) fn deferred_settings(
     Some(Diagnostic::warning("Settings deferred by keep_existing_config", detail).help(help))
 }
 
-/// Rejects a joining member with `keep_existing_config`. Its user and packages would not be set up.
+/// Rejects a new member with `keep_existing_config`. Nothing would prepare its host.
 pub(super) fn check_not_new(request: &PlanRequest<'_>) -> Result<(), Refusal> {
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let is_kept = KeepExistingConfig::of(request.proposed).keep_existing_config() == Some(true);

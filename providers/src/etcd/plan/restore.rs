@@ -4,7 +4,7 @@ use quorate_engine::quorum::ClusterCondition;
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 
-use super::{MemberPlan, create_and_start, plain};
+use super::{MemberPlan, create_and_start, keep_existing_config, plain};
 use crate::etcd::plan::decision_table::Case;
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
@@ -36,6 +36,7 @@ impl MemberPlan<'_> {
 
     /// Starts the only member of a restored cluster, and waits until it accepts writes.
     pub(super) fn restore(mut self) -> Result<Planned, Refusal> {
+        keep_existing_config::check_not_new(self.request)?;
         self.member.initial_cluster.retain(|peer| peer.name == self.member.name);
         // If the member loses its data later, it must not bootstrap a new cluster from its flags.
         self.member.guard();

@@ -158,3 +158,23 @@ async fn new_members_have_certificate_paths_of_their_own() {
     })
     .await;
 }
+
+/// Seed 913371010: the new member kept a key that belonged to another user, and never started.
+#[tokio::test(start_paused = true)]
+async fn new_member_that_keeps_its_configuration_is_refused_before_the_switch() {
+    let edit = |desired: &mut Desired| {
+        (desired.is_systemd, desired.layout) = (true, Layout::Package);
+    };
+    scenario_from(3, edit, |run| {
+        Box::pin(async move {
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            run.desired.keep_existing_config = run.desired.members.keys().cloned().collect();
+            assert_restore_stops_nothing(run, Some(1), "Remove m3 from keep_existing_config").await;
+            run.desired.keep_existing_config.remove("m3");
+            let result = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            Ok(())
+        })
+    })
+    .await;
+}
