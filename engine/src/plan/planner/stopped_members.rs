@@ -4,7 +4,7 @@ use super::Planner;
 use crate::addr::shell_quoted;
 use crate::diag::{Diagnostic, NextStep};
 use crate::plan::{Change, Goal};
-use crate::quorum::{MemberChangeKind, ObservedCluster, ObservedMember, ProbeResult};
+use crate::quorum::{MemberChangeKind, ObservedCluster, ObservedMember, ProbeResult, host_address};
 use crate::value::Text;
 
 impl Planner<'_> {
@@ -48,26 +48,29 @@ impl Planner<'_> {
         Some(Diagnostic::error(title, detail + &String::from_iter(rows)).help(help).next(next))
     }
 
-    /// Returns true if a recorded restore replaced the member's data with the cluster `now`, or if
-    /// it replaced `now` with that data, on which the change only starts the member.
+    /// Returns true if a recorded restore left the member out of the cluster `now`, or if it
+    /// replaced `now` with the member's data, on which the change only starts the member.
     fn is_decided(&self, own: &ObservedMember, change: &Change, now: &Text) -> bool {
         let revision = |id| self.state.restores.get(id).map(|record| record.revision);
         let mut ids = self.state.objects.values().filter_map(|of| of.member.as_ref());
         let starts = ids.any(|id| id.cluster_id == *now)
             && matches!(change.member_changes(), [of] if of.kind == MemberChangeKind::Restart);
+        let host = own.recorded.as_ref().and_then(host_address).zip(self.state.restores.get(now));
+        let is_left_out = host.is_some_and(|(host, restore)| restore.excluded.contains(&host));
         let id = recorded(own).filter(|id| own.stopped_in() == Some(id));
-        id.is_some_and(|id| revision(id) < revision(now) || starts && revision(id) > revision(now))
+        id.is_some_and(|id| if revision(id) > revision(now) { starts } else { is_left_out })
     }
 
-    /// Returns true if `id` is the current cluster, or if no member can have the data of another.
+    /// Returns true if `id` is the current cluster, or the only one that can exist.
     fn may_start(&self, cluster: &ObservedCluster, id: &Text) -> bool {
         let mut all = cluster.members.values();
         let seen = all.clone().filter_map(recorded);
         let mut seen = seen.chain(all.clone().filter_map(ObservedMember::stopped_in));
         // The members that a restore has left out still record the previous cluster.
         let restored = self.state.restores.keys().find(|id| seen.clone().any(|of| of == *id));
+        let is_empty = |of: &ObservedMember| of.probe == Some(ProbeResult::NoData);
         restored.or(seen.next()) == Some(id)
-            || all.all(|of| of.stopped_in() == Some(id) || of.probe == Some(ProbeResult::NoData))
+            || restored.is_none() && all.all(|of| of.stopped_in() == Some(id) || is_empty(of))
     }
 }
 

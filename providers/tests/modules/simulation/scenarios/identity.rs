@@ -215,6 +215,42 @@ async fn members_that_a_restore_left_out_are_not_started_beside_it() {
     .await;
 }
 
+/// The restored data may only be out of sight, as on a disk that is mounted by hand.
+#[tokio::test(start_paused = true)]
+async fn members_that_a_restore_left_out_are_not_started_if_its_data_is_missing() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.restore_minority().await?;
+            (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
+            run.lose_data(0);
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_decides_nothing_about_a_later_cluster() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            bootstrap_m1_alone(run);
+            let addr = run.desired.addr_of("m1").parse().unwrap();
+            let mut state = run.bench.lock();
+            let mut object = Box::new(state.state().objects[&addr].clone());
+            object.member.as_mut().unwrap().cluster_id = (*run.simulation.running()["h1"].0).into();
+            state.record(&[Entry::Became { addr, object }]).unwrap();
+            state.fold().unwrap();
+            drop(state);
+            run.begin_outage(1, Outage::Stopped);
+            assert_replaced_on_request(run, &["m1"]).await?;
+            assert_m1_has_rejoined(run).await
+        })
+    })
+    .await;
+}
+
 /// Restores m0 alone and stops it. Its peers return, and so does the state from before the restore.
 async fn forget_a_restore(run: &mut Run) -> Result<(), String> {
     let outdated = run.state_files();
