@@ -30,8 +30,7 @@ pub(crate) async fn check(
 fn deleted_files<'p>(plan: &'p Plan, registry: &Registry) -> BTreeMap<&'p Host, Vec<&'p str>> {
     let steps = |object: &'p PlannedObject| object.change.steps();
     let members = plan.objects.iter().filter(|object| registry.membership(&object.addr).is_some());
-    let changed: BTreeSet<&Host> =
-        members.flat_map(steps).filter_map(|step| step.host.as_ref()).collect();
+    let changed = BTreeSet::from_iter(members.flat_map(steps).filter_map(|of| of.host.as_ref()));
     let deleted =
         plan.objects.iter().filter(|object| matches!(object.change, Change::Delete { .. }));
     let mut files: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -74,9 +73,10 @@ fn refusal(host: &Host, executable: &str, rows: &str) -> Diagnostic {
         "This plan would delete files that {executable} on {host} was started with, and leave it \
          running:{rows}\nNothing was changed."
     );
-    let help = "If another state manages this member, restore that state. Otherwise add the \
-                member back to the configuration with an `import` block. To keep it running \
-                without Quorate, remove these files' objects with `quorate state rm`.";
+    let help = "If this host was lost, first apply with `-target` for its tombstone, which \
+                `quorate state list` shows. If another state manages this member, restore that \
+                state. Otherwise add it back to the configuration with an `import` block. To keep \
+                it running without Quorate, remove these files' objects with `quorate state rm`.";
     Diagnostic::error("Cannot delete files that are in use", detail)
         .help(help)
         .next(NextStep::RestoreState)

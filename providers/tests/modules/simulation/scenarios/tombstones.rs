@@ -56,6 +56,31 @@ async fn returned_member_is_retired_and_its_host_can_be_reused_later() {
     .await;
 }
 
+/// The apply ends after it has removed the member, so the host's other objects are still recorded.
+#[tokio::test(start_paused = true)]
+async fn returned_member_is_retired_before_the_rest_of_its_objects() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            let member = target(&run.desired.addr_of("m2"));
+            run.kill_host(2);
+            // No peer tells the member of its removal after a restore, so it keeps running.
+            run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            run.desired.members.remove("m2");
+            run.apply(member, FOREVER).await?;
+            assert_eq!(tombstones(run), 1);
+            run.abandoned.clear();
+            boot(run, 2);
+            assert_refused(run, PlanOptions::default(), "`-target` for its tombstone").await?;
+            run.apply(target(r#"module.etcd.tombstone.member["h2"]"#), FOREVER).await?;
+            apply_once(run).await?;
+            assert!(run.hosts[2].world().text(SET_ASIDE).is_some());
+            assert!(!run.simulation.running().contains_key("h2"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn returned_host_is_reused_by_a_new_or_a_moved_member() {
     on_both_runtimes(3, |run| {
