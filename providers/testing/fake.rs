@@ -11,15 +11,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Content, Disk, Expect, FileReply, ListedFile, Op, Query, Reply, Step, StepResults, Tracker,
-    UnitReply, WantContent, WorldError,
+    Content, Disk, Expect, FileReply, Host, ListedFile, Op, Query, Reply, Step, StepResults,
+    Tracker, UnitReply, WantContent, WorldError,
 };
 use serde_json::Value as Json;
 
 use super::machine::{Answers, Machine, Stream};
 use super::script::Answer;
 use super::script::act::{sets_nothing, untouched_before};
-use super::{error, path};
+use super::{Hosts, error, path};
 use quorate_engine::digest::sha256_hex;
 
 /// Simulates the services on fake hosts. It sees their files and answers queries to the services.
@@ -41,6 +41,17 @@ pub trait ServiceSimulator: Send + Sync {
 pub struct Fakes {
     hosts: Arc<Mutex<BTreeMap<String, Arc<Fake>>>>,
     simulator: Option<Arc<dyn ServiceSimulator>>,
+}
+
+impl Hosts {
+    /// Returns an empty set of connections, with the hosts of the transport `fake`.
+    pub fn with_fakes(fakes: Fakes) -> Hosts {
+        Hosts { fakes, ..Hosts::default() }
+    }
+
+    pub(super) fn open_fake(&self, host: &Host) -> Result<Arc<dyn Machine>, WorldError> {
+        self.fakes.machine(&host.name)
+    }
 }
 
 impl Fakes {

@@ -105,12 +105,6 @@ impl Hosts {
         Hosts { permit: Some(permit), ..self }
     }
 
-    /// Returns an empty set of connections, with the hosts of the transport `fake`.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn with_fakes(fakes: fake::Fakes) -> Hosts {
-        Hosts { fakes, ..Hosts::default() }
-    }
-
     /// Keeps other runs from changing these hosts until [`Hosts::close`].
     ///
     /// # Errors
@@ -204,11 +198,6 @@ impl Hosts {
             }
             Transport::Fake => return self.open_fake(host),
         })
-    }
-
-    #[cfg(any(test, feature = "testing"))]
-    fn open_fake(&self, host: &Host) -> Result<Arc<dyn Machine>, WorldError> {
-        self.fakes.machine(&host.name)
     }
 
     #[cfg(not(any(test, feature = "testing")))]
