@@ -1,5 +1,6 @@
 //! Evaluates console expressions in the root module, using the values in the state.
 
+use crate::addr::ModulePath;
 use crate::config::Config;
 use crate::config::check::check_expression;
 use crate::config_graph::ConfigGraph;
@@ -48,7 +49,7 @@ impl<'a> Console<'a> {
         let checked = type_argument(expr).unwrap_or_else(|| expr.clone());
         check_expression(&self.config.modules, &checked, diagnostics);
         diagnostics.reported_since(before)?;
-        evaluate_for_console(expr, &self.evaluator.root_scope(), diagnostics)
+        evaluate_for_console(expr, &self.evaluator.scope(&ModulePath::default(), 0), diagnostics)
     }
 }
 

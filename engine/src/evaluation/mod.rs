@@ -28,7 +28,7 @@ use crate::config::{Block, Config};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::context::Files;
 use crate::diag::{Diagnostic, Diagnostics, Reported, Severity};
-use crate::eval::{Scope, evaluate};
+use crate::eval::evaluate;
 use crate::resource::Registry;
 use crate::source::Span;
 use crate::value::{Text, Type, Value};
@@ -367,11 +367,6 @@ impl<'a> Evaluator<'a> {
         let configured = body::configure(&self.inputs.registry, block, places, &at, &mut own);
         self.report(node, own, diagnostics);
         (configured, at.into_deps())
-    }
-
-    /// Returns the scope of expressions in the root module.
-    pub(crate) fn root_scope(&self) -> impl Scope + '_ {
-        self.scope(&ModulePath::default(), 0)
     }
 }
 

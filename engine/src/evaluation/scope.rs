@@ -14,7 +14,7 @@ use crate::suggest::did_you_mean;
 use crate::value::{Text, Type, Value};
 
 /// The scope of expressions in one module instance.
-pub(super) struct ModuleScope<'w> {
+pub(crate) struct ModuleScope<'w> {
     evaluator: &'w Evaluator<'w>,
     path: ModulePath,
     module: usize,
@@ -28,7 +28,7 @@ pub(super) struct ModuleScope<'w> {
 
 impl Evaluator<'_> {
     /// Returns the scope of expressions in one module instance.
-    pub(super) fn scope(&self, path: &ModulePath, module: usize) -> ModuleScope<'_> {
+    pub(crate) fn scope(&self, path: &ModulePath, module: usize) -> ModuleScope<'_> {
         let modules = &self.inputs.config.modules;
         let dir =
             |path: &ModulePath| modules.get(path).map_or(".".into(), |module| module.dir.clone());
