@@ -5,16 +5,20 @@ use crate::addr::shell_quoted;
 use crate::diag::{Diagnostic, NextStep};
 use crate::plan::{Change, Goal};
 use crate::quorum::{MemberChangeKind, ObservedCluster, ObservedMember, ProbeResult, host_address};
+use crate::state::replaced_by;
 use crate::value::Text;
 
 impl Planner<'_> {
     pub(super) fn check_stopped_members(&self, cluster: &ObservedCluster) -> Option<Diagnostic> {
+        // Starting a member of a cluster that a restore has replaced must not give it quorum again.
+        let may_grow = cluster.running().is_some_and(|now| now.healthy() > 0)
+            || replaced_by(self.state, &self.inputs.registry, cluster).is_none();
         let running = cluster.running().map(|now| &now.id);
         let changed = self.plan.objects.iter().filter(|of| !of.change.steps().is_empty());
         let refused = Vec::from_iter(changed.filter_map(|object| {
             let (own, change) = (cluster.members.get(&object.addr)?, &object.change);
             let id = own.stopped_in().filter(|_| self.options.goal != Goal::Destroy)?;
-            let is_allowed = match running {
+            let is_allowed = match running.filter(|now| may_grow || id != *now) {
                 Some(now) => id == now || own.is_replaced || self.is_decided(own, change, now),
                 None => change.after().is_none() || self.may_start(cluster, id),
             };
@@ -25,11 +29,11 @@ impl Planner<'_> {
         let flags = |flag| -> String {
             refused.iter().map(|(addr, _)| format!(" {flag}={}", shell_quoted(*addr))).collect()
         };
-        let (detail, help, next) = match running {
+        let (detail, help, next) = match running.filter(|id| refused.iter().all(|of| of.1 != *id)) {
             None => (
-                "No member responds, and these may not have the current data:".to_owned(),
-                "To keep their data, run `quorate restore` if the other members are lost, or else \
-                 stop those and start these by hand. To start only the others once they are back:"
+                "No current member responds, and these may have outdated data:".to_owned(),
+                "To keep their data, run `quorate restore` if the others are lost. Otherwise stop \
+                 all other members, and start these by hand. To start only the others instead:"
                     .to_owned(),
                 NextStep::Restore,
             ),

@@ -215,6 +215,25 @@ async fn members_that_a_restore_left_out_are_not_started_beside_it() {
     .await;
 }
 
+/// m1 responds without a leader, so starting m2 would give the replaced cluster its quorum back.
+#[tokio::test(start_paused = true)]
+async fn members_that_a_restore_left_out_are_not_started_beside_one_that_responds() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.restore_minority().await?;
+            run.wait();
+            [0, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            let extent = Extent::Except(vec![run.desired.addr_of("m2").parse().unwrap()]);
+            run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+            assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h0"]);
+            run.converge().await?;
+            assert_m1_has_rejoined(run).await
+        })
+    })
+    .await;
+}
+
 /// The restored data may only be out of sight, as on a disk that is mounted by hand.
 #[tokio::test(start_paused = true)]
 async fn members_that_a_restore_left_out_are_not_started_if_its_data_is_missing() {
@@ -323,7 +342,11 @@ async fn restored_member_is_not_rebuilt_into_the_previous_cluster() {
             run.wait();
             run.begin_outage(0, Outage::Stopped);
             run.simulation.remove_by_hand("m0");
-            assert_refused(run, PlanOptions::default(), "the data of another cluster").await
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            let member = run.desired.members.remove("m0").unwrap();
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            run.desired.members.insert("m0".to_owned(), member);
+            Ok(())
         })
     })
     .await;
