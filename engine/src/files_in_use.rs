@@ -3,22 +3,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::event::IgnoreEvents;
 use crate::observe::{join_all, query_host};
 use crate::plan::{Change, Plan, PlannedObject};
 use crate::resource::Registry;
+use crate::value::Value;
 use crate::world::{Host, Look, Op, Query, Reply};
 
 /// Reports an error for each host on which the plan deletes a file that a running member is
-/// configured to read, and for each host where this query fails.
+/// configured to read, and for each host where this query fails. Skips the hosts of `tombstones`.
 pub(crate) async fn check(
     plan: &Plan,
     registry: &Registry,
+    tombstones: &[(InstanceAddr, Value)],
     look: &dyn Look,
     diagnostics: &mut Diagnostics,
 ) {
-    let deleted = deleted_files(plan, registry);
+    let host = |tombstone: &Value| Host::from_value(tombstone.attr("member")?.attr("host")?);
+    let mut deleted = deleted_files(plan, registry);
+    deleted.retain(|own, _| tombstones.iter().all(|(_, of)| host(of).as_ref() != Some(own)));
     let checks = registry.executables().into_iter().flat_map(|executable| {
         deleted.iter().map(move |(host, paths)| check_host(host, executable, paths, look))
     });

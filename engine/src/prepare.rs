@@ -47,8 +47,10 @@ pub async fn prepare(
         diagnostics.extend(others);
     }
     let planning = planning?;
-    let (plan, look) = (&planning.plan, context.look);
-    let in_use = files_in_use::check(plan, &inputs.registry, look, diagnostics);
+    let (plan, registry, look) = (&planning.plan, &inputs.registry, context.look);
+    // A restore deals with former members itself, before a later plan deletes their files.
+    let former = if options.restore.is_empty() { vec![] } else { state.tombstones(registry) };
+    let in_use = files_in_use::check(plan, registry, &former, look, diagnostics);
     let ((), unmet) = tokio::join!(in_use, preflight(inputs, plan, look));
     unmet.into_iter().for_each(|error| diagnostics.push(error));
     diagnostics.reported().map(|()| (planning, observed))

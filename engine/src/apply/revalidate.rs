@@ -88,7 +88,7 @@ pub async fn revalidate(
     let issuing = clock_skew::relevant_hosts(plan, registry, |_| false);
     let ((), (), assumptions) = tokio::join!(
         query_clocks(&issuing, context, &mut clock_readings),
-        files_in_use::check(plan, registry, context.look, &mut errors),
+        files_in_use::check(plan, registry, &[], context.look, &mut errors),
         check_assumptions(run, &planning, observed, state.state(), context),
     );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));

@@ -149,6 +149,33 @@ async fn second_cluster_is_reported_and_only_a_restore_stops_it() {
     .await;
 }
 
+/// The hosts' other objects are still recorded, and the second cluster uses their files.
+#[tokio::test(start_paused = true)]
+async fn restore_stops_a_second_cluster_whose_files_are_yet_to_be_deleted() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.bench.latency.pause = Duration::from_secs(1);
+            let members = ["m1", "m2"].map(|name| run.desired.addr_of(name).parse().unwrap());
+            (1..3).for_each(|host| run.kill_host(host));
+            run.restore_from(None, FOREVER).await?;
+            run.desired.members.retain(|_, (host, _)| *host == 0);
+            let extent = Extent::Only(members.into());
+            run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+            assert_eq!(tombstones(run), 2);
+            run.abandoned.clear();
+            (1..3).for_each(|host| boot(run, host));
+            assert_eq!(run.simulation.healthy().len(), 3);
+            assert_refused(run, PlanOptions::default(), "leave it running").await?;
+
+            assert_eq!(run.restore_from(None, FOREVER).await?.status, ApplyStatus::Complete);
+            assert_eq!(Vec::from_iter(run.simulation.running().into_keys()), ["h0"]);
+            assert!((1..3).all(|host| run.hosts[host].world().text(SET_ASIDE).is_some()));
+            apply_once(run).await
+        })
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn retired_host_of_another_cluster_is_not_overwritten() {
     const CA: &str = "/etc/kubernetes/pki/etcd/ca.crt";
