@@ -14,7 +14,7 @@ pub enum Advice {
     NeverStarted(String),
     /// The learner with this ID has started, but is not in the configuration.
     UnknownLearner(String),
-    /// A member's data is unreadable.
+    /// A member's data is unreadable, or records a newer cluster version than its etcd has.
     DamagedData,
     /// etcd's startup check has stopped a member. Has its hash, revision and compact revision.
     DataDiffers(Option<(u32, u64, i64)>),
@@ -46,8 +46,8 @@ impl fmt::Display for Advice {
                  promote {id}`, or remove it with `quorate etcdctl member remove {id}`."
             ),
             Advice::DamagedData => f.write_str(
-                "Its data is damaged. While the other members are healthy, rebuild it from their \
-                 data",
+                "Its data is damaged, or too new for its etcd. While the other members are \
+                 healthy, rebuild it from their data",
             ),
             Advice::DataDiffers(_) => f.write_str(
                 "Its data differs from a peer's, and either may be wrong. Rebuild the member that \

@@ -71,16 +71,18 @@ fn logged_hash(reply: &Reply) -> Option<(u32, u64, i64)> {
     })
 }
 
-/// Returns a remediation if the message indicates corrupt etcd data. Each pattern was observed
-/// after part of a file was lost.
+/// Returns a remediation if the message indicates that etcd cannot use its data. Each pattern was
+/// observed after part of a file was lost or not written.
 fn corruption_advice(line_text: &str, hash: Option<(u32, u64, i64)>) -> Option<Advice> {
-    const DAMAGED: [&str; 5] = [
+    const DAMAGED: [&str; 6] = [
         "failed to open database",
         "cannot open database",
         "crc mismatch",
         "raft log corrupted",
         // The database file is shorter than its recorded size.
         "fatal error: fault",
+        // The member crashed before it saved the Raft snapshot that records a downgrade.
+        "lower than determined cluster version",
     ];
     const INTACT: [&str; 3] = ["permission denied", "no space left", "read-only file system"];
     let has = |patterns: &[&str]| patterns.iter().any(|pattern| line_text.contains(pattern));
@@ -305,6 +307,15 @@ mod tests {
             corruption_advice("failed to open database: open db: permission denied", None),
             None
         );
+    }
+
+    /// etcd 3.5.36 logged this at its second start after a downgrade from 3.6.17, during which the
+    /// member's disk was full.
+    #[test]
+    fn member_that_missed_a_downgrade_is_to_be_rebuilt() {
+        let line = r#"{"level":"fatal","msg":"invalid downgrade; server version is lower than determined cluster version","current-server-version":"3.5.36","determined-cluster-version":"3.6"}"#;
+        let log = Reply::Log { unit: Vec::new(), pod: vec![line.to_owned()] };
+        assert_eq!(last_fatal_message(&query(None), &log).unwrap().1, Some(Advice::DamagedData));
     }
 
     #[test]
