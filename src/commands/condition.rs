@@ -43,8 +43,10 @@ pub async fn query(
         found = tokio::time::timeout(limit, clusters(hosts, members)) => found,
     };
     match found {
-        Ok((found, _)) if !found.is_empty() => {
-            found.iter().flat_map(|of| [Some(condition(of)), advice(of)]).flatten().collect()
+        // Members on other hosts may respond although these do not.
+        Ok((found, _)) if found.iter().any(|of| of.id.is_some()) => {
+            let known = found.iter().filter(|of| of.id.is_some());
+            known.flat_map(|of| [Some(condition(of)), advice(of)]).flatten().collect()
         }
         _ => vec![format!("The cluster's condition is unknown. {CHECK}")],
     }
