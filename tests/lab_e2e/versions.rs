@@ -2,6 +2,7 @@
 
 use crate::cluster::{self, Client};
 use crate::lab::{self, HOSTS};
+use crate::snapshots::assert_prints;
 use crate::traffic::Traffic;
 use crate::workspace::Workspace;
 
@@ -91,5 +92,41 @@ mod slow {
             let members = cluster::combined_output(&client.run(HOSTS[0].2, &["member", "list"]));
             assert_eq!(members.matches(", false").count(), HOSTS.len(), "{members}");
         }
+    }
+
+    /// A member that crashes during a downgrade has only the Raft snapshots from before it.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn member_that_missed_a_downgrade_is_rebuilt() {
+        lab::reset();
+        let workspace = Workspace::services("3.6.17");
+        workspace.with_argument(r#"snapshot-count = "10""#);
+        workspace.run(&APPLY).expect_exit(0);
+        let client = Client::new();
+        (0..30).for_each(|_| assert!(client.run(HOSTS[0].2, &["put", "k", "v"]).status.success()));
+        lab::on("h3", "mkdir /tmp/raft && cp -p /var/lib/etcd/member/snap/*.snap /tmp/raft");
+        workspace.edit("3.6.17", "3.5.36");
+        workspace.run(&APPLY).expect_exit(0);
+        // The member still starts until etcd has ended the downgrade, some seconds later.
+        lab::on(
+            "h3",
+            "for try in $(seq 30); do
+               systemctl stop etcd
+               rm /var/lib/etcd/member/snap/*.snap && cp -p /tmp/raft/* /var/lib/etcd/member/snap
+               systemctl start etcd || break
+               sleep 2
+             done
+             rm -r /tmp/raft",
+        );
+
+        let failed = workspace.run(&APPLY).expect_exit(3);
+        assert_prints(&failed, "too new for its etcd");
+        assert!(!failed.out.contains("No member responds"), "{}", failed.out);
+        let replace = r#"module.etcd.etcd_service.member["infra2"]"#;
+        let status = workspace.run(&["status"]).expect_exit(3);
+        assert_prints(&status, &format!("quorate apply -replace='{replace}'"));
+        workspace.run(&[&APPLY[..], &[&format!("-replace={replace}")]].concat()).expect_exit(0);
+        assert!(runs_version(&client, "3.5.36"));
+        workspace.run(&PLAN).expect_exit(0);
     }
 }
