@@ -48,7 +48,7 @@ pub async fn prepare(
     }
     let planning = planning?;
     let (plan, registry, look) = (&planning.plan, &inputs.registry, context.look);
-    // A restore deals with former members itself, before a later plan deletes their files.
+    // A restore may have to stop former members. The plan that deletes their files is checked.
     let former = if options.restore.is_empty() { vec![] } else { state.tombstones(registry) };
     let in_use = files_in_use::check(plan, registry, &former, look, diagnostics);
     let ((), unmet) = tokio::join!(in_use, preflight(inputs, plan, look));
