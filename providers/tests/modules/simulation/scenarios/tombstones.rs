@@ -81,6 +81,63 @@ async fn returned_member_is_retired_before_the_rest_of_its_objects() {
     .await;
 }
 
+/// Follows the workaround of a known issue in `docs/limitations.md`.
+#[tokio::test(start_paused = true)]
+async fn restore_that_stops_at_a_returned_member_is_finished_by_apply() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            let member = target(&run.desired.addr_of("m2"));
+            run.kill_host(2);
+            run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            run.desired.members.remove("m2");
+            run.apply(member, FOREVER).await?;
+            run.abandoned.clear();
+            boot(run, 2);
+            let result = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            assert!(text(&result.diagnostics).contains("`-target` for its tombstone"));
+            assert_eq!(Vec::from_iter(run.simulation.running().into_keys()), ["h0", "h2"]);
+
+            run.apply(target(r#"module.etcd.tombstone.member["h2"]"#), FOREVER).await?;
+            apply_once(run).await?;
+            assert_eq!(run.simulation.voters(), ["m0", "m1"]);
+            assert!(!run.simulation.running().contains_key("h2"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// Follows the workaround of a known issue in `docs/limitations.md`.
+#[tokio::test(start_paused = true)]
+async fn host_is_reused_after_its_forgotten_files_are_deleted() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            let name = if run.desired.is_systemd { "member" } else { "peer" };
+            let certificate = format!(r#"module.etcd.pki_certificate.{name}["m2"]"#);
+            let forgotten = [run.desired.addr_of("m2"), certificate].map(|of| of.parse().unwrap());
+            run.kill_host(2);
+            run.desired.members.remove("m2");
+            let extent = Extent::Only(forgotten.into());
+            run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+            run.abandoned.clear();
+            boot(run, 2);
+            run.apply(target(r#"module.etcd.tombstone.member["h2"]"#), FOREVER).await?;
+            apply_once(run).await?;
+
+            run.desired.members.insert("m2".to_owned(), placement(2));
+            let refused = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(refused.status, ApplyStatus::Refused);
+            let listed = text(&refused.diagnostics);
+            let is_listed = |path: &str| listed.contains(&path.replace(".crt", ".key"));
+            run.hosts[2].world().files.retain(|path, _| !is_listed(path));
+            apply_once(run).await?;
+            assert_eq!(run.simulation.fault_tolerance(), Some(1));
+            Ok(())
+        })
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn returned_host_is_reused_by_a_new_or_a_moved_member() {
     on_both_runtimes(3, |run| {
