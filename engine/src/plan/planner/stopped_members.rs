@@ -32,8 +32,8 @@ impl Planner<'_> {
         let (detail, help, next) = match running.filter(|id| refused.iter().all(|of| of.1 != *id)) {
             None => (
                 "No current member responds, and these may have outdated data:".to_owned(),
-                "To keep their data, run `quorate restore` if the others are lost. Otherwise stop \
-                 all other members, and start these by hand. To start only the others instead:"
+                "To keep a member's data, run `quorate restore` if the others are lost. Otherwise \
+                 stop all, and start the members of its cluster by hand. To start only the others:"
                     .to_owned(),
                 NextStep::Restore,
             ),
@@ -65,16 +65,16 @@ impl Planner<'_> {
         id.is_some_and(|id| if revision(id) > revision(now) { starts } else { is_left_out })
     }
 
-    /// Returns true if `id` is the current cluster, or the only one that can exist.
+    /// Returns true if the state records `id` as the current cluster, or no other can exist.
     fn may_start(&self, cluster: &ObservedCluster, id: &Text) -> bool {
         let mut all = cluster.members.values();
-        let seen = all.clone().filter_map(recorded);
-        let mut seen = seen.chain(all.clone().filter_map(ObservedMember::stopped_in));
+        let seen = all.clone().flat_map(|of| recorded(of).into_iter().chain(of.stopped_in()));
         // The members that a restore has left out still record the previous cluster.
         let restored = self.state.restores.keys().find(|id| seen.clone().any(|of| of == *id));
-        let is_empty = |of: &ObservedMember| of.probe == Some(ProbeResult::NoData);
-        restored.or(seen.next()) == Some(id)
-            || restored.is_none() && all.all(|of| of.stopped_in() == Some(id) || is_empty(of))
+        let empty = [ProbeResult::NoData, ProbeResult::WaitingForPeers].map(Some);
+        let agrees = |of: &ObservedMember| of.stopped_in() == Some(id) || empty.contains(&of.probe);
+        restored.or(all.clone().find_map(recorded)) == Some(id)
+            || restored.is_none() && all.all(agrees)
     }
 }
 

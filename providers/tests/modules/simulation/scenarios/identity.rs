@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::state::{Entry, Stored};
+use quorate_engine::state::Entry;
 use quorate_engine::world::Op;
 
 use super::super::outages::Outage;
@@ -121,12 +121,12 @@ async fn member_moves_from_a_lost_host_under_its_name() {
     .await;
 }
 
-fn bootstrap_m1_alone(run: &mut Run) {
-    run.simulation.kill("h1");
-    run.hosts[1].world().files.remove("/var/lib/etcd/member/revision");
-    let alone = b"restored by-hand m1=https://10.0.0.11:2380".to_vec();
-    run.hosts[1].world().files.get_mut("/var/lib/etcd/member/id").unwrap().content = alone;
-    run.recover_host(1);
+fn bootstrap_alone(run: &mut Run, host: usize) {
+    run.simulation.kill(&format!("h{host}"));
+    run.hosts[host].world().files.remove("/var/lib/etcd/member/revision");
+    let alone = format!("restored by-hand m{host}=https://10.0.0.1{host}:2380").into_bytes();
+    run.hosts[host].world().files.get_mut("/var/lib/etcd/member/id").unwrap().content = alone;
+    run.recover_host(host);
     run.wait();
     run.clusters += 1;
 }
@@ -155,7 +155,7 @@ async fn assert_m1_has_rejoined(run: &mut Run) -> Result<(), String> {
 async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             run.begin_outage(1, Outage::Stopped);
             assert_replaced_on_request(run, &["m1"]).await?;
             assert_m1_has_rejoined(run).await
@@ -168,7 +168,7 @@ async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
 async fn member_with_other_data_is_not_started_while_its_peers_are_unreachable() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             run.begin_outage(1, Outage::Stopped);
             for host in [0, 2] {
                 run.hosts[host].fault(0, HostFault::Unreachable);
@@ -185,7 +185,7 @@ async fn member_with_other_data_is_not_started_while_its_peers_are_unreachable()
 async fn stopped_members_join_another_cluster_only_on_request() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             [0, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
             assert_replaced_on_request(run, &["m0", "m2"]).await?;
             let running = run.simulation.running();
@@ -254,7 +254,7 @@ async fn restore_decides_nothing_about_a_later_cluster() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
             assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             let addr = run.desired.addr_of("m1").parse().unwrap();
             let mut state = run.bench.lock();
             let mut object = Box::new(state.state().objects[&addr].clone());
@@ -322,7 +322,7 @@ async fn outdated_state_can_keep_a_restored_member() {
 async fn member_with_other_data_is_removed_only_on_request() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             run.begin_outage(1, Outage::Stopped);
             run.desired.members.remove("m1");
             assert_replaced_on_request(run, &["m1"]).await?;
@@ -352,22 +352,60 @@ async fn restored_member_is_not_rebuilt_into_the_previous_cluster() {
     .await;
 }
 
+/// Adopts the cluster, which records no member IDs, and stops m0 with the data of another one.
+async fn adopt_and_stop_m0_alone(run: &mut Run) -> Result<(), String> {
+    run.adopt_with_ca_key().await?;
+    run.desired.keep_existing_config.clear();
+    assert!(run.bench.lock().state().objects.values().all(|of| of.member.is_none()));
+    bootstrap_alone(run, 0);
+    run.begin_outage(0, Outage::Stopped);
+    Ok(())
+}
+
 #[tokio::test(start_paused = true)]
-async fn state_without_ids_starts_only_one_of_two_stopped_clusters() {
+async fn state_without_ids_starts_no_member_while_its_peers_are_unreachable() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            adopt_and_stop_m0_alone(run).await?;
+            [1, 2].into_iter().for_each(|host| run.hosts[host].fault(0, HostFault::Unreachable));
+            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            assert!(!run.simulation.running().contains_key("h0"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn state_without_ids_lets_the_operator_choose_between_stopped_clusters() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            adopt_and_stop_m0_alone(run).await?;
+            [1, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
+            for name in ["m0", "m1", "m2"] {
+                let row = format!("{} has cluster", run.desired.addr_of(name));
+                assert_refused(run, PlanOptions::default(), &row).await?;
+            }
+            [1, 2].into_iter().for_each(|host| run.end_outage(host));
+            run.wait();
+            assert_replaced_on_request(run, &["m0"]).await?;
+            assert_eq!(run.simulation.healthy().len(), 3);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn state_without_ids_starts_members_that_agree() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.adopt_with_ca_key().await?;
+            run.desired.keep_existing_config.clear();
             (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
-            let mut state = run.bench.lock();
-            let members = state.state().objects.iter().filter(|(_, of)| of.member.is_some());
-            let entries = Vec::from_iter(members.map(|(addr, stored)| Entry::Became {
-                addr: addr.clone(),
-                object: Box::new(Stored { member: None, ..stored.clone() }),
-            }));
-            state.record(&entries).unwrap();
-            state.fold().unwrap();
-            drop(state);
-            assert_refused(run, PlanOptions::default(), "the data of another cluster").await
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(run.simulation.healthy().len(), 3);
+            Ok(())
         })
     })
     .await;
@@ -377,7 +415,7 @@ async fn state_without_ids_starts_only_one_of_two_stopped_clusters() {
 async fn member_with_other_data_is_restored_if_its_peers_are_lost() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             run.begin_outage(1, Outage::Stopped);
             [0, 2].into_iter().for_each(|host| run.kill_host(host));
             let refused = run.apply(PlanOptions::default(), FOREVER).await?;
@@ -398,7 +436,7 @@ async fn plan_is_stale_once_a_stopped_member_has_other_data() {
         Box::pin(async move {
             run.begin_outage(1, Outage::Stopped);
             let plan = run.plan(PlanOptions::default()).await?;
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             run.begin_outage(1, Outage::Stopped);
             let errors = crate::text(&run.apply_plan(plan, FOREVER).await?.diagnostics);
             assert!(errors.contains("the data of another member or cluster"), "{errors}");
@@ -413,7 +451,7 @@ async fn plan_is_stale_once_a_stopped_member_has_other_data() {
 async fn stopped_cluster_starts_without_the_member_that_has_other_data() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
             assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
             let extent = Extent::Except(vec![run.desired.addr_of("m1").parse().unwrap()]);
@@ -430,7 +468,7 @@ async fn stopped_cluster_starts_without_the_member_that_has_other_data() {
 async fn member_that_was_bootstrapped_alone_rejoins_without_a_restore_of_its_peers() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_m1_alone(run);
+            bootstrap_alone(run, 1);
             assert!(run.findings().await.iter().all(|of| of.name != "member_missing"));
             let before = run.simulation.running();
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
