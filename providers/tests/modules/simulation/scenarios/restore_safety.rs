@@ -413,3 +413,24 @@ async fn recovery_is_refused_while_a_learner_may_have_newer_data() {
     run.simulation.kill("h0");
     assert_restore_stops_nothing(&mut run, None, "The learner m1 may have newer data").await;
 }
+
+/// A pod outlives its kubelet, so removing the manifest does not stop it.
+#[tokio::test(start_paused = true)]
+async fn restore_resumes_once_a_stopped_kubelet_runs() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.hosts[1].unit("kubelet.service", "inactive", "enabled", &[]);
+            run.hosts[1].world().files.retain(|path, _| !path.contains("kubelet.service.d"));
+            let stopped = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            assert!(text(&stopped.diagnostics).contains("etcd is still running"));
+            assert_eq!(Vec::from_iter(run.simulation.running().into_keys()), ["h1"]);
+
+            run.hosts[1].unit("kubelet.service", "active", "enabled", &[]);
+            let resumed = run.restore_from(None, FOREVER).await?;
+            assert_eq!(resumed.status, ApplyStatus::Complete, "{}", text(&resumed.diagnostics));
+            assert_eq!(run.simulation.healthy().len(), 3);
+            Ok(())
+        })
+    })
+    .await;
+}
