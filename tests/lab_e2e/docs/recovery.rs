@@ -91,7 +91,7 @@ mod slow {
         reader.run("rm quorate.state.json* && cp ~/outdated.json quorate.state.json");
         let refusal = reader.run_expecting("quorate apply", 1);
         println!("{refusal}");
-        assert_contains(&refusal, "Member has the data of another cluster");
+        assert_contains(&refusal, "Member may have the data of another cluster");
 
         // A first start that failed during the boot would be reported as the reason for the stop.
         let stop = "systemctl stop etcd && journalctl -q --rotate --vacuum-size=1";

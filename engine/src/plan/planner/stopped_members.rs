@@ -32,8 +32,8 @@ impl Planner<'_> {
         let (detail, help, next) = match running.filter(|id| refused.iter().all(|of| of.1 != *id)) {
             None => (
                 "No current member responds, and these may have outdated data:".to_owned(),
-                "To keep a member's data, run `quorate restore` if the others are lost. Otherwise \
-                 stop all, and start the members of its cluster by hand. To start only the others:"
+                "Bring unreachable hosts back, or start one cluster's members by hand with the \
+                 rest stopped. If hosts are lost, run `quorate restore`. To start only the others:"
                     .to_owned(),
                 NextStep::Restore,
             ),
@@ -47,7 +47,7 @@ impl Planner<'_> {
                 NextStep::Replace { members: refused.iter().map(|of| of.0.to_string()).collect() },
             ),
         };
-        let title = "Member has the data of another cluster";
+        let title = "Member may have the data of another cluster";
         let help = format!("Use the newest state. {help}\n  quorate apply{}", flags("-exclude"));
         Some(Diagnostic::error(title, detail + &String::from_iter(rows)).help(help).next(next))
     }
