@@ -112,6 +112,8 @@ impl Run {
                     let count = value.attr("snapshot-count").and_then(Value::as_str).unwrap();
                     desired.flag = count[4..].parse().unwrap();
                     let name = desired.members.keys().find(|name| name.starts_with(member));
+                    // A new member is compared with one that is no longer configured.
+                    let name = name.or(desired.members.keys().next());
                     desired.flag_of = value.attr("log-level").and(name.cloned());
                 }
                 _ => {
