@@ -32,7 +32,7 @@ impl Planner<'_> {
         let (detail, help, next) = match running.filter(|id| refused.iter().all(|of| of.1 != *id)) {
             None => (
                 "No current member responds, and these may have outdated data:".to_owned(),
-                "Bring unreachable hosts back, or start one cluster's members by hand with the \
+                "Bring back hosts that no restore left out, or start one cluster by hand with the \
                  rest stopped. If hosts are lost, run `quorate restore`. To start only the others:"
                     .to_owned(),
                 NextStep::Restore,
