@@ -294,6 +294,14 @@ impl Run {
                 self.snapshots += u32::from(needs_snapshot);
                 let snapshot = needs_snapshot.then(|| self.snapshot());
                 let result = self.restore_as_advised(snapshot, remediation).await?;
+                // A restore removes the members that are leaving, so they cannot be replaced later.
+                if result.status == ApplyStatus::Complete {
+                    for (desired, options) in &mut remediation.first {
+                        let kept =
+                            Vec::from_iter(desired.members.keys().map(|of| desired.addr_of(of)));
+                        options.replace.retain(|addr| kept.contains(&addr.to_string()));
+                    }
+                }
                 let is_needed = |step: &&NextStep| {
                     result.status == ApplyStatus::Refused
                         || matches!(step, NextStep::RemoveValue { .. })
