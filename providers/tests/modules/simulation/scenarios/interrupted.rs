@@ -454,3 +454,27 @@ async fn unstarted_initial_member_is_stopped_before_it_is_added_again() {
     })
     .await;
 }
+
+/// A known issue and its workaround: each of the two refusals advises what the other one refuses.
+#[tokio::test(start_paused = true)]
+async fn failed_downgrade_beside_a_reinstalled_host_can_be_reverted() {
+    let newest = |of: &mut Desired| (of.is_systemd, of.release) = (true, 2);
+    scenario_from(5, newest, |run| {
+        Box::pin(async move {
+            let previous = run.desired.clone();
+            reinstall(run, 2);
+            (run.desired.release, run.desired.layout) = (1, Layout::Package);
+            let failed = run.apply(target(&run.desired.addr_of("m1")), FOREVER).await?;
+            assert_eq!(failed.status, ApplyStatus::Partial, "{}", text(&failed.diagnostics));
+            assert_refused(run, PlanOptions::default(), "New member is older").await?;
+            run.desired.release = previous.release;
+            assert_refused(run, PlanOptions::default(), "Another change is unfinished").await?;
+            run.desired = previous;
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            assert_eq!(run.simulation.healthy().len(), 5);
+            Ok(())
+        })
+    })
+    .await;
+}
