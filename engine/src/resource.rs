@@ -179,7 +179,7 @@ pub struct RealizeRequest {
 pub trait Env: Send + Sync {
     /// Returns the current time in Unix seconds.
     fn now(&self) -> i64;
-    /// Seals a secret for the state.
+    /// Seals a secret for the state, as an ASCII-armored age file.
     fn seal(&self, secret: &[u8]) -> Result<String, Box<Diagnostic>>;
     /// Returns fresh random bytes.
     #[expect(clippy::disallowed_methods, reason = "the engine's only source of randomness")]

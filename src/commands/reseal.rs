@@ -49,8 +49,9 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
         backend::lock_with(context, backend, key, audit::RESEAL, timeout, Overwrite::IfNewer)?;
     let ring = Keyring::gather(&context.environment, &config.settings, args.from.as_deref())?;
     let resealed = resealed(&ring, &locked)?;
+    context.diagnostics.extend_with(unreadable_warning(resealed.unreadable));
     let drift = audit::recipient_drift(locked.state(), &config.settings);
-    if resealed.values + resealed.texts == 0 && !locked.is_remote() && drift.is_none() {
+    if resealed.values + resealed.keys == 0 && !locked.is_remote() && drift.is_none() {
         context.ui.line("The state contains no encrypted secrets.")?;
         return Ok(Exit::Success);
     }
@@ -92,13 +93,27 @@ fn resealed(ring: &Keyring, locked: &LockedState) -> Result<Resealed, Diagnostic
     })
 }
 
+fn unreadable_warning(ciphertexts: usize) -> Option<Diagnostic> {
+    if ciphertexts == 0 {
+        return None;
+    }
+    let detail = format!(
+        "The state also contains {} that none of your identities can decrypt, such as an \
+         encrypted file in the configuration or an outdated copy of a key. The recipients of such \
+         a ciphertext do not change.",
+        count(ciphertexts, "age ciphertext")
+    );
+    let help = "To update outdated copies, run \"quorate apply\".";
+    Some(Diagnostic::warning("Some ciphertexts are not re-encrypted", detail).help(help))
+}
+
 fn print_result(
     context: &mut Context,
     verb: &str,
     resealed: &Resealed,
     ring: &Keyring,
 ) -> Result<Exit, Stop> {
-    let counts = [(resealed.values, "sensitive value"), (resealed.texts, "key")];
+    let counts = [(resealed.values, "sensitive value"), (resealed.keys, "key")];
     let counts = counts.into_iter().filter(|(number, _)| *number > 0);
     let parts: Vec<String> = counts.map(|(number, noun)| count(number, noun)).collect();
     let what = if parts.is_empty() { "the state".to_owned() } else { parts.join(" and ") };

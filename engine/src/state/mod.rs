@@ -3,6 +3,7 @@
 //! It never contains unknown values or plaintext secrets, because [`Record`] rejects them. Only a
 //! [`LockedState`] can be saved.
 
+mod armor;
 mod atomic_file;
 mod backend;
 mod disk;
@@ -45,7 +46,7 @@ pub use locked::{LockRequest, LockedState, Overwrite, Resumed};
 pub(crate) use machines::reconnected;
 pub use machines::{Machine, known};
 pub use record::{Open, OpenError, Record, RecordError};
-pub use reseal::{Reseal, Resealed, reseal, sealed_texts};
+pub use reseal::{Reseal, Resealed, reseal, sealed_attributes, sealed_texts};
 pub(crate) use restores::replaced_by;
 pub use signing::Signing;
 pub use store::FileStore;

@@ -32,7 +32,7 @@ pub struct SealedSecret {
     path: Vec<Text>,
     salt: String,
     digest: String,
-    pub(super) sealed: String,
+    sealed: String,
 }
 
 /// Why a value cannot be stored.
