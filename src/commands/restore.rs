@@ -12,7 +12,9 @@ use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{PlanOptions, Planning, Target, configured_values};
 use quorate_engine::state::State;
+use quorate_engine::value::Value;
 use quorate_engine::world::{Host, LocalFile};
+use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::backup::source::SnapshotSource;
@@ -204,12 +206,17 @@ async fn fetch(
     let stored = state.objects.iter().filter_map(|(addr, stored)| {
         Some((addr.clone(), stored.value(addr, &session.inputs.registry)?))
     });
-    let mut objects = stored.chain(configured_values(&session.inputs, &session.config_graph));
-    let own = objects.find(|(addr, object)| cluster.is_described_by(addr, object));
-    let clusters = Vec::from_iter(own.map(|(_, object)| object));
+    let objects = stored.chain(configured_values(&session.inputs, &session.config_graph));
+    let described = objects.filter(|(addr, object)| cluster.is_described_by(addr, object));
+    // The object in the state comes first, if there is one.
+    let mut described = described.map(|(_, object)| object);
+    let clusters: Vec<Value> = described.next().into_iter().collect();
+    let address = |object: &Value| Bucket::of(object).map(|bucket| bucket.address());
+    let recorded_address = clusters.first().and_then(address);
+    let reconfigured = described.find(|object| address(object) != recorded_address);
     let members = cluster.members.iter().map(|member| member.object.clone()).collect();
     let earlier = context.diagnostics.len();
-    let mut catalog = Catalog { context, hosts: &session.hosts, members, clusters };
+    let mut catalog = Catalog { context, hosts: &session.hosts, members, clusters, reconfigured };
     let source = catalog.resolve(given, &session.identity, false).await?;
     // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
     let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;

@@ -11,7 +11,8 @@ use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::configured_values;
-use quorate_engine::state::LockedState;
+use quorate_engine::resource::Env;
+use quorate_engine::state::{LockedState, State, sealed_attributes};
 use quorate_engine::value::Value;
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::backup::list::SnapshotLocation;
@@ -155,7 +156,8 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
     }
     with_hosts(None, async |hosts, _| {
-        let mut catalog = Catalog { context, hosts, members: members(state), clusters };
+        let mut catalog =
+            Catalog { context, hosts, members: members(state), clusters, reconfigured: None };
         for cluster in &catalog.clusters.clone() {
             let mut entries = catalog.on_hosts(cluster).await;
             match catalog.in_bucket(cluster).await {
@@ -202,10 +204,12 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     let begun = now();
     let result = with_hosts(locked.lease(), async |hosts, interrupts| {
         let (state, clusters) = (locked.state(), recorded_clusters(locked.state()));
-        let mut catalog = Catalog { context, hosts, members: members(state), clusters };
+        let mut catalog =
+            Catalog { context, hosts, members: members(state), clusters, reconfigured: None };
         let source = catalog.resolve(of, &identity, true).await?;
         let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
+        check_keys_decrypt(state, &*identity)?;
         let control_planes = state.values_of(CLUSTER, &registry());
         match check_kept(&control_planes, &snapshot.encryption_keys()?) {
             Err(error) if control_planes.is_empty() => {
@@ -228,6 +232,23 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     }
     let outcome = result.and_then(|restored| print_verdict(context, restored));
     audit::finish(context, &mut locked, outcome)
+}
+
+/// Fails unless the identity decrypts the keys in the state. Nothing else notices that it cannot
+/// until a rebuild needs them, when the hosts that had the only other copies may be lost.
+fn check_keys_decrypt(state: &State, identity: &dyn Env) -> Result<(), Diagnostic> {
+    for (addr, key) in sealed_attributes(state, &registry()) {
+        let Err(error) = identity.unseal(key) else { continue };
+        let detail = format!(
+            "A rebuild needs the key material of {addr}, which you cannot decrypt. {}",
+            error.detail
+        );
+        let help = "Set QUORATE_IDENTITY to an identity that the state is encrypted for. To use \
+                    yours, add it to the \"seal\" block, and have a current recipient run \
+                    `quorate state reseal`.";
+        return Err(Diagnostic::error("Cannot decrypt the keys in the state", detail).help(help));
+    }
+    Ok(())
 }
 
 fn print_verdict(context: &mut Context, restored: Restored) -> Result<Exit, Stop> {

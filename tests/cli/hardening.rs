@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use super::saved::{path, refused, succeeds, text};
 use super::unreachable_hosts::applied;
 
-const CLUSTER: &str = r#"module "etcd" {
+pub const CLUSTER: &str = r#"module "etcd" {
   source         = "builtin:etcd-systemd"
   transport      = "directory"
   packages       = []

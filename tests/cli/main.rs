@@ -18,6 +18,7 @@ mod releases;
 mod saved;
 mod sensitive;
 mod signals;
+mod snapshots;
 mod terraform_json;
 mod unreachable_hosts;
 mod untrusted_configuration;

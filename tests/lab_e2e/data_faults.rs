@@ -284,7 +284,6 @@ fn check_planted_objects(backup: &Backup, whole: &[u8]) {
     ["2020", "2099"]
         .iter()
         .for_each(|year| backup.forge(&format!("etcd-{year}{}{rest}", &time[9..])));
-    backup.forge(&format!("{later}-ab-r1.db.gz.age"));
     let run = backup.verify("latest").expect_exit(0);
     let genuine = format!("Read {PREFIX}{}", backup.name);
     for words in
@@ -298,11 +297,24 @@ fn check_planted_objects(backup: &Backup, whole: &[u8]) {
     );
     backup.workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
 
+    // A newer object of an unknown cluster is forged, or shows that the state is old.
+    let unknown = format!("{later}-ab-r1.db.gz.age");
+    backup.forge(&unknown);
+    for command in [&["restore", "latest"][..], &["snapshot", "verify", "latest"]] {
+        let run = backup.workspace.run(command).expect_exit(1);
+        for words in ["is ambiguous", &time[5..], &unknown] {
+            assert_prints(&run, words);
+        }
+    }
+    let named = backup.workspace.run(&["restore", &format!("{PREFIX}{unknown}")]).expect_exit(1);
+    assert_prints(&named, "Approval required");
+
     // Without a state, the newest object is that of a cluster with less data.
     backup.workspace.keep();
     backup.workspace.shell("rm quorate.state.json*");
     assert_prints(&backup.workspace.run(&["restore", "latest"]).expect_exit(1), "is ambiguous");
     backup.workspace.restore();
+    backup.delete(&unknown);
 
     lab::on("h1", "touch -d '1 day' /var/backups/etcd/.last-upload");
     assert_prints(&backup.verify("latest").expect_exit(3), "Backups are missing");

@@ -8,9 +8,10 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket, Opened};
 use quorate_providers::etcd::backup::download;
+use quorate_providers::etcd::backup::latest::Candidates;
 use quorate_providers::etcd::backup::list::{SnapshotLocation, confirmed_hash};
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote, timestamp_in_name};
-use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, UPLOAD_TIME, latest};
+use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, UPLOAD_TIME};
 use quorate_providers::etcd_api::DataHash;
 use quorate_providers::transport::Hosts;
 
@@ -33,6 +34,9 @@ pub struct Catalog<'a> {
     pub members: Vec<Value>,
     /// The `etcd_cluster` objects whose snapshots count.
     pub clusters: Vec<Value>,
+    /// The `etcd_cluster` as it is configured, if that names another bucket or prefix than the
+    /// state does. The state may be an old copy, so the newest snapshots may be there.
+    pub reconfigured: Option<Value>,
 }
 
 impl Catalog<'_> {
@@ -68,13 +72,17 @@ impl Catalog<'_> {
         };
         // Without the bucket, an older snapshot could pass for the latest.
         let mut all = self.in_bucket(cluster).await?;
+        if let Some(reconfigured) = &self.reconfigured {
+            let listed = self.in_bucket(reconfigured).await;
+            all.extend(listed.map_err(with_advice_to_name_a_snapshot)?);
+        }
         if !is_off_host || Bucket::of(cluster).is_none() {
             all.extend(self.on_hosts(cluster).await);
         }
         let mut skipped = Vec::from_iter(all.iter().filter_map(CatalogEntry::misdating));
         all.retain(|entry| entry.misdating().is_none() && !entry.is_truncated);
         let recorded = cluster.attr("cluster_id").and_then(Value::as_str);
-        while let Some(entry) = latest(&all, recorded).cloned()
+        while let Some(entry) = (Candidates { entries: &all, recorded }).newest().cloned()
             && let Some(why) = self.reason_to_skip(&entry, &all, identity).await?
         {
             skipped.push(why);
@@ -82,21 +90,13 @@ impl Catalog<'_> {
         }
         self.context.diagnostics.extend_with(skipped_warning(&skipped));
         let detail = "Found no snapshot that is complete and can be trusted.";
-        let found = latest(&all, recorded).ok_or_else(|| not_found(detail))?;
+        let candidates = Candidates { entries: &all, recorded };
+        let found = candidates.newest().ok_or_else(|| not_found(detail))?;
+        candidates.check(found)?;
         if is_off_host {
             self.check_last_upload(cluster, found).await?;
         }
-        let is_rival = |of: &&CatalogEntry| {
-            let ids = of.cluster_id().zip(found.cluster_id());
-            of.revision > found.revision && ids.is_some_and(|(a, b)| a != b && Some(b) != recorded)
-        };
-        let Some(rival) = all.iter().rfind(is_rival) else { return Ok(found.source.clone()) };
-        let detail = format!(
-            "{} is the newest, but {} is of another cluster and has a higher revision.",
-            found.source, rival.source
-        );
-        let help = "Name the snapshot that you want. `quorate snapshot list` shows them.";
-        Err(Diagnostic::error("The latest snapshot is ambiguous", detail).help(help).into())
+        Ok(found.source.clone())
     }
 
     /// Fails if the hosts have uploaded later snapshots than the one that was found.
@@ -173,18 +173,28 @@ impl Catalog<'_> {
     }
 
     async fn open(&self, source: &SnapshotSource) -> Result<Opened, Stop> {
-        let missing = || not_found(&format!("{source} is not a snapshot in the cluster's bucket."));
-        let (url, buckets) =
-            (source.to_string(), self.clusters.iter().filter_map(|of| Some((of, Bucket::of(of)?))));
-        let own = buckets.filter(|(_, at)| url.starts_with(&at.url()));
-        let (cluster, bucket) = own.max_by_key(|(_, at)| at.url().len()).ok_or_else(missing)?;
-        // Only the response to a listing says why access fails.
-        self.in_bucket(cluster).await?;
-        let key = access_key(&self.context.environment, &bucket)?;
-        bucket.open(&key, &url[bucket.url().len()..]).await.map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => missing(),
-            _ => download::failed(source, &error).into(),
-        })
+        let url = source.to_string();
+        let mut buckets = Vec::new();
+        for cluster in self.clusters.iter().chain(&self.reconfigured) {
+            if let Some(bucket) = Bucket::of(cluster)
+                && let Some(name) = url.strip_prefix(&bucket.url())
+            {
+                buckets.push((cluster, bucket, name));
+            }
+        }
+        // The longest prefix comes first. Buckets at different endpoints may have the same URL.
+        buckets.sort_by_key(|(.., name)| name.len());
+        for (cluster, bucket, name) in buckets {
+            // Only the response to a listing says why access fails.
+            self.in_bucket(cluster).await?;
+            let key = access_key(&self.context.environment, &bucket)?;
+            match bucket.open(&key, name).await {
+                Ok(opened) => return Ok(opened),
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => return Err(download::failed(source, &error).into()),
+            }
+        }
+        Err(not_found(&format!("{source} is not a snapshot in the cluster's bucket.")))
     }
 
     async fn download_object(
@@ -274,6 +284,15 @@ fn read_file(path: &Path) -> Result<Snapshot, Box<Diagnostic>> {
         }
         None => error,
     })
+}
+
+fn with_advice_to_name_a_snapshot(error: Diagnostic) -> Diagnostic {
+    let help = format!(
+        "{} If that location has no snapshots yet, name one that `quorate snapshot list` shows \
+         instead of `latest`.",
+        error.help.as_deref().unwrap_or_default()
+    );
+    error.help(help.trim_start())
 }
 
 fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {

@@ -2,6 +2,7 @@
 
 pub mod bucket;
 pub mod download;
+pub mod latest;
 pub mod list;
 pub mod manifest;
 pub mod save;

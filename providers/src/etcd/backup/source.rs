@@ -25,7 +25,7 @@ pub enum SnapshotSource {
     },
     /// An uploaded snapshot, as `s3://BUCKET/KEY` or `s3://BUCKET/KEY?versionId=ID`.
     Bucket(String),
-    /// The newest entry of the catalog that is not truncated.
+    /// The snapshot that [`super::latest`] chooses.
     Latest,
 }
 
@@ -101,15 +101,6 @@ impl fmt::Display for SnapshotSource {
     }
 }
 
-/// Returns the newest entry that is not truncated, preferably of the `recorded` cluster ID. Of two
-/// copies, the one on a host wins, because it needs no identity.
-pub fn latest<'c>(catalog: &'c [CatalogEntry], recorded: Option<&str>) -> Option<&'c CatalogEntry> {
-    let own = recorded.filter(|_| catalog.iter().any(|entry| entry.cluster_id() == recorded));
-    let all =
-        catalog.iter().filter(|of| of.cluster_id().zip(own).is_none_or(|(id, own)| id == own));
-    all.filter(|of| !of.is_truncated).max_by_key(|of| (of.saved, of.upload.is_none(), of.revision))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,29 +127,17 @@ mod tests {
     }
 
     #[test]
-    fn latest_skips_truncated_files_and_prefers_the_copy_on_a_host() {
-        let entry = |text: &str, saved, is_truncated| CatalogEntry {
-            source: parse(text),
+    fn object_is_misdated_if_it_was_stored_long_before_or_after_its_time() {
+        let object = |saved| CatalogEntry {
+            source: parse("s3://b/1"),
             saved,
             size: 1,
             revision: None,
-            is_truncated,
+            is_truncated: false,
             is_unconfirmed: false,
-            upload: text.strip_prefix("s3://b/").map(|id| Upload {
-                endpoint: None,
-                cluster_id: id.into(),
-                stored: 0,
-            }),
+            upload: Some(Upload { endpoint: None, cluster_id: "1".into(), stored: 0 }),
         };
-        let mut catalog =
-            vec![entry("a:/cut", 9, true), entry("a:/2", 2, false), entry("s3://b/2", 2, false)];
-        assert_eq!(latest(&catalog, None), Some(&catalog[1]));
-        catalog.push(entry("s3://b/3", 3, false));
-        assert_eq!(latest(&catalog, None), Some(&catalog[3]));
-        assert_eq!(latest(&catalog[..1], None), None);
-        assert_eq!(latest(&catalog[2..], Some("2")), Some(&catalog[2]));
-        assert_eq!(latest(&catalog, Some("7")), Some(&catalog[3]));
-        let is_misdated = |saved| entry("s3://b/1", saved, false).misdating().is_some();
+        let is_misdated = |saved| object(saved).misdating().is_some();
         assert_eq!([-7201, -7200, 900, 901].map(is_misdated), [true, false, false, true]);
     }
 }

@@ -22,6 +22,7 @@ pub use cluster::{Cluster, find as find_cluster};
 use members::observe_members;
 pub use members::{KnownMember, ObservedCluster, ObservedMember};
 pub use operator::{Operator, Origin, Preview, Proposal};
+pub(crate) use sequence::REVISION_MARGIN;
 pub use sequence::{Request, Restoring, Survey};
 pub use steps::OPERATION;
 

@@ -26,7 +26,7 @@ use crate::kubeadm::api_servers::{self, ApiServer};
 
 /// The amount added to the highest known revision, to cover writes that clients saw but no
 /// reachable member reports. See `op-guide/recovery` in the etcd docs.
-const REVISION_MARGIN: u64 = 1_000_000_000;
+pub(crate) const REVISION_MARGIN: u64 = 1_000_000_000;
 
 /// The status of the members and API servers.
 pub struct Survey {
