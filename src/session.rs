@@ -159,7 +159,7 @@ fn run_in_progress(Holder { who, operation, since, .. }: &Holder) -> Diagnostic 
 
 /// Returns a diagnostic for each unfinished restore.
 pub fn unfinished_restores(state: &State) -> impl Iterator<Item = Diagnostic> {
-    state.restores.values().filter_map(|record| record.unfinished_error())
+    state.clusters.iter().filter_map(|record| record.unfinished_error())
 }
 
 /// Describes the changes that an interrupted run left unfinished, with step, host and time.

@@ -7,6 +7,7 @@
 
 mod batch;
 mod begin;
+mod cluster_records;
 mod consistency;
 mod finish_run;
 mod flush;
@@ -38,7 +39,7 @@ use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::{Evaluator, Inputs};
 use crate::event::Events;
 use crate::plan::{Action, Job, Plan, Planning, Safeguards, Schedule, Source, Summary};
-use crate::quorum::ObservedMember;
+use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::resource::Env;
 use crate::state::{Entry, LockedState, StoreError};
 use crate::value::Value;
@@ -126,7 +127,7 @@ pub async fn apply(
     Revalidated { planning, schedule }: Revalidated,
     state: &mut LockedState,
 ) -> Outcome {
-    let Planning { plan, tables, sources, assumed, .. } = planning;
+    let Planning { plan, tables, sources, clusters, assumed, .. } = planning;
     state.note_plan(&plan);
     let evaluator = Evaluator::resume(run.inputs, run.config_graph, tables);
     let waits = schedule.graph.dependency_counts();
@@ -137,6 +138,7 @@ pub async fn apply(
         plan,
         sources,
         schedule,
+        clusters,
         assumed,
         evaluator,
         waits,
@@ -173,7 +175,9 @@ struct Coordinator<'a> {
     run: Run<'a>,
     plan: Plan,
     sources: Vec<Source>,
-    /// The members of the affected clusters, as the plan saw them.
+    /// The clusters that have a member on a host that the plan changes.
+    clusters: Vec<Arc<ObservedCluster>>,
+    /// The members of these clusters, as the plan saw them.
     assumed: BTreeMap<InstanceAddr, ObservedMember>,
     schedule: Schedule,
     evaluator: Evaluator<'a>,

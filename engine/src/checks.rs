@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
-use crate::quorum::MemberId;
+use crate::quorum::MemberIds;
+use crate::quorum::lineage::ClusterRecord;
 use crate::value::Value;
 use crate::world::{Host, Look, Step, WorldError};
 
@@ -16,7 +17,9 @@ pub struct ClusterObject {
     /// The attributes, without secrets.
     pub attrs: Value,
     /// The IDs of a member that has served.
-    pub id: Option<MemberId>,
+    pub id: Option<MemberIds>,
+    /// The record of a member's cluster.
+    pub cluster_record: Option<ClusterRecord>,
     /// True if a change is unfinished, so that the host may not match `attrs`.
     pub is_changing: bool,
     /// The attributes after that change, if they are recorded.

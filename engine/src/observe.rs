@@ -344,9 +344,9 @@ fn member_objects(
             stored.revealed_by(resource.schema(), desired.as_ref(), observed.objects.get(addr)).ok()
         });
         let stored = recorded.clone().filter(|_| object.filter(is_known).is_some());
-        let id = object.and_then(|stored| stored.member.clone());
         let target = object.and_then(|stored| stored.at_target(resource.schema()));
-        let member = ObservedMember { stored, desired, recorded, target, id, ..<_>::default() };
+        let member =
+            ObservedMember { stored, desired, recorded, target, ..state.recorded_member(addr) };
         member_objects.insert(addr.clone(), member);
     }
     member_objects

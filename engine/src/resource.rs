@@ -20,7 +20,9 @@ use crate::activity::Activity;
 use crate::addr::{BlockAddr, InstanceAddr, Mode};
 use crate::checks::Checks;
 use crate::diag::Diagnostic;
-use crate::quorum::{Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn};
+use crate::quorum::{
+    ClusterId, Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn,
+};
 use crate::schema::Schema;
 use crate::value::Value;
 use crate::verify::{Safeguarder, Verifier};
@@ -311,6 +313,17 @@ pub trait Resource: Send + Sync {
     /// Returns true if an object waits for the members that it depends on to be healthy. If they
     /// are unhealthy, planning probes them and takes the results into account.
     fn waits_for_members(&self) -> bool {
+        false
+    }
+
+    /// Returns the ID of the cluster that an object describes, once all members have agreed on it.
+    /// That ends the cluster's bootstrap or import, so the state then records the cluster.
+    fn cluster_id(&self, _object: &Value) -> Option<ClusterId> {
+        None
+    }
+
+    /// Returns true if a member object is part of the cluster that an object describes.
+    fn has_member(&self, _object: &Value, _member: &Value) -> bool {
         false
     }
 

@@ -53,7 +53,7 @@ pub(crate) fn addr_of(member: &InstanceAddr, attrs: &Value) -> Option<InstanceAd
 /// Returns the journal entry that adds the tombstone of a member. It has none of its secrets.
 pub(crate) fn entry(addr: &InstanceAddr, stored: &Stored, env: &dyn Env) -> Option<Entry> {
     let attrs = &Value::from(stored.record.attributes());
-    let ids = stored.member.clone().map(|id| (id.cluster_id, id.member_id)).unzip();
+    let ids = stored.member_ids().map(|id| (id.cluster_id, id.member_id)).unzip();
     let value = Value::object([
         ("member", attrs.clone()),
         ("cluster_id", ids.0.as_deref().map_or(Value::Null(Type::String), Value::from)),

@@ -18,7 +18,7 @@ pub(crate) fn rejected(code: Code, message: &str) -> Reply {
 
 impl Header {
     pub(crate) fn new(cluster_id: &str, member_id: &str, revision: u64) -> Header {
-        Header { cluster_id: cluster_id.to_owned(), member_id: member_id.to_owned(), revision }
+        Header { cluster_id: cluster_id.into(), member_id: member_id.into(), revision }
     }
 
     /// Returns the response to a read.
@@ -40,7 +40,7 @@ impl Status {
     pub(crate) fn new(header: Header, leader: Option<&str>, version: &str) -> Status {
         Status {
             header,
-            leader: leader.map(str::to_owned),
+            leader: leader.map(Into::into),
             version: version.to_owned(),
             storage_version: String::new(),
             downgrade_info: pb::DowngradeInfo::default(),

@@ -88,7 +88,7 @@ impl Simulation {
     /// Returns true if a cluster has a member with this ID in its member list.
     pub fn lists(&self, cluster: &str, id: &str) -> bool {
         let inner = self.inner();
-        inner.clusters.get(cluster).is_some_and(|etcd| etcd.members.iter().any(|m| m.id == id))
+        inner.clusters.get(cluster).is_some_and(|etcd| etcd.members.iter().any(|m| *m.id == *id))
     }
 
     /// Returns the hosts whose members could not read their keys at the same time, if there ever

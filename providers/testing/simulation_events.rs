@@ -33,8 +33,8 @@ impl Inner {
 
     /// Returns the member list of the member that sent a status.
     pub(super) fn member_list_at(&self, status: &Status) -> Vec<ListedMember> {
-        let cluster = &status.header.cluster_id;
-        let sender = self.processes_of(cluster).find(|p| p.id == status.header.member_id);
+        let cluster = &*status.header.cluster_id;
+        let sender = self.processes_of(cluster).find(|p| p.id == *status.header.member_id);
         sender
             .map(|sender| self.member_list_of(sender, &self.clusters[cluster]))
             .unwrap_or_default()
@@ -58,7 +58,7 @@ impl Simulation {
     pub fn remove_by_hand(&self, name: &str) {
         let mut inner = self.inner();
         for etcd in inner.clusters.values_mut() {
-            etcd.members.retain(|member| member.name != name && member.id != name);
+            etcd.members.retain(|member| member.name != name && *member.id != *name);
         }
         inner.processes.retain(|_, process| process.flag("name") != name);
         inner.elect("a member was removed manually");

@@ -39,7 +39,7 @@ impl Inner {
         if minor(&version) < etcd.minor {
             return Err("its data is of a newer version");
         }
-        let member = etcd.members.iter_mut().find(|member| member.id == id);
+        let member = etcd.members.iter_mut().find(|member| id == *member.id);
         let member = member.ok_or("it was removed from its cluster")?;
         member.name = flag("name");
         member.client_urls = vec![flag("advertise-client-urls")];
@@ -122,7 +122,7 @@ impl Inner {
             // A member that has started before exits if its data is gone.
             let new =
                 |member: &&ListedMember| member.peer_url() == own && member.client_urls.is_empty();
-            let id = etcd.members.iter().find(new)?.id.clone();
+            let id = etcd.members.iter().find(new)?.id.to_string();
             return Some((cluster.clone(), id));
         }
         let token = flags.get("initial-cluster-token").map_or("", String::as_str);
@@ -174,9 +174,9 @@ impl Inner {
             .or_insert_with(|| Etcd { members: initial_members.collect(), ..Etcd::default() });
         // A member that was part of a quorum fails with "has already been bootstrapped".
         let new = |member: &&ListedMember| {
-            member.id == identity(own) && (member.client_urls.is_empty() || !etcd.had_leader)
+            identity(own) == *member.id && (member.client_urls.is_empty() || !etcd.had_leader)
         };
-        let id = etcd.members.iter().find(new)?.id.clone();
+        let id = etcd.members.iter().find(new)?.id.to_string();
         Some((cluster, id))
     }
 }

@@ -11,6 +11,7 @@ use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{PlanOptions, Planning, Target, configured_values};
+use quorate_engine::quorum::ClusterId;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, LocalFile};
@@ -160,7 +161,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         diagnostics: Diagnostics::default(),
         stopped: Vec::new(),
     };
-    let earlier = restoring.records();
+    let earlier = restoring.record();
     let outcome = runtime.block_on(restoring.run());
     let (hosts, now) = (&restoring.operator.hosts, restoring.state.state());
     let is_ok = matches!(&outcome, Ok(Some(joined)) if joined.is_complete());
@@ -169,7 +170,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     runtime.block_on(work.close());
     runtime.shutdown_background();
     downloads::remove_all();
-    let last = restoring.records().pop().filter(|last| !earlier.contains(last));
+    let last = restoring.record().filter(|record| Some(record) != earlier.as_ref());
     let Restoring { operator, diagnostics, stopped, .. } = restoring;
     let (next, is_restored) = (operator.next_command(), operator.is_restored);
     context.diagnostics.extend(diagnostics);
@@ -272,7 +273,7 @@ impl Operator for Terminal<'_> {
         Ok(self.context.ui.page().flush()?)
     }
 
-    fn restored(&mut self, cluster_id: &str) -> Result<(), Stop> {
+    fn restored(&mut self, cluster_id: &ClusterId) -> Result<(), Stop> {
         self.is_restored = true;
         let mut page = self.context.ui.page();
         page.gap()?;

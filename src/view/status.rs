@@ -204,7 +204,7 @@ Certificates have expired. Run \"quorate plan\" to see how to renew them.
             ..MemberStatus::default()
         };
         let mut cluster = ClusterStatus {
-            id: Some("cdf8".to_owned()),
+            id: Some("cdf8".into()),
             seen_from: "a".to_owned(),
             members: vec![
                 member("a", true, None),

@@ -80,6 +80,9 @@ impl Coordinator<'_> {
         let object = &self.plan.objects[index];
         let (Some(stored), Some(id)) = (imported, object.importing.clone()) else { return };
         let addr = object.addr.clone();
+        if let Some(found) = object.change.before().cloned() {
+            self.record_described_cluster(index, &found);
+        }
         let object = Box::new(stored);
         self.entries.push(Entry::Became { addr: addr.clone(), object });
         self.outcome.done.import += 1;
@@ -155,6 +158,7 @@ impl Coordinator<'_> {
         let Work::Apply { resource, request } = work else { return Ok(None) };
         let (schema, depends_on) = (resource.schema(), self.sources[index].depends_on.clone());
         let record = record(schema, &request.planned.after)?;
-        Ok(Some(Stored { status, depends_on, ..Stored::new(record, schema.version) }))
+        let cluster_id = self.cluster_joined_by(&self.plan.objects[index].addr);
+        Ok(Some(Stored { status, depends_on, cluster_id, ..Stored::new(record, schema.version) }))
     }
 }

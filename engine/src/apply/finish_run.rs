@@ -1,7 +1,5 @@
 //! Finishes a run by updating the parts of the state that do not belong to a single change.
 
-use std::collections::BTreeSet;
-
 use std::collections::HashSet;
 
 use super::stored::output_store_error;
@@ -9,7 +7,7 @@ use super::{Coordinator, Stop};
 use crate::addr::ModulePath;
 use crate::config_graph::Node;
 use crate::plan::{Action, Goal, Job};
-use crate::quorum::{MemberChangeKind, RestoreRecord, host_address};
+use crate::quorum::MemberChangeKind;
 use crate::resource::is_tombstone;
 use crate::state::{Entry, Record, Stored, StoredOutput};
 use crate::value::{Text, Type};
@@ -26,7 +24,7 @@ impl Coordinator<'_> {
         }
         self.refresh_dependencies();
         self.record_machines();
-        self.prune_restore_records();
+        self.prune_unfinished_restores();
         self.prune_tombstones();
         self.prune_checkpoints();
         // A renewal runs without the configuration, so it declares no outputs.
@@ -50,30 +48,20 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Removes the restore records of clusters that no longer exist, and the excluded hosts that
-    /// have rejoined.
-    fn prune_restore_records(&mut self) {
-        let (state, registry) = (self.state.state(), &self.run.inputs.registry);
-        let restores = &state.restores;
-        // A restore without a state is recorded before its first member.
-        let is_whole = self.plan.options.goal == Goal::Destroy
-            || self.plan.options == Goal::Converge.into() && self.plan.unreached.is_empty();
-        let is_gone = |of: &&Text| {
-            (is_whole || restores[*of].unfinished.is_none())
-                && restores[*of].members(state, registry).next().is_none()
-        };
-        let changed = self.plan.objects.iter().filter(|object| {
-            let is_member = registry.membership(&object.addr).is_some();
-            is_member && self.outcome.is_complete() && !object.change.steps().is_empty()
-        });
-        let rejoined: BTreeSet<Text> =
-            changed.filter_map(|object| host_address(object.change.after()?)).collect();
-        for (of, record) in restores.iter().filter(|(_, r)| !r.excluded.is_disjoint(&rejoined)) {
-            let record = RestoreRecord { excluded: &record.excluded - &rejoined, ..record.clone() };
-            self.entries.push(Entry::Restore { of: of.clone(), record: Some(record.into()) });
+    /// Removes the record of an unfinished restore whose cluster is neither in the state nor, as
+    /// a plan of everything has shown, in the configuration.
+    fn prune_unfinished_restores(&mut self) {
+        let is_whole = self.plan.options == Goal::Converge.into() && self.plan.unreached.is_empty();
+        if !is_whole && self.plan.options.goal != Goal::Destroy {
+            return;
         }
-        let gone: Vec<Text> = restores.keys().filter(is_gone).cloned().collect();
-        self.entries.extend(gone.into_iter().map(|of| Entry::Restore { of, record: None }));
+        let state = self.state.state();
+        for record in &state.clusters {
+            let Some(restore) = record.unfinished_restore() else { continue };
+            if state.members_of(record, &self.run.inputs.registry).is_empty() {
+                self.entries.push(Entry::ClusterGone { id: restore.cluster_id.clone() });
+            }
+        }
     }
 
     /// Ends a rolling restart that stopped at a member which has now been rebuilt or removed.

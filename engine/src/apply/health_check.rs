@@ -12,12 +12,13 @@ use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::event::{Event, IgnoreEvents};
 use crate::observe::{ObserveContext, probe_in_place};
-use crate::plan::Goal;
+use crate::plan::{Goal, PlannedObject};
 use crate::quorum::{
-    ClusterCondition, MemberId, ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
+    ClusterCondition, ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
 };
-use crate::state::{Entry, Record, State, Stored};
+use crate::state::{Entry, Record, Stored};
 use crate::timeout::scaled;
+use crate::value::Value;
 
 /// How long a cluster may take to become healthy after the last change.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +42,10 @@ impl Coordinator<'_> {
             let clusters = self.probe_clusters().await;
             let problems: Vec<_> = clusters.iter().filter_map(|one| self.problem(one)).collect();
             let Some((addr, why)) = problems.first().cloned() else {
-                self.record_member_ids(&clusters);
+                let unidentified = self.probe_unidentified().await;
+                for cluster in clusters.iter().chain(&unidentified) {
+                    self.confirm_members(cluster);
+                }
                 return self.record_revisions(&clusters);
             };
             if started.elapsed() >= scaled(TIMEOUT) || *self.run.stop.borrow() != Stop::Run {
@@ -67,16 +71,9 @@ impl Coordinator<'_> {
                 objects.get(addr).map_or_else(untouched, |now| now.value(addr, registry))?;
             let is_checked = (before.probe.is_some() || self.is_changed(addr))
                 && registry.membership(addr)?.has_api(&attrs);
-            let (stored, desired) = (Some(attrs.clone()), Some(attrs));
-            let id = objects.get(addr).and_then(|now| now.member.clone());
-            let member = ObservedMember { stored, desired, id, ..ObservedMember::default() };
-            is_checked.then(|| (addr.clone(), member))
+            is_checked.then(|| (addr.clone(), self.as_recorded(addr, attrs)))
         };
-        let mut members: BTreeMap<_, _> = self.assumed.iter().filter_map(member).collect();
-        let (look, env) = (&*self.run.world, &*self.run.env);
-        let context = ObserveContext { look, env, events: &IgnoreEvents };
-        probe_in_place(self.run.inputs, context, &mut members).await;
-        group_into_clusters(&members, &|addr| registry.membership(addr))
+        self.probe(self.assumed.iter().filter_map(member).collect()).await
     }
 
     fn is_planned(&self, addr: &InstanceAddr) -> bool {
@@ -122,21 +119,39 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Stores the IDs of each member that reports the ID of its own entry in the member list. Only
-    /// a restore changes a recorded cluster ID.
-    fn record_member_ids(&mut self, clusters: &[ObservedCluster]) {
-        let State { objects, restores, .. } = self.state.state();
-        let entries = clusters.iter().flat_map(|all| &all.members).filter_map(|(addr, member)| {
-            let (view, listed) = member.view().zip(member.listed.as_ref())?;
-            let id = MemberId { cluster_id: view.cluster_id.clone(), member_id: listed.id.clone() };
-            let is_new = view.member_id == listed.id && member.id.as_ref() != Some(&id);
-            let is_expected = member.id.iter().all(|old| old.cluster_id == id.cluster_id)
-                || restores.contains_key(&id.cluster_id);
-            let stored = objects.get(addr).filter(|_| is_new && is_expected)?;
-            let object = Box::new(Stored { member: Some(id), ..stored.clone() });
-            Some(Entry::Became { addr: addr.clone(), object })
-        });
-        self.entries.extend(entries);
+    /// Probes the members of the plan whose current IDs are not recorded. An import changes no
+    /// host, so the health check does not cover its members.
+    async fn probe_unidentified(&self) -> Vec<ObservedCluster> {
+        let registry = &self.run.inputs.registry;
+        let state = self.state.state();
+        let mut members = BTreeMap::new();
+        for PlannedObject { addr, .. } in &self.plan.objects {
+            let Some(membership) = registry.membership(addr) else { continue };
+            let Some(stored) = state.objects.get(addr) else { continue };
+            if state.has_current_ids(addr) || self.assumed.contains_key(addr) {
+                continue;
+            }
+            let Some(attrs) = stored.value(addr, registry) else { continue };
+            if membership.has_api(&attrs) {
+                members.insert(addr.clone(), self.as_recorded(addr, attrs));
+            }
+        }
+        self.probe(members).await
+    }
+
+    fn as_recorded(&self, addr: &InstanceAddr, attrs: Value) -> ObservedMember {
+        let recorded = self.state.state().recorded_member(addr);
+        ObservedMember { stored: Some(attrs.clone()), desired: Some(attrs), ..recorded }
+    }
+
+    async fn probe(
+        &self,
+        mut members: BTreeMap<InstanceAddr, ObservedMember>,
+    ) -> Vec<ObservedCluster> {
+        let context =
+            ObserveContext { look: &*self.run.world, env: &*self.run.env, events: &IgnoreEvents };
+        probe_in_place(self.run.inputs, context, &mut members).await;
+        group_into_clusters(&members, &|addr| self.run.inputs.registry.membership(addr))
     }
 
     /// Stores health check results, such as the revision, in the objects that depend on a cluster.

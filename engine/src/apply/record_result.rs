@@ -45,6 +45,9 @@ impl Coordinator<'_> {
     ) {
         let (addr, action) = (self.target(job, index), self.action(job, index));
         self.previous.remove(&index);
+        if let Some(object) = &value {
+            self.record_described_cluster(index, object);
+        }
         let entry = match (&value, action) {
             (_, Action::Read) => None,
             (Some(value), _) => match self.updated_entry(index, value) {
@@ -66,8 +69,11 @@ impl Coordinator<'_> {
         let addr = self.plan.objects[index].addr.clone();
         let (registry, env) = (&self.run.inputs.registry, &*self.run.env);
         let stored = stored(&addr, value, &self.sources[index], registry, env)?;
-        let member = self.state.state().objects.get(&addr).and_then(|old| old.member.clone());
-        let object = Box::new(Stored { origin: self.origin(index), member, ..stored });
+        let old = self.state.state().objects.get(&addr);
+        let cluster_id = old.and_then(|old| old.cluster_id.clone());
+        let member_id = old.and_then(|old| old.member_id.clone());
+        let object =
+            Box::new(Stored { origin: self.origin(index), cluster_id, member_id, ..stored });
         Ok(Entry::Became { addr, object })
     }
 

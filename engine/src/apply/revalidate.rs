@@ -16,7 +16,7 @@ use crate::diag::{Diagnostic, Diagnostics, NextStep, Reported};
 use crate::event::IgnoreEvents;
 use crate::observe::{ObserveContext, probe_members, query_clocks};
 use crate::observed::Observed;
-use crate::plan::{Plan, Planning, Schedule};
+use crate::plan::{Plan, Planning, Schedule, observed_clusters, refuse_actions};
 use crate::quorum::{ObservedMember, ProbeResult, change_since};
 use crate::resource::Registry;
 use crate::state::{LockedState, State};
@@ -124,21 +124,29 @@ async fn check_assumptions(
     let probe = || async {
         probe_members(inputs, graph, state, options, &addrs, context, observed).await.0
     };
-    check_unchanged(assumed, probe).await.map_err(Rejection::Stale)
+    let members = check_unchanged(assumed, probe).await.map_err(Rejection::Stale)?;
+    // Data that has become unreadable is not a change of condition, but the table refuses it.
+    for cluster in observed_clusters(members, observed, &inputs.registry, options).values() {
+        if let Some(refusal) = refuse_actions(cluster, &planning.member_actions) {
+            return Err(Rejection::Stale(refusal.into()));
+        }
+    }
+    Ok(())
 }
 
-/// Calls `probe` until the members are as a plan `assumed`.
+/// Calls `probe` until the members are as a plan `assumed`, and returns them.
 ///
 /// # Errors
 /// Fails if a difference outlasts a leader election.
 pub async fn check_unchanged<F: Future<Output = Members>>(
     assumed: &Members,
     probe: impl Fn() -> F,
-) -> Result<(), Box<Diagnostic>> {
+) -> Result<Members, Box<Diagnostic>> {
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
-        match stale(assumed, &probe().await) {
-            None => return Ok(()),
+        let members = probe().await;
+        match stale(assumed, &members) {
+            None => return Ok(members),
             Some(error) if Instant::now() >= deadline => return Err(error.into()),
             Some(_) => sleep(PROBE_INTERVAL).await,
         }

@@ -23,7 +23,8 @@ pub(crate) use desired::Desired;
 pub use desired::configured_values;
 pub(crate) use import::ImportedObject;
 pub use options::{Extent, Goal, PlanOptions, Target};
-pub use planner::{Planning, Reader, Request, Source, make};
+pub use planner::{MemberAction, Planning, Reader, Request, Source, make};
+pub(crate) use planner::{observed_clusters, refuse_actions};
 pub use schedule::{Job, Schedule, schedule};
 pub(crate) use targeting::Targeting;
 

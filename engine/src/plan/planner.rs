@@ -5,6 +5,7 @@ mod checks;
 mod deposed;
 mod existing_files;
 mod machines;
+mod member_data;
 mod member_inputs;
 mod member_types;
 mod members;
@@ -12,7 +13,6 @@ mod orphans;
 mod renewal;
 mod request;
 mod safety;
-mod stopped_members;
 mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,10 @@ use std::sync::Arc;
 
 use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 
+pub use member_data::MemberAction;
+pub(crate) use member_data::refuse_actions;
 pub use member_inputs::Reader;
+pub(crate) use members::observed_clusters;
 pub use request::Request;
 
 use super::{
@@ -63,6 +66,8 @@ pub struct Planning {
     pub clusters: Vec<Arc<ObservedCluster>>,
     /// The members of these clusters as they were probed. Apply probes them again.
     pub assumed: BTreeMap<InstanceAddr, ObservedMember>,
+    /// What the plan does with the members' data. Apply asks again whether that is allowed.
+    pub member_actions: Vec<MemberAction>,
 }
 
 /// The inputs needed to replan an object once more values are known.
@@ -101,7 +106,7 @@ pub fn make(
     let (state, reconnected) = reconnected(&prior.state, &machines);
     let failed: BTreeSet<Host> = observed.failed.keys().cloned().collect();
     let is_partial = options.extent != Extent::All || !failed.is_empty();
-    let has_restore = state.restores.values().any(|record| record.unfinished.is_some());
+    let has_restore = state.clusters.iter().any(|record| record.unfinished_restore().is_some());
     let desired = (is_partial || has_restore)
         .then(|| Desired::find(inputs, config_graph, &state, observed, options));
     let targeting = desired.as_ref().map_or_else(Targeting::default, |desired| {
@@ -193,7 +198,12 @@ impl<'a> Planner<'a> {
             stored: state.objects.iter().collect(),
             tombstones: state.objects.keys().filter(|addr| is_tombstone(addr)).collect(),
             observed,
-            clusters: members::observed_clusters(observed, &inputs.registry, options),
+            clusters: observed_clusters(
+                observed.members.clone().unwrap_or_default(),
+                observed,
+                &inputs.registry,
+                options,
+            ),
             turns: Turns::default(),
             options,
             targeting,
@@ -267,9 +277,18 @@ impl<'a> Planner<'a> {
         diagnostics.reported()?;
         let unprobed = self.unprobed();
         let (clusters, assumed) = self.affected_clusters();
+        let member_actions = self.member_actions();
         let Planner { plan, sources, removed_before, inputs, config_graph, state, .. } = self;
-        let mut planning =
-            Planning { plan, tables, sources, unprobed, removed_before, clusters, assumed };
+        let mut planning = Planning {
+            plan,
+            tables,
+            sources,
+            unprobed,
+            removed_before,
+            clusters,
+            assumed,
+            member_actions,
+        };
         if is_final {
             let (visited, targeting) = (&self.visited, self.targeting);
             let scope = Scope { inputs, config_graph, recorded, state, visited, targeting };

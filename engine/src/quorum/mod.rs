@@ -5,8 +5,9 @@
 //! to preserve quorum. Apply probes the cluster again before each change and repeats the check.
 
 mod assumptions;
+mod ids;
+pub mod lineage;
 mod observed_cluster;
-mod restore;
 mod rollout;
 #[cfg(test)]
 mod tests;
@@ -20,22 +21,22 @@ use crate::diag::NextStep;
 use crate::value::Text;
 
 pub(crate) use assumptions::change_since;
+pub use ids::{ClusterId, MemberId, MemberIds};
 pub use observed_cluster::{
     ClusterCondition, ListedMember, MemberKey, MemberReport, MemberView, Membership,
     ObservedCluster, ObservedMember, ProbeResult,
 };
-pub use restore::{RestoreRecord, RestoredMember, host_address};
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
 pub(crate) use topology::block_of;
 pub use topology::{
-    ListEntry, MemberId, MemberIdentity, MembershipOf, group_into_clusters, match_members,
+    ListEntry, MemberIdentity, MembershipOf, group_into_clusters, host_address, match_members,
 };
 
 /// A running cluster, as reported by its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     /// The cluster ID. Empty for simulated hosts, whose members have no API.
-    pub id: Text,
+    pub id: ClusterId,
     /// All members, including learners.
     pub members: Vec<Member>,
 }
@@ -44,7 +45,7 @@ pub struct Cluster {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// The member ID. Empty if the members have no API.
-    pub id: Text,
+    pub id: MemberId,
     /// The member's name, or its ID if it has neither a name nor a matching object.
     pub name: Text,
     /// The advertised peer URL.

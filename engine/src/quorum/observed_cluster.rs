@@ -1,11 +1,13 @@
 //! Derives the condition of a cluster from the probe results of its members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::topology::{ListEntry, MemberId, MemberIdentity, MembershipOf, match_members};
-use super::{Cluster, Member};
+use super::lineage::{ClusterRecord, is_split};
+use super::topology::{ListEntry, MemberIdentity, MembershipOf, match_members};
+use super::{Cluster, ClusterId, Member, MemberId, MemberIds};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::resource::{Planned, Seen, WaitStatus};
@@ -96,7 +98,7 @@ pub enum ProbeResult {
     /// no client can have written anything.
     WaitingForPeers,
     /// The member has data but does not respond. Has the IDs in that data, if they are known.
-    Down(Option<MemberId>),
+    Down(Option<MemberIds>),
     /// The member has data on a simulated host and is assumed to be running.
     Simulated,
     /// The member is running, but the member list query was rejected or timed out.
@@ -125,9 +127,9 @@ impl ProbeResult {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberView {
     /// The cluster ID.
-    pub cluster_id: Text,
+    pub cluster_id: ClusterId,
     /// The ID of the responding member.
-    pub member_id: Text,
+    pub member_id: MemberId,
     /// The member's server version.
     pub version: Text,
     /// The cluster version, which is that of the oldest member. Empty if unknown.
@@ -135,7 +137,7 @@ pub struct MemberView {
     /// The target version of the cluster's downgrade mode, if that is enabled.
     pub downgrade: Option<Text>,
     /// The ID of the member's leader, if it has one.
-    pub leader: Option<Text>,
+    pub leader: Option<MemberId>,
     /// True if the member has a leader and has served a linearizable read.
     pub is_healthy: bool,
     /// The member list.
@@ -150,7 +152,7 @@ pub struct MemberView {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ListedMember {
     /// The member ID.
-    pub id: Text,
+    pub id: MemberId,
     /// The member's name. Empty until it first starts.
     pub name: Text,
     /// The advertised peer URL.
@@ -195,7 +197,10 @@ pub struct ObservedMember {
     pub probe: Option<ProbeResult>,
     /// The IDs in the state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub id: Option<MemberId>,
+    pub id: Option<MemberIds>,
+    /// The state's record of the member's cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_record: Option<Arc<ClusterRecord>>,
     /// The object's entry in the member list. Set once the objects are grouped into clusters.
     #[serde(skip)]
     pub listed: Option<Member>,
@@ -208,12 +213,6 @@ impl ObservedMember {
     /// Returns what the member reports, if it responded.
     pub fn view(&self) -> Option<&MemberView> {
         self.probe.as_ref()?.view()
-    }
-
-    /// Returns the ID of the cluster whose data the member has, if it is down.
-    pub fn stopped_in(&self) -> Option<&Text> {
-        let Some(ProbeResult::Down(Some(id))) = &self.probe else { return None };
-        Some(&id.cluster_id)
     }
 
     /// Returns the attributes that describe the member's current location.
@@ -265,7 +264,7 @@ pub enum ClusterCondition {
     /// The cluster is running.
     Running(Cluster),
     /// The members belong to different clusters. Maps each member name to its cluster ID.
-    SplitBrain(BTreeMap<Text, Text>),
+    SplitBrain(BTreeMap<Text, ClusterId>),
     /// The members report different member lists. Maps each member name to its list.
     MemberListMismatch(BTreeMap<Text, Vec<Text>>),
     /// `quorate restore` replaces the cluster, so its members were not probed.
@@ -396,10 +395,12 @@ fn query_failure(report: &MemberReport) -> Option<ClusterCondition> {
 }
 
 fn split(views: &[(&MemberReport, &MemberView)]) -> Option<ClusterCondition> {
-    let clusters: BTreeSet<&Text> = views.iter().map(|(_, view)| &view.cluster_id).collect();
+    if !is_split(views.iter().map(|(_, view)| &view.cluster_id)) {
+        return None;
+    }
     let each =
         views.iter().map(|(report, view)| (report.identity.name.clone(), view.cluster_id.clone()));
-    (clusters.len() > 1).then(|| ClusterCondition::SplitBrain(each.collect()))
+    Some(ClusterCondition::SplitBrain(each.collect()))
 }
 
 /// Compares the reported member lists. Ignores learners, which return no list, and members without
@@ -471,7 +472,7 @@ fn member(
         id: listed.id.clone(),
         // A named member may be running even if it has no client URL.
         is_abandoned: name.is_none(),
-        name: name.unwrap_or(&listed.id).clone(),
+        name: name.cloned().unwrap_or_else(|| Text::from(&*listed.id)),
         peer_url: listed.peer_url.clone(),
         client_url: listed.client_url.clone(),
         is_voter: listed.is_voter,

@@ -335,12 +335,13 @@ fn objects_match_by_id_then_name_then_peer_url() {
         let (stored, desired) = urls.split_once('+').unwrap_or((urls, ""));
         let [id, stored_url, desired_url] =
             [id, stored, desired].map(|text| (!text.is_empty()).then(|| Text::from(text)));
-        let id = id.map(|member_id| MemberId { cluster_id: "c".into(), member_id });
+        let id = id
+            .map(|member_id| MemberIds { cluster_id: "c".into(), member_id: (*member_id).into() });
         MemberIdentity { id, name: name.into(), stored_url, desired_url }
     };
-    let entry = |text| {
+    let listed = |text| {
         let [id, name, peer_url] = parts(text);
-        ListEntry { id, name, peer_url }
+        Member { id: id.into(), name: name.into(), peer_url: peer_url.into(), ..Member::default() }
     };
     for (case, cluster, objects, entries, expected) in [
         ("another run swapped names", "c", "1/a/u 2/b/v", "1/b/v 2/a/u", [Some(0), Some(1)]),
@@ -352,8 +353,9 @@ fn objects_match_by_id_then_name_then_peer_url() {
         ("the state outranks a new object", "c", "/a/+v /a/u", "1/a/u 2/x/w", [Some(1), None]),
     ] {
         let objects: Vec<MemberIdentity> = objects.split(' ').map(object).collect();
-        let entries: Vec<ListEntry<'_>> = entries.split(' ').map(entry).collect();
-        assert_eq!(match_members(&objects, cluster, &entries), expected, "{case}");
+        let members: Vec<Member> = entries.split(' ').map(listed).collect();
+        let entries: Vec<ListEntry<'_>> = members.iter().map(ListEntry::from).collect();
+        assert_eq!(match_members(&objects, &cluster.into(), &entries), expected, "{case}");
     }
 }
 
@@ -396,7 +398,8 @@ fn removed_object_belongs_to_the_cluster_whose_member_list_has_it() {
 #[test]
 fn object_without_ids_is_only_in_the_cluster_that_lists_its_peer_url() {
     let object = MemberIdentity { stored_url: Some("u".into()), ..MemberIdentity::default() };
-    let is_in = |peer_url| object.is_in("c", &[ListEntry { id: "1", name: "a", peer_url }]);
+    let is_in =
+        |peer_url| object.is_in(&"c".into(), &[ListEntry { id: &"1".into(), name: "a", peer_url }]);
     assert_eq!(["u", "v"].map(is_in), [true, false]);
 }
 

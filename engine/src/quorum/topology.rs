@@ -7,26 +7,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
-use super::{ListedMember, Member, Membership, ObservedCluster, ObservedMember, ProbeResult};
+use super::{
+    ClusterId, ListedMember, Member, MemberId, MemberIds, Membership, ObservedCluster,
+    ObservedMember, ProbeResult,
+};
 use crate::addr::{InstanceAddr, ModuleInstance};
-use crate::value::Text;
+use crate::value::{Text, Value};
 
-/// The IDs under which an object was last seen in a member list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberId {
-    /// The cluster ID.
-    pub cluster_id: Text,
-    /// The member ID, which is unique only within that cluster.
-    pub member_id: Text,
+/// Returns the address of an object's host, or the host's name if it has no address.
+pub fn host_address(attrs: &Value) -> Option<Text> {
+    let part = |name| attrs.attr("host")?.attr(name)?.as_str();
+    part("address").or_else(|| part("name")).map(Text::from)
 }
 
 /// What the state and the configuration know about which member an object is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberIdentity {
     /// The IDs in the state.
-    pub id: Option<MemberId>,
+    pub id: Option<MemberIds>,
     /// The name in the state, or else in the configuration. Empty if it is unknown.
     pub name: Text,
     /// The peer URL in the state.
@@ -39,7 +37,7 @@ pub struct MemberIdentity {
 #[derive(Clone, Copy, Debug)]
 pub struct ListEntry<'a> {
     /// The member ID.
-    pub id: &'a str,
+    pub id: &'a MemberId,
     /// The name. Empty until the member first starts.
     pub name: &'a str,
     /// The advertised peer URL.
@@ -79,13 +77,13 @@ impl MemberIdentity {
     }
 
     /// Returns true if the object belongs to this cluster, by its recorded ID or its peer URL.
-    pub fn is_in(&self, cluster_id: &str, entries: &[ListEntry<'_>]) -> bool {
-        self.id.as_ref().is_some_and(|id| *id.cluster_id == *cluster_id)
+    pub fn is_in(&self, cluster_id: &ClusterId, entries: &[ListEntry<'_>]) -> bool {
+        self.id.as_ref().is_some_and(|id| id.cluster_id == *cluster_id)
             || entries.iter().any(|entry| self.stored_url.as_deref() == Some(entry.peer_url))
     }
 
-    fn evidence(&self, cluster_id: &str, entry: &ListEntry<'_>) -> Option<Evidence> {
-        let has_id = |id: &MemberId| (&*id.cluster_id, &*id.member_id) == (cluster_id, entry.id);
+    fn evidence(&self, cluster_id: &ClusterId, entry: &ListEntry<'_>) -> Option<Evidence> {
+        let has_id = |id: &MemberIds| id.cluster_id == *cluster_id && id.member_id == *entry.id;
         let has_name = !entry.name.is_empty() && *self.name == *entry.name;
         let all = [
             (self.id.as_ref().is_some_and(has_id), Evidence::Id),
@@ -102,7 +100,7 @@ impl MemberIdentity {
 /// index of each entry's object.
 pub fn match_members<'o>(
     objects: impl IntoIterator<Item = &'o MemberIdentity>,
-    cluster_id: &str,
+    cluster_id: &ClusterId,
     entries: &[ListEntry<'_>],
 ) -> Vec<Option<usize>> {
     let mut candidates = BTreeSet::new();
@@ -129,7 +127,7 @@ impl Member {
 /// Looks up the [`Membership`] of an object's resource type.
 pub type MembershipOf<'a> = dyn Fn(&InstanceAddr) -> Option<&'a dyn Membership> + 'a;
 
-/// Groups objects into clusters by their recorded cluster ID and by shared peer URLs. If all
+/// Groups objects into clusters by their record in the state, and by shared peer URLs. If all
 /// members are replaced at once, the old and the new ones share neither, and are grouped by block.
 pub fn group_into_clusters(
     members: &BTreeMap<InstanceAddr, ObservedMember>,
@@ -139,6 +137,8 @@ pub fn group_into_clusters(
     for (addr, member) in members {
         let mut own = Group { members: vec![(addr, member)], ..Group::default() };
         own.ids.extend(member.id.iter().map(|id| &id.cluster_id));
+        // Members that a restore has left out have an earlier ID of the same record.
+        own.ids.extend(member.cluster_record.iter().flat_map(|record| record.ids()));
         let attrs = member.stored.iter().chain(&member.desired);
         for key in attrs.filter_map(|attrs| membership(addr)?.member_key(attrs)) {
             own.names.insert(key.name);
@@ -170,7 +170,7 @@ pub(crate) fn block_of(addr: &InstanceAddr) -> (&ModuleInstance, &Text) {
 
 #[derive(Default)]
 struct Group<'p> {
-    ids: BTreeSet<&'p Text>,
+    ids: BTreeSet<&'p ClusterId>,
     urls: BTreeSet<Text>,
     /// The names of the members in this group.
     names: BTreeSet<Text>,

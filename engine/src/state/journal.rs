@@ -18,7 +18,8 @@ use super::file_format::VERSION;
 use super::{IssuedCertificate, Machine, RunRecord, StepProgress, Stored, StoredOutput};
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::digest::hex;
-use crate::quorum::RestoreRecord;
+use crate::quorum::ClusterId;
+use crate::quorum::lineage::ClusterRecord;
 use crate::value::Text;
 
 /// A journal entry.
@@ -91,12 +92,12 @@ pub enum Entry {
         /// The steps and their progress, or `None` once all are done.
         work: Option<StepProgress>,
     },
-    /// A cluster is being restored from a snapshot, or has been restored.
-    Restore {
+    /// A cluster was bootstrapped or imported, or a restore of it begins or ends.
+    Cluster(Box<ClusterRecord>),
+    /// A cluster that has only an unfinished restore is destroyed, or that restore is abandoned.
+    ClusterGone {
         /// The ID of the restored cluster.
-        of: Text,
-        /// The record, or `None` if the restore was abandoned or superseded.
-        record: Option<Box<RestoreRecord>>,
+        id: ClusterId,
     },
 }
 

@@ -6,6 +6,7 @@
 mod armor;
 mod atomic_file;
 mod backend;
+mod clusters;
 mod disk;
 mod encode;
 mod error;
@@ -23,7 +24,6 @@ mod record;
 mod recovery;
 mod replay;
 mod reseal;
-mod restores;
 mod signing;
 mod store;
 
@@ -47,14 +47,14 @@ pub(crate) use machines::reconnected;
 pub use machines::{Machine, known};
 pub use record::{Open, OpenError, Record, RecordError};
 pub use reseal::{Reseal, Resealed, reseal, sealed_attributes, sealed_texts};
-pub(crate) use restores::replaced_by;
 pub use signing::Signing;
 pub use store::FileStore;
 
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::checks::ClusterObject;
 use crate::digest::sha256_hex;
-use crate::quorum::{MemberId, RestoreRecord};
+use crate::quorum::lineage::ClusterRecord;
+use crate::quorum::{ClusterId, MemberId};
 use crate::resource::{Registry, Seen as Observation};
 use crate::schema::Schema;
 use crate::sensitive::is_derived;
@@ -84,9 +84,9 @@ pub struct State {
     /// The machine IDs of the hosts that the objects connect to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub machines: Vec<Machine>,
-    /// Each cluster's last finished restore and its unfinished ones, by restored cluster ID.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub restores: BTreeMap<Text, RestoreRecord>,
+    /// The record of each cluster that was bootstrapped, imported or restored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clusters: Vec<ClusterRecord>,
     /// The commands that changed the state, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<RunRecord>,
@@ -133,9 +133,12 @@ pub struct Stored {
     /// Whether the object was created or imported.
     #[serde(default, skip_serializing_if = "Origin::is_made")]
     pub origin: Origin,
-    /// The cluster ID and the member ID, if the object is a member that a health check has seen.
+    /// The ID that the cluster had when this member joined it. It selects the cluster's record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub member: Option<MemberId>,
+    pub cluster_id: Option<ClusterId>,
+    /// The member's ID in that cluster, once a health check has seen it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member_id: Option<MemberId>,
     /// The attributes that an unfinished change of a member sets, without secrets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub target: BTreeMap<String, serde_json::Value>,
@@ -195,8 +198,16 @@ pub struct StoredOutput {
 impl Stored {
     /// Returns an object that Quorate has created, without dependencies.
     pub fn new(record: Record, schema_version: u32) -> Stored {
-        let (status, (depends_on, origin, member, target)) = (Status::Ready, Default::default());
-        Stored { status, schema_version, record, depends_on, origin, member, target }
+        Stored {
+            status: Status::Ready,
+            schema_version,
+            record,
+            depends_on: Arc::default(),
+            origin: Origin::Made,
+            cluster_id: None,
+            member_id: None,
+            target: BTreeMap::new(),
+        }
     }
 
     /// Adds what `next` changes to the target. A revert thus keeps the target that it returns from.
@@ -272,7 +283,8 @@ impl State {
             Some(ClusterObject {
                 addr: addr.clone(),
                 attrs,
-                id: stored.member.clone(),
+                id: stored.member_ids(),
+                cluster_record: self.cluster_of(addr).cloned(),
                 is_changing,
                 target: stored.at_target(resource?.schema()),
             })
@@ -320,8 +332,10 @@ impl State {
                 self.objects.insert(addr.clone(), (**object).clone());
             }
             Entry::Gone { addr } => {
-                self.objects.remove(addr);
                 self.under_way.remove(addr);
+                if self.objects.remove(addr).is_some_and(|stored| stored.cluster_id.is_some()) {
+                    self.remove_clusters_without_members();
+                }
             }
             Entry::Moved { from, to } => {
                 self.under_way.remove(to);
@@ -338,10 +352,8 @@ impl State {
                 self.maintenance.remove(operation);
                 self.maintenance.extend(work.clone().map(|work| (operation.clone(), work)));
             }
-            Entry::Restore { of, record } => {
-                self.restores.remove(of);
-                self.restores.extend(record.clone().map(|record| (of.clone(), *record)));
-            }
+            Entry::Cluster(record) => self.set_cluster(record),
+            Entry::ClusterGone { id } => self.clusters.retain(|record| !record.knows(id)),
         }
     }
 }

@@ -50,7 +50,8 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::Outputs { .. }
             | Entry::Machines { .. }
             | Entry::Maintenance { .. }
-            | Entry::Restore { .. } => {}
+            | Entry::Cluster(_)
+            | Entry::ClusterGone { .. } => {}
         }
     }
     let agrees =
@@ -113,7 +114,8 @@ fn affected_names(entries: &[Entry]) -> String {
         | Entry::Became { addr, .. }
         | Entry::Gone { addr } => Some(addr.to_string()),
         Entry::Moved { to, .. } => Some(to.to_string()),
-        Entry::Restore { of, .. } => Some(of.to_string()),
+        Entry::Cluster(record) => Some(format!("cluster {}", record.ids().next()?)),
+        Entry::ClusterGone { id } => Some(format!("cluster {id}")),
         Entry::Maintenance { operation, .. } => Some(format!("quorate {operation}")),
         Entry::Outputs { .. } | Entry::Machines { .. } | Entry::Run(_) | Entry::Issued(_) => None,
     });

@@ -283,7 +283,7 @@ impl Membership for Toy {
         let is_named = attrs.attr("member").is_some_and(|name| !name.is_null());
         let has_list = !is_named || key.peers.keys().next() == Some(&key.name);
         let listed = |name: &Text| ListedMember {
-            id: name.clone(),
+            id: (**name).into(),
             name: name.clone(),
             peer_url: name.clone(),
             client_url: name.clone(),
@@ -292,10 +292,10 @@ impl Membership for Toy {
         let view = MemberView {
             is_healthy: true,
             cluster_id: "toys".into(),
-            member_id: key.name,
+            member_id: (*key.name).into(),
             version: "1".into(),
             cluster_version: "".into(),
-            leader: key.peers.keys().next().cloned(),
+            leader: key.peers.keys().next().map(|name| (**name).into()),
             members: key.peers.keys().filter(|_| has_list).map(listed).collect(),
             revision: 0,
             db_size: 0,

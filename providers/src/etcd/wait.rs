@@ -5,9 +5,10 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate_engine::apply::Conditions;
+use quorate_engine::quorum::lineage::is_split;
 use quorate_engine::quorum::{
-    Cluster, ClusterCondition, MemberChange, MemberChangeKind, MemberIdentity, MemberReport,
-    MemberView, ProbeResult, UnsafeChange,
+    Cluster, ClusterCondition, ClusterId, MemberChange, MemberChangeKind, MemberId, MemberIdentity,
+    MemberReport, MemberView, ProbeResult, UnsafeChange,
 };
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::value::{Text, Value};
@@ -41,7 +42,7 @@ const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 enum Condition {
     /// The cluster keeps quorum while the member restarts or after it leaves. Members that report
     /// another cluster ID, such as the one from before a restore, do not count.
-    QuorumWithout { change: MemberChange, cluster: Option<String>, is_down: bool },
+    QuorumWithout { change: MemberChange, cluster: Option<ClusterId>, is_down: bool },
     /// The member still has no leader, as when the plan was made.
     NoLeader { member: String },
     /// The file system that is configured for a directory is mounted.
@@ -79,8 +80,8 @@ enum Condition {
 /// The identity of a member before it restarted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Identity {
-    pub cluster: String,
-    pub id: String,
+    pub cluster: ClusterId,
+    pub id: MemberId,
     /// The member's revision before the restart.
     pub revision: u64,
 }
@@ -150,7 +151,7 @@ pub(super) fn set_timeouts<'s>(member: &Value, steps: impl IntoIterator<Item = &
 impl Endpoints {
     /// Waits until the cluster reports that it has quorum without a member. Queries all current
     /// members and those that will have joined by this member's turn.
-    pub fn wait_for_quorum_without(&self, member: &str, cluster: &str) -> Step {
+    pub fn wait_for_quorum_without(&self, member: &str, cluster: &ClusterId) -> Step {
         let change = MemberChange::new(MemberChangeKind::Leave, member, "");
         self.wait(&Condition::QuorumWithout {
             change,
@@ -212,7 +213,7 @@ impl Probe {
     ) -> Option<Step> {
         let is_down =
             !cluster.and_then(|all| all.find(&change.member)).is_some_and(|own| own.healthy);
-        let (change, cluster) = (change.clone(), cluster.map(|cluster| cluster.id.to_string()));
+        let (change, cluster) = (change.clone(), cluster.map(|cluster| cluster.id.clone()));
         let mut step = all.wait(&Condition::QuorumWithout { change, cluster, is_down });
         // A member that rejects queries may still vote. Only its metrics show that.
         let metrics = self.health_url.as_ref().and_then(|url| url.strip_suffix("/health"));
@@ -392,7 +393,7 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
         Ok(Condition::LogWritten) => Err("etcd has not started".to_owned()),
         Ok(Condition::Accepted { member }) => return accepts_connections(&member, poll),
         Ok(Condition::QuorumWithout { change, cluster, is_down }) => {
-            let awaited = has_quorum_without(&change, cluster.as_deref(), is_down, poll);
+            let awaited = has_quorum_without(&change, cluster.as_ref(), is_down, poll);
             return failure_log::explained(awaited, step, replies);
         }
         Ok(Condition::SameMembers { .. }) => match cluster_condition(poll, None) {
@@ -440,7 +441,7 @@ fn check_cluster_version(minor: &str, poll: &Poll<'_>) -> WaitStatus {
 /// if the plan expects the member to have no leader.
 fn has_quorum_without(
     change: &MemberChange,
-    cluster: Option<&str>,
+    cluster: Option<&ClusterId>,
     was_down: bool,
     poll: &Poll<'_>,
 ) -> WaitStatus {
@@ -476,14 +477,15 @@ fn has_leader(poll: &Poll<'_>) -> bool {
 }
 
 /// Derives the cluster's condition from the members that respond, with this cluster ID if given.
-fn cluster_condition(poll: &Poll<'_>, id: Option<&str>) -> ClusterCondition {
+fn cluster_condition(poll: &Poll<'_>, id: Option<&ClusterId>) -> ClusterCondition {
     let views = poll.members.iter().flat_map(Response::view);
-    let reports = views.filter(|view| id.is_none_or(|id| *view.cluster_id == *id)).map(|view| {
-        let own = view.members.iter().find(|member| member.id == view.member_id);
-        let name = own.map_or_else(|| view.member_id.clone(), |own| own.name.clone());
-        let identity = MemberIdentity { name, ..Default::default() };
-        MemberReport { identity, probe: Some(ProbeResult::Responding(view)) }
-    });
+    let reports =
+        views.filter(|view| !is_split(id.into_iter().chain([&view.cluster_id]))).map(|view| {
+            let own = view.members.iter().find(|member| member.id == view.member_id);
+            let name = own.map_or_else(|| Text::from(&*view.member_id), |own| own.name.clone());
+            let identity = MemberIdentity { name, ..Default::default() };
+            MemberReport { identity, probe: Some(ProbeResult::Responding(view)) }
+        });
     ClusterCondition::of(&Vec::from_iter(reports))
 }
 
@@ -506,8 +508,11 @@ fn wrong_data_dir(member: &str, data_dir: &str) -> String {
 impl Identity {
     /// Returns the identity that a member reports.
     pub fn of(view: &MemberView) -> Identity {
-        let (cluster, id) = (view.cluster_id.to_string(), view.member_id.to_string());
-        Identity { cluster, id, revision: view.revision }
+        Identity {
+            cluster: view.cluster_id.clone(),
+            id: view.member_id.clone(),
+            revision: view.revision,
+        }
     }
 
     /// Describes how a restarted member's identity or data changed. Health alone does not show
@@ -517,7 +522,7 @@ impl Identity {
         let now = etcd_api::header(Some(&now.read_reply))
             .or(etcd_api::header(Some(&now.status_reply)))?;
         let Identity { cluster, id, revision } = self;
-        if now.cluster_id != *cluster {
+        if is_split([&now.cluster_id, cluster]) {
             Some(format!("its cluster ID changed from {cluster} to {}", now.cluster_id))
         } else if now.member_id != *id {
             Some(format!("its member ID changed from {id} to {}", now.member_id))
@@ -566,7 +571,7 @@ mod tests {
     /// etcd reports itself healthy regardless of which data it started with.
     #[test]
     fn restarted_member_must_keep_identity_and_data() {
-        let was = Identity { cluster: "c".to_owned(), id: "a".to_owned(), revision: 20 };
+        let was = Identity { cluster: "c".into(), id: "a".into(), revision: 20 };
         let condition = Condition::Healthy { member: "m".to_owned(), old: None, was: Some(was) };
         let host = crate::testing::host("a");
         let calls = [Call::Status, Call::Health, Call::PeerProbe];
@@ -604,7 +609,7 @@ mod tests {
             let is_open = |was_down, metrics: Option<&Reply>| {
                 let members = vec![Response::of(|_| failed.clone()); 3];
                 let poll = Poll { members, metrics: Vec::from_iter(metrics), ..Poll::default() };
-                has_quorum_without(&change, Some("c"), was_down, &poll) == WaitStatus::Met
+                has_quorum_without(&change, Some(&"c".into()), was_down, &poll) == WaitStatus::Met
             };
             assert!(!is_open(false, Some(&failed)) && !is_open(false, None));
             assert!(!is_open(false, Some(&Reply::Absent)));

@@ -176,7 +176,7 @@ impl Change {
     pub(crate) fn remove(member: &Member) -> Change {
         let (id, peer_url) = (member.id.to_string(), member.peer_url.to_string());
         // A member without a name is identified by its ID.
-        match member.is_abandoned && member.name == member.id {
+        match member.is_abandoned && *member.name == *member.id {
             true => Change::RemoveUnstarted { id, peer_url },
             false => {
                 let id = Some(id).filter(|id| !id.is_empty());
@@ -254,7 +254,7 @@ impl Change {
             },
             Change::Remove { member, id, peer_url } => {
                 let found = match id {
-                    Some(id) => members.iter().find(|found| found.id == *id),
+                    Some(id) => members.iter().find(|found| *found.id == **id),
                     None => at(members, peer_url).or_else(|| named(members, member)),
                 };
                 let is_approved = |found: &ListedMember| {
@@ -273,7 +273,7 @@ impl Change {
                 })
             }
             Change::RemoveUnstarted { id, peer_url } => {
-                match members.iter().find(|found| found.id == *id) {
+                match members.iter().find(|found| *found.id == **id) {
                     None => Next::Done,
                     Some(found) if found.name.is_empty() => send(members, status, removal(found)),
                     Some(found) => Next::Refused(format!(

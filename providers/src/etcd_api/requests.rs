@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use prost::Message;
+use quorate_engine::quorum::{ClusterId, MemberId, MemberIds};
 use quorate_engine::world::{Ask, Host, Query, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -78,8 +79,8 @@ pub(crate) struct Request {
 /// The header of every response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    pub cluster_id: String,
-    pub member_id: String,
+    pub cluster_id: ClusterId,
+    pub member_id: MemberId,
     /// The current revision of the key-value store.
     pub revision: u64,
 }
@@ -89,7 +90,7 @@ pub struct Header {
 pub struct Status {
     pub header: Header,
     /// The ID of the leader, or `None` if the member has no leader.
-    pub leader: Option<String>,
+    pub leader: Option<MemberId>,
     /// The index of the last log entry that the member knows to be committed.
     pub raft_index: u64,
     pub version: String,
@@ -127,7 +128,7 @@ pub struct DataHash {
 /// An entry in the member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListedMember {
-    pub id: String,
+    pub id: MemberId,
     /// The member's name. Empty until its first start.
     pub name: String,
     /// The peer URLs. Only manually configured members have more than one.
@@ -136,6 +137,13 @@ pub struct ListedMember {
     pub client_urls: Vec<String>,
     /// True if the member is a non-voting learner.
     pub is_learner: bool,
+}
+
+impl Header {
+    /// Returns the IDs of the member that responded.
+    pub fn ids(&self) -> MemberIds {
+        MemberIds { cluster_id: self.cluster_id.clone(), member_id: self.member_id.clone() }
+    }
 }
 
 impl Status {
@@ -215,7 +223,7 @@ pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
     let status: pb::StatusResponse = read(reply)?;
     Ok(Status {
         header: Header::of(status.header)?,
-        leader: (status.leader != 0).then(|| hex(status.leader)),
+        leader: (status.leader != 0).then(|| hex(status.leader).into()),
         raft_index: status.raft_index,
         version: status.version,
         storage_version: status.storage_version,
@@ -255,7 +263,7 @@ pub fn data_hash(reply: Option<&Reply>, revision: u64) -> Result<DataHash, Strin
 pub fn members(reply: Option<&Reply>) -> Result<MemberList, String> {
     let list: pb::MemberListResponse = read(reply)?;
     let listed = |member: pb::Member| ListedMember {
-        id: hex(member.id),
+        id: hex(member.id).into(),
         name: member.name,
         peer_urls: member.peer_ur_ls,
         client_urls: member.client_ur_ls,
@@ -326,8 +334,11 @@ fn read<T: Message + Default>(reply: Option<&Reply>) -> Result<T, String> {
 impl Header {
     fn of(header: Option<pb::ResponseHeader>) -> Result<Header, String> {
         let pb::ResponseHeader { cluster_id, member_id, revision } = header.ok_or(NOT_ETCD)?;
-        let (cluster_id, member_id) = (hex(cluster_id), hex(member_id));
-        Ok(Header { cluster_id, member_id, revision: unsigned(revision) })
+        Ok(Header {
+            cluster_id: hex(cluster_id).into(),
+            member_id: hex(member_id).into(),
+            revision: unsigned(revision),
+        })
     }
 }
 

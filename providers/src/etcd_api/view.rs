@@ -12,18 +12,18 @@ pub(super) fn view(status: Status, list: Option<MemberList>, is_healthy: bool) -
     let listed = members.into_iter().map(|member| ListedMember {
         peer_url: member.peer_url().into(),
         client_url: member.client_url().into(),
-        id: member.id.into(),
+        id: member.id,
         name: member.name.into(),
         is_voter: !member.is_learner,
     });
     MemberView {
         is_healthy,
         downgrade: status.downgrade().map(Text::from),
-        cluster_id: status.header.cluster_id.into(),
-        member_id: status.header.member_id.into(),
+        cluster_id: status.header.cluster_id,
+        member_id: status.header.member_id,
         version: status.version.into(),
         cluster_version: "".into(),
-        leader: status.leader.map(Text::from),
+        leader: status.leader,
         members: listed.collect(),
         revision: status.header.revision,
         db_size: status.db_size,

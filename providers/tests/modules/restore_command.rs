@@ -11,6 +11,7 @@ use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{PlanOptions, Planning};
 use quorate_engine::prepare::prepare;
+use quorate_engine::quorum::ClusterId;
 use quorate_engine::state::State;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
@@ -92,7 +93,7 @@ impl Operator for Scripted<'_> {
             Proposal::Replace { origin, .. } => {
                 session.replaces_data = true;
                 session.is_resumed = matches!(origin, Origin::Interrupted(_));
-                if let Origin::Survivor(_, copy) = origin {
+                if let Origin::Survivor(_, _, copy) = origin {
                     session.recovered = Some(copy.revision);
                 }
             }
@@ -105,7 +106,7 @@ impl Operator for Scripted<'_> {
         Ok(())
     }
 
-    fn restored(&mut self, _: &str) -> Result<(), Failure> {
+    fn restored(&mut self, _: &ClusterId) -> Result<(), Failure> {
         self.session.is_restored = true;
         for (host, fault) in self.session.faults.drain(..) {
             self.session.hosts[host].world().fault = Some(fault);

@@ -4,6 +4,7 @@
 use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, PlannedObject};
+use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::SnapshotSource;
@@ -42,8 +43,8 @@ impl Terminal<'_> {
                     ("Data loss", vec![loss]),
                 ]
             }
-            Proposal::Rejoin { cluster_id, preview } => {
-                rejoin(name, cluster_id, found, self.other_changes(preview)?)
+            Proposal::Rejoin { record, preview } => {
+                rejoin(name, record, found, self.other_changes(preview)?)
             }
             Proposal::Abandon => abandon(name),
         };
@@ -96,14 +97,18 @@ impl Terminal<'_> {
                 let loss = "All current data is replaced: every write that is not in the snapshot is lost.";
                 (format!("Restore {name} from {from}"), rows, self.caution(snapshot), loss)
             }
-            Origin::Survivor(survivor, snapshot) => {
-                let own = self.cluster.members.iter().find(|member| *member.name == *survivor);
-                let mut left_out = found.last.iter().flat_map(|record| &record.excluded);
-                let caution = own.filter(|own| left_out.any(|address| *address == own.address));
-                let caution = caution.map(|_| {
-                    "The last restore left this member out. Its data predates that restore, so all \
-                     writes to the restored cluster are lost."
-                });
+            Origin::Survivor(survivor, standing, snapshot) => {
+                let caution = match standing {
+                    Standing::Superseded => Some(
+                        "The last restore left this member out. Its data predates that restore, so \
+                         all writes to the restored cluster are lost.",
+                    ),
+                    Standing::Foreign => Some(
+                        "This member has the data of a cluster that the state does not record, so \
+                         all writes to the recorded cluster are lost.",
+                    ),
+                    Standing::Current | Standing::Empty | Standing::Unknown => None,
+                };
                 let loss = "Writes that only the lost members had will be lost, and possibly the \
                             last writes before the failure.";
                 let from = format!("the data of {survivor}, at revision {}", snapshot.revision);
@@ -191,7 +196,7 @@ fn new_ca(preview: &Preview, found: &Survey) -> Option<String> {
 
 /// Keeps the operator from repeating a restore whose output was lost.
 fn last_restore(found: &Survey) -> Option<String> {
-    let last = found.last.as_ref().filter(|last| last.unfinished.is_none())?;
+    let last = found.record.as_ref()?.last_restore()?;
     Some(format!("This cluster was already restored at {}.", last.since))
 }
 
@@ -216,13 +221,15 @@ fn inspection(cluster: &str, space: &[(Host, u64, u64)]) -> Vec<Field> {
     vec![("Changes", vec![title]), ("Disk space", space.iter().map(row).collect())]
 }
 
-fn rejoin(cluster: &str, id: &str, found: &Survey, other: Vec<String>) -> Vec<Field> {
+fn rejoin(cluster: &str, record: &ClusterRecord, found: &Survey, other: Vec<String>) -> Vec<Field> {
     let rows = found.members.members.iter().map(|of| {
-        let what = if of.is_foreign(id) { "  is stopped, and its data is renamed" } else { "" };
+        let what =
+            if of.must_rejoin(record) { "  is stopped, and its data is renamed" } else { "" };
         format!("{}  {}{what}", of.known.name, of.status())
     });
     let backup = "The stopped members rejoin if they are configured. A snapshot of their data is \
                   saved locally first. To keep that data instead, restore the snapshot afterward.";
+    let id = record.current().cloned().unwrap_or_default();
     let title = format!("Keep cluster {id}, which the state records for {cluster}");
     vec![
         ("Changes", vec![title]),

@@ -28,11 +28,17 @@ pub(super) fn unfinished_restore(
     (options, targeting): (&PlanOptions, &Targeting),
 ) -> Option<Diagnostic> {
     let changes_members = matches!(options.goal, Goal::Converge | Goal::Destroy);
-    state.restores.values().filter(|_| changes_members).find_map(|record| {
+    if !changes_members {
+        return None;
+    }
+    state.clusters.iter().find_map(|record| {
         let error = record.unfinished_error()?;
-        let declared = desired.objects.iter().filter(|(at, of)| record.lists(at, of, registry));
-        let members =
-            Vec::from_iter(record.members(state, registry).chain(declared.map(|of| of.0)));
+        let mut members = state.members_of(record, registry);
+        for (addr, attrs) in &desired.objects {
+            if state.is_member_of(record, addr, attrs, registry) {
+                members.push(addr);
+            }
+        }
         let is_allowed = members.iter().any(|addr| options.is_in_restore(addr))
             || options.goal == Goal::Destroy && members.iter().all(|addr| options.selects(addr));
         let declared = desired.objects.keys().filter(|addr| targeting.covers(addr));

@@ -30,9 +30,8 @@ pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option
     let members = addrs.filter(|addr| membership(addr).is_some()).map(|addr| {
         let object = state.objects.get(addr);
         let stored = object.and_then(|stored| stored.value(addr, &inputs.registry));
-        let id = object.and_then(|stored| stored.member.clone());
         let desired = desired.objects.get(addr).cloned();
-        (addr.clone(), ObservedMember { stored, desired, id, ..ObservedMember::default() })
+        (addr.clone(), ObservedMember { stored, desired, ..state.recorded_member(addr) })
     });
     let members: BTreeMap<_, _> = members.collect();
     let differs = |[a, b]: &[&InstanceAddr; 2]| a.block.kind != b.block.kind;

@@ -5,23 +5,22 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap as HashMap;
 
-use super::Planner;
+use super::{Planner, refuse_actions};
 use crate::addr::{InstanceAddr, shell_quoted};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
 use crate::observed::Observed;
 use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 use crate::quorum::{
-    ChangePhase, ChangeRef, Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind,
+    ChangePhase, ChangeRef, ClusterCondition, ClusterId, Member, MemberChange, MemberChangeKind,
     ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn, UnsafeChange, group_into_clusters,
 };
 use crate::resource::{Registry, Resource};
-use crate::state::replaced_by;
 use crate::tombstone;
 use crate::value::Text;
 
 /// The cluster of each probed member.
-pub(super) type ClustersByMember = HashMap<InstanceAddr, Arc<ObservedCluster>>;
+pub(crate) type ClustersByMember = HashMap<InstanceAddr, Arc<ObservedCluster>>;
 
 /// The member changes in one cluster, each with the object change that performs it.
 type MemberChanges = Vec<(ChangeRef, MemberChange)>;
@@ -30,13 +29,13 @@ type MemberChanges = Vec<(ChangeRef, MemberChange)>;
 pub(super) type Turns = HashMap<(InstanceAddr, ChangePhase), Arc<Turn>>;
 
 /// Groups the probed members into clusters.
-pub(super) fn observed_clusters(
+pub(crate) fn observed_clusters(
+    mut peers: BTreeMap<InstanceAddr, ObservedMember>,
     observed: &Observed,
     registry: &Registry,
     options: &PlanOptions,
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
-    let mut peers = observed.members.clone().unwrap_or_default();
     for (addr, peer) in &mut peers {
         peer.is_returning = is_returning(addr, peer, observed);
         if peer.is_returning && peer.stored.is_none() {
@@ -212,19 +211,16 @@ impl Planner<'_> {
             _ => None,
         });
         self.plan.warnings.extend(split);
-        services.iter().for_each(|of| diagnostics.extend_with(self.check_stopped_members(&of.0)));
-        for (cluster, member_changes) in
-            services.iter().filter(|(_, member_changes)| !member_changes.is_empty())
-        {
+        let actions = self.member_actions();
+        for (cluster, member_changes) in &services {
+            // Advice about the quorum would be wrong if the data is not the right one.
+            if let Some(refusal) = refuse_actions(cluster, &actions) {
+                diagnostics.push(refusal);
+                continue;
+            }
             let Some(running) = cluster.running() else { continue };
-            let is_restart =
-                |(_, change): &(_, MemberChange)| change.kind == MemberChangeKind::Restart;
-            if let Some(restore) = replaced_by(self.state, &self.inputs.registry, cluster) {
-                if !member_changes.iter().all(is_restart) {
-                    diagnostics.push(superseded_cluster_error(running));
-                    continue;
-                }
-                self.plan.warnings.push(restore.superseded(&running.id));
+            if member_changes.is_empty() {
+                continue;
             }
             match Rollout::of(running.clone(), member_changes.clone()) {
                 Ok(rollout) => self.plan.rollouts.push(rollout),
@@ -296,7 +292,7 @@ impl Planner<'_> {
     }
 
     /// Returns the `Leave` change for a destroyed member, unless it has already left its cluster.
-    fn leaves(&self, object: &PlannedObject) -> Option<MemberChange> {
+    pub(super) fn leaves(&self, object: &PlannedObject) -> Option<MemberChange> {
         let is_deleted = matches!(object.change, Change::Delete { .. });
         let leaves = || self.cluster_to_leave(&object.addr).is_ok_and(|cluster| cluster.is_some());
         let is_destroyed = object.change.has_two_phases() || is_deleted && leaves();
@@ -359,21 +355,9 @@ fn removal_blocked(
     refused.help(help).next(NextStep::Restore)
 }
 
-/// Refuses a membership change in the cluster that a restore replaced.
-fn superseded_cluster_error(running: &Cluster) -> Diagnostic {
-    let detail = format!(
-        "Only members that the last restore left out respond, as cluster {}. This plan would add \
-         members to that cluster or remove them from it. Nothing was changed.",
-        running.id
-    );
-    let help = "Start the restored members, then run `quorate restore` to reunite the cluster. If \
-                their data is lost, run `quorate snapshot save FILE` and `quorate restore FILE`.";
-    Diagnostic::external("Split brain detected", detail).help(help).next(NextStep::RestoreSnapshot)
-}
-
 /// Reports that members belong to different clusters. They are not changed until the user decides
 /// which cluster to keep. As with an unreachable host, the plan is valid but the command fails.
-fn split_brain_error(clusters: &BTreeMap<Text, Text>) -> Diagnostic {
+fn split_brain_error(clusters: &BTreeMap<Text, ClusterId>) -> Diagnostic {
     let each: Vec<String> = clusters.iter().map(|(name, id)| format!("{name} to {id}")).collect();
     let detail = format!("The members belong to different clusters: {}.", each.join(", "));
     let help = "Run `quorate restore` to compare the members and, after approval, reunite them.";

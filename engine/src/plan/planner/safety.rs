@@ -100,8 +100,10 @@ fn all_clusters(
     let members = objects.iter().filter(|object| registry.membership(object.addr).is_some());
     let unprobed = members.filter(|object| !probed.contains_key(object.addr)).map(|object| {
         let (stored, desired) = (object.before.cloned(), object.after.cloned());
-        let id = state.objects.get(object.addr).and_then(|stored| stored.member.clone());
-        (object.addr.clone(), ObservedMember { stored, desired, id, ..ObservedMember::default() })
+        (
+            object.addr.clone(),
+            ObservedMember { stored, desired, ..state.recorded_member(object.addr) },
+        )
     });
     let unprobed = group_into_clusters(&unprobed.collect(), &|addr| registry.membership(addr));
     let probed: BTreeMap<_, _> =

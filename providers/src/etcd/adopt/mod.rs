@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::{Diagnostic, Fault, NextStep};
 use quorate_engine::observe::join_all;
+use quorate_engine::quorum::MemberId;
 use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError};
 
 pub use self::authorities::TrustedCa;
@@ -79,16 +80,16 @@ pub async fn discover(
     if let Some(unstarted) = first.list.members.iter().find(|member| member.name.is_empty()) {
         let detail =
             format!("{} was added to the cluster but has never started.", unstarted.peer_url());
-        let advice = Advice::PossiblyLost(unstarted.id.clone()).to_string();
-        let next = NextStep::RemoveMember { id: unstarted.id.clone() };
+        let advice = Advice::PossiblyLost(unstarted.id.to_string()).to_string();
+        let next = NextStep::RemoveMember { id: unstarted.id.to_string() };
         return Err(Box::new(refused("Member has never started", detail, advice).next(next)));
     }
     if let Some(listed_learner) =
         first.list.members.iter().filter(|member| member.is_learner).nth(1)
     {
-        return Err(learner(listed_learner.id.clone()));
+        return Err(learner(listed_learner.id.to_string()));
     }
-    let is_probed = |id: &String| probes.iter().any(|probe| probe.status.header.member_id == *id);
+    let is_probed = |id: &MemberId| probes.iter().any(|probe| probe.status.header.member_id == *id);
     let missing = first.list.members.iter().filter(|member| !is_probed(&member.id));
     let missing = missing.map(|member| Ok((addresses::ssh_address(member, first)?, member)));
     let missing = all(missing.collect())?;
@@ -124,7 +125,7 @@ pub async fn discover(
     let mut members = all(examined)?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
     unsupported::check_all(&members)?;
-    Ok(RunningCluster { runner, id, members })
+    Ok(RunningCluster { runner, id: id.to_string(), members })
 }
 
 /// Adds advice if a listed member's host was not found. The `first` host tells whether it runs.
@@ -144,8 +145,8 @@ async fn not_found(
         let help = format!("{name} is running. Add the SSH address of its host to the command.");
         return Box::new(refusal.help(help));
     }
-    let advice = Advice::PossiblyLost(id.clone()).to_string();
-    Box::new(refusal.help(advice).next(NextStep::RemoveMember { id: id.clone() }))
+    let advice = Advice::PossiblyLost(id.to_string()).to_string();
+    Box::new(refusal.help(advice).next(NextStep::RemoveMember { id: id.to_string() }))
 }
 
 /// Fails unless every host lists exactly the probed members, with the same names and URLs.

@@ -38,7 +38,7 @@ pub(super) fn check_member(
                  configured to advertise {advertised}."
             );
             let advice =
-                Advice::PeerUrlMismatch(listed.id.clone(), advertised.to_owned()).to_string();
+                Advice::PeerUrlMismatch(listed.id.to_string(), advertised.to_owned()).to_string();
             refused("Peer URL mismatch", detail, advice)
         }
         None => unsupported(reached_at, &why),
@@ -243,7 +243,7 @@ mod tests {
         let advertised = "--initial-advertise-peer-urls=https://10.0.0.6:2380";
         let process = Process::read(&format!("{GOOD}{advertised}\0"), "", GROUP).unwrap();
         let listed = |url: &str| ListedMember {
-            id: "8e9e05c52164694d".to_owned(),
+            id: "8e9e05c52164694d".into(),
             name: "default".to_owned(),
             peer_urls: vec![url.to_owned()],
             client_urls: Vec::new(),

@@ -189,9 +189,17 @@ pub const CHECKS: &[Check] = &[
         run: cluster::revision_decreased,
     },
     Check {
+        name: "foreign_cluster",
+        severity: Warning,
+        in_plan: true,
+        meaning: "The cluster that serves has an ID that the state does not record. See [keep the \
+                  data of another cluster](disaster-recovery.md#keep-the-data-of-another-cluster).",
+        run: cluster::foreign_cluster,
+    },
+    Check {
         name: "predates_restore",
         severity: Warning,
-        in_plan: false,
+        in_plan: true,
         meaning: "Members that the last restore left out still serve the previous data. See \
                   [split brain](disaster-recovery.md#resolve-a-split-brain).",
         run: cluster::predates_restore,

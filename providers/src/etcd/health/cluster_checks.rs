@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::ClusterId;
+use quorate_engine::quorum::lineage::{self, ClusterRecord, Standing};
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
@@ -21,7 +22,7 @@ const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their
     the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
 
 pub(super) fn quorum_lost(view: &View<'_>) -> Vec<Problem> {
-    let all = view.observations.iter().map(|of| &of.member).filter(|of| of.cluster_id().is_some());
+    let all = view.observations.iter().map(|of| &of.member).filter(|member| member.has_served());
     let is_first =
         |(at, own): &(usize, &MemberHost)| !all.clone().take(*at).any(|of| of.is_peer_of(own));
     all.clone().enumerate().filter(is_first).filter_map(|(_, own)| outage(view, own)).collect()
@@ -116,7 +117,7 @@ pub(super) fn member_never_started(own: &Observation, _: &Status) -> Vec<Problem
             false => "It counts toward quorum, so the cluster tolerates one failure fewer.",
         };
         let detail = format!("Member {id} at {url} is listed but has never started. {counts}");
-        let advice = Advice::NeverStarted(id.clone());
+        let advice = Advice::NeverStarted(id.to_string());
         Problem::new("Member was added but never started", detail, advice.to_string())
     };
     let listed = own.state.api.list.iter().flat_map(|list| &list.members);
@@ -165,23 +166,61 @@ pub(super) fn restore_unproven(view: &View<'_>) -> Vec<Problem> {
     view.clusters.iter().filter_map(problem).collect()
 }
 
+/// Reports a cluster that only the members which a restore left out still serve.
 pub(super) fn predates_restore(view: &View<'_>) -> Vec<Problem> {
-    let problem = |cluster| view.restores.iter().find_map(|of| superseded(cluster, view.hosts, of));
-    view.clusters.iter().filter_map(problem).collect()
+    let mut problems = Vec::new();
+    for (witness, id) in refused_clusters(view, lineage::Denial::SupersededClusterServes) {
+        let detail = format!(
+            "The members of cluster {id} were left out of a restore, and serve the data from \
+             before it. The restored cluster is {}.",
+            recorded_id(witness)
+        );
+        let help = "Keep clients away from these members. Start the restored members, then run \
+                    `quorate restore` to join these members to the restored cluster.";
+        let problem = Problem::new("Members predate the last restore", detail, help);
+        problems.push(problem.seen_by(witness));
+    }
+    problems
 }
 
-/// Reports a cluster that only members which a restore left out still serve.
-fn superseded(
-    cluster: &ClusterStatus,
-    hosts: &[MemberHost],
-    restore: &RestoreRecord,
-) -> Option<Problem> {
-    let id = cluster.id.as_deref().filter(|id| **id != *restore.cluster_id)?;
-    let healthy = || cluster.members.iter().filter(|member| member.is_healthy);
-    let serving = hosts.iter().filter(|host| healthy().any(|member| host.is_of(member)));
-    let is_left_out = |of: &MemberHost| of.address.iter().any(|at| restore.excluded.contains(at));
-    let is_superseded = serving.map(is_left_out).reduce(|all, one| all && one)?;
-    is_superseded.then(|| restore.superseded(id).into())
+/// Reports a cluster that serves on the members' hosts in place of the one in the state.
+pub(super) fn foreign_cluster(view: &View<'_>) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for (witness, id) in refused_clusters(view, lineage::Denial::ForeignClusterServes) {
+        let detail = format!(
+            "Cluster {id} responds, but the state records {}. The state is outdated, or someone \
+             has restored or bootstrapped a member by hand. No member will be started, added or \
+             removed.",
+            recorded_id(witness)
+        );
+        let help = "Use the newest state. If this is the newest and the cluster has the right \
+                    data, run `quorate snapshot save FILE` and `quorate restore FILE`. If it has \
+                    the wrong data, stop its members, and run `quorate plan`.";
+        let problem = Problem::new("Cluster is not the one in the state", detail, help);
+        problems.push(problem.seen_by(witness));
+    }
+    problems
+}
+
+/// Returns the serving clusters that no member may join for this reason, each with one member.
+fn refused_clusters<'v>(
+    view: &'v View<'_>,
+    denial: lineage::Denial,
+) -> Vec<(&'v MemberHost, &'v ClusterId)> {
+    let mut refused: Vec<(&MemberHost, &ClusterId)> = Vec::new();
+    for Observation { member, state, .. } in view.observations {
+        let Some(status) = state.api.following() else { continue };
+        let is_reported = refused.iter().any(|(witness, _)| witness.is_peer_of(member));
+        if !is_reported && view.denial_to_join(member) == Some(denial) {
+            refused.push((member, &status.header.cluster_id));
+        }
+    }
+    refused
+}
+
+fn recorded_id(member: &MemberHost) -> &str {
+    let current = member.cluster_record.as_ref().and_then(ClusterRecord::current);
+    current.map_or("another one", |id| id)
 }
 
 /// Detects a split brain: two clusters list the same client URL, because members of the old cluster
@@ -212,7 +251,8 @@ pub(super) fn missing_members(cluster: &ClusterStatus, hosts: &[MemberHost]) -> 
     let has_unnamed = cluster.members.iter().any(|member| member.name.is_empty());
     let Some(id) = cluster.id.as_ref().filter(|_| !has_unnamed) else { return Vec::new() };
     let own = hosts.iter().filter(|host| cluster.members.iter().any(|member| host.is_of(member)));
-    let own = own.filter(|host| host.cluster_id().is_none_or(|recorded| **recorded == **id));
+    // Another cluster on a member's host is not expected to list the configured members.
+    let own = own.filter(|host| matches!(host.standing(id), Standing::Current | Standing::Unknown));
     // A renamed member that keeps its existing configuration could also be any of them.
     if own.clone().any(|host| !host.peers.contains(&host.name)) {
         return Vec::new();

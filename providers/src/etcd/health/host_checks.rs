@@ -101,7 +101,9 @@ pub(super) fn data_missing(view: &View<'_>) -> Vec<Problem> {
         let detail =
             format!("{name} cannot start, because {data_dir} on {host} has no member data.");
         let help = "Run `quorate apply` to rebuild the member from the data of its peers.";
-        (own.has_lost_data() && peers.any(|peer| view.is_serving(peer)))
+        let can_be_rebuilt =
+            peers.any(|peer| view.is_serving(peer)) && view.denial_to_join(&own.member).is_none();
+        (own.has_lost_data() && can_be_rebuilt)
             .then(|| Problem::new("Member data is missing", detail, help))
     })
 }

@@ -26,11 +26,8 @@ pub(super) fn release(view: &View<'_>, lint: fn(&EtcdVersion) -> Option<Finding>
 pub(super) fn no_backups(view: &View<'_>) -> Vec<Problem> {
     each(view, |cluster| {
         let id = cluster.id.as_ref()?;
-        let own = view
-            .recorded
-            .iter()
-            .map(Cluster::of)
-            .find(|own| own.cluster_id().as_ref() == Some(id))?;
+        let mut objects = view.recorded.iter();
+        let own = Cluster::of(objects.find(|object| cluster.is_described_by(object, view.hosts))?);
         let detail = format!(
             "Cluster {id} has no scheduled snapshots. Without another backup, lost or deleted data \
              cannot be restored."

@@ -7,7 +7,6 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::checks::{Checks, ClusterObject, Proposed};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, WorldError};
 
@@ -36,8 +35,6 @@ pub struct Request {
     pub control_planes: Vec<Value>,
     /// The tombstones in the state.
     pub tombstones: Vec<(InstanceAddr, Value)>,
-    /// The state's records of the last restores.
-    pub restores: Vec<RestoreRecord>,
     /// The period to measure metrics over. By default, they cover each member's uptime.
     pub period: Option<Duration>,
     /// True to compare the hashes of the members' data.
@@ -62,14 +59,15 @@ pub struct Report {
 /// Queries the hosts and their members, and evaluates the responses.
 pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let look = &WithDeadline::new(patient);
-    let Request { recorded, restores, now, .. } = &request;
+    let Request { recorded, now, .. } = &request;
     let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
     let ((mut clusters, observations, failed), returned) =
         tokio::join!(survey(look, hosts.clone()), returned(look, &request.tombstones, hosts));
     for object in recorded {
         let location = SnapshotLocation::of(object).filter(|of| of.cluster_id.is_some());
         if let Some(location) = location
-            && let Some(cluster) = clusters.iter_mut().find(|of| of.id == location.cluster_id)
+            && let Some(cluster) =
+                clusters.iter_mut().find(|cluster| cluster.is_described_by(object, hosts))
         {
             cluster.snapshots = location.look(look).await.into_iter().flatten().collect();
             let own = Cluster::of(object);
@@ -99,7 +97,6 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         returned,
         now: *now,
         clusters: &clusters,
-        restores,
         metrics,
         api_servers,
         control_planes,

@@ -7,7 +7,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{ListEntry, MemberId, MemberIdentity, match_members};
+use quorate_engine::quorum::lineage::Standing;
+use quorate_engine::quorum::{ClusterId, ListEntry, MemberId, MemberIdentity, match_members};
+use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
 use crate::advice::Advice;
@@ -15,6 +17,7 @@ use crate::etcd::activity;
 use crate::etcd::adopt::process::{self, Supervisor};
 use crate::etcd::backup::list::HostSnapshots;
 use crate::etcd::backup::snapshot_file::is_complete;
+use crate::etcd::resource::cluster::has_member;
 use crate::etcd::topology::exchange::in_one_round_trip;
 pub use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
@@ -30,7 +33,7 @@ use crate::units::size;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterStatus {
     /// The cluster ID in hex, or `None` for the group of members whose cluster is unknown.
-    pub id: Option<String>,
+    pub id: Option<ClusterId>,
     /// The host from which the members were queried. Empty if there is none.
     pub seen_from: String,
     /// The members, sorted by name.
@@ -47,7 +50,7 @@ pub struct ClusterStatus {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberStatus {
     /// The member ID in hex. Empty if neither the member nor its peers are reachable.
-    pub id: String,
+    pub id: MemberId,
     /// The member's name. Empty until its first start.
     pub name: String,
     /// The member's client URL.
@@ -124,6 +127,13 @@ impl ClusterStatus {
         self.snapshots.iter().filter_map(|kept| kept.uploaded).max()
     }
 
+    /// Returns true if this is the current cluster of the members of an `etcd_cluster` object.
+    pub(super) fn is_described_by(&self, object: &Value, hosts: &[MemberHost]) -> bool {
+        let Some(id) = &self.id else { return false };
+        let mut members = hosts.iter().filter(|host| has_member(object, host));
+        members.any(|member| member.standing(id) == Standing::Current)
+    }
+
     /// Returns the host from which the members were queried.
     pub(crate) fn member_host<'v>(&self, member_hosts: &'v [MemberHost]) -> Option<&'v MemberHost> {
         member_hosts.iter().find(|member_host| member_host.host.to_string() == self.seen_from)
@@ -134,7 +144,7 @@ impl ClusterStatus {
         &self,
         look: &dyn Look,
         member_hosts: &[MemberHost],
-    ) -> BTreeMap<String, Metrics> {
+    ) -> BTreeMap<MemberId, Metrics> {
         let scrape = async |member: &MemberStatus| {
             let mut reply = self.member_host(member_hosts)?.ask(look, Call::Metrics, member).await;
             // With `--listen-client-http-urls`, the client URL serves only gRPC.
@@ -262,7 +272,7 @@ impl HostReport {
 
 /// Returns the host of each listed member.
 fn hosts_of<'h>(list: &MemberList, hosts: &'h [MemberHost]) -> Vec<Option<&'h MemberHost>> {
-    let cluster_id = &*list.header.cluster_id;
+    let cluster_id = &list.header.cluster_id;
     let entries: Vec<ListEntry<'_>> = list.members.iter().map(Into::into).collect();
     let own: Vec<_> =
         hosts.iter().filter(|host| host.identity.is_in(cluster_id, &entries)).collect();
@@ -294,7 +304,7 @@ pub(super) async fn survey(
             Err(error) => failed.push(error),
         }
     }
-    let mut clusters: BTreeMap<String, ClusterStatus> = BTreeMap::new();
+    let mut clusters: BTreeMap<ClusterId, ClusterStatus> = BTreeMap::new();
     // A firewall or a partition can hide members from one host, so use the host that sees the most.
     let mut witnesses = Vec::from_iter(&reports);
     witnesses.sort_by_key(|of| Reverse(of.members.iter().filter(|it| it.is_healthy).count()));
@@ -338,9 +348,7 @@ async fn query_host(
     let own = observe(look, member_host).await?;
     let Ok(list) = &own.state.api.list else { return query_silent(look, own).await };
     if member_host.peers.is_empty() {
-        let (cluster_id, member_id) = (&*list.header.cluster_id, &*list.header.member_id);
-        member_host.identity.id =
-            Some(MemberId { cluster_id: cluster_id.into(), member_id: member_id.into() });
+        member_host.identity.id = Some(list.header.ids());
     }
     // Every host queries the members independently, so an unreachable host delays no others.
     let members = query_members(look, member_host, list).await?;
@@ -383,7 +391,7 @@ async fn query_members(
     Ok(members)
 }
 
-fn member(listed: &ListedMember, cluster: &str, response: Response) -> MemberStatus {
+fn member(listed: &ListedMember, cluster: &ClusterId, response: Response) -> MemberStatus {
     let known = MemberStatus {
         id: listed.id.clone(),
         name: listed.name.clone(),
@@ -402,7 +410,7 @@ fn member(listed: &ListedMember, cluster: &str, response: Response) -> MemberSta
             let is_healthy = is_denied && etcd_api::health(Some(&response.read_reply)).is_ok();
             return MemberStatus { error: Some(why), is_healthy, ..known };
         }
-        Ok(status) if status.header.cluster_id != cluster => {
+        Ok(status) if status.header.cluster_id != *cluster => {
             let error = format!("now belongs to cluster {}", status.header.cluster_id);
             return MemberStatus { error: Some(error), ..known };
         }

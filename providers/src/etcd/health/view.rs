@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::lineage::{Consent, DataAction, Denial, Standing, permit};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
@@ -31,7 +31,6 @@ pub(super) struct View<'a> {
     pub now: i64,
     /// The clusters, as the members see each other.
     pub clusters: &'a [ClusterStatus],
-    pub restores: &'a [RestoreRecord],
     pub metrics: Vec<ClusterMetrics<'a>>,
     /// The etcd client certificates of the API servers, except those in `observations`.
     pub api_servers: Vec<(Host, Option<Expiry>)>,
@@ -78,6 +77,31 @@ impl View<'_> {
         let mut listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
         listed.any(|listed| member.is_of(listed) && listed.is_healthy)
             || self.observation(member).is_some_and(|own| own.state.api.proves_quorum())
+    }
+
+    /// Returns the peers of a member that have a leader, each with its status.
+    pub fn serving_peers(&self, member: &MemberHost) -> Vec<(&MemberHost, &Status)> {
+        let mut serving = Vec::new();
+        for Observation { member: peer, state, .. } in self.observations {
+            if let Some(status) = state.api.following()
+                && peer.is_peer_of(member)
+            {
+                serving.push((peer, status));
+            }
+        }
+        serving
+    }
+
+    /// Returns why `apply` would refuse to add a member to the cluster that its peers serve. Returns
+    /// `None` if it would not, or if a split brain is the greater problem.
+    pub fn denial_to_join(&self, member: &MemberHost) -> Option<Denial> {
+        let mut denials = Vec::new();
+        for (_, status) in self.serving_peers(member) {
+            let serving = member.standing(&status.header.cluster_id);
+            let action = DataAction::ChangeMembership;
+            denials.push(permit(Standing::Empty, serving, action, Consent::Missing).err()?);
+        }
+        denials.into_iter().min()
     }
 
     /// Returns what a member's host reports, or `None` if it is unreachable.

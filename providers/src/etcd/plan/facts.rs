@@ -1,7 +1,8 @@
 //! Gathers the inputs of the decision table: cluster status, host state and configuration diff.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::quorum::{ClusterCondition, Member, MemberId, ObservedMember, ProbeResult};
+use quorate_engine::quorum::lineage::Standing;
+use quorate_engine::quorum::{ClusterCondition, Member, MemberIds, ObservedMember, ProbeResult};
 use quorate_engine::value::Value;
 
 use super::{MemberPlan, Prior};
@@ -102,24 +103,48 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns true if the host lacks the data that the cluster expects: it has none, the member
     /// was added manually over a previous member's data, or its data is of another cluster.
-    fn has_lost_its_data(&self, known: &Member) -> bool {
+    fn has_lost_its_data(&self, listed: &Member) -> bool {
+        if listed.healthy {
+            return false;
+        }
+        match self.request.member.and_then(|member| member.probe.as_ref()) {
+            // A learner that has never started is not expected to have data.
+            Some(ProbeResult::NoData) => listed.is_voter || !listed.client_url.is_empty(),
+            Some(ProbeResult::Down(ids)) => {
+                self.was_added_over_old_data(listed) || self.has_other_data(listed, ids.as_ref())
+            }
+            Some(ProbeResult::WaitingForPeers) => self.waits_for_another_cluster(),
+            _ => false,
+        }
+    }
+
+    /// Returns true if the member has never started, so that any data on its host is not its own.
+    /// A member has no name in the member list until its first start.
+    fn was_added_over_old_data(&self, listed: &Member) -> bool {
         let peers = self.request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
         let mut entries = peers.filter_map(ObservedMember::view).flat_map(|view| &view.members);
-        let Some(now) = self.request.cluster.and_then(|of| of.running()) else { return false };
-        let is_other = |id: &MemberId| match id.cluster_id == now.id {
+        entries.any(|entry| entry.id == listed.id && entry.name.is_empty())
+    }
+
+    /// Returns true if a stopped member cannot rejoin with the data that has these IDs. The planner
+    /// then asks the lineage table whether that data may be set aside.
+    fn has_other_data(&self, listed: &Member, ids: Option<&MemberIds>) -> bool {
+        let Some(cluster) = self.request.cluster else { return false };
+        let Some(running) = cluster.running() else { return false };
+        let Some(member) = self.request.member else { return false };
+        // The cluster that responds may be the wrong one, so its member list proves nothing.
+        if cluster.standing_of_serving() != Standing::Current {
+            return false;
+        }
+        match cluster.standing_of(member) {
+            Standing::Superseded | Standing::Foreign => true,
             // A previous member's data forms no cluster, so it must not block one without quorum.
-            true => id.member_id != known.id && now.healthy() >= now.quorum(),
-            // If the state records this data, the cluster that responds may be the wrong one.
-            false => self.request.member.is_some_and(|own| own.id.as_ref() != Some(id)),
-        };
-        let is_unnamed = entries.any(|of| of.id == known.id && of.name.is_empty());
-        !known.healthy
-            && match self.request.member.and_then(|own| own.probe.as_ref()) {
-                Some(ProbeResult::NoData) => known.is_voter || !known.client_url.is_empty(),
-                Some(ProbeResult::Down(id)) => is_unnamed || id.as_ref().is_some_and(is_other),
-                Some(ProbeResult::WaitingForPeers) => self.waits_for_another_cluster(),
-                _ => false,
+            Standing::Current => {
+                let is_previous_member = ids.is_some_and(|ids| ids.member_id != listed.id);
+                is_previous_member && running.healthy() >= running.quorum()
             }
+            Standing::Empty | Standing::Unknown => false,
+        }
     }
 
     /// Returns true if the member was bootstrapped with other peers than the running cluster has.

@@ -54,9 +54,12 @@ pub(crate) fn bootstrap(member: &EtcdMember) -> FirstStart {
     }
 }
 
-/// Returns true if the cluster never had quorum and so holds no keys: no member ID is recorded,
-/// and at least half of its initial members were never created.
+/// Returns true if the cluster never had quorum and so holds no keys: the state does not
+/// record it, and at least half of its initial members were never created.
 pub(crate) fn never_had_quorum(service: &ObservedCluster, runner: &dyn Runner) -> bool {
+    if service.record().is_some() {
+        return false;
+    }
     let is_created =
         |peer: &&ObservedMember| peer.probe != Some(ProbeResult::NoData) || peer.stored.is_some();
     let created: Vec<&ObservedMember> = service.members.values().filter(is_created).collect();
@@ -71,7 +74,7 @@ pub(crate) fn never_had_quorum(service: &ObservedCluster, runner: &dyn Runner) -
             .filter(is_same_size)
             .filter(|_| cluster.keys().all(is_known))
     };
-    created.iter().all(|peer| peer.id.is_none() && initial_size(peer).is_some_and(is_minority))
+    created.iter().all(|peer| initial_size(peer).is_some_and(is_minority))
 }
 
 /// The cluster as it will be when a member's turn comes in a rolling change. Until the order is

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_engine::activity::Activity;
-use quorate_engine::quorum::{ObservedCluster, ProbeResult};
+use quorate_engine::quorum::lineage::{Standing, is_split};
+use quorate_engine::quorum::{ClusterId, ObservedCluster};
 use quorate_engine::resource::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
@@ -222,6 +223,17 @@ impl Resource for EtcdCluster {
         true
     }
 
+    fn cluster_id(&self, object: &Value) -> Option<ClusterId> {
+        if unverified_id(object).is_some() {
+            return None;
+        }
+        Cluster::of(object).cluster_id().map(ClusterId::from)
+    }
+
+    fn has_member(&self, object: &Value, member: &Value) -> bool {
+        MemberHost::of(member).is_some_and(|member| has_member(object, &member))
+    }
+
     fn activity(&self, replies: &[Reply]) -> Option<Activity> {
         activity::of(replies)
     }
@@ -246,16 +258,18 @@ impl Resource for EtcdCluster {
 
     fn after_health_check(&self, object: &Value, cluster: &ObservedCluster) -> Option<Value> {
         let recorded = Cluster::of(object);
-        let revisions = cluster.members.values().filter_map(|member| match &member.probe {
-            Some(ProbeResult::Responding(view))
-                if Some(&*view.cluster_id) == recorded.cluster_id().as_deref() =>
-            {
-                i64::try_from(view.revision).ok()
+        // A resource block can have the members of several clusters.
+        if !cluster.record()?.knows(&self.cluster_id(object)?) {
+            return None;
+        }
+        let mut revisions = Vec::new();
+        for member in cluster.members.values() {
+            let Some(view) = member.view() else { continue };
+            if cluster.standing_of(member) == Standing::Current {
+                revisions.extend(i64::try_from(view.revision));
             }
-            _ => None,
-        });
+        }
         // One member could report any revision, so take the highest that a majority has reached.
-        let mut revisions: Vec<i64> = revisions.collect();
         revisions.sort_unstable();
         let revision = revisions.into_iter().nth_back(cluster.members.len() / 2);
         let revision = revision.filter(|revision| *revision > recorded.revision().unwrap_or(0))?;
@@ -289,7 +303,7 @@ fn unverified_id(prior: &Value) -> Option<String> {
 /// Returns the lowest version and revision, if every member's status has this cluster ID. An import
 /// changes no host, so no health check would record the revision.
 fn verify_import(id: &str, replies: &[Reply]) -> Option<[(&'static str, Value); 2]> {
-    let own = |reply| etcd_api::status(Some(reply)).ok().filter(|of| of.header.cluster_id == id);
+    let own = |reply| etcd_api::status(Some(reply)).ok().filter(|of| *of.header.cluster_id == *id);
     let all: Vec<Status> = replies.iter().map(own).collect::<Option<_>>()?;
     let version = all.iter().map(|of| of.version.clone()).min_by_key(|of| numbers(of))?;
     let revision = i64::try_from(all.iter().map(|of| of.header.revision).min()?).ok();
@@ -429,11 +443,11 @@ fn agreement(members: &[Member], poll: &Poll<'_>) -> Result<Agreement, String> {
         }
         reported.insert(name.clone(), (status, listed));
     }
-    let clusters: BTreeSet<&str> =
-        reported.values().map(|(status, _)| &*status.header.cluster_id).collect();
-    let [cluster_id] = clusters.into_iter().collect::<Vec<_>>()[..] else {
+    let mut ids = reported.values().map(|(status, _)| &status.header.cluster_id);
+    if is_split(ids.clone()) {
         return Err("the members belong to different clusters".to_owned());
-    };
+    }
+    let cluster_id = ids.next().ok_or("there are no members")?;
     for (name, (_, listed)) in &reported {
         // Extra members are fine: they are removed only after all others have joined.
         let is_listed =
@@ -446,7 +460,7 @@ fn agreement(members: &[Member], poll: &Poll<'_>) -> Result<Agreement, String> {
     }
     let lowest = reported.values().map(|(status, _)| &status.version);
     Ok(Agreement {
-        cluster_id: cluster_id.to_owned(),
+        cluster_id: cluster_id.to_string(),
         version: lowest.min_by_key(|version| numbers(version)).cloned().unwrap_or_default(),
     })
 }

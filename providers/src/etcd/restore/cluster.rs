@@ -9,9 +9,8 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Target, configured_values};
-use quorate_engine::quorum::{
-    ListEntry, ObservedMember, RestoreRecord, group_into_clusters, match_members,
-};
+use quorate_engine::quorum::lineage::{ClusterRecord, UnfinishedRestore};
+use quorate_engine::quorum::{ListEntry, ObservedMember, group_into_clusters, match_members};
 use quorate_engine::refactor::Prior;
 use quorate_engine::resource::Registry;
 use quorate_engine::state::{Entry, Record, State, Stored};
@@ -69,7 +68,7 @@ impl Cluster {
             let member = |object| ObservedMember { stored: Some(object), ..<_>::default() };
             members = all.map(|(addr, of)| (addr.clone(), member(of.clone()))).collect();
         }
-        let cluster = select(&members, &state, registry, targets)?;
+        let cluster = select(&members, registry, targets)?;
         let cluster = cluster.with_control_planes(configured, config_graph);
         Ok(Cluster { is_recorded, hosts, moved_from, ..cluster })
     }
@@ -98,11 +97,15 @@ impl Cluster {
                 || resource::members(object).iter().any(|of| is_own(&of.client_url)))
     }
 
-    /// Returns true if a restore was one of this cluster.
-    pub(super) fn is_of(&self, record: &RestoreRecord, registry: &Registry) -> bool {
-        self.members.iter().any(|member| {
-            member.identity.id.as_ref().is_some_and(|id| id.cluster_id == record.cluster_id)
-                || record.lists(&member.addr, &member.object, registry)
+    /// Returns the state's record of this cluster.
+    pub fn record<'s>(&self, state: &'s State, registry: &Registry) -> Option<&'s ClusterRecord> {
+        state.clusters.iter().find(|record| {
+            let mut members = self.members.iter();
+            members.any(|member| {
+                // A renamed member has its previous address in the state until the first approval.
+                let addr = self.moved_from.get(&member.addr).unwrap_or(&member.addr);
+                state.is_member_of(record, addr, &member.object, registry)
+            })
         })
     }
 
@@ -129,18 +132,19 @@ impl Cluster {
         has_moved
     }
 
-    /// Returns the journal entries that give the `etcd_cluster` objects the restored cluster's ID.
-    pub(super) fn record_identity(
+    /// Returns the journal entries that update the ID and the revision that the `etcd_cluster`
+    /// objects show.
+    pub(super) fn describe_restored(
         &self,
         state: &State,
         run: &Run<'_>,
-        restore: &RestoreRecord,
+        restore: &UnfinishedRestore,
     ) -> Vec<Entry> {
         let registry = &run.inputs.registry;
         let entries = state.objects.iter().filter_map(|(addr, stored)| {
             let object =
                 stored.value(addr, registry).filter(|of| self.is_described_by(addr, of))?;
-            resource::Cluster::of(&object).cluster_id().filter(|id| **id != *restore.cluster_id)?;
+            resource::Cluster::of(&object).cluster_id()?;
             let id = resource::Cluster::cluster_id(restore.cluster_id.to_string());
             let revision = resource::Cluster::revision(i64::try_from(restore.revision).ok());
             let ty = registry.find_resource(&addr.block.kind)?.schema().ty();
@@ -165,7 +169,7 @@ pub(super) fn checked_revision(state: &State, registry: &Registry) -> u64 {
 /// # Errors
 /// Fails unless there is exactly one such cluster.
 pub fn find(state: &State, registry: &Registry, targets: &[Target]) -> Result<Cluster, Diagnostic> {
-    select(&recorded(state, registry), state, registry, targets)
+    select(&recorded(state, registry), registry, targets)
 }
 
 fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
@@ -175,21 +179,17 @@ fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
 fn recorded(state: &State, registry: &Registry) -> Members {
     let stored = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
     let members = stored.map(|(addr, stored)| {
-        let (id, stored) = (stored.member.clone(), stored.value(addr, registry));
-        (addr.clone(), ObservedMember { stored, id, ..ObservedMember::default() })
+        let stored = stored.value(addr, registry);
+        (addr.clone(), ObservedMember { stored, ..state.recorded_member(addr) })
     });
     members.collect()
 }
 
 fn select(
     members: &Members,
-    state: &State,
     registry: &Registry,
     targets: &[Target],
 ) -> Result<Cluster, Diagnostic> {
-    // A restore onto other hosts leaves the previous members in the state until they are removed.
-    let restored = state.restores.values().flat_map(|record| record.members(state, registry));
-    let restored = BTreeSet::from_iter(restored);
     let mut clusters: BTreeMap<String, Candidate> = BTreeMap::new();
     for group in group_into_clusters(members, &|addr| registry.membership(addr)) {
         let others = || members.keys().filter(|of| !group.members.contains_key(of));
@@ -197,9 +197,7 @@ fn select(
             group.members.keys().map(|addr| name(addr, others())).collect();
         let cluster = clusters.entry(names.first().cloned().unwrap_or_default()).or_default();
         cluster.names.extend(names);
-        cluster.recorded += usize::from(
-            group.members.iter().any(|(addr, of)| of.id.is_some() && !restored.contains(addr)),
-        );
+        cluster.recorded += usize::from(group.members.values().any(|member| member.id.is_some()));
         cluster.is_selected |= group.members.keys().any(|addr| is_selected(addr, targets));
         let members = group.members.iter();
         cluster

@@ -6,7 +6,10 @@ use std::time::Duration;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::event::{Event, Events};
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::{MemberIdentity, host_address};
+use quorate_engine::quorum::lineage::{
+    ClusterRecord, Consent, DataAction, Standing, is_split, permit,
+};
+use quorate_engine::quorum::{ClusterId, MemberIdentity, MemberIds, host_address};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError};
 
@@ -103,6 +106,7 @@ impl KnownMember {
             modified: written.map(|path| list(path).and_then(|(modified, _)| modified)),
             has_foreign_restore_dir: matches!(ask(restored),
                 Reply::Directory { owner, .. } if !owner.matches(&self.owner())),
+            ids_in_log: at.id_of_data(ask),
             state: MemberState::read(at, ask),
         }
     }
@@ -145,6 +149,8 @@ pub struct ObservedMember {
     /// The member.
     pub known: KnownMember,
     pub(super) state: MemberState,
+    /// The IDs in the write-ahead log, if they can be read.
+    ids_in_log: Option<MemberIds>,
     /// True if another user owns the directory for a restore's data, as during a change of user.
     pub(super) has_foreign_restore_dir: bool,
     /// The free bytes in the data directory, if it exists.
@@ -156,7 +162,7 @@ pub struct ObservedMember {
 }
 
 impl ObservedMember {
-    fn header(&self) -> Option<&Header> {
+    pub(super) fn header(&self) -> Option<&Header> {
         self.state.api.status.as_ref().ok().map(|status| &status.header)
     }
 
@@ -178,9 +184,23 @@ impl ObservedMember {
         self.header().map(|header| header.revision)
     }
 
-    /// Returns true if the member reports a cluster with another ID.
-    pub fn is_foreign(&self, cluster_id: &str) -> bool {
-        self.header().is_some_and(|header| header.cluster_id != cluster_id)
+    /// Returns the standing of the member's data.
+    pub(super) fn standing(&self, record: Option<&ClusterRecord>) -> Standing {
+        if !self.state.has_data {
+            return Standing::Empty;
+        }
+        let ids = self.header().map(Header::ids).or_else(|| self.ids_in_log.clone());
+        match (record, ids) {
+            (Some(record), Some(ids)) => record.standing(&ids.cluster_id),
+            _ => Standing::Unknown,
+        }
+    }
+
+    /// Returns true if the member runs on data that it may not use beside the recorded cluster.
+    pub fn must_rejoin(&self, record: &ClusterRecord) -> bool {
+        let Some(header) = self.header() else { return false };
+        let data = record.standing(&header.cluster_id);
+        permit(data, Standing::Current, DataAction::Start, Consent::Given).is_err()
     }
 }
 
@@ -195,15 +215,20 @@ pub struct ObservedCluster {
 
 impl ObservedCluster {
     /// Returns the IDs of the clusters that serve reads and writes.
-    pub fn serving(&self) -> BTreeSet<&str> {
+    pub fn serving(&self) -> BTreeSet<&ClusterId> {
         let healthy = self.members.iter().filter(|member| member.state.api.proves_quorum());
-        healthy.filter_map(|member| Some(&*member.header()?.cluster_id)).collect()
+        healthy.filter_map(|member| Some(&member.header()?.cluster_id)).collect()
+    }
+
+    /// Returns the standings of the clusters that serve.
+    pub(super) fn standings_of_serving(&self, record: &ClusterRecord) -> Vec<Standing> {
+        self.serving().into_iter().map(|id| record.standing(id)).collect()
     }
 
     /// Returns true if members report different cluster IDs, with or without quorum.
     pub fn is_split(&self) -> bool {
         let ids = self.members.iter().filter_map(|member| Some(&member.header()?.cluster_id));
-        BTreeSet::from_iter(ids).len() > 1
+        is_split(ids)
     }
 
     /// Returns the highest revision that a member reports, or `None` if none is reachable.

@@ -16,7 +16,7 @@ mod switch;
 use std::collections::BTreeSet;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use quorate_engine::value::Text;
+use quorate_engine::quorum::ClusterId;
 
 pub use cluster::{Cluster, find as find_cluster};
 use members::observe_members;
@@ -41,7 +41,7 @@ pub(super) fn can_bump_revision(release: EtcdRelease) -> bool {
 
 /// Computes the ID of a cluster bootstrapped with this token and these peer URLs. (etcd:
 /// `membership.NewClusterFromURLsMap`)
-pub fn cluster_id<'u>(token: &str, peer_urls: impl IntoIterator<Item = &'u str>) -> Text {
+pub fn cluster_id<'u>(token: &str, peer_urls: impl IntoIterator<Item = &'u str>) -> ClusterId {
     let identity = |of: &[u8]| -> [u8; 8] {
         let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, of);
         hash.as_ref().first_chunk().copied().unwrap_or_default()

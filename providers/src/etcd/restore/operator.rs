@@ -4,7 +4,8 @@ use quorate_engine::apply::Halt;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Plan, PlanOptions, Planning};
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::ClusterId;
+use quorate_engine::quorum::lineage::{ClusterRecord, Standing, UnfinishedRestore};
 use quorate_engine::state::State;
 use quorate_engine::world::{Host, Step};
 
@@ -31,10 +32,10 @@ impl Preview {
 pub enum Origin<'a> {
     /// The snapshot given on the command line.
     Snapshot(&'a Snapshot),
-    /// A copy of the database of the survivor with this name.
-    Survivor(&'a str, &'a Snapshot),
+    /// A copy of the database of the survivor with this name, and the standing of its data.
+    Survivor(&'a str, Standing, &'a Snapshot),
     /// An interrupted restore, which has already built the data.
-    Interrupted(&'a RestoreRecord),
+    Interrupted(&'a UnfinishedRestore),
 }
 
 /// A change that awaits approval.
@@ -46,7 +47,7 @@ pub enum Proposal<'a> {
     /// Restores `member` with `steps`, and joins the other members to it.
     Replace { origin: Origin<'a>, member: &'a KnownMember, steps: &'a [Step], preview: &'a Preview },
     /// Joins the members of another cluster to the one in the state, without their data.
-    Rejoin { cluster_id: &'a str, preview: &'a Preview },
+    Rejoin { record: &'a ClusterRecord, preview: &'a Preview },
     /// Keeps the cluster as it is, and starts the API servers that an earlier run stopped.
     Abandon,
 }
@@ -73,7 +74,7 @@ pub trait Operator {
     fn warn(&mut self, _warning: Diagnostic) {}
 
     /// Announces that the restored cluster serves. What remains is an ordinary apply.
-    fn restored(&mut self, cluster_id: &str) -> Result<(), Self::Error>;
+    fn restored(&mut self, cluster_id: &ClusterId) -> Result<(), Self::Error>;
 
     /// Awaits `work`, which consists of `jobs` changes, and reports its progress.
     async fn during<T>(&mut self, jobs: usize, work: impl Future<Output = T>) -> T;

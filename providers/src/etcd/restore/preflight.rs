@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_engine::diag::{Diagnostic, NextStep, Severity};
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::lineage::{
+    ClusterRecord, Consent, DataAction, Standing, UnfinishedRestore, permit,
+};
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
@@ -43,7 +45,7 @@ pub(super) fn check_names(
     request: &Request,
     cluster: &Cluster,
     found: &ObservedCluster,
-    last: Option<&RestoreRecord>,
+    unfinished: Option<&UnfinishedRestore>,
 ) -> Result<(), Diagnostic> {
     let mut reached = found.members.iter().map(|member| &member.known.name);
     if let Some(name) = reached.find(|name| request.powered_off.contains(&***name)) {
@@ -51,7 +53,7 @@ pub(super) fn check_names(
         let help = format!("Remove {name} from -powered-off, or power its host off.");
         return Err(Diagnostic::error("Host is not powered off", detail).help(help));
     }
-    let restored = last.and_then(|last| last.unfinished.as_ref()).map(|member| &member.name);
+    let restored = unfinished.map(|restore| &restore.member.name);
     let known = cluster.members.iter().map(|member| &member.name).chain(restored);
     let known = Vec::from_iter(known.map(ToString::to_string));
     request.excluded_survivors.iter().find(|name| !known.contains(name)).map_or(Ok(()), |name| {
@@ -129,16 +131,22 @@ pub(super) async fn check_no_split(
 /// After a restore, that cluster may consist of only those that are known to have joined it.
 fn recorded_voters(cluster: &Cluster, found: &Survey) -> usize {
     let is_restored = |member: &&KnownMember| {
-        found.last.as_ref().is_some_and(|last| {
-            member.identity.id.iter().any(|id| id.cluster_id == last.cluster_id)
-                || last.unfinished.iter().any(|first| first.peer_url == member.peer_url)
-        })
+        found.record.as_ref().is_some_and(|record| has_restored_data(member, record))
     };
     let voters = cluster.members.iter().filter(|member| !member.is_learner);
     match cluster.unreached(&found.members).find(is_restored) {
         Some(_) => voters.filter(is_restored).count(),
         None => voters.count(),
     }
+}
+
+/// Returns true if the state shows that a member belongs to the cluster of the last restore.
+fn has_restored_data(member: &KnownMember, record: &ClusterRecord) -> bool {
+    if let Some(restore) = record.unfinished_restore() {
+        return restore.member.peer_url == member.peer_url;
+    }
+    let Some(ids) = &member.identity.id else { return false };
+    record.last_restore().is_some() && record.standing(&ids.cluster_id) == Standing::Current
 }
 
 /// Returns a reply that shows that a member runs at this URL, even if it rejects the query.
@@ -156,18 +164,26 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
 /// the first whose host needs the fewest changes. `found` has the members in the state.
 pub(super) fn choose<'p>(
     cluster: &Cluster,
-    records: &[RestoreRecord],
+    record: Option<&ClusterRecord>,
     (planned, found): (&'p ObservedCluster, &ObservedCluster),
     snapshot: &Snapshot,
 ) -> Result<(&'p KnownMember, &'p ObservedMember), Diagnostic> {
-    let can_start = |ObservedMember { known: new, state, .. }: &&ObservedMember| {
-        let is_own = cluster.members.iter().any(|old| old.address == new.address)
-            || records.iter().any(|record| record.peer_urls.contains(&new.peer_url));
+    let can_start = |candidate: &&ObservedMember| {
+        let new = &candidate.known;
+        // Approving a restore gives up the data of the cluster's members, but not that of others.
+        let is_member = cluster.members.iter().any(|old| old.address == new.address)
+            || record.is_some_and(|record| record.is_restoring_at(&new.peer_url));
+        let consent = if is_member { Consent::Given } else { Consent::Missing };
+        // Every member stops before its data is replaced.
+        let serving = Standing::Empty;
+        if permit(candidate.standing(record), serving, DataAction::Restore, consent).is_err() {
+            return false;
+        }
         // Moving a member removes its files from its previous host, where they may be in use.
         let leaves_data = found.members.iter().any(|old| {
             old.state.has_data && old.known.addr == new.addr && old.known.address != new.address
         });
-        !new.is_learner && (is_own || !state.has_data) && !leaves_data
+        !new.is_learner && !leaves_data
     };
     let rank = |ObservedMember { known: new, state, .. }: &&ObservedMember| {
         let place = |of: &KnownMember| {

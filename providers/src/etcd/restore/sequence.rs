@@ -11,9 +11,9 @@ use quorate_engine::apply::{Halt, Outcome, Run, Stop};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
 use quorate_engine::event::{Events, IgnoreEvents};
 use quorate_engine::plan::{PlannedObject, Target};
-use quorate_engine::quorum::{RestoreRecord, RestoredMember};
+use quorate_engine::quorum::ClusterId;
+use quorate_engine::quorum::lineage::{ClusterRecord, RestoredMember, Standing, UnfinishedRestore};
 use quorate_engine::state::{LockedState, rfc3339};
-use quorate_engine::value::Text;
 use quorate_engine::world::{Host, LocalFile, Step};
 
 use super::operator::{Operator, Origin, Preview, Proposal};
@@ -34,8 +34,15 @@ pub struct Survey {
     pub members: ObservedCluster,
     /// The API servers that use the members.
     pub api_servers: Vec<ApiServer>,
-    /// The cluster's last restore.
-    pub last: Option<RestoreRecord>,
+    /// The state's record of the cluster.
+    pub record: Option<ClusterRecord>,
+}
+
+impl Survey {
+    /// Returns the restore that an earlier run has left unfinished.
+    pub fn unfinished_restore(&self) -> Option<&UnfinishedRestore> {
+        self.record.as_ref()?.unfinished_restore()
+    }
 }
 
 /// What the operator asked for.
@@ -81,29 +88,32 @@ impl<O: Operator> Restoring<'_, O> {
         preflight::check_hosts_are_real(&self.cluster)?;
         let mut found = self.survey_with(&*self.run.events).await;
         self.stopped = found.api_servers.iter().filter(|of| of.is_stopped).cloned().collect();
-        let last = found.last.clone();
+        let unfinished = found.unfinished_restore().cloned();
         preflight::check_access(&found.members)?;
-        preflight::check_names(&self.request, &self.cluster, &found.members, last.as_ref())?;
-        if !self.cluster.is_recorded && last.is_none() {
+        preflight::check_names(&self.request, &self.cluster, &found.members, unfinished.as_ref())?;
+        if !self.cluster.is_recorded && unfinished.is_none() {
             preflight::check_hosts_are_empty(&found.members)?;
         }
         let kept = self.cluster_to_keep(&found);
         if kept.is_some() && self.add_former_members().await {
             found = self.survey().await;
         }
-        if let Some(id) = kept.filter(|_| found.members.is_split()) {
-            self.rejoin(&id, found).await?;
-            self.operator.restored(&id)?;
+        if let Some(record) = &kept
+            && let Some(id) = record.current()
+            && found.members.is_split()
+        {
+            self.rejoin(record, found).await?;
+            self.operator.restored(id)?;
             return self.join().await.map(Some);
         }
         let serving = found.members.serving();
-        let restored = match (self.request.snapshot.clone(), last) {
+        let restored = match (self.request.snapshot.clone(), unfinished) {
             (Some(snapshot), _) => {
                 let (preview, found) = self.preview(found).await?;
                 self.replace(None, snapshot, &preview, &found).await?
             }
-            (None, Some(last)) if last.unfinished.is_some() => {
-                let Some(restored) = self.resume(last, found).await? else { return Ok(None) };
+            (None, Some(unfinished)) => {
+                let Some(restored) = self.resume(unfinished, found).await? else { return Ok(None) };
                 restored
             }
             (None, _) if serving.is_empty() => {
@@ -111,24 +121,24 @@ impl<O: Operator> Restoring<'_, O> {
                 self.recover(&preview, &found).await?
             }
             (None, _) if !self.stopped.is_empty() => {
-                return self.abandon(None, &found).await.map(|()| None);
+                return self.abandon(&found).await.map(|()| None);
             }
             (None, _) => return Err(preflight::recovery_refused(&found.members).into()),
         };
-        self.operator.restored(&restored.cluster_id)?;
+        self.operator.restored(&restored)?;
         self.join().await.map(Some)
     }
 
-    /// Returns the ID of the cluster that the state records, if it serves and is to stay.
-    fn cluster_to_keep(&self, found: &Survey) -> Option<Text> {
-        let recorded = self.cluster.members.iter().filter_map(|of| of.identity.id.as_ref());
-        let mut ids = recorded.map(|id| &id.cluster_id);
-        let id = match &found.last {
-            Some(last) => Some(&last.cluster_id).filter(|_| last.unfinished.is_none()),
-            None => ids.next().filter(|first| ids.all(|id| id == *first)),
-        }?;
-        (self.request.snapshot.is_none() && found.members.serving().contains(&**id))
-            .then(|| id.clone())
+    /// Returns the record of the cluster, if its current data serves and is to stay.
+    fn cluster_to_keep(&self, found: &Survey) -> Option<ClusterRecord> {
+        if self.request.snapshot.is_some() || found.unfinished_restore().is_some() {
+            return None;
+        }
+        let record = found.record.clone()?;
+        if !found.members.standings_of_serving(&record).contains(&Standing::Current) {
+            return None;
+        }
+        Some(record)
     }
 
     /// Adds the former members that serve another cluster. Returns true if there are any.
@@ -154,12 +164,13 @@ impl<O: Operator> Restoring<'_, O> {
             observe_members(look, members, events),
             api_servers::find(look, &hosts, &used)
         );
-        let own = self.records();
-        if state.restores.values().any(|of| of.unfinished.is_some() && !own.contains(of)) {
+        let record = self.record();
+        let mut others = state.clusters.iter().filter(|other| Some(*other) != record.as_ref());
+        if others.any(|other| other.unfinished_restore().is_some()) {
             // Other API servers may have been stopped for the restore of another cluster.
             api_servers.retain(|server| server.uses(&used));
         }
-        Survey { members, api_servers, last: own.last().cloned() }
+        Survey { members, api_servers, record }
     }
 
     /// Plans the whole cluster, so that errors in the configuration are found before any change.
@@ -199,15 +210,15 @@ impl<O: Operator> Restoring<'_, O> {
         mut snapshot: Snapshot,
         preview: &Preview,
         found: &Survey,
-    ) -> Result<RestoreRecord, O::Error> {
+    ) -> Result<ClusterId, O::Error> {
         self.check_settings(preview, found, snapshot.version.as_deref())?;
         self.check_no_split(found, None).await?;
         let warnings = self.check_keys(&mut snapshot, survivor.is_some()).await?;
         warnings.into_iter().for_each(|warning| self.operator.warn(warning));
         let hosts = observe_members(&*self.run.world, &preview.members, &IgnoreEvents).await;
-        let records = self.records();
+        let record = self.record();
         let (member, host) =
-            preflight::choose(&self.cluster, &records, (&hosts, &found.members), &snapshot)?;
+            preflight::choose(&self.cluster, record.as_ref(), (&hosts, &found.members), &snapshot)?;
         let is_elsewhere =
             |on: &Host| on.connection != member.host.connection || host.has_foreign_restore_dir;
         if let Some(from) = snapshot.host.clone().filter(is_elsewhere) {
@@ -215,61 +226,69 @@ impl<O: Operator> Restoring<'_, O> {
         }
         let etcdutl = self.request.etcdutl.clone();
         preflight::check_snapshot(member, &snapshot, &hosts, etcdutl.is_some())?;
-        let (record, token) =
-            self.new_record(member, &snapshot, preview, found, survivor.is_some());
-        let data = RestoredData::of(member, record.revision);
+        let (restore, token) =
+            self.new_restore(member, &snapshot, preview, found, survivor.is_some());
+        let data = RestoredData::of(member, restore.revision);
         let build = data.build(&snapshot, &token, etcdutl, host)?;
         let inputs = self.inputs_of(member, preview);
         let install = inputs.iter().flat_map(|object| object.change.steps()).cloned();
         let switch = self.switch_steps(member, &data.swap(), preview, found);
         let steps = Vec::from_iter(install.chain(build.steps()).chain(switch));
         let origin =
-            survivor.map_or(Origin::Snapshot(&snapshot), |name| Origin::Survivor(name, &snapshot));
+            match found.members.members.iter().find(|member| Some(&*member.known.name) == survivor)
+            {
+                Some(survivor) => Origin::Survivor(
+                    &survivor.known.name,
+                    survivor.standing(record.as_ref()),
+                    &snapshot,
+                ),
+                None => Origin::Snapshot(&snapshot),
+            };
         self.approve(&Proposal::Replace { origin, member, steps: &steps, preview }, found).await?;
         let result = async {
             self.install(inputs.iter().map(|of| of.addr.clone().into()).collect()).await?;
             self.build(member, build).await?;
-            self.switch(member, data.swap(), record.clone(), found).await
+            self.switch(member, data.swap(), &restore, found).await
         };
         let result = result.await;
-        if !self.state.state().restores.contains_key(&record.cluster_id) {
+        if self.state.state().cluster(&restore.cluster_id).is_none() {
             self.clean_up(data.discard()).await?;
         }
         result
     }
 
-    /// Returns the record of a new restore, and its cluster token.
-    fn new_record(
+    /// Describes a new restore, and returns its cluster token.
+    fn new_restore(
         &self,
         member: &KnownMember,
         snapshot: &Snapshot,
         preview: &Preview,
         found: &Survey,
         is_from_survivor: bool,
-    ) -> (RestoreRecord, String) {
-        let (inputs, earlier) = (self.run.inputs, self.records());
-        let known = earlier.iter().map(|record| record.revision).chain(found.members.revision());
+    ) -> (UnfinishedRestore, String) {
+        let inputs = self.run.inputs;
+        let earlier = self.record().map(|record| record.restored_revision());
+        let known = earlier.into_iter().chain(found.members.revision());
         let checked = super::cluster::checked_revision(self.state.state(), &inputs.registry);
         let highest = known.fold(snapshot.revision.max(checked), u64::max);
         let revision = highest.saturating_add(REVISION_MARGIN);
         // A new token keeps the previous members from communicating with the restored ones.
         let token = format!("restore-{revision}-{}", inputs.now);
         let all = self.cluster.members.iter().chain(&preview.members);
-        let record = RestoreRecord {
+        let restore = UnfinishedRestore {
             cluster_id: cluster_id(&token, [&*member.peer_url]),
             since: rfc3339(inputs.now),
             revision,
             peer_urls: all.map(|member| member.peer_url.clone()).collect(),
-            excluded: earlier.into_iter().flat_map(|record| record.excluded).collect(),
-            unfinished: Some(RestoredMember {
+            member: RestoredMember {
                 name: member.name.clone(),
                 peer_url: member.peer_url.clone(),
                 data_dir: member.data_dir.clone(),
                 version: member.release.map(|release| release.to_string()),
                 is_from_survivor,
-            }),
+            },
         };
-        (record, token)
+        (restore, token)
     }
 
     /// Returns the changes on a member's host that need no running member, such as those of its
@@ -314,30 +333,32 @@ impl<O: Operator> Restoring<'_, O> {
     /// Returns `None` if it abandons the restore instead, because the previous cluster serves.
     async fn resume(
         &mut self,
-        record: RestoreRecord,
+        restore: UnfinishedRestore,
         found: Survey,
-    ) -> Result<Option<RestoreRecord>, O::Error> {
-        let Some(own) = record.unfinished.clone() else { return Ok(Some(record)) };
+    ) -> Result<Option<ClusterId>, O::Error> {
+        let own = restore.member.clone();
         let (preview, found) = self.preview(found).await?;
+        let restored = self.record().unwrap_or_default().restored();
+        let serving = found.members.standings_of_serving(&restored);
         let mut resumable = None;
         // The flag may be left from the first run, and must not discard the writes made since.
-        let serves = found.members.serving().iter().any(|id| **id == *record.cluster_id);
+        let serves = serving.contains(&Standing::Current);
         if serves || !self.request.excluded_survivors.contains(&*own.name) {
             let is_own = |of: &&KnownMember| of.peer_url == own.peer_url && !of.is_learner;
             let member = preview.members.iter().find(is_own).ok_or_else(|| unavailable(&own))?;
             self.check_settings(&preview, &found, own.version.as_deref())?;
-            let data = RestoredData::of(member, record.revision);
+            let data = RestoredData::of(member, restore.revision);
             let progress = data.progress(&*self.run.world).await.map_err(Halt::World)?;
             resumable = Some((member, data, progress.ok_or_else(|| unavailable(&own))?));
         }
-        let is_replaced = found.members.serving().iter().all(|id| **id == *record.cluster_id);
+        let is_replaced = serving.iter().all(|standing| *standing == Standing::Current);
         let (member, swap): (_, Vec<Step>) = match resumable {
             // The member may have accepted writes.
             Some((member, _, progress)) if progress.is_swapped => (member, Vec::new()),
             _ if !is_replaced && found.members.is_split() => {
                 return Err(preflight::recovery_refused(&found.members).into());
             }
-            _ if !is_replaced => return self.abandon(Some(&record), &found).await.map(|()| None),
+            _ if !is_replaced => return self.abandon(&found).await.map(|()| None),
             // Until it is set aside, a survivor's data may become newer than its copy.
             Some((member, data, progress)) if !(own.is_from_survivor && progress.has_data) => {
                 (member, data.swap())
@@ -346,23 +367,19 @@ impl<O: Operator> Restoring<'_, O> {
         };
         self.check_no_split(&found, None).await?;
         let steps = &self.switch_steps(member, &swap, &preview, &found);
-        let origin = Origin::Interrupted(&record);
+        let origin = Origin::Interrupted(&restore);
         self.approve(&Proposal::Replace { origin, member, steps, preview: &preview }, &found)
             .await?;
-        self.switch(member, swap, record, &found).await.map(Some)
+        self.switch(member, swap, &restore, &found).await.map(Some)
     }
 
     /// Abandons a restore that replaced no data, and starts the API servers that it stopped.
-    async fn abandon(
-        &mut self,
-        record: Option<&RestoreRecord>,
-        found: &Survey,
-    ) -> Result<(), O::Error> {
+    async fn abandon(&mut self, found: &Survey) -> Result<(), O::Error> {
         self.approve(&Proposal::Abandon, found).await?;
         self.survey_again(found).await?;
         self.start_servers().await?;
-        self.save(record.map(super::steps::forget).into_iter().collect())?;
-        let is_needed = self.records().iter().any(|earlier| earlier.unfinished.is_some());
+        self.forget_restore()?;
+        let is_needed = self.record().is_some_and(|record| record.unfinished_restore().is_some());
         let members = found.members.members.iter().filter(|_| !is_needed);
         self.clean_up(members.flat_map(|of| of.known.remove_restore_files()).collect()).await
     }
@@ -382,8 +399,12 @@ impl<O: Operator> Restoring<'_, O> {
         let survey = self.survey().await;
         let (now, before) = (&survey.members, &found.members);
         // The member of an interrupted restore may finish starting at any time.
-        let starting = self.records().pop().filter(|last| last.unfinished.is_some());
-        let is_expected = |id: &str| starting.as_ref().is_some_and(|last| *last.cluster_id == *id);
+        let starting =
+            survey.record.as_ref().filter(|record| record.unfinished_restore().is_some());
+        let starting = starting.map(ClusterRecord::restored);
+        let is_expected = |id: &ClusterId| {
+            starting.as_ref().is_some_and(|restored| restored.standing(id) == Standing::Current)
+        };
         let change = if now.unreached != before.unreached {
             "Hosts became reachable or unreachable"
         } else if self.request.snapshot.is_some() {
@@ -400,13 +421,9 @@ impl<O: Operator> Restoring<'_, O> {
         Err(Diagnostic::external("Plan is stale", detail).help(help))
     }
 
-    /// Returns the state's records of this cluster's restores, oldest first.
-    pub fn records(&self) -> Vec<RestoreRecord> {
-        let all = self.state.state().restores.values();
-        let own = all.filter(|record| self.cluster.is_of(record, &self.run.inputs.registry));
-        let mut own = Vec::from_iter(own.cloned());
-        own.sort_by_key(|record| record.revision);
-        own
+    /// Returns the state's record of this cluster.
+    pub fn record(&self) -> Option<ClusterRecord> {
+        self.cluster.record(self.state.state(), &self.run.inputs.registry).cloned()
     }
 }
 

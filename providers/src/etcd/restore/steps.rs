@@ -7,7 +7,6 @@ use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
 use quorate_engine::event::Event;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Extent, PlanOptions, Planning, Target, schedule};
-use quorate_engine::quorum::RestoreRecord;
 use quorate_engine::refactor::in_order;
 use quorate_engine::state::Entry;
 use quorate_engine::world::{Host, Step, WorldError};
@@ -173,14 +172,4 @@ impl<O: Operator> Restoring<'_, O> {
         }
         Ok(())
     }
-}
-
-/// Returns the journal entry that stores a record.
-pub(super) fn remember(record: &RestoreRecord) -> Entry {
-    Entry::Restore { of: record.cluster_id.clone(), record: Some(record.clone().into()) }
-}
-
-/// Returns the journal entry that removes a record.
-pub(super) fn forget(record: &RestoreRecord) -> Entry {
-    Entry::Restore { of: record.cluster_id.clone(), record: None }
 }

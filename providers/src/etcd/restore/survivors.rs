@@ -4,7 +4,8 @@
 use quorate_engine::apply::{Halt, Stop};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::ClusterId;
+use quorate_engine::quorum::lineage::{ClusterRecord, Standing, is_split};
 
 use super::force_new_cluster::Survivor;
 use super::{KnownMember, Operator, Preview, Proposal, Restoring, Survey, preflight};
@@ -17,7 +18,7 @@ impl<O: Operator> Restoring<'_, O> {
         &mut self,
         preview: &Preview,
         found: &Survey,
-    ) -> Result<RestoreRecord, O::Error> {
+    ) -> Result<ClusterId, O::Error> {
         self.check_settings(preview, found, None)?;
         self.check_no_split(found, None).await?;
         let members = self.survivors(found)?;
@@ -125,7 +126,7 @@ impl<O: Operator> Restoring<'_, O> {
             }
         }
         self.diagnostics.reported()?;
-        let newest = newest(&read)?;
+        let newest = newest(&read, self.record().as_ref())?;
         let snapshot = self.operator.inspect(&newest.host, &newest.database()).await;
         let unread = || unreadable(&newest.name, "The copy of its database is unreadable.", "");
         Ok((newest, snapshot.ok_or_else(unread)?))
@@ -133,16 +134,24 @@ impl<O: Operator> Restoring<'_, O> {
 }
 
 /// Returns the survivor with the highest revision. Those of different clusters do not compare.
-fn newest<'s>(read: &[(&'s Survivor, Header)]) -> Result<&'s Survivor, Diagnostic> {
+fn newest<'s>(
+    read: &[(&'s Survivor, Header)],
+    record: Option<&ClusterRecord>,
+) -> Result<&'s Survivor, Diagnostic> {
     let highest = read.iter().rev().max_by_key(|(_, status)| status.revision);
     let (newest, own) = highest.ok_or_else(|| Diagnostic::bug("No survivor", "None was read."))?;
-    let others = read.iter().filter(|(_, status)| status.cluster_id != own.cluster_id);
+    let others = read.iter().filter(|(_, status)| is_split([&status.cluster_id, &own.cluster_id]));
     let names = Vec::from_iter(others.map(|(other, _)| other.name.clone()));
     if names.is_empty() {
         return Ok(newest);
     }
-    let row = |(of, Header { cluster_id, revision, .. }): &(&Survivor, _)| {
-        format!("\n  - {}: cluster {cluster_id} at revision {revision}", of.name)
+    let row = |(of, Header { cluster_id, revision, .. }): &(&Survivor, Header)| {
+        let standing = match record.map(|record| record.standing(cluster_id)) {
+            Some(Standing::Current) => ", which the state records",
+            Some(Standing::Superseded) => ", from before a restore",
+            _ => "",
+        };
+        format!("\n  - {}: cluster {cluster_id} at revision {revision}{standing}", of.name)
     };
     let rows: String = read.iter().map(row).collect();
     let detail = format!("Quorate cannot tell which data is right:{rows}\nNo member was changed.");

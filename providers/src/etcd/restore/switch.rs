@@ -3,12 +3,16 @@
 
 use quorate_engine::apply::{Halt, Stop};
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::lineage::{ClusterRecord, Standing, UnfinishedRestore};
+use quorate_engine::quorum::{ClusterId, MemberIds};
+use quorate_engine::state::Entry;
 use quorate_engine::world::Step;
 
-use super::steps::{forget, remember};
-use super::{KnownMember, Operator, Preview, Proposal, Restoring, Survey};
+use super::{
+    KnownMember, ObservedMember, Operator, Preview, Proposal, Restoring, Survey, observe_members,
+};
 use crate::kubeadm::api_servers::ApiServer;
 
 impl<O: Operator> Restoring<'_, O> {
@@ -30,15 +34,15 @@ impl<O: Operator> Restoring<'_, O> {
             .collect()
     }
 
-    /// Makes `member` the cluster, with the data that `swap` moves into place. Returns the record
-    /// of the finished restore.
+    /// Makes `member` the cluster, with the data that `swap` moves into place. Returns the ID
+    /// of the restored cluster.
     pub(super) async fn switch(
         &mut self,
         member: &KnownMember,
         swap: Vec<Step>,
-        mut record: RestoreRecord,
+        restore: &UnfinishedRestore,
         found: &Survey,
-    ) -> Result<RestoreRecord, O::Error> {
+    ) -> Result<ClusterId, O::Error> {
         let planned = self.plan_restored(vec![member.addr.clone().into()]).await?;
         let unreached =
             planned.0.plan.unreached.iter().find(|of| of.objects.contains(&member.addr));
@@ -47,47 +51,69 @@ impl<O: Operator> Restoring<'_, O> {
         // Building the data can take hours, so the cluster is checked afterward.
         let now = self.survey_again(found).await?;
         self.check_no_split(&now, Some(member)).await?;
-        record.excluded.extend(self.cluster.unreached(&now.members).map(|of| of.address.clone()));
         // This record keeps other plans from starting the previous members.
-        self.save(vec![remember(&record)])?;
+        let record = self.record().unwrap_or_default().with_restore(restore);
+        self.save(vec![Entry::Cluster(Box::new(record.clone()))])?;
         if let Err(error) = self.stop_servers(now.api_servers.clone()).await {
             // Unless an earlier run has stopped members, the cluster is intact.
-            if now.last.iter().all(|last| last.unfinished.is_none()) {
+            if now.unfinished_restore().is_none() {
                 self.start_servers().await?;
-                self.save(vec![forget(&record)])?;
+                self.forget_restore()?;
             }
             return Err(error);
         }
         self.on_all_hosts(stop_members(member, &now)).await?;
         self.on_all_hosts(swap).await?;
         self.apply_completely(start).await?;
-        self.check_restored(member, &record)?;
+        let restored = record.restored();
+        let ids = self.check_restored(member, &restored).await?;
         self.start_servers().await?;
-        record.excluded.remove(&member.address);
-        let record = self.finish(record, others(member, &now).collect()).await?;
+        // A host that fails here keeps superseded data, which the plan that joins it sets aside.
+        let set_aside = others(member, &now).flat_map(KnownMember::set_aside).collect();
+        self.on_hosts(set_aside, Stop::Abort).await?;
+        self.record_restored(member, ids, restore, restored)?;
         let members = others(member, &now).chain([member]);
         self.clean_up(members.flat_map(KnownMember::remove_restore_files).collect()).await?;
-        Ok(record)
+        Ok(restore.cluster_id.clone())
     }
 
-    /// Fails unless the health check has seen the member serve the restored cluster.
-    fn check_restored(&self, member: &KnownMember, record: &RestoreRecord) -> Result<(), O::Error> {
-        let seen = self.state.state().objects.get(&member.addr).and_then(|of| of.member.as_ref());
-        let id = &seen.ok_or(Halt::Interrupted)?.cluster_id;
-        let detail =
-            format!("{} serves cluster {id} instead of {}.", member.name, record.cluster_id);
-        let help = "Its data was replaced during the restore. Start over: quorate restore SNAPSHOT";
-        let error = Diagnostic::external("Member does not have the restored data", detail);
-        if *id == record.cluster_id { Ok(()) } else { Err(error.help(help).into()) }
+    /// Returns the IDs of the restored member. Fails unless it serves the restored cluster.
+    async fn check_restored(
+        &self,
+        member: &KnownMember,
+        restored: &ClusterRecord,
+    ) -> Result<MemberIds, Diagnostic> {
+        let found =
+            observe_members(&*self.run.world, std::slice::from_ref(member), &IgnoreEvents).await;
+        let Some(header) = found.members.first().and_then(ObservedMember::header) else {
+            let detail = format!("{} has started, but no longer responds.", member.name);
+            let error = Diagnostic::external("Cannot check the restored member", detail);
+            return Err(error.help("Check `quorate status`, and resume: quorate restore"));
+        };
+        if restored.standing(&header.cluster_id) != Standing::Current {
+            let detail = format!(
+                "{} serves cluster {} instead of the restored one.",
+                member.name, header.cluster_id
+            );
+            let help =
+                "Its data was replaced during the restore. Start over: quorate restore SNAPSHOT";
+            let error = Diagnostic::external("Member does not have the restored data", detail);
+            return Err(error.help(help));
+        }
+        Ok(header.ids())
     }
 
     /// Stops the members that have the data of another cluster, and sets that data aside.
-    pub(super) async fn rejoin(&mut self, cluster_id: &str, found: Survey) -> Result<(), O::Error> {
+    pub(super) async fn rejoin(
+        &mut self,
+        record: &ClusterRecord,
+        found: Survey,
+    ) -> Result<(), O::Error> {
         let (preview, found) = self.preview(found).await?;
         self.check_settings(&preview, &found, None)?;
-        self.approve(&Proposal::Rejoin { cluster_id, preview: &preview }, &found).await?;
+        self.approve(&Proposal::Rejoin { record, preview: &preview }, &found).await?;
         let now = self.survey_again(&found).await?;
-        let foreign = now.members.members.iter().filter(|member| member.is_foreign(cluster_id));
+        let foreign = now.members.members.iter().filter(|member| member.must_rejoin(record));
         // Back up the other cluster first, because clients may have written to it.
         if let Some(newest) = foreign.clone().max_by_key(|member| member.revision()) {
             self.operator.back_up(&newest.known).await?;
@@ -102,24 +128,33 @@ impl<O: Operator> Restoring<'_, O> {
         self.clean_up(Vec::new()).await
     }
 
-    /// Sets aside the data of the `stopped` members, and records the restored cluster. A host that
-    /// fails here counts as left out: the plan that joins its member sets its data aside.
-    async fn finish(
+    /// Makes the restored cluster the current one in the state, in one batch of the journal.
+    fn record_restored(
         &mut self,
-        mut record: RestoreRecord,
-        stopped: Vec<&KnownMember>,
-    ) -> Result<RestoreRecord, O::Error> {
-        let steps = stopped.iter().flat_map(|member| member.set_aside()).collect();
-        let failed = self.on_hosts(steps, Stop::Abort).await?;
-        let left = stopped.iter().filter(|of| failed.iter().any(|(host, _)| *host == of.host));
-        record.excluded.extend(left.map(|member| member.address.clone()));
-        record.unfinished = None;
-        let mut entries = self.cluster.record_identity(self.state.state(), &self.run, &record);
-        entries.push(remember(&record));
-        let earlier = self.records().into_iter().filter(|of| of.cluster_id != record.cluster_id);
-        entries.extend(earlier.map(|earlier| forget(&earlier)));
-        self.save(entries)?;
-        Ok(record)
+        member: &KnownMember,
+        ids: MemberIds,
+        restore: &UnfinishedRestore,
+        restored: ClusterRecord,
+    ) -> Result<(), Halt> {
+        let state = self.state.state();
+        let stored = state.objects.get(&member.addr).ok_or(Halt::Interrupted)?;
+        let object = Box::new(stored.with_member_ids(ids));
+        let mut entries = vec![Entry::Became { addr: member.addr.clone(), object }];
+        entries.extend(self.cluster.describe_restored(state, &self.run, restore));
+        // If the batch is cut short, the restore stays unfinished and repeats it.
+        entries.push(Entry::Cluster(Box::new(restored)));
+        self.save(entries)
+    }
+
+    /// Removes the last unfinished restore from the state, if there is one.
+    pub(super) fn forget_restore(&mut self) -> Result<(), Halt> {
+        let Some(record) = self.record() else { return Ok(()) };
+        let Some(restore) = record.unfinished_restore() else { return Ok(()) };
+        let entry = match record.without_restore() {
+            Some(previous) => Entry::Cluster(Box::new(previous)),
+            None => Entry::ClusterGone { id: restore.cluster_id.clone() },
+        };
+        self.save(vec![entry])
     }
 
     async fn stop_servers(&mut self, servers: Vec<ApiServer>) -> Result<(), O::Error> {

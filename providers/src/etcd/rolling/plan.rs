@@ -48,8 +48,13 @@ pub(super) async fn probe_members(look: &dyn Look, state: &State, registry: &Reg
         let queries = membership.look(&object).into_iter().map(|ask| ask.query).collect();
         let replies = look.ask(&attrs::host(&object).ok()?, queries).await;
         let probe = replies.ok().map(|replies| membership.probe_result(addr, &object, &replies).0);
-        let (id, stored, desired) = (stored.member.clone(), Some(object.clone()), Some(object));
-        Some((addr.clone(), ObservedMember { stored, desired, probe, id, ..<_>::default() }))
+        let member = ObservedMember {
+            stored: Some(object.clone()),
+            desired: Some(object),
+            probe,
+            ..state.recorded_member(addr)
+        };
+        Some((addr.clone(), member))
     });
     join_all(probes).await.into_iter().flatten().collect()
 }

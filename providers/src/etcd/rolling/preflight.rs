@@ -26,7 +26,7 @@ pub(super) fn check_state(
         let why = format!("{} has no member {name}", cluster.name);
         return Err(refused("Unknown member", &why, &format!("Choose from {}.", names.join(", "))));
     }
-    if let Some(error) = state.restores.values().find_map(|record| record.unfinished_error()) {
+    if let Some(error) = state.clusters.iter().find_map(|record| record.unfinished_error()) {
         return Err(error.into());
     }
     let unfinished = state.objects.iter().filter(|(_, stored)| stored.status.is_in_flight());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
 use quorate_engine::quorum::ObservedCluster;
+use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op};
 
@@ -142,12 +143,14 @@ impl<'p> Model<'p> {
         self.members().any(|member| member.object.after.is_some())
     }
 
-    /// Returns the cluster ID in the state.
+    /// Returns the cluster ID in the state. After `state rm` of all members, only the
+    /// `etcd_cluster` object has it.
     pub fn recorded_id(&self) -> Option<&str> {
-        let clusters = self.clients.iter().filter_map(|client| client.before);
-        let members = self.observed.members.values().filter_map(|member| member.id.as_ref());
-        let ids = clusters.filter_map(|cluster| attrs::text(cluster, "cluster_id"));
-        ids.chain(members.map(|id| &*id.cluster_id)).next()
+        if let Some(id) = self.observed.record().and_then(ClusterRecord::current) {
+            return Some(id);
+        }
+        let mut clusters = self.clients.iter().filter_map(|client| client.before);
+        clusters.find_map(|cluster| attrs::text(cluster, "cluster_id"))
     }
 
     /// Returns true if `first` has succeeded whenever `then` starts.

@@ -1,7 +1,7 @@
 //! Reads a member's IDs from its write-ahead log, so that a stopped member can be identified.
 
 use prost::Message;
-use quorate_engine::quorum::MemberId;
+use quorate_engine::quorum::MemberIds;
 
 /// `walpb.Record`, whose data is a message if its type is `MetadataType`.
 #[derive(Message)]
@@ -21,11 +21,13 @@ struct Metadata {
 
 /// Returns the IDs in the first 64 bytes of a WAL file. Every file begins with a checksum record of
 /// 16 bytes, the length of the next record in 8, and the metadata (etcd: `wal.Create`, `WAL.cut`).
-pub(crate) fn member_id(head: &[u8]) -> Option<MemberId> {
+pub(crate) fn member_id(head: &[u8]) -> Option<MemberIds> {
     let record = head.get(24..24 + usize::from(*head.get(16)?))?;
     let Metadata { node_id, cluster_id } = Record::decode(record).ok()?.data?;
-    let [member_id, cluster_id] = [node_id, cluster_id].map(|id| format!("{id:x}").into());
-    Some(MemberId { cluster_id, member_id })
+    Some(MemberIds {
+        cluster_id: format!("{cluster_id:x}").into(),
+        member_id: format!("{node_id:x}").into(),
+    })
 }
 
 #[cfg(test)]

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::checks::ClusterObject;
-use quorate_engine::quorum::{MemberIdentity, host_address};
+use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
+use quorate_engine::quorum::{ClusterId, MemberIdentity};
 use quorate_engine::resource::Registry;
 use quorate_engine::state::State;
-use quorate_engine::value::{Text, Value};
+use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Query};
 
 use super::member_state::Location;
@@ -72,8 +73,8 @@ pub struct MemberHost {
     pub(crate) expects_compaction: bool,
     /// The directory of the write-ahead log, if it is known.
     pub(crate) wal_dir: Option<String>,
-    /// The address under which a restore records the host as left out.
-    pub(crate) address: Option<Text>,
+    /// The state's record of the member's cluster.
+    pub(crate) cluster_record: Option<ClusterRecord>,
 }
 
 impl MemberHost {
@@ -89,6 +90,7 @@ impl MemberHost {
         Some(MemberHost {
             addr: Some(object.addr.clone()),
             is_changing: object.is_changing,
+            cluster_record: object.cluster_record.clone(),
             next_user: object.target.as_ref().and_then(systemd::user_of),
             ..host
         })
@@ -127,7 +129,6 @@ impl MemberHost {
             expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
                 || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
             wal_dir,
-            address: host_address(member),
             heartbeat: heartbeat(flags.get(HEARTBEAT).map(String::as_str)),
             ..MemberHost::unknown(host)
         })
@@ -158,21 +159,31 @@ impl MemberHost {
             firewall_unit: None,
             expects_compaction: true,
             wal_dir: None,
-            address: None,
+            cluster_record: None,
         }
     }
 
-    /// Returns true if both members are configured as one cluster. Their recorded cluster IDs
-    /// differ if a restore left one of them out.
+    /// Returns true if both members are recorded or configured as one cluster.
     pub(crate) fn is_peer_of(&self, other: &MemberHost) -> bool {
-        let block = |of: &MemberHost| of.addr.clone().map(|addr| (addr.module, addr.block));
-        self.cluster_id().is_some_and(|id| other.cluster_id() == Some(id))
-            || block(self) == block(other) && !self.peers.is_disjoint(&other.peers)
+        if self.cluster_record.is_some() && self.cluster_record == other.cluster_record {
+            return true;
+        }
+        let block = |member: &MemberHost| member.addr.clone().map(|addr| (addr.module, addr.block));
+        block(self) == block(other) && !self.peers.is_disjoint(&other.peers)
     }
 
-    /// Returns the ID of the cluster in which the member has served, according to the state.
-    pub(crate) fn cluster_id(&self) -> Option<&Text> {
-        self.identity.id.as_ref().map(|id| &id.cluster_id)
+    /// Returns true if the member has been part of a recorded cluster, and so should have data. A
+    /// member whose join was interrupted may never have started.
+    pub(crate) fn has_served(&self) -> bool {
+        if self.identity.id.is_some() {
+            return true;
+        }
+        self.cluster_record.is_some() && !self.is_changing
+    }
+
+    /// Returns the standing of a cluster for this member. It is unknown without a state.
+    pub(crate) fn standing(&self, id: &ClusterId) -> Standing {
+        self.cluster_record.as_ref().map_or(Standing::Unknown, |record| record.standing(id))
     }
 }
 

@@ -1,6 +1,6 @@
 //! A member's process and data, as plans, the checks, `restart` and `restore` all read them.
 
-use quorate_engine::quorum::MemberId;
+use quorate_engine::quorum::MemberIds;
 use quorate_engine::world::{Host, Query, Reply};
 
 use super::exchange::Ask;
@@ -28,7 +28,7 @@ impl Location {
     }
 
     /// Reads the IDs in the write-ahead log, which identify the data of a stopped member.
-    pub fn id_of_data(&self, ask: &mut Ask<'_>) -> Option<MemberId> {
+    pub fn id_of_data(&self, ask: &mut Ask<'_>) -> Option<MemberIds> {
         let path = self.wal_dir.clone()?;
         let Reply::Listing { files, .. } = ask(Query::Listing { path }) else { return None };
         files.iter().find_map(|of| wal::member_id(&of.head))

@@ -102,8 +102,7 @@ impl Observation {
 
     /// Returns true if the member has served, and its mounted disk no longer has its data.
     pub fn has_lost_data(&self) -> bool {
-        let is_expected = self.member.cluster_id().is_some();
-        is_expected
+        self.member.has_served()
             && !self.state.has_data
             && self.state.missing_mount.is_none()
             && self.state.api.status.is_err()

@@ -96,7 +96,8 @@ impl Run {
     }
 
     fn is_restoring(&self) -> bool {
-        self.bench.lock().state().restores.values().any(|record| record.unfinished.is_some())
+        let locked = self.bench.lock();
+        locked.state().clusters.iter().any(|record| record.unfinished_restore().is_some())
     }
 
     /// After the states diverged, neither is complete. Checks that `quorate adopt` can still work.

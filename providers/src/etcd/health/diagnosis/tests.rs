@@ -7,7 +7,7 @@ const NOW: i64 = 1_000_000 + DAY;
 
 fn member(name: &str, is_leader: bool) -> MemberStatus {
     MemberStatus {
-        id: format!("{name}id"),
+        id: format!("{name}id").into(),
         name: name.to_owned(),
         votes: true,
         is_leader,

@@ -26,7 +26,7 @@ fn list(members: Vec<ListedMember>) -> Reply {
 
 fn listed(names: &[&str]) -> Reply {
     let member = |name: &&str| ListedMember {
-        id: name.replace("infra", "a"),
+        id: name.replace("infra", "a").into(),
         name: name.to_string(),
         ..ListedMember::default()
     };
@@ -127,7 +127,8 @@ fn simulated_hosts_are_not_queried() {
 
 #[test]
 fn recorded_revision_is_one_that_a_majority_has_reached() {
-    use quorate_engine::quorum::{MemberView, ObservedMember};
+    use quorate_engine::quorum::lineage::ClusterRecord;
+    use quorate_engine::quorum::{MemberView, ObservedMember, ProbeResult};
     let made = finished();
     let recorded = |revisions: &[Option<u64>]| {
         let member = |(n, revision): (usize, &Option<u64>)| {
@@ -144,7 +145,12 @@ fn recorded_revision_is_one_that_a_majority_has_reached() {
                 downgrade: None,
             };
             let probe = revision.map(|revision| ProbeResult::Responding(view(revision)));
-            let member = ObservedMember { probe, ..ObservedMember::default() };
+            let record = ClusterRecord::new(view(0).cluster_id);
+            let member = ObservedMember {
+                probe,
+                cluster_record: Some(record.into()),
+                ..ObservedMember::default()
+            };
             (format!("etcd_service.member[{n}]").parse().unwrap(), member)
         };
         let members = revisions.iter().enumerate().map(member).collect();

@@ -87,6 +87,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
                 target: None,
                 is_replaced: false,
                 id: None,
+                cluster_record: None,
                 listed: Some(member((index, up[index]))),
                 stored: Some(attrs.clone()),
                 desired: Some(attrs),
@@ -418,7 +419,7 @@ fn status(own: &str, leader: &str, version: &str, cluster: &str) -> Reply {
 
 fn listing(names: &[&str]) -> Reply {
     let member = |name: &&str| etcd_api::ListedMember {
-        id: id_of(name),
+        id: id_of(name).into(),
         name: name.to_string(),
         ..Default::default()
     };

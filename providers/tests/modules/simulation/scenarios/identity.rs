@@ -1,8 +1,6 @@
 //! Regression scenarios in which a member or a cluster could be mistaken for another.
 
-use std::collections::BTreeSet;
-
-use quorate_engine::state::Entry;
+use quorate_engine::state::{Entry, Stored};
 use quorate_engine::world::Op;
 
 use super::super::outages::Outage;
@@ -142,7 +140,7 @@ async fn member_moves_from_a_lost_host_under_its_name() {
     .await;
 }
 
-fn bootstrap_alone(run: &mut Run, host: usize) {
+pub(super) fn bootstrap_alone(run: &mut Run, host: usize) {
     run.simulation.kill(&format!("h{host}"));
     run.hosts[host].world().files.remove("/var/lib/etcd/member/revision");
     let alone = format!("restored by-hand m{host}=https://10.0.0.1{host}:2380").into_bytes();
@@ -153,7 +151,10 @@ fn bootstrap_alone(run: &mut Run, host: usize) {
 }
 
 /// Asserts that a plan is refused until it replaces these members, and applies it.
-async fn assert_replaced_on_request(run: &mut Run, names: &[&str]) -> Result<(), String> {
+pub(super) async fn assert_replaced_on_request(
+    run: &mut Run,
+    names: &[&str],
+) -> Result<(), String> {
     let addrs = Vec::from_iter(names.iter().map(|name| run.desired.addr_of(name)));
     let refused = run.apply(PlanOptions::default(), FOREVER).await?;
     assert_eq!(refused.status, ApplyStatus::Refused);
@@ -196,21 +197,6 @@ async fn member_with_other_data_is_not_started_while_its_peers_are_unreachable()
             }
             assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
             assert!(!run.simulation.running().contains_key("h1"));
-            Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn stopped_members_join_another_cluster_only_on_request() {
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            bootstrap_alone(run, 1);
-            [0, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
-            assert_replaced_on_request(run, &["m0", "m2"]).await?;
-            let running = run.simulation.running();
-            assert!(["h0", "h2"].iter().all(|host| running[*host].0 == running["h1"].0));
             Ok(())
         })
     })
@@ -279,7 +265,7 @@ async fn restore_decides_nothing_about_a_later_cluster() {
             let addr = run.desired.addr_of("m1").parse().unwrap();
             let mut state = run.bench.lock();
             let mut object = Box::new(state.state().objects[&addr].clone());
-            object.member.as_mut().unwrap().cluster_id = (*run.simulation.running()["h1"].0).into();
+            object.cluster_id = Some((*run.simulation.running()["h1"].0).into());
             state.record(&[Entry::Became { addr, object }]).unwrap();
             state.fold().unwrap();
             drop(state);
@@ -317,29 +303,6 @@ async fn outdated_state_does_not_give_up_a_restored_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn outdated_state_can_keep_a_restored_member() {
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            forget_a_restore(run).await?;
-            [1, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
-            run.end_outage(0);
-            run.wait();
-            let restored = run.simulation.running()["h0"].0.clone();
-            assert_replaced_on_request(run, &["m1", "m2"]).await?;
-            assert!(run.simulation.running().values().all(|of| of.0 == restored));
-            let replace = [run.desired.addr_of("m0").parse().unwrap()].into();
-            run.apply(PlanOptions { replace, ..PlanOptions::default() }, FOREVER).await?;
-            assert_eq!(run.simulation.healthy().len(), 3);
-            let state = run.bench.lock();
-            let ids = state.state().objects.values().filter_map(|of| of.member.as_ref());
-            assert_eq!(BTreeSet::from_iter(ids.map(|id| &id.cluster_id)).len(), 1);
-            Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn member_with_other_data_is_removed_only_on_request() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
@@ -363,9 +326,9 @@ async fn restored_member_is_not_rebuilt_into_the_previous_cluster() {
             run.wait();
             run.begin_outage(0, Outage::Stopped);
             run.simulation.remove_by_hand("m0");
-            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            assert_refused(run, PlanOptions::default(), "the last restore left out").await?;
             let member = run.desired.members.remove("m0").unwrap();
-            assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
+            assert_refused(run, PlanOptions::default(), "the last restore left out").await?;
             run.desired.members.insert("m0".to_owned(), member);
             Ok(())
         })
@@ -373,21 +336,32 @@ async fn restored_member_is_not_rebuilt_into_the_previous_cluster() {
     .await;
 }
 
-/// Adopts the cluster, which records no member IDs, and stops m0 with the data of another one.
-async fn adopt_and_stop_m0_alone(run: &mut Run) -> Result<(), String> {
-    run.adopt_with_ca_key().await?;
-    run.desired.keep_existing_config.clear();
-    assert!(run.bench.lock().state().objects.values().all(|of| of.member.is_none()));
+/// Leaves the state as a first apply does that is killed before the members have agreed.
+fn forget_the_cluster(run: &Run) {
+    let mut locked = run.bench.lock();
+    let mut entries = Vec::new();
+    for (addr, stored) in &locked.state().objects {
+        let Some(id) = stored.cluster_id.clone() else { continue };
+        let object = Box::new(Stored { cluster_id: None, member_id: None, ..stored.clone() });
+        entries.extend([Entry::Became { addr: addr.clone(), object }, Entry::ClusterGone { id }]);
+    }
+    entries.push(Entry::Gone { addr: "module.etcd.etcd_cluster.this".parse().unwrap() });
+    locked.record(&entries).unwrap();
+    locked.fold().unwrap();
+}
+
+/// Stops m0 with the data of another cluster, while the state records none.
+fn forget_and_stop_m0_alone(run: &mut Run) {
+    forget_the_cluster(run);
     bootstrap_alone(run, 0);
     run.begin_outage(0, Outage::Stopped);
-    Ok(())
 }
 
 #[tokio::test(start_paused = true)]
 async fn state_without_ids_starts_no_member_while_its_peers_are_unreachable() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            adopt_and_stop_m0_alone(run).await?;
+            forget_and_stop_m0_alone(run);
             [1, 2].into_iter().for_each(|host| run.hosts[host].fault(0, HostFault::Unreachable));
             assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
             assert!(!run.simulation.running().contains_key("h0"));
@@ -401,7 +375,7 @@ async fn state_without_ids_starts_no_member_while_its_peers_are_unreachable() {
 async fn state_without_ids_lets_the_operator_choose_between_stopped_clusters() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            adopt_and_stop_m0_alone(run).await?;
+            forget_and_stop_m0_alone(run);
             [1, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
             for name in ["m0", "m1", "m2"] {
                 let row = format!("{} has cluster", run.desired.addr_of(name));
@@ -421,8 +395,7 @@ async fn state_without_ids_lets_the_operator_choose_between_stopped_clusters() {
 async fn state_without_ids_starts_members_that_agree() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            run.adopt_with_ca_key().await?;
-            run.desired.keep_existing_config.clear();
+            forget_the_cluster(run);
             (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
             run.apply(PlanOptions::default(), FOREVER).await?;
             assert_eq!(run.simulation.healthy().len(), 3);
@@ -439,7 +412,7 @@ async fn stopped_member_starts_beside_those_that_wait_for_their_bootstrap() {
         Box::pin(async move {
             (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
             run.apply(PlanOptions::default(), FOREVER).await?;
-            assert!(run.bench.lock().state().objects.values().all(|of| of.member.is_none()));
+            assert_eq!(run.bench.lock().state().clusters, []);
             run.end_outage(0);
             run.begin_outage(0, Outage::Stopped);
             let result = run.apply(PlanOptions::default(), FOREVER).await?;

@@ -34,7 +34,7 @@ async fn failure_while_preparing_stops_nothing() {
                 }
                 assert_eq!(run.simulation.running(), running);
                 assert!(!api_server_was_stopped(run, 7));
-                assert!(run.bench.lock().state().restores.is_empty());
+                assert_eq!(run.bench.lock().state().clusters[0].ids().count(), 1);
                 assert!(run.bench.lock().state().maintenance.is_empty());
                 let is_built = |path: &String| path.starts_with("/var/lib/etcd/quorate-restore");
                 assert!(!run.hosts.iter().any(|host| host.world().files.keys().any(is_built)));

@@ -1,5 +1,6 @@
 //! What a restore guarantees: a higher revision, one cluster, and checks before anything stops.
 
+use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::state::Entry;
 use quorate_engine::world::Op;
 use quorate_providers::etcd::health::report::{Request, report};
@@ -12,7 +13,7 @@ use crate::hosts::member_hosts;
 
 /// Restores, and asserts that the restore is refused with this message and stops nothing.
 pub(super) async fn assert_restore_stops_nothing(run: &mut Run, given: Option<u64>, message: &str) {
-    let record = |run: &Run| run.bench.lock().state().restores.clone();
+    let record = |run: &Run| run.bench.lock().state().clusters.clone();
     let (running, recorded) = (run.simulation.running(), record(run));
     let result = run.restore_from(given, FOREVER).await.unwrap();
     assert!(text(&result.diagnostics).contains(message), "{}", text(&result.diagnostics));
@@ -54,8 +55,8 @@ async fn restore_exceeds_the_revision_of_the_last_health_check() {
         Box::pin(async move {
             run.restore().await?;
             let mut state = run.bench.lock();
-            let of = state.state().restores.keys().next().unwrap().clone();
-            state.record(&[Entry::Restore { of, record: None }]).unwrap();
+            let id = state.state().clusters[0].current().unwrap().clone();
+            state.record(&[Entry::Cluster(ClusterRecord::new(id).into())]).unwrap();
             state.fold().unwrap();
             drop(state);
             let seen = run.simulation.served_revision();
@@ -76,10 +77,7 @@ async fn finished_restore_leaves_nothing_to_resume_although_a_host_is_off() {
             assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
             let locked = run.bench.lock();
             assert!(locked.state().maintenance.is_empty());
-            assert_eq!(
-                Vec::from_iter(locked.state().restores.values().map(|of| &of.unfinished)),
-                [&None]
-            );
+            assert_eq!(locked.state().clusters[0].unfinished_restore(), None);
             Ok(())
         })
     })
@@ -112,8 +110,7 @@ async fn cluster_from_before_a_restore_is_named_by_status_and_plan() {
         Box::pin(async move {
             run.restore_minority().await?;
             run.begin_outage(0, Outage::Stopped);
-            let restores = run.bench.lock().state().restores.values().cloned().collect();
-            let request = Request { hosts: member_hosts(&run.bench), restores, ..<_>::default() };
+            let request = Request { hosts: member_hosts(&run.bench), ..<_>::default() };
             let findings = report(&*run.bench.hosts, request).await.findings;
             assert!(findings.iter().any(|finding| finding.name == "predates_restore"));
             let warnings = text(&run.bench.plan(&run.hcl()).await.diagnostics);
@@ -189,7 +186,6 @@ async fn host_that_a_restore_left_out_joins_with_its_data_set_aside() {
         assert_eq!(status, Ok(ApplyStatus::Complete), "{}", trace.lock().unwrap().text);
         assert_eq!(run.simulation.voters(), ["m0", "m1", name]);
         assert!(run.hosts[2].world().files.contains_key("/var/lib/etcd/member-TIME/id"));
-        assert!(run.bench.lock().state().restores.values().all(|of| of.excluded.is_empty()));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Regression scenarios for what happens between an interrupted restore and its end.
 
-use quorate_engine::quorum::RestoreRecord;
+use quorate_engine::quorum::lineage::{ClusterRecord, UnfinishedRestore};
 use quorate_providers::etcd::restore::Request;
 
 use super::super::outages::Outage;
@@ -8,12 +8,16 @@ use super::restore_safety::assert_restore_stops_nothing;
 use super::*;
 use crate::restore_command::Session;
 
-fn records(run: &Run) -> Vec<RestoreRecord> {
-    run.bench.lock().state().restores.values().cloned().collect()
+fn records(run: &Run) -> Vec<ClusterRecord> {
+    run.bench.lock().state().clusters.clone()
+}
+
+fn unfinished(run: &Run) -> Option<UnfinishedRestore> {
+    records(run).iter().find_map(|record| record.unfinished_restore().cloned())
 }
 
 fn is_unfinished(run: &Run) -> bool {
-    records(run).iter().any(|record| record.unfinished.is_some())
+    unfinished(run).is_some()
 }
 
 /// Leaves a restore unfinished, because the member on this host starts only afterward.
@@ -37,8 +41,7 @@ async fn restore_resumes_after_any_step_and_keeps_later_writes() {
                 if run.restore_from(Some(1), FOREVER).await?.status == ApplyStatus::Complete {
                     break;
                 }
-                let Some(record) = records(run).into_iter().find(|of| of.unfinished.is_some())
-                else {
+                let Some(record) = unfinished(run) else {
                     continue;
                 };
                 run.simulation.write();

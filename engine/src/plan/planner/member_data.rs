@@ -1,0 +1,179 @@
+//! Finds what a plan does with each member's data, and asks the [lineage table](lineage::permit)
+//! whether that is allowed.
+
+use std::collections::BTreeMap;
+
+use super::Planner;
+use crate::addr::{InstanceAddr, shell_quoted};
+use crate::diag::{Diagnostic, NextStep};
+use crate::plan::{Change, Goal, PlannedObject};
+#[cfg(doc)]
+use crate::quorum::lineage;
+use crate::quorum::lineage::{DataAction, Denial, Standing};
+use crate::quorum::{MemberChangeKind, ObservedCluster, ObservedMember, ProbeResult};
+
+/// An action that a plan takes on a member.
+#[derive(Clone, Debug)]
+pub struct MemberAction {
+    /// The address of the member.
+    pub addr: InstanceAddr,
+    /// The action.
+    pub action: DataAction,
+}
+
+impl Planner<'_> {
+    /// Returns the actions that the plan takes on the members that were probed.
+    pub(super) fn member_actions(&self) -> Vec<MemberAction> {
+        let mut all = Vec::new();
+        for object in &self.plan.objects {
+            let Some(cluster) = self.clusters.get(&object.addr) else { continue };
+            let Some(member) = cluster.members.get(&object.addr) else { continue };
+            for action in self.actions_on(object, member) {
+                all.push(MemberAction { addr: object.addr.clone(), action });
+            }
+        }
+        all
+    }
+
+    fn actions_on(&self, object: &PlannedObject, member: &ObservedMember) -> Vec<DataAction> {
+        let mut changes = object.change.member_changes().iter();
+        let joins_or_leaves = changes.any(|change| change.kind != MemberChangeKind::Restart)
+            || self.leaves(object).is_some();
+        let mut actions = Vec::new();
+        if joins_or_leaves {
+            actions.push(DataAction::ChangeMembership);
+        }
+        // `destroy` is the explicit request to give up whatever data the members have.
+        if object.change.steps().is_empty() || self.options.goal == Goal::Destroy {
+            return actions;
+        }
+        let is_discarded = matches!(object.change, Change::Delete { .. } | Change::Replace { .. });
+        let keeps_its_data = !joins_or_leaves && !is_discarded;
+        // Only the data of a stopped member needs judging. A member that responds belongs to the
+        // cluster that serves, and the data on an unreachable host or disk is not touched.
+        let is_stopped = matches!(member.probe, Some(ProbeResult::Down(_)));
+        match (is_stopped, keeps_its_data) {
+            (true, true) => actions.push(DataAction::Start),
+            (true, false) => actions.push(DataAction::SetAside),
+            (false, true) => actions.push(DataAction::Restart),
+            (false, false) => {}
+        }
+        actions
+    }
+}
+
+/// Returns the error for the actions on this cluster's members that the table refuses.
+pub fn refuse_actions(cluster: &ObservedCluster, actions: &[MemberAction]) -> Option<Diagnostic> {
+    let mut refused: BTreeMap<Denial, Refused<'_>> = BTreeMap::new();
+    for MemberAction { addr, action } in actions {
+        let Some(member) = cluster.members.get(addr) else { continue };
+        if let Err(denial) = cluster.permit(member, *action) {
+            refused.entry(denial).or_default().insert(addr, member);
+        }
+    }
+    // The first denials are about the whole cluster, and explain any later ones.
+    let (denial, members) = refused.pop_first()?;
+    Some(match denial {
+        Denial::ForeignClusterServes => foreign_cluster_serves(cluster, &members),
+        Denial::SupersededClusterServes => superseded_cluster_serves(cluster),
+        Denial::MayHaveOtherWrites => may_have_other_writes(cluster, &members),
+        Denial::MayBeOutdated => may_be_outdated(cluster, &members),
+    })
+}
+
+/// The members whose actions are refused for one reason.
+type Refused<'c> = BTreeMap<&'c InstanceAddr, &'c ObservedMember>;
+
+const OTHER_DATA: &str = "Member may have the data of another cluster";
+
+fn foreign_cluster_serves(cluster: &ObservedCluster, members: &Refused<'_>) -> Diagnostic {
+    let recorded = cluster.record().and_then(|record| record.current());
+    let recorded = recorded.map_or("another one".to_owned(), ToString::to_string);
+    let detail = format!(
+        "Cluster {} responds, but the state records {recorded}. The state is outdated, or someone \
+         has restored or bootstrapped a member by hand. Nothing was changed. This plan would \
+         start, add or remove:{}",
+        serving_id(cluster),
+        describe(cluster, members)
+    );
+    let help = "Use the newest state. If this is the newest, choose the data to keep:\n  \
+                - The state's cluster: stop the members that respond, and plan again.\n  \
+                - The cluster that responds: run `quorate snapshot save FILE`, and then `quorate \
+                restore FILE`.";
+    Diagnostic::error("Cluster is not the one in the state", detail)
+        .help(help)
+        .next(NextStep::RestoreState)
+}
+
+fn superseded_cluster_serves(cluster: &ObservedCluster) -> Diagnostic {
+    let detail = format!(
+        "Only members that the last restore left out respond, as cluster {}. This plan would add \
+         members to that cluster or remove them from it. Nothing was changed.",
+        serving_id(cluster)
+    );
+    let help = "Start the restored members, then run `quorate restore` to reunite the cluster. If \
+                their data is lost, run `quorate snapshot save FILE` and `quorate restore FILE`.";
+    Diagnostic::external("Split brain detected", detail).help(help).next(NextStep::RestoreSnapshot)
+}
+
+fn may_have_other_writes(cluster: &ObservedCluster, members: &Refused<'_>) -> Diagnostic {
+    let serving = serving_id(cluster);
+    let detail = format!(
+        "Cluster {serving} responds, but these stopped members may have writes that it lacks. \
+         Nothing was changed.{}",
+        describe(cluster, members)
+    );
+    let responding = cluster.members.values().filter_map(|member| member.listed.as_ref());
+    let responding = responding.filter(|listed| listed.is_responding);
+    let responding: Vec<&str> = responding.map(|listed| &*listed.name).collect();
+    let help = format!(
+        "Use the newest state. To keep their data instead of cluster {serving}, stop the members \
+         that respond, and run:\n  quorate restore -exclude-survivor={}\n\
+         To set their data aside and keep cluster {serving}:\n  quorate apply{}\n\
+         To leave them stopped for now:\n  quorate apply{}",
+        responding.join(","),
+        flags("-replace", members),
+        flags("-exclude", members)
+    );
+    let members = members.keys().map(ToString::to_string).collect();
+    Diagnostic::error(OTHER_DATA, detail).help(help).next(NextStep::Replace { members })
+}
+
+fn may_be_outdated(cluster: &ObservedCluster, members: &Refused<'_>) -> Diagnostic {
+    let detail = format!(
+        "No current member responds, and these stopped members are not known to have the current \
+         data. Starting them could form a second cluster. Nothing was changed.{}",
+        describe(cluster, members)
+    );
+    let help = format!(
+        "Use the newest state, and bring back the hosts that have the current data. If they are \
+         lost, run `quorate restore`. To start only the other members:\n  quorate apply{}",
+        flags("-exclude", members)
+    );
+    Diagnostic::error(OTHER_DATA, detail).help(help).next(NextStep::Restore)
+}
+
+fn serving_id(cluster: &ObservedCluster) -> &str {
+    cluster.running().map_or("", |running| &running.id)
+}
+
+/// Returns a line for each member, with what is known about its data.
+fn describe(cluster: &ObservedCluster, members: &Refused<'_>) -> String {
+    let mut lines = String::new();
+    for (addr, member) in members {
+        let data = match (member.cluster_of_data(), cluster.standing_of(member)) {
+            (Some(id), Standing::Current) => format!("has cluster {id}, which the state records"),
+            (Some(id), Standing::Superseded) => format!("has cluster {id}, from before a restore"),
+            (Some(id), _) => format!("has cluster {id}, which the state does not record"),
+            (None, Standing::Empty) => "has no data".to_owned(),
+            (None, _) => "has data whose cluster ID cannot be read".to_owned(),
+        };
+        lines += &format!("\n  {addr} {data}");
+    }
+    lines
+}
+
+/// Returns a command-line flag for each member.
+fn flags(flag: &str, members: &Refused<'_>) -> String {
+    members.keys().map(|addr| format!(" {flag}={}", shell_quoted(*addr))).collect()
+}
