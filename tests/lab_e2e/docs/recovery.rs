@@ -73,6 +73,18 @@ fn lost_state_is_recovered() {
     reader.assert_converged(&THREE);
     assert_eq!(invocations(), before);
     reader.run("quorate cert issue app");
+
+    // Data whose IDs cannot be read is neither started nor given up without a request.
+    let damage =
+        "dd if=/dev/zero of=$(ls /var/lib/etcd/member/wal/*.wal) bs=64 count=1 conv=notrunc";
+    reader.run("sed -i '/keep_existing_config/d' main.hcl");
+    lab::on("h3", &format!("systemctl stop etcd && {damage}"));
+    assert_contains(&reader.run_expecting("quorate plan", 1), "cluster ID cannot be read");
+
+    // An adopted cluster is protected like a created one.
+    lab::on("h2", "systemctl stop etcd && rm -r /var/lib/etcd/member");
+    let reports = |_| reader.terminal.run("quorate status").1.contains("infra1: has no data");
+    assert!((0..20).any(reports), "status does not report the lost data");
 }
 
 mod slow {
@@ -93,14 +105,10 @@ mod slow {
         println!("{refusal}");
         assert_contains(&refusal, "Member may have the data of another cluster");
 
-        // A first start that failed during the boot would be reported as the reason for the stop.
-        let stop = "systemctl stop etcd && journalctl -q --rotate --vacuum-size=1";
-        ["h2", "h3"].iter().for_each(|host| drop(lab::on(host, stop)));
-        lab::on("h1", "systemctl start etcd");
-        let replace = |name| format!("-replace='module.etcd.etcd_service.member[\"{name}\"]'");
-        assert_contains(&reader.run_expecting("quorate apply", 1), &replace("infra2"));
-        reader.run(&format!("quorate apply {} {}", replace("infra1"), replace("infra2")));
-        reader.run(&format!("quorate apply {}", replace("infra0")));
+        let advised = "quorate restore -exclude-survivor=infra1,infra2";
+        assert_contains(&refusal, advised);
+        ["h2", "h3"].iter().for_each(|host| drop(lab::on(host, "systemctl stop etcd")));
+        reader.run(advised);
         reader.assert_converged(&THREE);
         assert_eq!(reader.value("restored"), "written");
     }

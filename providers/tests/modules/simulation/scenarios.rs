@@ -6,6 +6,7 @@ mod certificates;
 mod checks;
 mod identity;
 mod interrupted;
+mod lineage;
 mod lying_member;
 mod member_inputs;
 mod member_types;
