@@ -9,21 +9,6 @@ use crate::lab;
 /// The line limit per recorded command. `apply` keeps its summary and its last line.
 const MAX_LINES: usize = 24;
 
-#[test]
-#[ignore = "needs the lab"]
-fn the_demo_replaces_a_machine() {
-    let (printed, warnings) = run_demo("demo", &format!("file://{}", lab::mirror()));
-    for part in ["uses the etcd 3.6.17 release", "systemd runs etcd 3.6.17", "scheduled snapshot"] {
-        assert!(printed.contains(part), "{part}: {printed}");
-    }
-    for part in ["end-of-life", "No backups", "No compaction"] {
-        assert!(!warnings.contains(part), "{warnings}");
-    }
-    if std::env::var("SNAPSHOTS").is_ok_and(|action| action == "overwrite") {
-        record(Path::new(env!("CARGO_MANIFEST_DIR")), &printed);
-    }
-}
-
 /// Runs the demo in the named lab, and returns its standard output and standard error.
 fn run_demo(name: &str, mirror: &str) -> (String, String) {
     let mut demo = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("demo"));
@@ -64,6 +49,24 @@ fn shortened(part: &str) -> String {
 
 mod slow {
     use super::*;
+
+    /// `docs::everyday` replaces a failed member in CI.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn the_demo_replaces_a_machine() {
+        let (printed, warnings) = run_demo("demo", &format!("file://{}", lab::mirror()));
+        for part in
+            ["uses the etcd 3.6.17 release", "systemd runs etcd 3.6.17", "scheduled snapshot"]
+        {
+            assert!(printed.contains(part), "{part}: {printed}");
+        }
+        for part in ["end-of-life", "No backups", "No compaction"] {
+            assert!(!warnings.contains(part), "{warnings}");
+        }
+        if std::env::var("SNAPSHOTS").is_ok_and(|action| action == "overwrite") {
+            record(Path::new(env!("CARGO_MANIFEST_DIR")), &printed);
+        }
+    }
 
     #[test]
     #[ignore = "needs the lab"]

@@ -1,8 +1,7 @@
 //! Sends SIGKILL to the binary on real hosts, at journal writes and in between. A rerun must reach
 //! the same result as an uninterrupted run, and the next plan must be empty.
 //!
-//! `QUORATE_LAB_ROWS=all QUORATE_LAB_KILLS=12 tests/run-lab killed` kills that many runs;
-//! otherwise three.
+//! `QUORATE_LAB_KILLS=12 tests/run-lab killed` kills that many runs; otherwise three.
 
 use std::time::Duration;
 
@@ -74,41 +73,37 @@ fn kill_count() -> usize {
     std::env::var("QUORATE_LAB_KILLS").ok().and_then(|count| count.parse().ok()).unwrap_or(3)
 }
 
-mod slow {
-    use super::*;
-
-    /// `interrupts` kills one run on real hosts, and the tests in memory kill them at every step.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn killed_runs_converge_to_the_same_result() {
-        let baselines = undisturbed();
-        let (mut runs, mut killed) = (0, 0);
-        while runs < kill_count() {
-            lab::reset();
-            let workspace = Workspace::new();
-            for (stage, baseline) in Stage::ALL.iter().zip(&baselines) {
-                stage.prepare(&workspace);
-                // These sequences spread any number of samples evenly.
-                let boundary = 1 + runs * 7 % baseline.run.boundaries;
-                let instant = baseline.run.took * (runs as u32 * 618 % 1000) / 1000;
-                let due = |seen: usize, elapsed: Duration| match runs % 2 {
-                    0 => seen >= boundary,
-                    _ => elapsed >= instant,
-                };
-                let run = workspace.kill_when(&stage.command(), due);
-                runs += 1;
-                killed += usize::from(run.killed);
-                println!(
-                    "{stage:?}: killed {} after {} changes, {:.1} s",
-                    run.killed,
-                    run.boundaries,
-                    run.took.as_secs_f64()
-                );
-                workspace.run(&stage.command()).expect_exit(0);
-                assert_eq!(stage.end(&workspace), baseline.end, "{stage:?}");
-            }
+/// `interrupts` kills one run on real hosts, and the tests in memory kill them at every step.
+#[test]
+#[ignore = "needs the lab"]
+fn killed_runs_converge_to_the_same_result() {
+    let baselines = undisturbed();
+    let (mut runs, mut killed) = (0, 0);
+    while runs < kill_count() {
+        lab::reset();
+        let workspace = Workspace::new();
+        for (stage, baseline) in Stage::ALL.iter().zip(&baselines) {
+            stage.prepare(&workspace);
+            // These sequences spread any number of samples evenly.
+            let boundary = 1 + runs * 7 % baseline.run.boundaries;
+            let instant = baseline.run.took * (runs as u32 * 618 % 1000) / 1000;
+            let due = |seen: usize, elapsed: Duration| match runs % 2 {
+                0 => seen >= boundary,
+                _ => elapsed >= instant,
+            };
+            let run = workspace.kill_when(&stage.command(), due);
+            runs += 1;
+            killed += usize::from(run.killed);
+            println!(
+                "{stage:?}: killed {} after {} changes, {:.1} s",
+                run.killed,
+                run.boundaries,
+                run.took.as_secs_f64()
+            );
+            workspace.run(&stage.command()).expect_exit(0);
+            assert_eq!(stage.end(&workspace), baseline.end, "{stage:?}");
         }
-        println!("{runs} runs, {killed} killed before completion, no loss");
-        assert!(killed * 2 > runs, "only {killed} of {runs} runs were killed before completion");
     }
+    println!("{runs} runs, {killed} killed before completion, no loss");
+    assert!(killed * 2 > runs, "only {killed} of {runs} runs were killed before completion");
 }

@@ -93,19 +93,6 @@ fn each_kind_of_step_is_durable() {
 
 #[test]
 #[ignore = "needs the lab"]
-fn first_apply_resumes_after_all_hosts_lose_power() {
-    ALL.iter().for_each(|host| drop(lab(&["ondisk", host])));
-    let workspace = Workspace::new();
-    cut_power_at(&workspace, &APPLY, "  wait until all 3 members", &ALL);
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&["etcdctl", "put", "key", "value"]).expect_exit(0);
-    cut_power(&ALL);
-    assert_has_key(&workspace);
-    workspace.run(&PLAN).expect_exit(0);
-}
-
-#[test]
-#[ignore = "needs the lab"]
 fn snapshot_job_and_restore_are_durable() {
     let workspace = with_snapshot();
     assert_durable("sha256sum /var/backups/etcd/*.db");
@@ -117,6 +104,20 @@ fn snapshot_job_and_restore_are_durable() {
 
 mod slow {
     use super::*;
+
+    /// In CI, `kills` resumes a first apply, and each kind of step is tested for durability.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn first_apply_resumes_after_all_hosts_lose_power() {
+        ALL.iter().for_each(|host| drop(lab(&["ondisk", host])));
+        let workspace = Workspace::new();
+        cut_power_at(&workspace, &APPLY, "  wait until all 3 members", &ALL);
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.run(&["etcdctl", "put", "key", "value"]).expect_exit(0);
+        cut_power(&ALL);
+        assert_has_key(&workspace);
+        workspace.run(&PLAN).expect_exit(0);
+    }
 
     #[test]
     #[ignore = "needs the lab"]

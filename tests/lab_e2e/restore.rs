@@ -279,14 +279,15 @@ fn check_healthy_majority_is_not_left_out(workspace: &Workspace, snapshot: &str)
     assert!(refused.err.contains("Restore would cause a split brain"), "{}", refused.err);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn restore_recovers_from_surviving_members() {
-    check_quorum_loss_recovery(Workspace::new(), 3, 1);
-}
-
 mod slow {
     use super::*;
+
+    /// `docs::recovery` recovers from a survivor in CI.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn restore_recovers_from_surviving_members() {
+        check_quorum_loss_recovery(Workspace::new(), 3, 1);
+    }
 
     #[test]
     #[ignore = "needs the lab"]

@@ -41,58 +41,53 @@ fn etcdctl(client: &Client, args: &[&str]) {
     }
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn member_is_rolled_back_or_recreated() {
+    lab::reset();
+    let workspace = Workspace::new();
+    workspace.run(&APPLY).expect_exit(0);
+    let client = Client::new();
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn member_is_rolled_back_or_recreated() {
-        lab::reset();
-        let workspace = Workspace::new();
-        workspace.run(&APPLY).expect_exit(0);
-        let client = Client::new();
+    // This flag makes etcd exit at startup.
+    let broken = "extra_args = { auth-token = \"jwt,pub-key=/none,sign-method=RS256\" }";
+    assert_healthy_after(&client, || {
+        workspace.with_inputs(broken);
+        let failed = workspace.run(&APPLY).expect_exit(3);
+        assert!(failed.err.contains("The change was rolled back"), "{}", failed.err);
+        assert!(failed.out.contains("Rolling back. The step"), "{}", failed.out);
+        workspace.edit(broken, "");
+    });
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
 
-        // This flag makes etcd exit at startup.
-        let broken = "extra_args = { auth-token = \"jwt,pub-key=/none,sign-method=RS256\" }";
+    // An earlier failed join left a stale member.
+    let infra2 = r#"-replace=module.etcd.etcd_service.member["infra2"]"#;
+    for kind in [&["--learner"][..], &[]] {
+        etcdctl(&client, &[&["member", "add", "old", STRANGER], kind].concat());
         assert_healthy_after(&client, || {
-            workspace.with_inputs(broken);
-            let failed = workspace.run(&APPLY).expect_exit(3);
-            assert!(failed.err.contains("The change was rolled back"), "{}", failed.err);
-            assert!(failed.out.contains("Rolling back. The step"), "{}", failed.out);
-            workspace.edit(broken, "");
+            drop(workspace.run(&[&APPLY[..], &[infra2]].concat()).expect_exit(0))
         });
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-
-        // An earlier failed join left a stale member.
-        let infra2 = r#"-replace=module.etcd.etcd_service.member["infra2"]"#;
-        for kind in [&["--learner"][..], &[]] {
-            etcdctl(&client, &[&["member", "add", "old", STRANGER], kind].concat());
-            assert_healthy_after(&client, || {
-                drop(workspace.run(&[&APPLY[..], &[infra2]].concat()).expect_exit(0))
-            });
-        }
-        assert_eq!(set_aside("h3"), 2);
-
-        // A member was removed manually, and its data directory still exists.
-        let list = cluster::combined_output(&client.run(HOSTS[0].2, &["member", "list"]));
-        let id =
-            list.lines().find(|line| line.contains("infra2")).unwrap().split(',').next().unwrap();
-        etcdctl(&client, &["member", "remove", id]);
-        assert_healthy_after(&client, || drop(workspace.run(&APPLY).expect_exit(0)));
-        assert_eq!(set_aside("h3"), 3);
-
-        // A member that was removed with `keep_data` is added again.
-        workspace.with_inputs("keep_data = true");
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.edit(&format!(", {LAST}"), "");
-        workspace.run(&APPLY).expect_exit(0);
-        assert!(lab::succeeds_on("h3", "test -d /var/lib/etcd/member"));
-        workspace.edit("infra1 = \"10.77.0.12\"", &format!("infra1 = \"10.77.0.12\", {LAST}"));
-        assert_healthy_after(&client, || drop(workspace.run(&APPLY).expect_exit(0)));
-        assert_eq!(set_aside("h3"), 4);
-        lab::power_cycle(&HOSTS.map(|(host, ..)| host));
-        client.wait_until_healthy();
-        workspace.run(&PLAN).expect_exit(0);
     }
+    assert_eq!(set_aside("h3"), 2);
+
+    // A member was removed manually, and its data directory still exists.
+    let list = cluster::combined_output(&client.run(HOSTS[0].2, &["member", "list"]));
+    let id = list.lines().find(|line| line.contains("infra2")).unwrap().split(',').next().unwrap();
+    etcdctl(&client, &["member", "remove", id]);
+    assert_healthy_after(&client, || drop(workspace.run(&APPLY).expect_exit(0)));
+    assert_eq!(set_aside("h3"), 3);
+
+    // A member that was removed with `keep_data` is added again.
+    workspace.with_inputs("keep_data = true");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.edit(&format!(", {LAST}"), "");
+    workspace.run(&APPLY).expect_exit(0);
+    assert!(lab::succeeds_on("h3", "test -d /var/lib/etcd/member"));
+    workspace.edit("infra1 = \"10.77.0.12\"", &format!("infra1 = \"10.77.0.12\", {LAST}"));
+    assert_healthy_after(&client, || drop(workspace.run(&APPLY).expect_exit(0)));
+    assert_eq!(set_aside("h3"), 4);
+    lab::power_cycle(&HOSTS.map(|(host, ..)| host));
+    client.wait_until_healthy();
+    workspace.run(&PLAN).expect_exit(0);
 }

@@ -192,12 +192,8 @@ fn check_rows(rows: &[(Method, Change)]) {
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn no_command_bypasses_quorum_checks() {
-        check_rows(&ROWS);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn no_command_bypasses_quorum_checks() {
+    check_rows(&ROWS);
 }

@@ -80,20 +80,28 @@ fn read_hosts_from_inventories(reader: &mut Reader) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn cluster_is_upgraded_downgraded_restarted_and_rebooted() {
+fn cluster_gets_new_certificates_and_versions_and_is_restarted() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+    renew_certificates_and_rotate_the_ca(&mut reader);
+    upgrade_and_downgrade(&mut reader);
+    restart_and_reboot(&mut reader);
+}
+
+fn upgrade_and_downgrade(reader: &mut Reader) {
     reader.follow("upgrade.md#upgrade-etcd");
-    assert_version(&reader, "3.7.4");
+    assert_version(reader, "3.7.4");
     reader.assert_converged(&THREE);
     reader.follow_and_apply("upgrade.md#downgrade-etcd");
-    assert_version(&reader, "3.6.17");
+    assert_version(reader, "3.6.17");
     let build =
         format!("mkdir bin; cp {}/3.6.17/etcd* bin; echo custom >> bin/etcd", lab::env("LAB_ETCD"));
     reader.run(&build);
     reader.follow("etcd-releases.md#install-a-custom-build");
     let running = "tail -c 7 /proc/$(systemctl show etcd --property=MainPID --value)/exe";
     assert_eq!(on_each(running), ["custom"; 3]);
+}
 
+fn restart_and_reboot(reader: &mut Reader) {
     let before = invocations();
     reader.follow("restart-and-reboot.md#restart-members");
     assert!(invocations().iter().all(|invocation| !before.contains(invocation)));
@@ -124,10 +132,7 @@ fn members_are_added_removed_replaced_and_rebuilt() {
     reader.assert_converged(&["infra0", "infra2", "infra3"]);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn certificates_are_renewed_and_the_ca_is_rotated() {
-    let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+fn renew_certificates_and_rotate_the_ca(reader: &mut Reader) {
     let certificates = || on_each("openssl x509 -in /etc/etcd/member.crt -noout -text");
     let before = certificates();
     reader.follow("certificates.md#renew-certificates");

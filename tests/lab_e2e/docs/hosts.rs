@@ -39,7 +39,7 @@ fn firewall(host: &str, verdict: &str) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn blocked_peer_port_is_named_before_etcd_starts() {
+fn blocked_peer_port_is_named_and_session_limits_have_no_effect() {
     let reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
     // ufw drops, and firewalld rejects.
     firewall("h2", "drop");
@@ -50,6 +50,7 @@ fn blocked_peer_port_is_named_before_etcd_starts() {
     }
     firewall("h2", "tcp dport { 2379, 2380 } accept; drop");
     reader.run("quorate apply");
+    check_session_limits_and_login_scripts(&reader);
     lab(&["readonly", "h2", "/usr"]);
     reader.run("quorate plan -detailed-exitcode");
 }
@@ -91,10 +92,7 @@ fn plan_names_what_a_host_lacks_and_the_input_that_avoids_it() {
     assert_refused(&reader, &["are the same directory"]);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn session_limits_and_login_scripts_have_no_effect() {
-    let reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+fn check_session_limits_and_login_scripts(reader: &Reader) {
     lab::on("h1", &sshd("AllowTcpForwarding no\nMaxSessions 4"));
     lab::on("h2", &sshd("AllowTcpForwarding yes\nMaxSessions 1"));
     lab::on("h3", &sshd("DisableForwarding yes"));
