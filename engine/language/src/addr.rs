@@ -138,7 +138,9 @@ impl fmt::Display for ModuleInstance {
         for (index, (name, key)) in self.0.iter().enumerate() {
             let dot = if index == 0 { "" } else { "." };
             write!(f, "{dot}module.{name}")?;
-            key.as_ref().map_or(Ok(()), |key| key.fmt(f))?;
+            if let Some(key) = key {
+                key.fmt(f)?;
+            }
         }
         Ok(())
     }
@@ -162,8 +164,13 @@ impl fmt::Display for InstanceAddr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let dot = if self.module.0.is_empty() { "" } else { "." };
         write!(f, "{}{dot}{}", self.module, self.block)?;
-        self.key.as_ref().map_or(Ok(()), |key| key.fmt(f))?;
-        self.deposed.map_or(Ok(()), |key| write!(f, "{DEPOSED}{key})"))
+        if let Some(key) = &self.key {
+            key.fmt(f)?;
+        }
+        if let Some(key) = self.deposed {
+            write!(f, "{DEPOSED}{key})")?;
+        }
+        Ok(())
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::addr::{BlockAddr, ConfigAddr, Mode, ModulePath};
 use crate::config::{Block, Config, Depends, DependsOn, Import, Module, Repetition, Variable};
 use crate::diag::{Diagnostic, Diagnostics, Reported};
-use crate::graph::Graph;
+use crate::graph::{Cycle, Graph};
 use crate::source::Span;
 use crate::syntax::{Expr, each_reference};
 use crate::value::Text;
@@ -120,11 +120,10 @@ pub fn build(config: &Config, diagnostics: &mut Diagnostics) -> Result<ConfigGra
     connect(config, &names, &mut graph);
     match graph.order() {
         Ok(order) => Ok(ConfigGraph { graph, nodes, order, names }),
-        Err(cycle) => {
-            let lines: Vec<String> = cycle
-                .0
+        Err(Cycle(members)) => {
+            let lines: Vec<String> = members
                 .iter()
-                .map(|n| format!("  {}", with_location(config, &nodes[*n])))
+                .map(|index| format!("  {}", with_location(config, &nodes[*index])))
                 .collect();
             let detail = match lines.len() {
                 1 => format!("This object refers to itself:\n{}", lines.concat()),
@@ -136,7 +135,7 @@ pub fn build(config: &Config, diagnostics: &mut Diagnostics) -> Result<ConfigGra
             };
             let mut diagnostic = Diagnostic::error("Dependency cycle", detail)
                 .help("Remove one of the references to break the cycle.");
-            if let Some(span) = cycle.0.first().and_then(|n| span_of(config, &nodes[*n])) {
+            if let Some(span) = members.first().and_then(|index| span_of(config, &nodes[*index])) {
                 diagnostic = diagnostic.at(span);
             }
             Err(diagnostics.error(diagnostic))
@@ -169,21 +168,21 @@ fn with_location(config: &Config, node: &Node) -> String {
 pub fn span_of(config: &Config, node: &Node) -> Option<Span> {
     let module = config.modules.get(node.module())?;
     match node {
-        Node::Variable(_, name) => module.variables.get(name).map(|v| v.span),
-        Node::Local(_, name) => module.locals.get(name).map(|l| l.span),
-        Node::Output(_, name) => module.outputs.get(name).map(|o| o.span),
-        Node::Call(_, name) => module.calls.get(name).map(|c| c.span),
-        Node::Block(_, addr) => module.blocks.get(addr).map(|b| b.span),
+        Node::Variable(_, name) => module.variables.get(name).map(|variable| variable.span),
+        Node::Local(_, name) => module.locals.get(name).map(|local| local.span),
+        Node::Output(_, name) => module.outputs.get(name).map(|output| output.span),
+        Node::Call(_, name) => module.calls.get(name).map(|call| call.span),
+        Node::Block(_, addr) => module.blocks.get(addr).map(|block| block.span),
         Node::Done(_) => None,
     }
 }
 
 fn nodes_of<'c>(path: &'c ModulePath, module: &'c Module) -> impl Iterator<Item = Node> + 'c {
-    let variables = module.variables.keys().map(|n| Node::Variable(path.clone(), n.clone()));
-    let locals = module.locals.keys().map(|n| Node::Local(path.clone(), n.clone()));
-    let outputs = module.outputs.keys().map(|n| Node::Output(path.clone(), n.clone()));
-    let calls = module.calls.keys().map(|n| Node::Call(path.clone(), n.clone()));
-    let blocks = module.blocks.keys().map(|a| Node::Block(path.clone(), a.clone()));
+    let variables = module.variables.keys().map(|name| Node::Variable(path.clone(), name.clone()));
+    let locals = module.locals.keys().map(|name| Node::Local(path.clone(), name.clone()));
+    let outputs = module.outputs.keys().map(|name| Node::Output(path.clone(), name.clone()));
+    let calls = module.calls.keys().map(|name| Node::Call(path.clone(), name.clone()));
+    let blocks = module.blocks.keys().map(|addr| Node::Block(path.clone(), addr.clone()));
     let done = std::iter::once(Node::Done(path.clone()));
     done.chain(variables).chain(locals).chain(outputs).chain(calls).chain(blocks)
 }
@@ -336,7 +335,7 @@ impl Connector<'_> {
             return call.into_iter().chain([named]).collect();
         }
         let module = self.config.modules.get(&inner).into_iter();
-        let all = module.flat_map(|module| module.outputs.keys()).filter_map(|name| node(name));
-        call.into_iter().chain(all).collect()
+        let outputs = module.flat_map(|module| module.outputs.keys()).filter_map(|name| node(name));
+        call.into_iter().chain(outputs).collect()
     }
 }

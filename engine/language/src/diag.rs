@@ -211,7 +211,7 @@ impl Diagnostics {
 
     /// Returns true if an error was recorded.
     pub fn has_errors(&self) -> bool {
-        self.items.iter().any(|item| item.severity == Severity::Error)
+        self.items.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
     /// Returns `Err` if an error was recorded.
@@ -221,7 +221,7 @@ impl Diagnostics {
 
     /// Returns `Err` if an error was recorded after the first `count` diagnostics.
     pub fn reported_since(&self, count: usize) -> Result<(), Reported> {
-        let is_error = |item: &Diagnostic| item.severity == Severity::Error;
+        let is_error = |diagnostic: &Diagnostic| diagnostic.severity == Severity::Error;
         if self.items.iter().skip(count).any(is_error) { Err(Reported(())) } else { Ok(()) }
     }
 
@@ -252,7 +252,9 @@ impl Diagnostics {
 
     /// Returns the most severe fault among the errors and external warnings.
     pub fn worst_fault(&self) -> Option<Fault> {
-        let counts = |d: &&Diagnostic| d.severity == Severity::Error || d.fault == Fault::External;
-        self.items.iter().filter(counts).map(|d| d.fault).max()
+        let counts = |diagnostic: &&Diagnostic| {
+            diagnostic.severity == Severity::Error || diagnostic.fault == Fault::External
+        };
+        self.items.iter().filter(counts).map(|diagnostic| diagnostic.fault).max()
     }
 }

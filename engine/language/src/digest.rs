@@ -14,7 +14,8 @@ pub fn sha256_hex(bytes: &[u8]) -> String {
 /// # Errors
 /// Fails if reading fails.
 pub fn sha256_of(mut content: impl Read) -> io::Result<String> {
-    let (mut context, mut chunk) = (Context::new(&SHA256), vec![0; 64 << 10]);
+    let mut context = Context::new(&SHA256);
+    let mut chunk = vec![0; 64 << 10];
     loop {
         match content.read(&mut chunk)? {
             0 => return Ok(hex(context.finish().as_ref())),

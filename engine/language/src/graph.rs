@@ -88,7 +88,7 @@ impl<N> Graph<N> {
     pub fn dependency_counts(&self) -> Vec<usize> {
         self.inner
             .node_indices()
-            .map(|n| self.inner.neighbors_directed(n, Direction::Incoming).count())
+            .map(|node| self.inner.neighbors_directed(node, Direction::Incoming).count())
             .collect()
     }
 
@@ -96,7 +96,8 @@ impl<N> Graph<N> {
     /// become ready, with ties broken by index.
     pub fn order(&self) -> Result<Vec<usize>, Cycle> {
         let mut waits = self.dependency_counts();
-        let mut ready: VecDeque<usize> = (0..waits.len()).filter(|n| waits[*n] == 0).collect();
+        let mut ready: VecDeque<usize> =
+            (0..waits.len()).filter(|node| waits[*node] == 0).collect();
         let mut order = Vec::with_capacity(waits.len());
         while let Some(node) = ready.pop_front() {
             order.push(node);
@@ -129,7 +130,7 @@ impl<N> Graph<N> {
         while let Some(node) = queue.pop_front() {
             for next in self.dependencies(node) {
                 if next == start {
-                    let before = |at: &usize| came_from.get(at).copied();
+                    let before = |visited: &usize| came_from.get(visited).copied();
                     let mut path: Vec<usize> = successors(Some(node), before).collect();
                     path.reverse();
                     return path;

@@ -70,7 +70,7 @@ impl SourceText {
     fn line_starts(&self) -> &[u32] {
         self.line_starts.get_or_init(|| {
             let breaks = self.text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n');
-            std::iter::once(0).chain(breaks.map(|(at, _)| at as u32 + 1)).collect()
+            std::iter::once(0).chain(breaks.map(|(offset, _)| offset as u32 + 1)).collect()
         })
     }
 
@@ -98,8 +98,9 @@ impl SourceText {
     /// top-level blocks start in the first column, and their contents do not.
     pub fn header(&self, line: u32) -> Option<&str> {
         let outline = self.outline.get_or_init(|| self.outline());
-        let index = outline.partition_point(|(begins, _)| *begins <= line).checked_sub(1)?;
-        outline[index].1.as_deref()
+        let (_, header) =
+            outline[..outline.partition_point(|(begins, _)| *begins <= line)].last()?;
+        header.as_deref()
     }
 
     fn outline(&self) -> Vec<(u32, Option<String>)> {
@@ -110,7 +111,8 @@ impl SourceText {
 
     /// Returns the text of a 1-based line, without its line break.
     pub fn line(&self, line: u32) -> &str {
-        let (start, end) = (self.line_start(line), self.line_start(line.max(1) + 1));
+        let start = self.line_start(line);
+        let end = self.line_start(line.max(1) + 1);
         self.text[start as usize..end as usize].trim_end_matches(['\n', '\r'])
     }
 }
@@ -170,12 +172,11 @@ impl Sources {
 
     /// Formats the file and line range of a span: `main.hcl:3` or `main.hcl:3-7`.
     pub fn lines(&self, span: Span) -> String {
-        let (place, source) = (self.location(span), self.get(span.source));
-        let line = |byte: u32| source.map_or(0, |source| source.position(byte).line);
-        match (line(span.start), line(span.end.saturating_sub(1))) {
-            (first, last) if last > first => format!("{place}-{last}"),
-            _ => place,
-        }
+        let place = self.location(span);
+        let Some(source) = self.get(span.source) else { return place };
+        let first = source.position(span.start).line;
+        let last = source.position(span.end.saturating_sub(1)).line;
+        if last > first { format!("{place}-{last}") } else { place }
     }
 
     /// Returns all source files in the order they were added.

@@ -17,7 +17,8 @@ pub fn nearest<'a>(
         .into_iter()
         .map(AsRef::as_ref)
         .filter_map(|candidate| {
-            let other = folded(candidate).filter(|o| o.len().abs_diff(name.len()) <= limit)?;
+            let other =
+                folded(candidate).filter(|other| other.len().abs_diff(name.len()) <= limit)?;
             Some((distance(&name, &other, limit), candidate))
         })
         .filter(|(distance, _)| *distance <= limit)
@@ -35,8 +36,11 @@ pub fn did_you_mean<'a>(
 
 /// Normalizes a name for comparison. Returns `None` if it is too long.
 fn folded(text: &str) -> Option<Vec<char>> {
+    if text.len() > MAX_NAME_LEN {
+        return None;
+    }
     let chars = text.chars().flat_map(char::to_lowercase);
-    (text.len() <= MAX_NAME_LEN).then(|| chars.map(|c| if c == '-' { '_' } else { c }).collect())
+    Some(chars.map(|c| if c == '-' { '_' } else { c }).collect())
 }
 
 /// Returns the edit distance, counting deletions, insertions, substitutions and adjacent

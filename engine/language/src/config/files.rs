@@ -82,15 +82,11 @@ impl DiskFiles {
     pub fn is_outside(&self, path: &Path) -> bool {
         let Some(root) = &self.confinement else { return false };
         let path = Path::new(".").join(path);
-        let real =
-            path.ancestors().find(|part| part.symlink_metadata().is_ok()).and_then(|known| {
-                Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?))
-            });
-        let both = real.as_ref().zip(root.canonicalize().ok());
-        let below = both.and_then(|(real, root)| real.strip_prefix(root).ok());
-        below.is_none_or(|below| {
-            below.iter().any(|name| name.eq_ignore_ascii_case(".git") || name == "..")
-        })
+        // A path that cannot be resolved counts as outside.
+        let Some(real) = canonicalize_existing_part(&path) else { return true };
+        let Ok(root) = root.canonicalize() else { return true };
+        let Ok(below) = real.strip_prefix(root) else { return true };
+        below.iter().any(|name| name.eq_ignore_ascii_case(".git") || name == "..")
     }
 
     /// Resolves symlinks, and rejects paths that a configuration must not read.
@@ -115,6 +111,13 @@ impl DiskFiles {
     }
 }
 
+/// Resolves the symlinks in the longest prefix of `path` that exists, and appends the rest.
+fn canonicalize_existing_part(path: &Path) -> Option<PathBuf> {
+    let existing = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok())?;
+    let rest = path.strip_prefix(existing).ok()?;
+    Some(existing.canonicalize().ok()?.join(rest))
+}
+
 /// The OS does not accept an empty path as a directory.
 fn os_path(path: &str) -> PathBuf {
     PathBuf::from(if path.is_empty() { "." } else { path })
@@ -128,8 +131,8 @@ impl Source for DiskFiles {
         for entry in entries {
             let entry = entry.map_err(|error| file_error(dir, &error))?;
             // Follow symlinks. Skip pipes and devices, which could block forever.
-            let plain = std::fs::metadata(entry.path()).is_ok_and(|found| found.is_file());
-            if let (true, Ok(name)) = (plain, entry.file_name().into_string()) {
+            let is_file = std::fs::metadata(entry.path()).is_ok_and(|found| found.is_file());
+            if is_file && let Ok(name) = entry.file_name().into_string() {
                 names.push(name);
             }
         }
@@ -278,7 +281,8 @@ mod tests {
     fn function_reads_are_cached() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("a"), "before").unwrap();
-        let (disk, path) = (DiskFiles::default(), format!("{}/a", dir.path().display()));
+        let disk = DiskFiles::default();
+        let path = format!("{}/a", dir.path().display());
         assert_eq!(&*Files::read(&disk, &path).unwrap(), b"before");
         std::fs::write(dir.path().join("a"), "after").unwrap();
         assert_eq!(&*Files::read(&disk, &path).unwrap(), b"before");

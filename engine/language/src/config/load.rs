@@ -49,16 +49,17 @@ pub fn load(
 /// Loads only the root module's settings, ignoring errors. Used by commands that need the backend
 /// and seal settings even if the rest of the configuration is invalid.
 pub fn settings_of(dir: &str, source: &dyn Source, sources: &mut Sources) -> Settings {
-    let (builtins, mut discarded) = (Builtins::new(), Diagnostics::default());
+    let builtins = Builtins::new();
+    let mut discarded = Diagnostics::default();
     let mut loader = Loader::new(source, &builtins, sources, &mut discarded);
     let texts = loader.texts(&files::normalize(dir));
-    let (mut module, mut settings) = (Module::default(), Settings::default());
+    let mut module = Module::default();
+    let mut settings = Settings::default();
     // Only parse files that contain the block's keyword.
     for (name, text) in texts.into_iter().filter(|(_, text)| text.contains(SETTINGS)) {
         let Ok(mut items) = loader.parse(name, text) else { continue };
-        items.retain(|item| matches!(item, Item::Block(block) if &*block.kind == SETTINGS));
-        let (sources, diags) = (&*loader.sources, &mut *loader.diags);
-        Decoder { sources, diags, module: &mut module, settings: &mut settings }.file(items);
+        items.retain(|parsed| matches!(parsed, Item::Block(block) if &*block.kind == SETTINGS));
+        loader.decode(items, &mut module, &mut settings);
     }
     settings
 }
@@ -95,8 +96,16 @@ impl<'a> Loader<'a> {
         sources: &'a mut Sources,
         diags: &'a mut Diagnostics,
     ) -> Self {
-        let (loaded, modules) = (BTreeMap::new(), BTreeMap::new());
-        Loader { source, builtins, sources, diags, loaded, modules, settings: None, complete: true }
+        Loader {
+            source,
+            builtins,
+            sources,
+            diags,
+            loaded: BTreeMap::new(),
+            modules: BTreeMap::new(),
+            settings: None,
+            complete: true,
+        }
     }
 
     /// Loads the root module and all its descendants. Works breadth-first, so that deep nesting
@@ -200,8 +209,7 @@ impl<'a> Loader<'a> {
                 self.complete = false;
                 continue;
             };
-            let (sources, diags) = (&*self.sources, &mut *self.diags);
-            Decoder { sources, diags, module: &mut module, settings: &mut settings }.file(items);
+            self.decode(items, &mut module, &mut settings);
         }
         match &self.settings {
             None => self.settings = Some(settings),
@@ -216,6 +224,11 @@ impl<'a> Loader<'a> {
         let source = self.sources.add(name, text.clone());
         let body = syntax::parse_body(&text, source);
         Ok(items(body.map_err(|diagnostic| self.diags.error(*diagnostic))?, source))
+    }
+
+    /// Adds the items of one file to a module and its settings.
+    fn decode(&mut self, items: Vec<Item>, module: &mut Module, settings: &mut Settings) {
+        Decoder { sources: self.sources, diags: self.diags, module, settings }.file(items);
     }
 
     fn warn_ignored_settings(&mut self, settings: &Settings) {

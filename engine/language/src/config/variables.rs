@@ -128,10 +128,11 @@ impl Gather<'_> {
         // A listing error was already reported when the configuration was loaded.
         let names = self.source.list(&self.root.dir).unwrap_or_default();
         let stem = |name: &str| name.strip_suffix(".json").unwrap_or(name).to_owned();
-        let own = names.iter().filter(|name| stem(name) == DEFAULT_VAR_FILE);
+        let default = names.iter().filter(|name| stem(name) == DEFAULT_VAR_FILE);
         let auto = names.iter().filter(|name| stem(name).ends_with(".auto.vars.hcl"));
-        let paths: Vec<String> = own.chain(auto).map(|n| files::join(&self.root.dir, n)).collect();
-        paths.iter().for_each(|path| self.file(path));
+        for name in default.chain(auto) {
+            self.file(&files::join(&self.root.dir, name));
+        }
     }
 
     fn assignment(&mut self, assignment: &str) {
@@ -232,9 +233,10 @@ impl Gather<'_> {
             match value.convert(&variable.ty) {
                 Ok(value) => return Some(value),
                 Err(reason) => {
-                    let reason = match variable.sensitive {
-                        true => reason.problem().to_owned(),
-                        false => reason.to_string(),
+                    let reason = if variable.sensitive {
+                        reason.problem().to_owned()
+                    } else {
+                        reason.to_string()
                     };
                     let why = format!("does not match its type: {reason}.");
                     ("Invalid value for input variable", why)
@@ -243,7 +245,7 @@ impl Gather<'_> {
         };
         let detail = format!("The value given for the variable {name:?} {from} {problem}");
         // Point at the value, unless the snippet would reveal a secret.
-        let at = at.filter(|_| !variable.sensitive).unwrap_or(variable.span);
+        let at = if variable.sensitive { variable.span } else { at.unwrap_or(variable.span) };
         self.diags.error(Diagnostic::error(summary, detail).at(at));
         None
     }
@@ -300,9 +302,9 @@ pub fn values_of(
     sources: &mut Sources,
     diags: &mut Diagnostics,
 ) -> Result<BTreeMap<Text, (Value, Span)>, Reported> {
-    let all = arguments(path, source, sources, diags)?;
+    let assignments = arguments(path, source, sources, diags)?;
     let value = |Argument { name, at, expr }| Ok((name, (constant(&expr, diags)?, at)));
-    all.into_iter().map(value).collect()
+    assignments.into_iter().map(value).collect()
 }
 
 /// Parses the assignments in a variables file.
@@ -318,17 +320,19 @@ fn arguments(
         return from_json(&text, id).map_err(|diagnostic| diags.error(*diagnostic));
     }
     let body = syntax::parse_body(&text, id).map_err(|diagnostic| diags.error(*diagnostic))?;
-    let argument = |item| match item {
-        Item::Attr(argument) => Some(argument),
-        Item::Block(block) => {
-            let detail = "A variables file may contain only name = value assignments. Move blocks \
-                          to a configuration file (*.hcl).";
-            let error = Diagnostic::error("Unexpected block in a variables file", detail);
-            diags.error(error.at(block.span));
-            None
+    let mut arguments = Vec::new();
+    for item in items(body, id) {
+        match item {
+            Item::Attr(argument) => arguments.push(argument),
+            Item::Block(block) => {
+                let detail = "A variables file may contain only name = value assignments. Move \
+                              blocks to a configuration file (*.hcl).";
+                let error = Diagnostic::error("Unexpected block in a variables file", detail);
+                diags.error(error.at(block.span));
+            }
         }
-    };
-    Ok(items(body, id).into_iter().filter_map(argument).collect())
+    }
+    Ok(arguments)
 }
 
 /// Parses a JSON variables file. `${` in strings is literal, and a `//` property is a comment.

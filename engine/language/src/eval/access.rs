@@ -86,7 +86,7 @@ fn index(value: &Value, key: &Value) -> Step {
     }
     match value {
         _ if value.is_unknown() || key.is_unknown() => unknown_index(value, key),
-        Value::List(s) => sequence(&s.items, key),
+        Value::List(list) => sequence(&list.items, key),
         Value::Tuple(items) => sequence(items, key),
         Value::Map(map) => keyed(&map.items, key),
         // Attribute names can be numeric, although that is rare.

@@ -29,7 +29,7 @@ impl Evaluator<'_> {
         }
         let function = resolve_call(node, call, self.source).map_err(|wrong| {
             let suggest = |name: &String| did_you_mean(name, function_names());
-            let help = wrong.unknown.as_ref().filter(|_| !self.quiet).and_then(suggest);
+            let help = if self.quiet { None } else { wrong.unknown.as_ref().and_then(suggest) };
             self.diagnostics.error(wrong.problem.maybe_help(help))
         })?;
         let args = self.all(&call.args, Self::value)?;
@@ -46,12 +46,15 @@ impl Evaluator<'_> {
         call: &FuncCall,
         mut args: Vec<Value>,
     ) -> Result<Option<Vec<Value>>, Reported> {
-        let last = call.args.iter().last().filter(|_| call.args.expand_final());
-        let (Some(node), Some(value)) = (last, last.and_then(|_| args.pop())) else {
+        if !call.args.expand_final() {
             return Ok(Some(args));
-        };
-        if let Some(items) = value.elements() {
-            args.extend(items.iter().map(|item| item.clone().sensitive_if(value.is_sensitive())));
+        }
+        let Some(node) = call.args.iter().last() else { return Ok(Some(args)) };
+        let Some(value) = args.pop() else { return Ok(Some(args)) };
+        if let Some(elements) = value.elements() {
+            args.extend(
+                elements.iter().map(|element| element.clone().sensitive_if(value.is_sensitive())),
+            );
             return Ok(Some(args));
         }
         if value.is_unknown() && !value.type_of().is_primitive() {
@@ -70,7 +73,8 @@ impl Evaluator<'_> {
     ) -> Reported {
         let FunctionError { arg, message } =
             if self.redact_values { error.redacted() } else { error };
-        let blamed = arg.and_then(|at| Some((argument(call, at)?, function.param(at)?.name)));
+        let blamed =
+            arg.and_then(|index| Some((argument(call, index)?, function.param(index)?.name)));
         let (at, problem) = match blamed {
             Some((argument, param)) => {
                 let detail = format!("Invalid value for {param:?} parameter: {message}.");
@@ -120,7 +124,7 @@ impl Evaluator<'_> {
         let has_unknown = self.saw_unknown == Some(true);
         self.saw_unknown = before.map(|before| before || has_unknown);
         // An expression that fails with unknown values would also fail with any known ones.
-        (!has_unknown || outcome.is_err()).then_some(outcome)
+        if has_unknown && outcome.is_ok() { None } else { Some(outcome) }
     }
 }
 

@@ -11,11 +11,10 @@ use crate::value::Value;
 pub fn changed_subexpressions(expr: &Expr, before: &Value, after: &Value) -> Vec<Expr> {
     let mut found = Vec::new();
     collect(&expr.node, before, after, &mut found);
-    let part = |node: &Expression| Expr::new(expr.source, node.clone());
-    match found.is_empty() {
-        true => vec![expr.clone()],
-        false => found.into_iter().map(part).collect(),
+    if found.is_empty() {
+        return vec![expr.clone()];
     }
+    found.into_iter().map(|node| Expr::new(expr.source, node.clone())).collect()
 }
 
 fn collect<'e>(
@@ -31,8 +30,11 @@ fn collect<'e>(
         _ => None,
     };
     let Some(parts) = parts else { return found.push(node) };
-    let differing = parts.into_iter().filter(|(_, before, after)| before != after);
-    differing.for_each(|(part, before, after)| collect(part, before, after, found));
+    for (part, before, after) in parts {
+        if before != after {
+            collect(part, before, after, found);
+        }
+    }
 }
 
 type Part<'e, 'v> = (&'e Expression, &'v Value, &'v Value);
@@ -43,7 +45,9 @@ fn attributes<'e, 'v>(
     before: &'v Value,
     after: &'v Value,
 ) -> Option<Vec<Part<'e, 'v>>> {
-    let as_many = |value: &Value| value.entries().is_some_and(|all| all.len() == object.len());
+    if before.entries()?.len() != object.len() || after.entries()?.len() != object.len() {
+        return None;
+    }
     let part = |(key, value): (&ObjectKey, &'e hcl::edit::expr::ObjectValue)| {
         let name = match key {
             ObjectKey::Ident(name) => name.as_str().to_owned(),
@@ -52,7 +56,7 @@ fn attributes<'e, 'v>(
         };
         Some((value.expr(), before.attr(&name)?, after.attr(&name)?))
     };
-    (as_many(before) && as_many(after)).then(|| object.iter().map(part).collect())?
+    object.iter().map(part).collect()
 }
 
 /// Pairs each element expression with its two values, if the lengths match. Sets are excluded
@@ -62,12 +66,14 @@ fn elements<'e, 'v>(
     before: &'v Value,
     after: &'v Value,
 ) -> Option<Vec<Part<'e, 'v>>> {
-    let of = |value: &'v Value| match value.bare() {
+    let ordered_elements = |value: &'v Value| match value.bare() {
         Value::Set(_) => None,
         _ => value.elements().filter(|elements| elements.len() == items.len()),
     };
-    let (before, after) = (of(before)?, of(after)?);
-    Some(items.iter().zip(before).zip(after).map(|((e, b), a)| (*e, b, a)).collect())
+    let before = ordered_elements(before)?;
+    let after = ordered_elements(after)?;
+    let parts = items.iter().zip(before).zip(after);
+    Some(parts.map(|((node, before), after)| (*node, before, after)).collect())
 }
 
 #[cfg(test)]

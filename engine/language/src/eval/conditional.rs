@@ -41,13 +41,11 @@ impl Evaluator<'_> {
 
     /// Evaluates a branch. An error in an unselected branch yields an unknown value.
     fn result(&mut self, node: &Expression, taken: bool) -> Outcome {
-        match taken {
-            true => self.value(node),
-            false => {
-                let value = self.attempt(|quiet| quiet.value(node));
-                Ok(value.unwrap_or_else(|_| Value::unknown(Type::Any)))
-            }
+        if taken {
+            return self.value(node);
         }
+        let value = self.attempt(|quiet| quiet.value(node));
+        Ok(value.unwrap_or_else(|_| Value::unknown(Type::Any)))
     }
 }
 

@@ -9,7 +9,9 @@ use crate::value::{Text, Type, Unknown, Value};
 impl Evaluator<'_> {
     pub(super) fn object(&mut self, entries: &Object) -> Outcome {
         let entries = self.all(entries, |inside, (key, value)| {
-            let (key, value) = (inside.key(key), inside.value(value.expr()));
+            // Evaluate both before failing, so that the errors of both are reported.
+            let key = inside.key(key);
+            let value = inside.value(value.expr());
             Ok((key?, value?))
         })?;
         let sensitive = entries.iter().any(|(key, _)| key.is_sensitive());
@@ -41,21 +43,21 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Evaluates a key to a string, which may be unknown. `null` and `other` are the summary and
-    /// detail of the errors for a null key and for a non-string key.
+    /// Evaluates a key to a string, which may be unknown. The pairs describe the errors for a null
+    /// key and for a key of another type.
     pub(super) fn key_text(
         &mut self,
         node: &Expression,
-        null: (&'static str, &str),
-        other: (&'static str, &str),
+        (null_summary, null_detail): (&'static str, &str),
+        (type_summary, type_detail): (&'static str, &str),
     ) -> Outcome {
         let value = self.value(node)?;
         if value.is_null() {
-            return self.fail(node, null.0, null.1);
+            return self.fail(node, null_summary, null_detail);
         }
         match value.revealed().convert(&Type::String) {
             Ok(text) => Ok(text.sensitive_if(value.has_sensitive())),
-            Err(error) => self.fail(node, other.0, format!("{}: {error}.", other.1)),
+            Err(error) => self.fail(node, type_summary, format!("{type_detail}: {error}.")),
         }
     }
 }

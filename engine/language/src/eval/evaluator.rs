@@ -185,14 +185,16 @@ impl<'a> Evaluator<'a> {
     /// Evaluates one loop iteration with its key and value variables bound.
     pub(super) fn with_bound<T>(
         &mut self,
-        (key, value): (&Option<Decorated<Ident>>, &Decorated<Ident>),
-        pair: (Value, Value),
+        (key_name, value_name): (&Option<Decorated<Ident>>, &Decorated<Ident>),
+        (key, value): (Value, Value),
         sensitive: bool,
         evaluate: impl FnOnce(&mut Self) -> T,
     ) -> T {
         let outside = self.bound.len();
-        self.bound.extend(key.iter().map(|key| (key.as_str().into(), pair.0.clone())));
-        self.bound.push((value.as_str().into(), pair.1));
+        if let Some(key_name) = key_name {
+            self.bound.push((key_name.as_str().into(), key));
+        }
+        self.bound.push((value_name.as_str().into(), value));
         let result = self.within(sensitive, evaluate);
         self.bound.truncate(outside);
         result
@@ -241,7 +243,8 @@ mod tests {
     /// Evaluates an expression with a small budget and returns the error summaries.
     fn refused(text: &str) -> Vec<&'static str> {
         let expr = parse_expression(text, SourceId(0)).unwrap();
-        let (scope, mut diagnostics) = (Constants::default(), Diagnostics::default());
+        let scope = Constants::default();
+        let mut diagnostics = Diagnostics::default();
         let mut evaluator = Evaluator::new(&scope, SourceId(0), &mut diagnostics);
         evaluator.budget = Budget { iterations: 100, bytes: 50_000 };
         let _ = evaluator.value(&expr.node);

@@ -56,10 +56,10 @@ impl Evaluator<'_> {
                 return self.fail(node, "Iteration over null value", detail);
             }
             bare if bare.has_unknown_length() && !bare.type_of().is_primitive() => None,
-            Value::List(s) => Some(numbered(&s.items)),
+            Value::List(list) => Some(numbered(&list.items)),
             Value::Tuple(items) => Some(numbered(items)),
-            Value::Set(s) => {
-                Some(s.items.iter().map(|item| (item.clone(), item.clone())).collect())
+            Value::Set(set) => {
+                Some(set.items.iter().map(|element| (element.clone(), element.clone())).collect())
             }
             Value::Map(map) => Some(named(&map.items)),
             Value::Object(attrs) => Some(named(attrs)),
@@ -94,7 +94,9 @@ impl Evaluator<'_> {
         let other = "The key expression produced an invalid result";
         let key = self.key_text(key_node, (invalid, null), (invalid, other));
         let value = self.value(&for_expr.value_expr);
-        let (key, value) = (key?, value?);
+        // Both were evaluated before failing, so that the errors of both are reported.
+        let key = key?;
+        let value = value?;
         collected.sensitive |= key.is_sensitive();
         let Value::String(text) = key.bare() else {
             collected.unknown.get_or_insert(key);

@@ -41,7 +41,9 @@ impl Evaluator<'_> {
     }
 
     fn equal(&mut self, operation: &BinaryOp) -> Outcome {
-        let (left, right) = (self.value(&operation.lhs_expr), self.value(&operation.rhs_expr));
+        // Evaluate both before failing, so that the errors of both are reported.
+        let left = self.value(&operation.lhs_expr);
+        let right = self.value(&operation.rhs_expr);
         Ok(left?.equals(&right?))
     }
 
@@ -70,11 +72,13 @@ impl Evaluator<'_> {
         use BinaryOperator::{Greater, GreaterEq, Less, LessEq};
         let left = self.operand(&operation.lhs_expr, "left operand", &Type::Number);
         let right = self.operand(&operation.rhs_expr, "right operand", &Type::Number);
-        let (left, right) = (left?, right?);
+        // Both were evaluated before failing, so that the errors of both are reported.
+        let left = left?;
+        let right = right?;
         self.not_null(node, &[&left, &right])?;
-        let result = match left.as_number().zip(right.as_number()) {
-            Some((left, right)) => self.calculated(node, operator, left, right)?,
-            None => {
+        let result = match (left.as_number(), right.as_number()) {
+            (Some(left), Some(right)) => self.calculated(node, operator, left, right)?,
+            _ => {
                 let compares = matches!(operator, Less | LessEq | Greater | GreaterEq);
                 let ty = if compares { Type::Bool } else { Type::Number };
                 Unknown::of(ty).never_null().because([&left, &right]).value()

@@ -65,7 +65,8 @@ impl Evaluator<'_> {
             Expression::Traversal(traversal) => (&traversal.expr, &traversal.operators[..]),
             _ => (node, Operators::default()),
         };
-        let (name, at) = (root.as_variable()?.as_str(), self.span(root));
+        let name = root.as_variable()?.as_str();
+        let at = self.span(root);
         let plain = operators.iter().take_while(|operator| !is_splat(operator)).count();
         let steps = self.attempt(|quiet| quiet.steps(&operators[..plain])).ok()?;
         // The last step may be the one that failed, so use the longest prefix that evaluates.
@@ -87,10 +88,13 @@ impl Evaluator<'_> {
             found.map_err(|problem| self.diagnostics.error(*problem))?;
         let consumed = consumed.min(steps.len());
         let value = self.apply(value, &steps[consumed..], |inside, value, done| {
-            let shown = operand_values::describe(value, inside.scope);
-            let written =
-                |shown| (operand_values::format_reference(name, &steps[..consumed + done]), shown);
-            shown.filter(|_| !value.has_sensitive()).map(written).into_iter().collect()
+            if value.has_sensitive() {
+                return Vec::new();
+            }
+            let Some(shown) = operand_values::describe(value, inside.scope) else {
+                return Vec::new();
+            };
+            vec![(operand_values::format_reference(name, &steps[..consumed + done]), shown)]
         })?;
         // `can` and `try` need this: the expression could still fail once the value is known.
         if self.saw_unknown == Some(false) {
@@ -213,16 +217,16 @@ impl Evaluator<'_> {
                 self.splat_unknown(value, each)
             }
             Value::Tuple(items) => Ok(Value::tuple(self.each(items, each)?)),
-            Value::List(s) | Value::Set(s) => {
-                let items = self.each(&s.items, each)?;
-                Ok(self.splat_list(&s.elem, items, each))
+            Value::List(sequence) | Value::Set(sequence) => {
+                let items = self.each(&sequence.items, each)?;
+                Ok(self.splat_list(&sequence.elem, items, each))
             }
-            one => Ok(Value::tuple(self.each(std::slice::from_ref(one), each)?)),
+            single => Ok(Value::tuple(self.each(std::slice::from_ref(single), each)?)),
         }
     }
 
     fn each(&mut self, items: &[Value], each: Operators<'_>) -> Result<Vec<Value>, Reported> {
-        items.iter().map(|item| self.operators(item.clone(), each)).collect()
+        items.iter().map(|element| self.operators(element.clone(), each)).collect()
     }
 
     fn splat_list(&mut self, elem: &Type, items: Vec<Value>, each: Operators<'_>) -> Value {
@@ -233,7 +237,7 @@ impl Evaluator<'_> {
         }
         let types: Vec<Type> = items.iter().map(Value::type_of).collect();
         let list = unify(&types).and_then(|ty| {
-            let items = items.iter().map(|item| item.convert(&ty).ok());
+            let items = items.iter().map(|element| element.convert(&ty).ok());
             Some(Value::list(ty.clone(), items.collect::<Option<Vec<Value>>>()?))
         });
         list.unwrap_or_else(|| Value::tuple(items))
@@ -247,8 +251,9 @@ impl Evaluator<'_> {
                 Type::list(self.operators(element, each)?.type_of())
             }
             Type::Tuple(types) => {
-                let of = |ty: &Type| Value::unknown_not_null(ty.clone());
-                let items = self.each(&types.iter().map(of).collect::<Vec<_>>(), each)?;
+                let elements: Vec<Value> =
+                    types.iter().cloned().map(Value::unknown_not_null).collect();
+                let items = self.each(&elements, each)?;
                 Type::Tuple(items.iter().map(Value::type_of).collect::<Vec<_>>().into())
             }
             // A splat on a single value gives zero or one elements. An operator that is invalid for

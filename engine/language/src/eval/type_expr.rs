@@ -83,8 +83,8 @@ impl Reader {
                 "\"optional\" is valid only as a modifier for an attribute of an object type.",
             );
         }
-        let mut arguments = call.args.iter();
-        let (Some(argument), None) = (arguments.next(), arguments.next()) else {
+        let arguments: Vec<&Expression> = call.args.iter().collect();
+        let [argument] = arguments[..] else {
             return self.refuse(node, format!("The {name} type constructor takes one argument."));
         };
         match name {
@@ -102,7 +102,7 @@ impl Reader {
             return self
                 .refuse(argument, "Tuple type constructor requires a list of element types.");
         };
-        let types: Read<Vec<Type>> = items.iter().map(|item| self.any_type(item)).collect();
+        let types: Read<Vec<Type>> = items.iter().map(|element| self.any_type(element)).collect();
         Ok(Type::Tuple(Arc::new(types?)))
     }
 

@@ -6,15 +6,15 @@ use crate::value::Type;
 const VALUE: &[Param] = &[Param::new("value", Shape::Any).raw()];
 
 pub const TABLE: &[Function] = &[
-    Function::new("issensitive", VALUE, Shape::Bool, |c| Ok(c.args[0].is_sensitive().into())),
-    Function::new("nonsensitive", VALUE, Shape::Any, |c| Ok(c.args[0].bare().clone())),
-    Function::new("sensitive", VALUE, Shape::Any, |c| Ok(c.args[0].clone().sensitive())),
-    Function::new("tobool", VALUE, Shape::Bool, |c| to(c, &Type::Bool)),
-    Function::new("tolist", VALUE, Shape::List, |c| to(c, &Type::list(Type::Any))),
-    Function::new("tomap", VALUE, Shape::Any, |c| to(c, &Type::map(Type::Any))),
-    Function::new("tonumber", VALUE, Shape::Number, |c| to(c, &Type::Number)),
-    Function::new("toset", VALUE, Shape::Set, |c| to(c, &Type::set(Type::Any))),
-    Function::new("tostring", VALUE, Shape::String, |c| to(c, &Type::String)),
+    Function::new("issensitive", VALUE, Shape::Bool, |call| Ok(call.args[0].is_sensitive().into())),
+    Function::new("nonsensitive", VALUE, Shape::Any, |call| Ok(call.args[0].bare().clone())),
+    Function::new("sensitive", VALUE, Shape::Any, |call| Ok(call.args[0].clone().sensitive())),
+    Function::new("tobool", VALUE, Shape::Bool, |call| to(call, &Type::Bool)),
+    Function::new("tolist", VALUE, Shape::List, |call| to(call, &Type::list(Type::Any))),
+    Function::new("tomap", VALUE, Shape::Any, |call| to(call, &Type::map(Type::Any))),
+    Function::new("tonumber", VALUE, Shape::Number, |call| to(call, &Type::Number)),
+    Function::new("toset", VALUE, Shape::Set, |call| to(call, &Type::set(Type::Any))),
+    Function::new("tostring", VALUE, Shape::String, |call| to(call, &Type::String)),
 ];
 
 fn to(call: &Call, ty: &Type) -> Outcome {

@@ -12,23 +12,27 @@ const TEXT: &[Param] = &[Param::new("str", Shape::String)];
 const VALUE: &[Param] = &[Param::new("value", Shape::Any).nullable()];
 
 pub const TABLE: &[Function] = &[
-    Function::new("base64decode", TEXT, Shape::String, |c| {
-        let bytes = BASE64.decode(c.text(0)?.replace(['\r', '\n'], ""));
+    Function::new("base64decode", TEXT, Shape::String, |call| {
+        let bytes = BASE64.decode(call.text(0)?.replace(['\r', '\n'], ""));
         let bytes = bytes.map_err(|_| FunctionError::at(0, "not valid Base64"))?;
         let text = String::from_utf8(bytes);
         Ok(text.map_err(|_| FunctionError::at(0, "the decoded text is not valid UTF-8"))?.into())
     }),
-    Function::new("base64encode", TEXT, Shape::String, |c| Ok(BASE64.encode(c.text(0)?).into())),
-    Function::new("jsondecode", TEXT, Shape::Any, |c| {
-        let json: Result<serde_json::Value, _> = serde_json::from_str(c.text(0)?);
+    Function::new("base64encode", TEXT, Shape::String, |call| {
+        Ok(BASE64.encode(call.text(0)?).into())
+    }),
+    Function::new("jsondecode", TEXT, Shape::Any, |call| {
+        let json: Result<serde_json::Value, _> = serde_json::from_str(call.text(0)?);
         let json =
             json.map_err(|error| FunctionError::at(0, format!("not valid JSON: {error}")))?;
         Ok(Value::from(&json))
     }),
-    Function::new("jsonencode", VALUE, Shape::String, |c| Ok(json(&c.args[0])?.into())),
-    Function::new("sha256", TEXT, Shape::String, |c| Ok(sha256_hex(c.text(0)?.as_bytes()).into())),
-    Function::new("yamldecode", TEXT, Shape::Any, |c| {
-        let json: Result<serde_json::Value, _> = serde_saphyr::from_str(c.text(0)?);
+    Function::new("jsonencode", VALUE, Shape::String, |call| Ok(json(&call.args[0])?.into())),
+    Function::new("sha256", TEXT, Shape::String, |call| {
+        Ok(sha256_hex(call.text(0)?.as_bytes()).into())
+    }),
+    Function::new("yamldecode", TEXT, Shape::Any, |call| {
+        let json: Result<serde_json::Value, _> = serde_saphyr::from_str(call.text(0)?);
         let json = json.map_err(|error| {
             // Drop the source snippet that follows the first line.
             let text = error.to_string();
@@ -37,7 +41,7 @@ pub const TABLE: &[Function] = &[
         })?;
         Ok(Value::from(&json))
     }),
-    Function::new("yamlencode", VALUE, Shape::String, |c| Ok(yaml::write(&c.args[0]).into())),
+    Function::new("yamlencode", VALUE, Shape::String, |call| Ok(yaml::write(&call.args[0]).into())),
 ];
 
 /// The characters that Terraform escapes in JSON. They can only occur inside strings.

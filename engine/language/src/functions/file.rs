@@ -12,26 +12,28 @@ use crate::digest::sha256_hex;
 const PATH: &[Param] = &[Param::new("path", Shape::String)];
 
 pub const TABLE: &[Function] = &[
-    Function::new("basename", PATH, Shape::String, |c| {
-        let path = c.text(0)?.trim_end_matches('/');
+    Function::new("basename", PATH, Shape::String, |call| {
+        let path = call.text(0)?.trim_end_matches('/');
         Ok(path.rsplit('/').next().unwrap_or(path).into())
     }),
-    Function::new("dirname", PATH, Shape::String, |c| {
-        Ok(match c.text(0)?.rsplit_once('/') {
+    Function::new("dirname", PATH, Shape::String, |call| {
+        Ok(match call.text(0)?.rsplit_once('/') {
             None => ".",
             Some(("", _)) => "/",
             Some((parent, _)) => parent,
         }
         .into())
     }),
-    Function::new("file", PATH, Shape::String, |c| Ok(text(c)?.into())),
-    Function::new("filebase64", PATH, Shape::String, |c| Ok(BASE64.encode(bytes(c)?).into())),
-    Function::new("fileexists", PATH, Shape::Bool, |c| match c.ambient.files.read(c.text(0)?) {
-        Ok(_) => Ok(true.into()),
-        Err(FileError::Absent(_)) => Ok(false.into()),
-        Err(error) => Err(unreadable(error)),
+    Function::new("file", PATH, Shape::String, |call| Ok(text(call)?.into())),
+    Function::new("filebase64", PATH, Shape::String, |call| Ok(BASE64.encode(bytes(call)?).into())),
+    Function::new("fileexists", PATH, Shape::Bool, |call| {
+        match call.ambient.files.read(call.text(0)?) {
+            Ok(_) => Ok(true.into()),
+            Err(FileError::Absent(_)) => Ok(false.into()),
+            Err(error) => Err(unreadable(error)),
+        }
     }),
-    Function::new("filesha256", PATH, Shape::String, |c| Ok(sha256_hex(&bytes(c)?).into())),
+    Function::new("filesha256", PATH, Shape::String, |call| Ok(sha256_hex(&bytes(call)?).into())),
 ];
 
 /// Returns the contents of the file named by the first argument.

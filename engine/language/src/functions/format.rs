@@ -13,8 +13,8 @@ const FORMAT: &[Param] = &[Param::new("format", Shape::String)];
 const ARGS: Param = Param::new("args", Shape::Any).nullable();
 
 pub const TABLE: &[Function] = &[
-    Function::new("format", FORMAT, Shape::String, |c| {
-        Ok(format(c.text(0)?, &c.args[1..].iter().collect::<Vec<_>>())?.into())
+    Function::new("format", FORMAT, Shape::String, |call| {
+        Ok(format(call.text(0)?, &call.args[1..].iter().collect::<Vec<_>>())?.into())
     })
     .variadic(ARGS),
     Function::new("formatlist", FORMAT, Shape::Strings, list).variadic(ARGS),
@@ -31,7 +31,11 @@ static VERB: LazyLock<Result<Regex, regex::Error>> = LazyLock::new(|| {
 fn format(pattern: &str, args: &[&Value]) -> Result<String, FunctionError> {
     let verbs = VERB.as_ref()?;
     let mut out = String::new();
-    let (mut end, mut next, mut used) = (0, 0, 0);
+    // The offset after the previous verb.
+    let mut end = 0;
+    // The number of the argument for the current verb, from 1, and the highest such number.
+    let mut next = 0;
+    let mut used = 0;
     for found in verbs.captures_iter(pattern) {
         let whole = found.get_match();
         out.push_str(&pattern[end..whole.start()]);

@@ -15,11 +15,13 @@ const WANTED: Param = Param::new("value", Shape::Any);
 const RANGE_LIMIT: usize = 1024;
 
 pub const TABLE: &[Function] = &[
-    Function::new("alltrue", BOOLS, Shape::Bool, |c| Ok(short_circuit(c.elements(0)?, false))),
-    Function::new("anytrue", BOOLS, Shape::Bool, |c| Ok(short_circuit(c.elements(0)?, true))),
-    Function::new("compact", &[Param::new("list", Shape::Strings)], Shape::Strings, |c| {
-        let items = c.elements(0)?.iter();
-        let kept = items.filter(|item| item.as_str().is_some_and(|text| !text.is_empty()));
+    Function::new("alltrue", BOOLS, Shape::Bool, |call| {
+        Ok(short_circuit(call.elements(0)?, false))
+    }),
+    Function::new("anytrue", BOOLS, Shape::Bool, |call| Ok(short_circuit(call.elements(0)?, true))),
+    Function::new("compact", &[Param::new("list", Shape::Strings)], Shape::Strings, |call| {
+        let items = call.elements(0)?.iter();
+        let kept = items.filter(|element| element.as_str().is_some_and(|text| !text.is_empty()));
         Ok(Value::list(Type::String, kept.cloned()))
     }),
     Function::new("concat", &[ORDERED], Shape::Any, concat).variadic(ORDERED),
@@ -27,32 +29,35 @@ pub const TABLE: &[Function] = &[
         "contains",
         &[Param::new("list", Shape::Elements).partly_known(), WANTED.unknown()],
         Shape::Bool,
-        |c| {
-            let same = c.elements(0)?.iter().map(|item| item.equals(&c.args[1]));
+        |call| {
+            let same = call.elements(0)?.iter().map(|element| element.equals(&call.args[1]));
             Ok(short_circuit(&same.collect::<Vec<_>>(), true))
         },
     ),
-    Function::new("distinct", &[Param::new("list", Shape::List)], Shape::List, |c| {
+    Function::new("distinct", &[Param::new("list", Shape::List)], Shape::List, |call| {
         let mut seen = HashSet::new();
-        let kept = c.elements(0)?.iter().filter(|item| seen.insert(*item)).cloned().collect();
-        Ok(same_kind(&c.args[0], kept))
+        let kept =
+            call.elements(0)?.iter().filter(|element| seen.insert(*element)).cloned().collect();
+        Ok(same_kind(&call.args[0], kept))
     }),
     Function::new("element", &[ORDERED, Param::new("index", Shape::Number)], Shape::Any, element),
     Function::new("flatten", &[LIST], Shape::Any, flatten),
-    Function::new("index", &[Param::new("list", Shape::Ordered), WANTED], Shape::Number, |c| {
-        let is_wanted = |item: &Value| item.equals(&c.args[1]).as_bool() == Some(true);
-        let place = c.elements(0)?.iter().position(is_wanted);
+    Function::new("index", &[Param::new("list", Shape::Ordered), WANTED], Shape::Number, |call| {
+        let is_wanted = |element: &Value| element.equals(&call.args[1]).as_bool() == Some(true);
+        let place = call.elements(0)?.iter().position(is_wanted);
         place.map(Value::from).ok_or_else(|| FunctionError::new("item not found"))
     }),
-    Function::new("one", &[LIST], Shape::Any, |c| match (c.elements(0)?, &c.args[0]) {
+    Function::new("one", &[LIST], Shape::Any, |call| match (call.elements(0)?, &call.args[0]) {
         ([only], _) => Ok(only.clone()),
-        ([], Value::List(s) | Value::Set(s)) => Ok(Value::Null(s.elem.clone())),
+        ([], Value::List(sequence) | Value::Set(sequence)) => {
+            Ok(Value::Null(sequence.elem.clone()))
+        }
         ([], _) => Ok(Value::NULL),
         _ => Err(FunctionError::at(0, "must have either zero or one elements")),
     }),
     Function::new("range", &[], Shape::List, range).variadic(Param::new("params", Shape::Number)),
-    Function::new("reverse", &[LIST], Shape::Any, |c| {
-        Ok(same_kind(&c.args[0], c.elements(0)?.iter().rev().cloned().collect()))
+    Function::new("reverse", &[LIST], Shape::Any, |call| {
+        Ok(same_kind(&call.args[0], call.elements(0)?.iter().rev().cloned().collect()))
     }),
     Function::new(
         "slice",
@@ -64,8 +69,8 @@ pub const TABLE: &[Function] = &[
         Shape::Any,
         slice,
     ),
-    Function::new("sort", &[Param::new("list", Shape::Strings)], Shape::Strings, |c| {
-        let mut texts = c.elements(0)?.to_vec();
+    Function::new("sort", &[Param::new("list", Shape::Strings)], Shape::Strings, |call| {
+        let mut texts = call.elements(0)?.to_vec();
         if texts.iter().any(Value::is_null) {
             return Err(FunctionError::at(0, "cannot sort a list that contains null"));
         }
@@ -77,14 +82,14 @@ pub const TABLE: &[Function] = &[
 /// Wraps `items` in a list if `original` is a list or set, otherwise in a tuple.
 fn same_kind(original: &Value, items: Vec<Value>) -> Value {
     match original {
-        Value::List(s) | Value::Set(s) => Value::list(s.elem.clone(), items),
+        Value::List(sequence) | Value::Set(sequence) => Value::list(sequence.elem.clone(), items),
         _ => Value::tuple(items),
     }
 }
 
 /// Returns `decisive` if any element equals it, even if others are unknown. Null counts as false.
 fn short_circuit(answers: &[Value], decisive: bool) -> Value {
-    let truth = |answer: &Value| answer.as_bool().or(answer.is_null().then_some(false));
+    let truth = |answer: &Value| if answer.is_null() { Some(false) } else { answer.as_bool() };
     if answers.iter().any(|answer| truth(answer) == Some(decisive)) {
         return decisive.into();
     }
@@ -98,9 +103,11 @@ fn concat(call: &Call) -> Outcome {
         call.args.iter().filter_map(Value::elements).flatten().cloned().collect();
     limit::elements(items.len())?;
     let whole = Value::tuple(items);
-    let lists = call.args.iter().all(|arg| matches!(arg, Value::List(_)));
+    if !call.args.iter().all(|arg| matches!(arg, Value::List(_))) {
+        return Ok(whole);
+    }
     let types: Vec<Type> = call.args.iter().map(Value::type_of).collect();
-    let list = unify(&types).filter(|_| lists).and_then(|ty| whole.convert(&ty).ok());
+    let list = unify(&types).and_then(|ty| whole.convert(&ty).ok());
     Ok(list.unwrap_or(whole))
 }
 
@@ -108,7 +115,8 @@ fn concat(call: &Call) -> Outcome {
 fn element(call: &Call) -> Outcome {
     let items = call.elements(0)?;
     let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
-    let place = call.int(1)?.checked_rem_euclid(length).and_then(|at| usize::try_from(at).ok());
+    let place =
+        call.int(1)?.checked_rem_euclid(length).and_then(|index| usize::try_from(index).ok());
     let item = place.and_then(|place| items.get(place)).cloned();
     item.ok_or_else(|| FunctionError::at(0, "the list must not be empty"))
 }
@@ -117,9 +125,10 @@ fn flatten(call: &Call) -> Outcome {
     let mut flat = Flat::default();
     flat.add(&call.args[0]);
     limit::elements(flat.items.len())?;
-    let whole = match flat.unknown_length {
-        true => Unknown::of(Type::Any).never_null().because(call.args).value(),
-        false => Value::tuple(flat.items),
+    let whole = if flat.unknown_length {
+        Unknown::of(Type::Any).never_null().because(call.args).value()
+    } else {
+        Value::tuple(flat.items)
     };
     Ok(whole.sensitive_if(flat.sensitive))
 }
@@ -141,7 +150,9 @@ impl Flat {
         match value.elements() {
             Some(items) => {
                 self.sensitive |= value.is_sensitive();
-                items.iter().for_each(|item| self.add(item));
+                for element in items {
+                    self.add(element);
+                }
             }
             None => self.items.push(value.clone()),
         }

@@ -10,15 +10,15 @@ const MAP: Param = Param::new("map", Shape::Entries).elements();
 pub const TABLE: &[Function] = &[
     Function::new("coalesce", &[], Shape::Any, coalesce)
         .variadic(Param::new("vals", Shape::Any).unknown().nullable()),
-    Function::new("keys", &[MAP], Shape::Any, |c| {
-        let names = entries(c)?.keys().cloned().map(Value::String);
-        Ok(match c.args[0] {
+    Function::new("keys", &[MAP], Shape::Any, |call| {
+        let names = entries(call)?.keys().cloned().map(Value::String);
+        Ok(match call.args[0] {
             Value::Map(_) => Value::list(Type::String, names),
             _ => Value::tuple(names),
         })
     }),
-    Function::new("length", &[Param::new("value", Shape::Any).elements()], Shape::Number, |c| {
-        let value = &c.args[0];
+    Function::new("length", &[Param::new("value", Shape::Any).elements()], Shape::Number, |call| {
+        let value = &call.args[0];
         let count = value.as_str().map(|text| text.chars().count());
         let count = count.or(value.elements().map(<[Value]>::len));
         let count = count.or(value.entries().map(BTreeMap::len));
@@ -29,9 +29,9 @@ pub const TABLE: &[Function] = &[
         .variadic(Param::new("default", Shape::Any).raw()),
     Function::new("merge", &[], Shape::Any, merge)
         .variadic(Param::new("maps", Shape::Entries).elements().nullable()),
-    Function::new("values", &[MAP], Shape::Any, |c| {
-        let values = entries(c)?.values().cloned();
-        Ok(match &c.args[0] {
+    Function::new("values", &[MAP], Shape::Any, |call| {
+        let values = entries(call)?.values().cloned();
+        Ok(match &call.args[0] {
             Value::Map(map) => Value::list(map.elem.clone(), values),
             _ => Value::tuple(values),
         })
@@ -52,8 +52,11 @@ fn entries<'a>(call: &Call<'a>) -> Result<&'a BTreeMap<Text, Value>, FunctionErr
 fn coalesce(call: &Call) -> Outcome {
     let types: Vec<Type> = call.args.iter().map(Value::type_of).collect();
     // An untyped value is compatible with any type.
-    let ty = unify(&types).or(types.contains(&Type::Any).then_some(Type::Any));
-    let ty = ty.ok_or(FunctionError::new("all arguments must have the same type"))?;
+    let ty = match unify(&types) {
+        Some(ty) => ty,
+        None if types.contains(&Type::Any) => Type::Any,
+        None => return Err(FunctionError::new("all arguments must have the same type")),
+    };
     let mut filled = call.args.iter().filter(|arg| !arg.is_null() && arg.as_str() != Some(""));
     let first = filled.next().ok_or(FunctionError::new("every argument is null or empty"))?;
     // An untyped unknown may turn out to be a string, which would make the result a string.
@@ -69,7 +72,8 @@ fn coalesce(call: &Call) -> Outcome {
 }
 
 fn lookup(call: &Call) -> Outcome {
-    let (entries, key) = (entries(call)?, call.text(1)?);
+    let entries = entries(call)?;
+    let key = call.text(1)?;
     if call.args.len() > 3 {
         return Err(FunctionError::at(3, "at most one default value is allowed"));
     }
@@ -99,7 +103,8 @@ fn merge(call: &Call) -> Outcome {
 }
 
 fn zipmap(call: &Call) -> Outcome {
-    let (keys, values) = (call.elements(0)?, call.elements(1)?);
+    let keys = call.elements(0)?;
+    let values = call.elements(1)?;
     if keys.len() != values.len() {
         return Err(FunctionError::new("the number of keys must match the number of values"));
     }

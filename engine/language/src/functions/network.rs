@@ -43,7 +43,8 @@ fn address(network: IpNet, number: u128) -> IpAddr {
 
 /// A negative number counts back from the last address.
 fn host(call: &Call) -> Outcome {
-    let (network, number) = (network(call, 0)?, call.int(1)?);
+    let network = network(call, 0)?;
+    let number = call.int(1)?;
     let from_end = || last(network).checked_sub(u128::from(number.unsigned_abs()) - 1);
     let place = u128::try_from(number).ok().or_else(from_end);
     let place = place.filter(|place| *place <= last(network));

@@ -7,11 +7,11 @@ const ONE: &[Param] = &[Param::new("num", Shape::Number)];
 const NUMBERS: Param = Param::new("numbers", Shape::Number);
 
 pub const TABLE: &[Function] = &[
-    Function::new("ceil", ONE, Shape::Number, |c| Ok(Value::Number(c.number(0)?.ceil()))),
-    Function::new("floor", ONE, Shape::Number, |c| Ok(Value::Number(c.number(0)?.floor()))),
-    Function::new("max", &[NUMBERS], Shape::Number, |c| extreme(numbers(c).max()))
+    Function::new("ceil", ONE, Shape::Number, |call| Ok(Value::Number(call.number(0)?.ceil()))),
+    Function::new("floor", ONE, Shape::Number, |call| Ok(Value::Number(call.number(0)?.floor()))),
+    Function::new("max", &[NUMBERS], Shape::Number, |call| extreme(numbers(call).max()))
         .variadic(NUMBERS),
-    Function::new("min", &[NUMBERS], Shape::Number, |c| extreme(numbers(c).min()))
+    Function::new("min", &[NUMBERS], Shape::Number, |call| extreme(numbers(call).min()))
         .variadic(NUMBERS),
     Function::new("sum", &[Param::new("list", Shape::Elements)], Shape::Number, sum),
 ];

@@ -10,15 +10,15 @@ const PARAMS: &[Param] =
     &[Param::new("pattern", Shape::String), Param::new("string", Shape::String)];
 
 pub const TABLE: &[Function] = &[
-    Function::new("regex", PARAMS, Shape::Any, |c| {
-        let pattern = compile(0, c.text(0)?)?;
-        let found = pattern.captures(c.text(1)?).map(|found| matched(&pattern, &found));
+    Function::new("regex", PARAMS, Shape::Any, |call| {
+        let pattern = compile(0, call.text(0)?)?;
+        let found = pattern.captures(call.text(1)?).map(|found| matched(&pattern, &found));
         found.ok_or(FunctionError::new("pattern did not match any part of the given string"))
     }),
-    Function::new("regexall", PARAMS, Shape::List, |c| {
-        let pattern = compile(0, c.text(0)?)?;
-        limit::elements(pattern.find_iter(c.text(1)?).count())?;
-        let found = pattern.captures_iter(c.text(1)?).map(|found| matched(&pattern, &found));
+    Function::new("regexall", PARAMS, Shape::List, |call| {
+        let pattern = compile(0, call.text(0)?)?;
+        limit::elements(pattern.find_iter(call.text(1)?).count())?;
+        let found = pattern.captures_iter(call.text(1)?).map(|found| matched(&pattern, &found));
         Ok(Value::tuple(found).convert(&Type::list(Type::Any))?)
     }),
 ];

@@ -5,7 +5,7 @@ pub fn replacement(name: &str) -> Option<&'static str> {
     if name.starts_with("core::") {
         return Some("Remove the core:: prefix.");
     }
-    let group = REMOVED.iter().find(|(names, _)| names.split(' ').any(|one| one == name));
+    let group = REMOVED.iter().find(|(names, _)| names.split(' ').any(|removed| removed == name));
     group.map(|(_, instead)| *instead)
 }
 

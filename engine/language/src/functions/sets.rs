@@ -9,17 +9,17 @@ use crate::value::{Type, Value, unify};
 const SET: Param = Param::new("set", Shape::Set);
 
 pub const TABLE: &[Function] = &[
-    Function::new("setintersection", &[SET], Shape::Set, |c| {
-        choose(c, |item, others| others.iter().all(|other| other.contains(item)))
+    Function::new("setintersection", &[SET], Shape::Set, |call| {
+        choose(call, |element, others| others.iter().all(|other| other.contains(element)))
     })
     .variadic(SET),
     Function::new("setproduct", &[], Shape::Any, product)
         .variadic(Param::new("sets", Shape::Elements).elements()),
-    Function::new("setsubtract", &[SET, SET], Shape::Set, |c| {
-        choose(c, |item, others| !others.iter().any(|other| other.contains(item)))
+    Function::new("setsubtract", &[SET, SET], Shape::Set, |call| {
+        choose(call, |element, others| !others.iter().any(|other| other.contains(element)))
     }),
-    Function::new("setunion", &[SET], Shape::Set, |c| {
-        let (ty, sets) = of_one_type(c)?;
+    Function::new("setunion", &[SET], Shape::Set, |call| {
+        let (ty, sets) = of_one_type(call)?;
         let items = sets.iter().filter_map(Value::elements).flatten().cloned();
         Value::tuple(items).convert(&ty).map_err(|_| incompatible_types())
     })
@@ -47,7 +47,7 @@ fn choose(call: &Call, keep: fn(&Value, &[HashSet<&Value>]) -> bool) -> Outcome 
     let mut sets = sets.iter().filter_map(Value::elements);
     let first = sets.next().unwrap_or_default();
     let others: Vec<HashSet<&Value>> = sets.map(|set| set.iter().collect()).collect();
-    let kept = first.iter().filter(|item| keep(item, &others)).cloned();
+    let kept = first.iter().filter(|element| keep(element, &others)).cloned();
     Value::tuple(kept).convert(&ty).map_err(|_| incompatible_types())
 }
 

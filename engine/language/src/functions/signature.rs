@@ -124,10 +124,10 @@ impl Shape {
             Type::Map(_) | Type::Object(_) => self == Shape::Entries,
             Type::Bool | Type::Number | Type::String => false,
         };
-        match fits {
-            true => Ok(arg.clone()),
-            false => Err(format!("{wanted} is required, not {}", ty.friendly_name())),
+        if !fits {
+            return Err(format!("{wanted} is required, not {}", ty.friendly_name()));
         }
+        Ok(arg.clone())
     }
 }
 
@@ -264,7 +264,8 @@ impl Function {
             return Err(FunctionError::new(problem));
         }
         let mut ready = Vec::with_capacity(args.len());
-        let (mut sensitive, mut waits) = (false, false);
+        let mut sensitive = false;
+        let mut waits = false;
         for (index, arg) in args.iter().enumerate() {
             let Some(param) = self.param(index) else { break };
             let (arg, hidden) = param.receive(arg).map_err(|why| FunctionError::at(index, why))?;
@@ -278,10 +279,10 @@ impl Function {
             return Ok(result.value().sensitive_if(sensitive));
         }
         let result = (self.run)(&Call { args: &ready, ambient });
-        match args.iter().any(Value::has_sensitive) {
-            true => Ok(result.map_err(FunctionError::redacted)?.sensitive_if(sensitive)),
-            false => result,
+        if args.iter().any(Value::has_sensitive) {
+            return Ok(result.map_err(FunctionError::redacted)?.sensitive_if(sensitive));
         }
+        result
     }
 
     pub(crate) fn param(&self, index: usize) -> Option<&Param> {
@@ -290,10 +291,13 @@ impl Function {
 
     /// Returns a message fragment if `given` is not a valid number of arguments.
     pub(crate) fn arity_error(&self, given: usize) -> Option<String> {
-        let missing = self.params.get(given);
-        let missing = missing.map(|missing| format!("missing value for {:?}", missing.name));
+        if let Some(missing) = self.params.get(given) {
+            return Some(format!("missing value for {:?}", missing.name));
+        }
         let max = self.params.len();
-        let surplus = given > max && self.rest.is_none();
-        missing.or(surplus.then(|| format!("expected at most {max} argument(s)")))
+        if given > max && self.rest.is_none() {
+            return Some(format!("expected at most {max} argument(s)"));
+        }
+        None
     }
 }

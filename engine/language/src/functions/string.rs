@@ -10,19 +10,21 @@ const ONE: &[Param] = &[TEXT];
 const TWO: &[Param] = &[TEXT, PART];
 
 pub const TABLE: &[Function] = &[
-    Function::new("chomp", ONE, Shape::String, |c| {
-        Ok(c.text(0)?.trim_end_matches(['\r', '\n']).into())
+    Function::new("chomp", ONE, Shape::String, |call| {
+        Ok(call.text(0)?.trim_end_matches(['\r', '\n']).into())
     }),
-    Function::new("endswith", TWO, Shape::Bool, |c| Ok(c.text(0)?.ends_with(c.text(1)?).into())),
-    Function::new("indent", &[Param::new("spaces", Shape::Number), TEXT], Shape::String, |c| {
-        let spaces = usize::try_from(c.int(0)?).ok().filter(|spaces| *spaces <= 1024);
+    Function::new("endswith", TWO, Shape::Bool, |call| {
+        Ok(call.text(0)?.ends_with(call.text(1)?).into())
+    }),
+    Function::new("indent", &[Param::new("spaces", Shape::Number), TEXT], Shape::String, |call| {
+        let spaces = usize::try_from(call.int(0)?).ok().filter(|spaces| *spaces <= 1024);
         let spaces = spaces.ok_or_else(|| FunctionError::at(0, "must be between 0 and 1024"))?;
-        limit::text(c.text(1)?.matches('\n').count() * spaces)?;
-        Ok(c.text(1)?.replace('\n', &format!("\n{}", " ".repeat(spaces))).into())
+        limit::text(call.text(1)?.matches('\n').count() * spaces)?;
+        Ok(call.text(1)?.replace('\n', &format!("\n{}", " ".repeat(spaces))).into())
     }),
     Function::new("join", &[Param::new("separator", Shape::String)], Shape::String, join)
         .variadic(Param::new("lists", Shape::Strings)),
-    Function::new("lower", ONE, Shape::String, |c| Ok(c.text(0)?.to_lowercase().into())),
+    Function::new("lower", ONE, Shape::String, |call| Ok(call.text(0)?.to_lowercase().into())),
     Function::new(
         "replace",
         &[TEXT, PART, Param::new("replace", Shape::String)],
@@ -30,30 +32,32 @@ pub const TABLE: &[Function] = &[
         replace,
     ),
     Function::new("split", &[Param::new("separator", Shape::String), TEXT], Shape::Strings, split),
-    Function::new("startswith", TWO, Shape::Bool, |c| {
-        Ok(c.text(0)?.starts_with(c.text(1)?).into())
+    Function::new("startswith", TWO, Shape::Bool, |call| {
+        Ok(call.text(0)?.starts_with(call.text(1)?).into())
     }),
-    Function::new("strcontains", TWO, Shape::Bool, |c| Ok(c.text(0)?.contains(c.text(1)?).into())),
+    Function::new("strcontains", TWO, Shape::Bool, |call| {
+        Ok(call.text(0)?.contains(call.text(1)?).into())
+    }),
     Function::new(
         "substr",
         &[TEXT, Param::new("offset", Shape::Number), Param::new("length", Shape::Number)],
         Shape::String,
         substr,
     ),
-    Function::new("trim", TWO, Shape::String, |c| {
-        let cutset: Vec<char> = c.text(1)?.chars().collect();
-        Ok(c.text(0)?.trim_matches(cutset.as_slice()).into())
+    Function::new("trim", TWO, Shape::String, |call| {
+        let cutset: Vec<char> = call.text(1)?.chars().collect();
+        Ok(call.text(0)?.trim_matches(cutset.as_slice()).into())
     }),
-    Function::new("trimprefix", TWO, Shape::String, |c| {
-        let text = c.text(0)?;
-        Ok(text.strip_prefix(c.text(1)?).unwrap_or(text).into())
+    Function::new("trimprefix", TWO, Shape::String, |call| {
+        let text = call.text(0)?;
+        Ok(text.strip_prefix(call.text(1)?).unwrap_or(text).into())
     }),
-    Function::new("trimspace", ONE, Shape::String, |c| Ok(c.text(0)?.trim().into())),
-    Function::new("trimsuffix", TWO, Shape::String, |c| {
-        let text = c.text(0)?;
-        Ok(text.strip_suffix(c.text(1)?).unwrap_or(text).into())
+    Function::new("trimspace", ONE, Shape::String, |call| Ok(call.text(0)?.trim().into())),
+    Function::new("trimsuffix", TWO, Shape::String, |call| {
+        let text = call.text(0)?;
+        Ok(text.strip_suffix(call.text(1)?).unwrap_or(text).into())
     }),
-    Function::new("upper", ONE, Shape::String, |c| Ok(c.text(0)?.to_uppercase().into())),
+    Function::new("upper", ONE, Shape::String, |call| Ok(call.text(0)?.to_uppercase().into())),
 ];
 
 fn join(call: &Call) -> Outcome {
@@ -68,7 +72,9 @@ fn join(call: &Call) -> Outcome {
 
 /// A search string enclosed in slashes is a regular expression.
 fn replace(call: &Call) -> Outcome {
-    let (text, find, with) = (call.text(0)?, call.text(1)?, call.text(2)?);
+    let text = call.text(0)?;
+    let find = call.text(1)?;
+    let with = call.text(2)?;
     let longest = |count: usize| limit::text(with.len().saturating_mul(count));
     match find.strip_prefix('/').and_then(|rest| rest.strip_suffix('/')) {
         Some(pattern) => {
@@ -85,7 +91,8 @@ fn replace(call: &Call) -> Outcome {
 
 /// An empty separator splits the string into characters.
 fn split(call: &Call) -> Outcome {
-    let (separator, text) = (call.text(0)?, call.text(1)?);
+    let separator = call.text(0)?;
+    let text = call.text(1)?;
     limit::elements(text.matches(separator).count())?;
     let parts: Vec<Value> = match separator {
         "" => text.chars().map(|c| c.to_string().into()).collect(),
@@ -96,12 +103,12 @@ fn split(call: &Call) -> Outcome {
 
 /// A negative offset counts from the end. A negative length selects the rest of the string.
 fn substr(call: &Call) -> Outcome {
-    let (text, offset, length) = (call.text(0)?, call.int(1)?, call.int(2)?);
+    let text = call.text(0)?;
+    let offset = call.int(1)?;
+    let length = call.int(2)?;
     let number = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-    let skip = match offset < 0 {
-        true => text.chars().count().saturating_sub(number(offset.unsigned_abs())),
-        false => number(offset.unsigned_abs()),
-    };
+    let distance = number(offset.unsigned_abs());
+    let skip = if offset < 0 { text.chars().count().saturating_sub(distance) } else { distance };
     let most = if length < 0 { usize::MAX } else { number(length.unsigned_abs()) };
     Ok(text.chars().skip(skip).take(most).collect::<String>().into())
 }

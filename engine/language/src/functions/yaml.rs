@@ -8,9 +8,12 @@ use crate::value::{Text, Value};
 /// Returns `None` if a document is invalid or is neither a mapping nor a sequence.
 pub fn normalize_yaml(text: &str) -> Option<String> {
     let documents: Vec<Json> = serde_saphyr::from_multiple(text).ok()?;
-    let keyed = |json: &Json| json.is_object() || json.is_array();
+    let is_collection = |json: &Json| json.is_object() || json.is_array();
+    if documents.is_empty() || !documents.iter().all(is_collection) {
+        return None;
+    }
     let normal: Vec<String> = documents.iter().map(|json| write(&json.into())).collect();
-    (!documents.is_empty() && documents.iter().all(keyed)).then(|| normal.join("---\n"))
+    Some(normal.join("---\n"))
 }
 
 /// Encodes a known value as a YAML document.
@@ -32,8 +35,7 @@ enum Place {
 }
 
 fn node(value: &Value, place: Place, out: &mut String) {
-    let (items, entries) = (value.elements(), value.entries());
-    if let Some(items) = items.filter(|items| !items.is_empty()) {
+    if let Some(items) = value.elements().filter(|items| !items.is_empty()) {
         let column = match place {
             Place::Document => 0,
             Place::Item(column) => column + 2,
@@ -45,7 +47,7 @@ fn node(value: &Value, place: Place, out: &mut String) {
             out.push_str("- ");
             node(item, Place::Item(column), out);
         }
-    } else if let Some(entries) = entries.filter(|entries| !entries.is_empty()) {
+    } else if let Some(entries) = value.entries().filter(|entries| !entries.is_empty()) {
         let column = match place {
             Place::Document => 0,
             Place::Item(column) | Place::Key(column) => column + 2,
@@ -96,9 +98,10 @@ fn scalar(value: &Value, place: Place, out: &mut String) {
 fn quoted(text: &Text) -> String {
     let mut out = String::new();
     for c in Json::from(text.as_ref()).to_string().chars() {
-        match is_plain(c) {
-            true => out.push(c),
-            false => out.push_str(&format!("\\u{:04x}", u32::from(c))),
+        if is_plain(c) {
+            out.push(c);
+        } else {
+            out.push_str(&format!("\\u{:04x}", u32::from(c)));
         }
     }
     out

@@ -33,6 +33,9 @@ pub(super) fn escape(text: &str) -> Option<(char, usize)> {
 }
 
 fn code_point(digits: &str) -> Option<char> {
-    let is_number = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    char::from_u32(u32::from_str_radix(digits, 16).ok().filter(|_| is_number)?)
+    // `from_str_radix` would also accept a sign.
+    if !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    char::from_u32(u32::from_str_radix(digits, 16).ok()?)
 }

@@ -54,7 +54,7 @@ impl<'a> Lexer<'a> {
         self.spaces = self.skip_spaces();
         let start = self.at;
         if start == self.text.len() {
-            return (!self.modes.is_empty()).then_some(Err(LexError));
+            return if self.modes.is_empty() { None } else { Some(Err(LexError)) };
         }
         let kind = self.token();
         Some(kind.map(|kind| (kind, start..self.at)).ok_or(LexError))

@@ -54,7 +54,7 @@ impl VisitMut for Normalizer<'_> {
     fn visit_heredoc_template_mut(&mut self, node: &mut HeredocTemplate) {
         let opening = node.template.span().and_then(|span| self.text.get(..span.start));
         let line = opening.and_then(|text| text.lines().last()).unwrap_or("");
-        let flush = line.rfind("<<").is_some_and(|at| line[at..].starts_with("<<-"));
+        let flush = line.rfind("<<").is_some_and(|start| line[start..].starts_with("<<-"));
         let form = if flush { Form::Indented } else { Form::Lines };
         rewrite(self.text, &mut node.template, form);
         visit_heredoc_template_mut(self, node);
@@ -62,7 +62,8 @@ impl VisitMut for Normalizer<'_> {
 
     /// Keys cannot be modified in place, so the object is rebuilt if a key needs normalizing.
     fn visit_object_mut(&mut self, node: &mut Object) {
-        if node.iter().any(|(key, _)| matches!(key, ObjectKey::Expression(e) if !is_plain(e))) {
+        if node.iter().any(|(key, _)| matches!(key, ObjectKey::Expression(expr) if !is_plain(expr)))
+        {
             let normalized =
                 std::mem::take(node).into_iter().map(|(key, value)| (self.key(key), value));
             *node = normalized.collect::<Vec<(ObjectKey, ObjectValue)>>().into_iter().collect();
@@ -142,7 +143,7 @@ fn rewrite(text: &str, template: &mut Template, form: Form) {
     let mut parts = Vec::new();
     collect(template, &mut parts);
     let mut tokens = Vec::new();
-    for (at, part) in parts.iter_mut().enumerate() {
+    for (index, part) in parts.iter_mut().enumerate() {
         let literal = match part {
             Part::Literal(literal) => literal,
             Part::Control(strip) => {
@@ -153,9 +154,9 @@ fn rewrite(text: &str, template: &mut Template, form: Form) {
         let read = std::mem::take(literal.value_mut());
         let raw = literal.span().and_then(|span| text.get(span)).unwrap_or(&read);
         if form == Form::Quoted {
-            tokens.push(Token::Text(at, unescape(raw).unwrap_or_else(|| raw.to_owned())));
+            tokens.push(Token::Text(index, unescape(raw).unwrap_or_else(|| raw.to_owned())));
         } else {
-            tokens.extend(raw.split_inclusive('\n').map(|line| Token::Text(at, unmark(line))));
+            tokens.extend(raw.split_inclusive('\n').map(|line| Token::Text(index, unmark(line))));
         }
     }
     strip(&mut tokens);
@@ -163,8 +164,8 @@ fn rewrite(text: &str, template: &mut Template, form: Form) {
         unindent(&mut tokens);
     }
     for token in tokens {
-        if let Token::Text(at, piece) = token
-            && let Part::Literal(literal) = &mut parts[at]
+        if let Token::Text(index, piece) = token
+            && let Part::Literal(literal) = &mut parts[index]
         {
             literal.value_mut().push_str(&piece);
         }
@@ -173,13 +174,16 @@ fn rewrite(text: &str, template: &mut Template, form: Form) {
 
 /// Applies `~`, which trims the whitespace of the adjacent token.
 fn strip(tokens: &mut [Token]) {
-    for at in 0..tokens.len() {
-        let Token::Control(strip) = tokens[at] else { continue };
-        if let (true, Some(Token::Text(_, before))) = (strip.strip_start(), tokens[..at].last_mut())
+    for index in 0..tokens.len() {
+        let Token::Control(strip) = tokens[index] else { continue };
+        if strip.strip_start()
+            && let Some(Token::Text(_, before)) = tokens[..index].last_mut()
         {
             before.truncate(before.trim_end().len());
         }
-        if let (true, Some(Token::Text(_, after))) = (strip.strip_end(), tokens.get_mut(at + 1)) {
+        if strip.strip_end()
+            && let Some(Token::Text(_, after)) = tokens.get_mut(index + 1)
+        {
             *after = after.trim_start().to_owned();
         }
     }
@@ -192,21 +196,21 @@ fn unindent(tokens: &mut [Token]) {
     let mut least = usize::MAX;
     let mut leading = Vec::new();
     let mut line_start = true;
-    for (at, token) in tokens.iter().enumerate() {
+    for (index, token) in tokens.iter().enumerate() {
         if std::mem::take(&mut line_start) {
             match token {
                 Token::Text(_, text) if text.trim().is_empty() && text.ends_with('\n') => {}
                 Token::Text(_, text) => {
                     least = least.min(text.chars().take_while(|c| c.is_whitespace()).count());
-                    leading.push(at);
+                    leading.push(index);
                 }
                 Token::Control(_) => least = 0,
             }
         }
         line_start = matches!(token, Token::Text(_, text) if text.ends_with('\n'));
     }
-    for at in leading {
-        if let Token::Text(_, text) = &mut tokens[at] {
+    for index in leading {
+        if let Token::Text(_, text) = &mut tokens[index] {
             *text = text.chars().skip(least).collect();
         }
     }

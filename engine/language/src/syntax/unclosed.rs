@@ -20,9 +20,14 @@ pub(super) fn find(text: &str) -> Option<Unclosed> {
         Err(problem) => return Some(problem),
     };
     // A quote after `"${` was probably meant to end the outer string, so report the `${`.
-    let in_quote = |pair: &&[Open]| pair[0].0 == Kind::OpenQuote && pair[1].0.brackets() == 1;
-    let marker = open.windows(2).find(in_quote).map(|pair| &pair[1]);
-    marker.or(open.last()).map(|open| unclosed(text, open))
+    for pair in open.windows(2) {
+        if let [(Kind::OpenQuote, _), inner @ (kind, _)] = pair
+            && kind.brackets() == 1
+        {
+            return Some(unclosed(text, inner));
+        }
+    }
+    open.last().map(|open| unclosed(text, open))
 }
 
 /// Returns true if more lines could complete the text, because it has an open bracket, heredoc or

@@ -157,7 +157,7 @@ fn parse_bool(text: &str) -> Result<bool, ConvertError> {
 /// Converts the elements of a list, set or tuple, and returns them with their common type.
 fn elements(value: &Value, elem: &Type, ty: &Type) -> Result<(Type, Vec<Value>), ConvertError> {
     let (items, given) = match value {
-        Value::List(s) | Value::Set(s) => (&s.items, Some(&s.elem)),
+        Value::List(sequence) | Value::Set(sequence) => (&sequence.items, Some(&sequence.elem)),
         Value::Tuple(items) => (&**items, None),
         _ => return Err(ConvertError::required(ty)),
     };
@@ -181,13 +181,16 @@ fn common(items: Vec<Value>, elem: &Type, kind: &str) -> Result<(Type, Vec<Value
     let types: Vec<Type> = items.iter().map(Value::type_of).collect();
     let disagree = || ConvertError::new(format!("all {kind} elements must have the same type"));
     let common = shared(&types, kind).ok_or_else(disagree)?;
-    let is_open = |item: &Value| item.is_unknown() && item.type_of() == Type::Any;
+    let is_open = |element: &Value| element.is_unknown() && element.type_of() == Type::Any;
     if matches!(common, Type::Number | Type::Bool) && items.iter().any(is_open) {
         // An untyped unknown may turn out to be a string, which would make all elements strings.
         let unknown = Unknown::of(Type::Any).because(&items).value();
-        let open = |item: &Value| match item.is_null() {
-            true => Value::NULL,
-            false => unknown.clone().sensitive_if(item.is_sensitive()),
+        let open = |element: &Value| {
+            if element.is_null() {
+                Value::NULL
+            } else {
+                unknown.clone().sensitive_if(element.is_sensitive())
+            }
         };
         return Ok((Type::Any, items.iter().map(open).collect()));
     }
@@ -208,7 +211,7 @@ fn common(items: Vec<Value>, elem: &Type, kind: &str) -> Result<(Type, Vec<Value
 }
 
 fn converted(items: &[Value], ty: &Type) -> Option<Vec<Value>> {
-    items.iter().map(|item| item.convert(ty).ok()).collect()
+    items.iter().map(|element| element.convert(ty).ok()).collect()
 }
 
 /// Returns the common type of the elements. In a map, nulls take the type of the other elements if
@@ -232,10 +235,13 @@ fn has_untyped_unknown(value: &Value) -> bool {
 
 /// Converts a value to a list or set.
 fn sequence(value: &Value, elem: &Type, ty: &Type) -> Converted {
-    if let (Value::List(s), Type::List(_)) | (Value::Set(s), Type::Set(_)) = (value, ty)
-        && s.elem == *elem
-    {
-        return Ok(value.clone());
+    match (value, ty) {
+        (Value::List(given), Type::List(_)) | (Value::Set(given), Type::Set(_))
+            if given.elem == *elem =>
+        {
+            return Ok(value.clone());
+        }
+        _ => {}
     }
     let (elem, items) = elements(value, elem, ty)?;
     Ok(match ty {
@@ -250,8 +256,8 @@ fn sequence(value: &Value, elem: &Type, ty: &Type) -> Converted {
 fn tuple(value: &Value, types: &[Type], ty: &Type) -> Converted {
     let Value::Tuple(items) = value else { return Err(ConvertError::required(ty)) };
     if items.len() != types.len() {
-        let (want, have) = (types.len(), items.len());
-        let message = format!("tuple of {want} elements required, but this has {have}");
+        let message =
+            format!("tuple of {} elements required, but this has {}", types.len(), items.len());
         return Err(ConvertError::new(message));
     }
     let convert = |(index, (item, ty)): (usize, (&Value, &Type))| {

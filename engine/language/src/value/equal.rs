@@ -8,7 +8,8 @@ impl Value {
     ///
     /// Values of different types are different, but nulls of all types are equal.
     pub fn equals(&self, other: &Value) -> Value {
-        let (a, b) = (self.revealed(), other.revealed());
+        let a = self.revealed();
+        let b = other.revealed();
         let answer = match compare(&a, &b) {
             Some(equal) => Value::Bool(equal),
             None => Unknown::of(Type::Bool).never_null().because([&a, &b]).value(),
@@ -28,21 +29,24 @@ fn compare(a: &Value, b: &Value) -> Option<bool> {
         (Value::String(a), Value::String(b)) => Some(a == b),
         _ if a.type_of() != b.type_of() => different_types(a, b),
         (Value::Map(_) | Value::Object(_), _) => {
-            let (a, b) = (a.entries()?, b.entries()?);
+            let a = a.entries()?;
+            let b = b.entries()?;
             if a.keys().eq(b.keys()) { all(a.values().zip(b.values())) } else { Some(false) }
         }
-        (Value::Set(one), Value::Set(other)) if !(a.is_wholly_known() && b.is_wholly_known()) => {
-            compare_sets(&one.items, &other.items)
+        (Value::Set(a_set), Value::Set(b_set)) if !(a.is_wholly_known() && b.is_wholly_known()) => {
+            compare_sets(&a_set.items, &b_set.items)
         }
         _ => {
-            let (a, b) = (a.elements()?, b.elements()?);
+            let a = a.elements()?;
+            let b = b.elements()?;
             if a.len() != b.len() { Some(false) } else { all(a.iter().zip(b)) }
         }
     }
 }
 
 fn compare_unknown(a: &Value, b: &Value) -> Option<bool> {
-    let (a_certain, b_certain) = (a.is_never_null(), b.is_never_null());
+    let a_certain = a.is_never_null();
+    let b_certain = b.is_never_null();
     if (a.is_null() && b_certain) || (b.is_null() && a_certain) {
         return Some(false);
     }
@@ -54,12 +58,11 @@ fn compare_unknown(a: &Value, b: &Value) -> Option<bool> {
 
 /// Compares sets that are not wholly known. They differ if one has an element that cannot equal any
 /// element of the other. Otherwise the result is unknown.
-fn compare_sets(one: &[Value], other: &[Value]) -> Option<bool> {
-    let alone = |items: &[Value], among: &[Value]| {
-        items.iter().any(|item| among.iter().all(|peer| compare(item, peer) == Some(false)))
+fn compare_sets(a: &[Value], b: &[Value]) -> Option<bool> {
+    let has_unmatched = |set: &[Value], others: &[Value]| {
+        set.iter().any(|element| others.iter().all(|other| compare(element, other) == Some(false)))
     };
-    let differ = alone(one, other) || alone(other, one);
-    differ.then_some(false)
+    if has_unmatched(a, b) || has_unmatched(b, a) { Some(false) } else { None }
 }
 
 /// Compares values of different types. The result is unknown if the types may still turn out equal.

@@ -83,17 +83,17 @@ impl Type {
             Some("string") => return Some(Type::String),
             _ => {}
         }
-        let of = json.get(1)?;
+        let argument = json.get(1)?;
         match json.get(0)?.as_str()? {
-            "list" => Some(Type::list(Type::from_json(of)?)),
-            "set" => Some(Type::set(Type::from_json(of)?)),
-            "map" => Some(Type::map(Type::from_json(of)?)),
+            "list" => Some(Type::list(Type::from_json(argument)?)),
+            "set" => Some(Type::set(Type::from_json(argument)?)),
+            "map" => Some(Type::map(Type::from_json(argument)?)),
             "tuple" => {
-                let types = of.as_array()?.iter().map(Type::from_json);
+                let types = argument.as_array()?.iter().map(Type::from_json);
                 Some(Type::Tuple(Arc::new(types.collect::<Option<_>>()?)))
             }
             "object" => {
-                let attrs = of.as_object()?.iter();
+                let attrs = argument.as_object()?.iter();
                 let attrs =
                     attrs.map(|(name, ty)| Some((Text::from(&**name), Type::from_json(ty)?)));
                 Some(Type::object(attrs.collect::<Option<Vec<_>>>()?))

@@ -201,7 +201,7 @@ impl Value {
     /// Returns the elements of a known list, set or tuple, even a sensitive one.
     pub fn elements(&self) -> Option<&[Value]> {
         match self.bare() {
-            Value::List(s) | Value::Set(s) => Some(&s.items),
+            Value::List(sequence) | Value::Set(sequence) => Some(&sequence.items),
             Value::Tuple(items) => Some(items),
             _ => None,
         }
@@ -245,8 +245,8 @@ impl Value {
                 let items = items.map(|(index, item)| new(&index.to_string(), item));
                 let items = items.collect::<Result<Vec<_>, E>>()?;
                 Ok(match self {
-                    Value::List(s) => Value::list(s.elem.clone(), items),
-                    Value::Set(s) => Value::set(s.elem.clone(), items),
+                    Value::List(list) => Value::list(list.elem.clone(), items),
+                    Value::Set(set) => Value::set(set.elem.clone(), items),
                     _ => Value::tuple(items),
                 })
             }

@@ -54,9 +54,9 @@ impl Number {
     pub(crate) fn from_f64(double: f64) -> Option<Number> {
         const BOUND: f64 = -(i64::MIN as f64);
         if double.fract() != 0.0 {
-            return double.is_finite().then_some(Number(Form::Fraction(double)));
+            return if double.is_finite() { Some(Number(Form::Fraction(double))) } else { None };
         }
-        (-BOUND < double && double < BOUND).then_some(Number::from(double as i64))
+        if -BOUND < double && double < BOUND { Some(Number::from(double as i64)) } else { None }
     }
 
     /// Returns true if this is a whole number.
@@ -86,7 +86,7 @@ impl Number {
 
     /// Returns the quotient, which may be a fraction.
     pub fn div(&self, other: &Number) -> Result<Number, NumberError> {
-        let exact = |a: i64, b: i64| a.checked_div(b).filter(|_| a.checked_rem(b) == Some(0));
+        let exact = |a: i64, b: i64| if a.checked_rem(b)? == 0 { a.checked_div(b) } else { None };
         self.combined(other.divisor()?, exact, |a, b| a / b)
     }
 
@@ -106,13 +106,13 @@ impl Number {
         whole: fn(i64, i64) -> Option<i64>,
         double: fn(f64, f64) -> f64,
     ) -> Result<Number, NumberError> {
-        let both = self.as_i64().zip(other.as_i64());
-        match both.and_then(|(a, b)| whole(a, b)) {
-            Some(whole) => Ok(Number::from(whole)),
-            None => {
-                Number::from_f64(double(self.as_f64(), other.as_f64())).ok_or(NumberError::TooLarge)
-            }
+        if let Some(a) = self.as_i64()
+            && let Some(b) = other.as_i64()
+            && let Some(result) = whole(a, b)
+        {
+            return Ok(Number::from(result));
         }
+        Number::from_f64(double(self.as_f64(), other.as_f64())).ok_or(NumberError::TooLarge)
     }
 
     /// Rounds down to an integer.
@@ -226,7 +226,9 @@ mod tests {
 
     #[test]
     fn whole_numbers_stay_exact_or_are_refused() {
-        let (max, one, two) = (Number::from(i64::MAX), Number::from(1), Number::from(2));
+        let max = Number::from(i64::MAX);
+        let one = Number::from(1);
+        let two = Number::from(2);
         assert_eq!(max.sub(&one).unwrap().to_string(), "9223372036854775806");
         assert_eq!(max.add(&one), Err(NumberError::TooLarge));
         assert_eq!(max.mul(&two), Err(NumberError::TooLarge));

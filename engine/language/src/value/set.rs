@@ -25,9 +25,9 @@ impl Value {
 /// Sorts as Terraform does: known values, then null, then unknown. Strings sort by bytes, numbers
 /// by value, `false` before `true`, and compound values by their serialized form.
 fn sort(items: &mut [Value]) {
-    let compound = |item: &Value| item.elements().is_some() || item.entries().is_some();
+    let compound = |element: &Value| element.elements().is_some() || element.entries().is_some();
     if items.iter().any(compound) {
-        items.sort_by_cached_key(|item| (rank(item), key(item)));
+        items.sort_by_cached_key(|element| (rank(element), key(element)));
     } else {
         items.sort_by(order);
     }
@@ -72,7 +72,7 @@ fn write_key(value: &Value, out: &mut String) {
         Value::Bool(truth) => out.push(if *truth { 'T' } else { 'F' }),
         Value::Number(number) => out.push_str(&number.to_string()),
         Value::String(text) => out.push_str(&super::console::quote(text)),
-        Value::List(s) | Value::Set(s) => parts('[', &mut s.items.iter(), ']'),
+        Value::List(sequence) | Value::Set(sequence) => parts('[', &mut sequence.items.iter(), ']'),
         Value::Tuple(items) => parts('<', &mut items.iter(), '>'),
         Value::Object(attrs) => parts('<', &mut attrs.values(), '>'),
         Value::Map(map) => {

@@ -65,7 +65,9 @@ impl Type {
     /// `object({...})` of required attributes.
     pub fn object<K: Into<Text>>(attrs: impl IntoIterator<Item = (K, Type)>) -> Type {
         let required = |ty| ObjectAttr { ty, optional: false, default: None };
-        Type::Object(Arc::new(attrs.into_iter().map(|(k, ty)| (k.into(), required(ty))).collect()))
+        Type::Object(Arc::new(
+            attrs.into_iter().map(|(name, ty)| (name.into(), required(ty))).collect(),
+        ))
     }
 
     /// Returns true if the type contains `any` at any depth.

@@ -13,11 +13,11 @@ pub(crate) fn unify(types: &[Type]) -> Option<Type> {
     let known: Vec<&Type> = types.iter().filter(|ty| **ty != Type::Any).collect();
     let all = |is: fn(&Type) -> bool| known.iter().all(|ty| is(ty));
     if all(Type::is_primitive) {
-        return if known.iter().all(|ty| *ty == known[0]) {
-            Some(known[0].clone())
-        } else {
-            known.contains(&&Type::String).then_some(Type::String)
-        };
+        if known.iter().all(|ty| *ty == known[0]) {
+            return Some(known[0].clone());
+        }
+        // Numbers and bools convert to strings, but not to each other.
+        return if known.contains(&&Type::String) { Some(Type::String) } else { None };
     }
     let is_sequence = all(|ty| matches!(ty, Type::List(_) | Type::Tuple(_) | Type::Set(_)));
     if !is_sequence && !all(|ty| matches!(ty, Type::Map(_) | Type::Object(_))) {

@@ -44,13 +44,13 @@ impl Checker<'_> {
             let summary = "Configuration for import target does not exist";
             self.diags.error(Diagnostic::error(summary, detail).at(import.to).help(help));
         }
-        let own = |expr: &Expr| {
-            let is_own = |reference: &Reference| {
+        let refers_to_target = |expr: &&Expr| {
+            let is_target = |reference: &Reference| {
                 reference.root == block.kind && reference.path.first() == Some(&block.name)
             };
-            module.0.is_empty() && references(expr).iter().any(is_own)
+            module.0.is_empty() && references(expr).iter().any(is_target)
         };
-        if let Some(expr) = import.for_each.iter().chain([&import.id]).find(|expr| own(expr)) {
+        if let Some(expr) = import.for_each.iter().chain([&import.id]).find(refers_to_target) {
             let detail = "The import ID cannot reference the resource being imported.";
             self.error("Invalid import id argument", detail, expr.span());
         }

@@ -70,10 +70,7 @@ impl<'a> Checker<'a> {
 
     /// Returns the name of this module for use in diagnostics.
     fn module_name(&self) -> String {
-        match self.path.0.is_empty() {
-            true => "the root module".to_owned(),
-            false => self.path.to_string(),
-        }
+        if self.path.0.is_empty() { "the root module".to_owned() } else { self.path.to_string() }
     }
 
     fn error(&mut self, summary: &'static str, detail: impl Into<String>, at: Span) {
@@ -87,7 +84,7 @@ impl<'a> Checker<'a> {
         name: &str,
         known: impl IntoIterator<Item = &'n N>,
     ) {
-        let help = self.may_suggest().then(|| suggest::did_you_mean(name, known)).flatten();
+        let help = if self.may_suggest() { suggest::did_you_mean(name, known) } else { None };
         self.diags.error(error.maybe_help(help));
     }
 

@@ -80,7 +80,8 @@ impl Checker<'_> {
         let Some(call) = self.module.calls.get(name) else {
             return self.module_call(name, reference.span);
         };
-        let (Some(output), Some(child)) = (output, self.child(&call.name)) else { return };
+        let Some(output) = output else { return };
+        let Some(child) = self.child(&call.name) else { return };
         let what = format!("module.{name}");
         if !self.lacks_key(&what, &call.repetition, reference.span)
             && !child.outputs.contains_key(output)
@@ -130,8 +131,9 @@ impl Checker<'_> {
             self.module_name()
         );
         let mut error = Diagnostic::error("Reference to undeclared resource", detail).at(at);
-        let near = self.may_suggest().then(|| self.nearest_block(addr)).flatten();
-        error.help = near.map(|near| format!("Did you mean {near}?"));
+        if self.may_suggest() {
+            error.help = self.nearest_block(addr).map(|near| format!("Did you mean {near}?"));
+        }
         self.diags.error(error);
     }
 
@@ -139,19 +141,22 @@ impl Checker<'_> {
     /// different root.
     fn nearest_block(&self, addr: &BlockAddr) -> Option<String> {
         let blocks = || self.module.blocks.keys();
-        let other_mode = blocks().find(|b| b.kind == addr.kind && b.name == addr.name);
+        let other_mode = blocks().find(|block| block.kind == addr.kind && block.name == addr.name);
         if let Some(other) = other_mode {
             return Some(other.to_string());
         }
-        let same_type = blocks().filter(|b| b.mode == addr.mode && b.kind == addr.kind);
-        if let Some(name) = suggest::nearest(&addr.name, same_type.map(|b| &b.name)) {
+        let same_type = blocks().filter(|block| block.mode == addr.mode && block.kind == addr.kind);
+        if let Some(name) = suggest::nearest(&addr.name, same_type.map(|block| &block.name)) {
             return Some(BlockAddr { name: name.into(), ..addr.clone() }.to_string());
         }
-        let same_name = blocks().filter(|b| b.mode == addr.mode && b.name == addr.name);
-        if let Some(kind) = suggest::nearest(&addr.kind, same_name.map(|b| &b.kind)) {
+        let same_name = blocks().filter(|block| block.mode == addr.mode && block.name == addr.name);
+        if let Some(kind) = suggest::nearest(&addr.kind, same_name.map(|block| &block.kind)) {
             return Some(BlockAddr { kind: kind.into(), ..addr.clone() }.to_string());
         }
-        let root = suggest::nearest(&addr.kind, ROOTS).filter(|_| addr.mode == Mode::Managed)?;
+        if addr.mode != Mode::Managed {
+            return None;
+        }
+        let root = suggest::nearest(&addr.kind, ROOTS)?;
         Some(format!("{root}.{}", addr.name))
     }
 

@@ -59,7 +59,7 @@ pub(super) fn indent(tokens: &mut [Token<'_>], lines: &[Line]) {
         }
         let lead = &tokens[line.lead.clone()];
         let heredoc = lead.iter().position(|token| token.kind == Kind::OpenHeredoc);
-        let lead = heredoc.map_or(lead, |at| &lead[..=at]);
+        let lead = heredoc.map_or(lead, |opening| &lead[..=opening]);
         let net = brackets(lead) + brackets(&tokens[line.assign.clone()]);
         if net < 0 {
             close(&mut open, net.unsigned_abs());

@@ -18,9 +18,10 @@ pub(super) fn name(name: &str, start: usize) -> Checked {
 
 /// Checks a number, or the indexes in `list.0.1`.
 pub(super) fn number(text: &str, is_index: bool, at: &Range<usize>) -> Checked {
-    let is_valid = match is_index {
-        true => text.split('.').all(|index| index.parse::<u64>().is_ok()),
-        false => text.parse().is_ok_and(f64::is_finite) && !text.to_lowercase().contains(".e"),
+    let is_valid = if is_index {
+        text.split('.').all(|index| index.parse::<u64>().is_ok())
+    } else {
+        text.parse().is_ok_and(f64::is_finite) && !text.to_lowercase().contains(".e")
     };
     let detail = "Failed to recognize the value of this number literal.";
     if is_valid { Ok(()) } else { refuse("Invalid number literal", detail, at) }

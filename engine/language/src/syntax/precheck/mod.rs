@@ -125,7 +125,8 @@ impl Pass<'_> {
         self.position.end_line(at)?;
         if self.scope != Scope::Object {
             self.masked[at.end - 1] = b'\n';
-            (self.scope, self.position) = (Scope::Header, Position::Start);
+            self.scope = Scope::Header;
+            self.position = Position::Start;
         } else if self.position == Position::Value {
             // After some values, hcl-edit would parse a bracketed key as a continuation.
             self.masked[at.end - 1] = b',';
@@ -163,7 +164,7 @@ impl Pass<'_> {
     /// Checks the keyword after a `%{` against the open directives of its template.
     fn directive(&mut self, word: &str, at: &Range<usize>) -> Checked {
         let Some((_, Scope::Template(open))) = self.open.last_mut() else { return Ok(()) };
-        match (open.last().map(|at| &self.text[at.clone()]), word) {
+        match (open.last().map(|keyword| &self.text[keyword.clone()]), word) {
             (_, "if" | "for") => open.push(at.clone()),
             (Some("if"), "else") => {}
             (Some("if"), "endif") | (Some("for"), "endfor") => drop(open.pop()),
