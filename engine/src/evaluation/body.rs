@@ -42,11 +42,12 @@ pub(super) fn configure(
     registry: &Registry,
     block: &Block,
     places: &Arc<Locations>,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Configured, Reported> {
     let BlockAddr { mode, kind, .. } = &block.addr;
-    let Some(schema) = registry.schema(*mode, kind).filter(|of| of.kind != TOMBSTONE) else {
+    let Some(schema) = registry.schema(*mode, kind).filter(|schema| schema.kind != TOMBSTONE)
+    else {
         let (what, known): (_, Vec<&str>) = match mode {
             Mode::Managed => ("resource type", registry.resource_kinds().collect()),
             Mode::Data => ("data source", registry.data_kinds().collect()),
@@ -55,7 +56,7 @@ pub(super) fn configure(
         let diagnostic = Diagnostic::error("Invalid resource type", detail).at(block.span);
         return Err(diagnostics.error(diagnostic.maybe_help(did_you_mean(kind, known))));
     };
-    let configured = by_schema(schema, block, places, at, diagnostics)?;
+    let configured = by_schema(schema, block, places, scope, diagnostics)?;
     let before = diagnostics.len();
     for refusal in registry.check(&block.addr, &configured.raw) {
         diagnostics.push(configured.refused(refusal, &configured.places.addr));
@@ -67,14 +68,14 @@ fn by_schema(
     schema: &Schema,
     block: &Block,
     places: &Arc<Locations>,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Configured, Reported> {
     let before = diagnostics.len();
     let mut raw = BTreeMap::new();
     raw.extend(schema.attrs.iter().map(|attr| (attr.key.clone(), Value::NULL)));
     for (name, (span, expr)) in block.attrs.iter() {
-        if let Ok(value) = attribute(schema, name, *span, expr, at, diagnostics) {
+        if let Ok(value) = attribute(schema, name, *span, expr, scope, diagnostics) {
             raw.insert(name.clone(), value);
         }
     }
@@ -109,13 +110,14 @@ fn attribute(
     name: &Text,
     span: Span,
     expr: &Expr,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Value, Reported> {
     let Some(attr) = schema.attr(name) else {
         let detail = format!("An argument named {:?} is not expected here.", &**name);
         let diagnostic = Diagnostic::error("Unsupported argument", detail).at(span);
-        let names = schema.attrs.iter().filter(|a| a.role != Role::Computed).map(|a| a.name);
+        let names =
+            schema.attrs.iter().filter(|attr| attr.role != Role::Computed).map(|attr| attr.name);
         return Err(diagnostics.error(diagnostic.maybe_help(did_you_mean(name, names))));
     };
     if attr.role == Role::Computed {
@@ -123,7 +125,7 @@ fn attribute(
         let summary = "Value for unconfigurable attribute";
         return Err(diagnostics.error(Diagnostic::error(summary, detail).at(span)));
     }
-    evaluate(expr, at, diagnostics)
+    evaluate(expr, scope, diagnostics)
 }
 
 fn typed(

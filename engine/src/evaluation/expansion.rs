@@ -23,9 +23,9 @@ impl Evaluator<'_> {
         repetition: &Repetition,
         diagnostics: &mut Diagnostics,
     ) -> (Expansion, Vec<NodeRef>) {
-        let at = self.scope(self.graph.nodes[node].module(), module);
-        let expansion = expand(repetition, &at, self.mode_of(node), diagnostics);
-        (expansion, at.into_deps())
+        let scope = self.scope(self.graph.nodes[node].module(), module);
+        let expansion = expand(repetition, &scope, self.mode_of(node), diagnostics);
+        (expansion, scope.into_deps())
     }
 
     /// Re-evaluates a block's `for_each` if this instance's `each.value` was unknown at plan time
@@ -41,7 +41,10 @@ impl Evaluator<'_> {
         let instances = self.tables.instances(node, module);
         let unresolved =
             instances.is_some_and(|instances| has_unknown_value(&instances.each[index]));
-        let Some(block) = self.blocks[node].filter(|_| unresolved) else { return Ok(()) };
+        if !unresolved {
+            return Ok(());
+        }
+        let Some(block) = self.blocks[node] else { return Ok(()) };
         let expansion = self.expand_again(node, module, &block.repetition)?;
         self.tables.set_each(node, module, expansion);
         Ok(())
@@ -58,11 +61,13 @@ impl Evaluator<'_> {
     ) -> Result<(), Diagnostic> {
         let Node::Call(path, name) = &self.graph.nodes[node] else { return Ok(()) };
         let inner = path.child(name.clone());
-        let all = self.tables.instances_of(&inner);
+        let instances = self.tables.instances_of(&inner);
         let children = self.tables.children(&inner, module);
-        let unresolved = children.all().any(|(at, _)| has_unknown_value(&all[at].each));
-        let call = self.inputs.config.modules.get(path).and_then(|m| m.calls.get(name));
-        let Some(call) = call.filter(|_| unresolved) else { return Ok(()) };
+        if !children.all().any(|(child, _)| has_unknown_value(&instances[child].each)) {
+            return Ok(());
+        }
+        let Some(caller) = self.inputs.config.modules.get(path) else { return Ok(()) };
+        let Some(call) = caller.calls.get(name) else { return Ok(()) };
         let expansion = self.expand_again(node, module, &call.repetition)?;
         self.tables.set_module_each(&inner, module, expansion);
         Ok(())
@@ -88,7 +93,7 @@ fn has_unknown_value(each: &Option<Each>) -> bool {
 /// [`EvalMode::Types`], where a single placeholder instance represents all of them.
 pub(super) fn expand(
     repetition: &Repetition,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     mode: EvalMode,
     diagnostics: &mut Diagnostics,
 ) -> Expansion {
@@ -96,12 +101,14 @@ pub(super) fn expand(
         Repetition::Single => {
             return Expansion { shape: Shape::Single, instances: vec![(None, None)] };
         }
-        Repetition::Count(expr) => (expr, evaluate(expr, at, diagnostics).map(|v| (count(&v), v))),
+        Repetition::Count(expr) => {
+            (expr, evaluate(expr, scope, diagnostics).map(|value| (count(&value), value)))
+        }
         Repetition::ForEach(expr) => {
-            (expr, evaluate(expr, at, diagnostics).map(|v| (for_each(&v), v)))
+            (expr, evaluate(expr, scope, diagnostics).map(|value| (for_each(&value), value)))
         }
     };
-    let any = match (mode, repetition, &found) {
+    let placeholder = match (mode, repetition, &found) {
         (EvalMode::Types, Repetition::Count(_), _) => {
             let index = Value::unknown_not_null(Type::Number);
             Some((Shape::SomeByCount, Each::Count(index)))
@@ -117,17 +124,19 @@ pub(super) fn expand(
         Err(_) => Expansion::default(),
         Ok((Ok(expansion), _)) => expansion,
         // The value may be unknown only because of an error that was already reported.
-        Ok((Err(ExpansionError::Unknown(_)), _)) if any.is_some() || at.depends_on_error() => {
+        Ok((Err(ExpansionError::Unknown(_)), _))
+            if placeholder.is_some() || scope.depends_on_error() =>
+        {
             Expansion::default()
         }
         Ok((Err(ExpansionError::Invalid(diagnostic) | ExpansionError::Unknown(diagnostic)), _)) => {
             let mut diagnostic = diagnostic.at(expr.span());
-            diagnostic.values = referenced_values(expr, at);
+            diagnostic.values = referenced_values(expr, scope);
             diagnostics.error(diagnostic);
             Expansion::default()
         }
     };
-    if let Some((shape, each)) = any {
+    if let Some((shape, each)) = placeholder {
         expansion.shape = shape;
         if !is_known {
             expansion.instances.push((None, Some(each)));
@@ -180,7 +189,8 @@ fn count(value: &Value) -> Result<Expansion, ExpansionError> {
     let Some(count) = count.filter(|count| *count <= MAX_INSTANCES) else {
         return invalid(too_many());
     };
-    let instance = |n: usize| (Some(Key::Index(n as u64)), Some(Each::Count(Value::from(n))));
+    let instance =
+        |index: usize| (Some(Key::Index(index as u64)), Some(Each::Count(Value::from(index))));
     Ok(Expansion { shape: Shape::Count, instances: (0..count).map(instance).collect() })
 }
 
@@ -226,7 +236,7 @@ fn for_each(value: &Value) -> Result<Expansion, ExpansionError> {
             });
             Ok(Expansion { shape: Shape::ForEach, instances: instances.collect() })
         }
-        Value::Set(set) => match set.items.iter().find(|item| item.is_unknown()) {
+        Value::Set(set) => match set.items.iter().find(|element| element.is_unknown()) {
             Some(unresolved) => Err(unknown_until_apply("for_each", FOR_EACH, unresolved)),
             None => members(&set.items).ok_or_else(|| {
                 let detail = "The \"for_each\" set contains null. Instance keys must be strings.";
@@ -238,10 +248,11 @@ fn for_each(value: &Value) -> Result<Expansion, ExpansionError> {
 }
 
 fn members(items: &[Value]) -> Option<Expansion> {
-    let instance = |item: &Value| match item.bare() {
-        Value::String(key) => {
-            Some((Some(Key::Name(key.clone())), Some(Each::Entry(item.clone(), item.clone()))))
-        }
+    let instance = |element: &Value| match element.bare() {
+        Value::String(key) => Some((
+            Some(Key::Name(key.clone())),
+            Some(Each::Entry(element.clone(), element.clone())),
+        )),
         _ => None,
     };
     let instances = items.iter().map(instance).collect::<Option<Vec<_>>>()?;

@@ -77,18 +77,18 @@ impl Evaluator<'_> {
             None => vec![(None, None)],
             Some(for_each) => {
                 let repetition = Repetition::ForEach(for_each.clone());
-                let at = self.scope(&root, 0);
-                expansion::expand(&repetition, &at, EvalMode::Strict, diagnostics).instances
+                let scope = self.scope(&root, 0);
+                expansion::expand(&repetition, &scope, EvalMode::Strict, diagnostics).instances
             }
         };
         let mut requests = Vec::new();
         for (_, each) in instances {
-            let mut at = self.scope(&root, 0);
-            at.each = each;
-            let mut own = Diagnostics::default();
-            requests.extend(import_request(import, &at, &mut own).ok());
-            if !at.depends_on_error() {
-                diagnostics.extend(own);
+            let mut scope = self.scope(&root, 0);
+            scope.each = each;
+            let mut problems = Diagnostics::default();
+            requests.extend(import_request(import, &scope, &mut problems).ok());
+            if !scope.depends_on_error() {
+                diagnostics.extend(problems);
             }
         }
         requests
@@ -97,33 +97,38 @@ impl Evaluator<'_> {
 
 fn import_request(
     import: &Import,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<(InstanceAddr, ImportRequest), Reported> {
-    let addr = import.address(|key| instance_key(key, at, diagnostics));
-    let id = id(&import.id, at, diagnostics)?;
+    let addr = import.address(|key| instance_key(key, scope, diagnostics));
+    let id = id(&import.id, scope, diagnostics)?;
     Ok((addr?, ImportRequest { id, span: import.span }))
 }
 
 fn instance_key(
     expr: &Expr,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Key, Reported> {
-    let value = evaluate(expr, at, diagnostics)?;
-    let hidden = value.has_sensitive();
-    key_of(&value).filter(|_| !hidden).ok_or_else(|| {
-        let detail = "An instance key must be a string or a whole number that is known at plan \
-                      time and is not sensitive.";
-        let mut diagnostic =
-            Diagnostic::error("Invalid import to argument", detail).at(expr.span());
-        diagnostic.values = referenced_values(expr, at);
-        diagnostics.error(diagnostic)
-    })
+    let value = evaluate(expr, scope, diagnostics)?;
+    if !value.has_sensitive()
+        && let Some(key) = key_of(&value)
+    {
+        return Ok(key);
+    }
+    let detail = "An instance key must be a string or a whole number that is known at plan time \
+                  and is not sensitive.";
+    let mut diagnostic = Diagnostic::error("Invalid import to argument", detail).at(expr.span());
+    diagnostic.values = referenced_values(expr, scope);
+    Err(diagnostics.error(diagnostic))
 }
 
-fn id(expr: &Expr, at: &ModuleScope<'_>, diagnostics: &mut Diagnostics) -> Result<Text, Reported> {
-    let value = evaluate(expr, at, diagnostics)?;
+fn id(
+    expr: &Expr,
+    scope: &ModuleScope<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Result<Text, Reported> {
+    let value = evaluate(expr, scope, diagnostics)?;
     let text = value.convert(&Type::String).map_err(|error| error.to_string());
     let problem = match &text {
         Err(error) => format!("The import ID value is unsuitable: {error}."),
@@ -145,6 +150,6 @@ fn id(expr: &Expr, at: &ModuleScope<'_>, diagnostics: &mut Diagnostics) -> Resul
         },
     };
     let mut error = Diagnostic::error("Invalid import id argument", problem).at(expr.span());
-    error.values = referenced_values(expr, at);
+    error.values = referenced_values(expr, scope);
     Err(diagnostics.error(error))
 }

@@ -63,23 +63,25 @@ impl Locations {
 /// Points an error from a built-in module at the user's `module` block: at the argument that caused
 /// the error, if there is one.
 pub(super) fn relocate_to_caller(config: &Config, node: &Node, problem: Diagnostic) -> Diagnostic {
-    let place = problem.span.and_then(|span| {
-        let caller = caller(config, node.module())?;
-        if span_of(config, node) == Some(span) {
-            return Some(caller.1.span);
-        }
-        let (module, repetition, expressions) = expressions(config, node)?;
-        let is_around = |expr: &&Expr| {
-            let whole = expr.span();
-            whole.source == span.source && whole.start <= span.start && span.end <= whole.end
-        };
-        let expr = expressions.into_iter().find(is_around)?;
-        Some(argument(config, caller, repetition, (expr, &module)))
-    });
-    match place {
-        Some(_) => Diagnostic { span: place, context: None, ..problem },
+    match problem.span.and_then(|span| span_in_caller(config, node, span)) {
+        Some(span) => Diagnostic { span: Some(span), context: None, ..problem },
         None => problem,
     }
+}
+
+/// Returns the part of the user's `module` block that `span`, which is in `node`, derives from.
+fn span_in_caller(config: &Config, node: &Node, span: Span) -> Option<Span> {
+    let (depth, call) = caller(config, node.module())?;
+    if span_of(config, node) == Some(span) {
+        return Some(call.span);
+    }
+    let (module, repetition, expressions) = expressions(config, node)?;
+    let is_around = |expr: &&Expr| {
+        let whole = expr.span();
+        whole.source == span.source && whole.start <= span.start && span.end <= whole.end
+    };
+    let expr = expressions.into_iter().find(is_around)?;
+    Some(argument(config, (depth, call), repetition, (expr, &module)))
 }
 
 /// Returns a node's expressions, the module that contains them, and their `count` or `for_each`.
@@ -87,7 +89,8 @@ fn expressions<'c>(
     config: &'c Config,
     node: &Node,
 ) -> Option<(ModulePath, &'c Repetition, Vec<&'c Expr>)> {
-    let (path, single) = (node.module(), &Repetition::Single);
+    let path = node.module();
+    let single = &Repetition::Single;
     let declared = config.modules.get(path)?;
     let here = |expressions| (path.clone(), single, expressions);
     Some(match node {
@@ -124,9 +127,9 @@ fn argument(
     repetition: &Repetition,
     (expr, module): (&Expr, &ModulePath),
 ) -> Span {
-    let (seen, found) = Default::default();
-    let arguments = ArgumentTracer { config, repetition, depth, seen, found }.trace(expr, module);
-    if let [one] = arguments[..] { one } else { call.span }
+    let tracer =
+        ArgumentTracer { config, repetition, depth, seen: BTreeSet::new(), found: Vec::new() };
+    if let [only] = tracer.trace(expr, module)[..] { only } else { call.span }
 }
 
 /// Returns the user's call of the built-in module that contains `module`, and the depth of the

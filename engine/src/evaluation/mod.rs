@@ -163,7 +163,8 @@ impl<'a> Evaluator<'a> {
     /// must be validated again.
     pub(crate) fn needs_revalidation(&self, node: usize, module: usize) -> bool {
         let Node::Variable(path, name) = &self.graph.nodes[node] else { return false };
-        let declared = self.inputs.config.modules.get(path).and_then(|m| m.variables.get(name));
+        let Some(config) = self.inputs.config.modules.get(path) else { return false };
+        let declared = config.variables.get(name);
         declared.is_some_and(|variable| !variable.validations.is_empty())
             && self.tables.is_pending(node, module)
     }
@@ -175,13 +176,13 @@ impl<'a> Evaluator<'a> {
         module: usize,
         diagnostics: &mut Diagnostics,
     ) {
-        let mut own = Diagnostics::default();
-        let (value, deps) = self.value_of(node, module, &mut own);
-        let value = value.and_then(|value| self.within_budget(node, value, &mut own));
+        let mut problems = Diagnostics::default();
+        let (value, deps) = self.value_of(node, module, &mut problems);
+        let value = value.and_then(|value| self.within_budget(node, value, &mut problems));
         if value.is_err() {
             self.tables.mark_erroneous(NodeRef::Value(node, module));
         }
-        self.report(node, own, diagnostics);
+        self.report(node, problems, diagnostics);
         self.tables.set(node, module, value.unwrap_or_else(|_| Value::unknown(Type::Any)), deps);
     }
 
@@ -212,20 +213,20 @@ impl<'a> Evaluator<'a> {
     ) -> (Result<Value, Reported>, Vec<NodeRef>) {
         let node = &self.graph.nodes[node];
         let config = self.inputs.config.modules.get(node.module());
-        let at = self.scope(node.module(), module);
+        let scope = self.scope(node.module(), module);
         let value = match node {
             Node::Variable(path, name) => return self.variable(path, name, module, diagnostics),
             Node::Local(_, name) => {
                 let local = config.and_then(|config| config.locals.get(name));
-                local.map(|local| evaluate(&local.value, &at, diagnostics))
+                local.map(|local| evaluate(&local.value, &scope, diagnostics))
             }
             Node::Output(path, name) => {
                 let output = config.and_then(|config| config.outputs.get(name));
-                output.map(|output| variable::output(path, output, &at, diagnostics))
+                output.map(|output| variable::output(path, output, &scope, diagnostics))
             }
             _ => None,
         };
-        (value.unwrap_or(Ok(Value::NULL)), at.into_deps())
+        (value.unwrap_or(Ok(Value::NULL)), scope.into_deps())
     }
 
     fn visit_call(
@@ -236,13 +237,11 @@ impl<'a> Evaluator<'a> {
         name: &Text,
         diagnostics: &mut Diagnostics,
     ) {
-        let Some(call) = self.inputs.config.modules.get(path).and_then(|m| m.calls.get(name))
-        else {
-            return;
-        };
-        let mut own = Diagnostics::default();
-        let (expansion, deps) = self.expand(node, module, &call.repetition, &mut own);
-        self.report(node, own, diagnostics);
+        let Some(caller) = self.inputs.config.modules.get(path) else { return };
+        let Some(call) = caller.calls.get(name) else { return };
+        let mut problems = Diagnostics::default();
+        let (expansion, deps) = self.expand(node, module, &call.repetition, &mut problems);
+        self.report(node, problems, diagnostics);
         if expansion.shape == Shape::Unknown {
             self.tables.mark_erroneous(NodeRef::Value(node, module));
         }
@@ -259,9 +258,10 @@ impl<'a> Evaluator<'a> {
     ) {
         let Some(block) = self.blocks[node] else { return };
         let path = self.graph.nodes[node].module();
-        let mut own = Diagnostics::default();
-        let (expansion, expansion_deps) = self.expand(node, module, &block.repetition, &mut own);
-        self.report(node, own, diagnostics);
+        let mut problems = Diagnostics::default();
+        let (expansion, expansion_deps) =
+            self.expand(node, module, &block.repetition, &mut problems);
+        self.report(node, problems, diagnostics);
         if expansion.shape == Shape::Unknown {
             self.tables.mark_erroneous(NodeRef::Block(node, module));
         }
@@ -271,8 +271,12 @@ impl<'a> Evaluator<'a> {
         let outer = self.tables.instances_of(path)[module].addr.clone();
         for (index, key) in keys.into_iter().enumerate() {
             let place = InstanceRef { node, module, index };
-            let (module, block) = (outer.clone(), block.addr.clone());
-            let addr = InstanceAddr { module, block, key, deposed: None };
+            let addr = InstanceAddr {
+                module: outer.clone(),
+                block: block.addr.clone(),
+                key,
+                deposed: None,
+            };
             let import_id = requests.get(&addr).map(|request| &request.id);
             let reported = diagnostics.len();
             self.visit_instance(place, addr, &expansion_deps, import_id, handler, diagnostics);
@@ -294,14 +298,14 @@ impl<'a> Evaluator<'a> {
     ) {
         let node = place.node;
         let Some(block) = self.blocks[node] else { return };
-        let mut own = Diagnostics::default();
-        let (configured, mut deps) = self.configure(place, &mut own);
+        let mut problems = Diagnostics::default();
+        let (configured, mut deps) = self.configure(place, &mut problems);
         deps.extend_from_slice(expansion_deps);
         let decided = configured.and_then(|configured| {
             let pending = self.tables.any_pending(&deps);
-            let at = InstanceAt { addr, place, block, pending, import_id };
-            let (value, pending) = handler.decide(&at, &configured, &mut own)?;
-            Ok((self.within_budget(node, value, &mut own)?, pending))
+            let instance = InstanceAt { addr, place, block, pending, import_id };
+            let (value, pending) = handler.decide(&instance, &configured, &mut problems)?;
+            Ok((self.within_budget(node, value, &mut problems)?, pending))
         });
         if decided.is_err() {
             self.tables.mark_erroneous(NodeRef::Instance(place));
@@ -309,8 +313,8 @@ impl<'a> Evaluator<'a> {
         // Suppress errors caused by an upstream error, which was already reported.
         let is_cascading = decided.is_err() && self.tables.any_erroneous(&deps);
         if self.mode_of(node) != EvalMode::Lenient && !is_cascading {
-            own.retain(|problem| self.is_first(node, problem));
-            diagnostics.extend(own);
+            problems.retain(|problem| self.is_first(node, problem));
+            diagnostics.extend(problems);
         }
         let (value, pending) = decided.unwrap_or_else(|_| (Value::unknown(Type::Any), true));
         self.tables.set_instance(place, value, pending, deps);
@@ -319,24 +323,24 @@ impl<'a> Evaluator<'a> {
     /// Returns false if a different error was already reported for the same argument of a built-in
     /// module. `problem` is then only a consequence of that error, which a file conflict never is.
     fn is_first(&mut self, node: usize, problem: &Diagnostic) -> bool {
-        let may_follow = problem.severity == Severity::Error && problem.obstacle.is_none();
-        let place = problem.span.filter(|_| may_follow);
-        match (place, self.places[node].get()) {
-            (Some(place), Some(places)) if places.is_argument(place) => {
-                let detail = &problem.detail;
-                self.reported.entry(place).or_insert_with(|| detail.clone()) == detail
-            }
-            _ => true,
+        if problem.severity != Severity::Error || problem.obstacle.is_some() {
+            return true;
         }
+        let Some(place) = problem.span else { return true };
+        if !self.places[node].get().is_some_and(|places| places.is_argument(place)) {
+            return true;
+        }
+        let first = self.reported.entry(place).or_insert_with(|| problem.detail.clone());
+        *first == problem.detail
     }
 
     /// Reports a node's errors at the locations where the user can fix them.
-    fn report(&self, node: usize, own: Diagnostics, diagnostics: &mut Diagnostics) {
+    fn report(&self, node: usize, problems: Diagnostics, diagnostics: &mut Diagnostics) {
         if self.mode_of(node) == EvalMode::Lenient {
             return;
         }
         let graph_node = &self.graph.nodes[node];
-        for problem in own.iter().cloned() {
+        for problem in problems.iter().cloned() {
             diagnostics.push(locations::relocate_to_caller(
                 &self.inputs.config,
                 graph_node,
@@ -359,14 +363,15 @@ impl<'a> Evaluator<'a> {
             return (Err(diagnostics.error(bug)), Vec::new());
         };
         let path = self.graph.nodes[node].module();
-        let mut at = self.scope(path, module);
-        at.each = instances.each[index].clone();
-        let mut own = Diagnostics::default();
+        let mut scope = self.scope(path, module);
+        scope.each = instances.each[index].clone();
+        let mut problems = Diagnostics::default();
         let places = || Arc::new(Locations::of(&self.inputs.config, path, block));
         let places = self.places[node].get_or_init(places);
-        let configured = body::configure(&self.inputs.registry, block, places, &at, &mut own);
-        self.report(node, own, diagnostics);
-        (configured, at.into_deps())
+        let configured =
+            body::configure(&self.inputs.registry, block, places, &scope, &mut problems);
+        self.report(node, problems, diagnostics);
+        (configured, scope.into_deps())
     }
 }
 

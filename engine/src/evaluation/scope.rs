@@ -65,10 +65,13 @@ impl ModuleScope<'_> {
     /// Returns true when validating a variable of a module instance that is certain to exist. A
     /// value that is known now is then the same in every plan.
     pub(super) fn is_certain(&self) -> bool {
-        let (mut path, mut module) = (self.path.clone(), self.module);
+        let mut path = self.path.clone();
+        let mut module = self.module;
         while !path.0.is_empty() {
             match self.evaluator.tables.instances_of(&path).get(module) {
-                Some(at) if at.each.is_none() || at.key.is_some() => module = at.parent,
+                Some(instance) if instance.each.is_none() || instance.key.is_some() => {
+                    module = instance.parent
+                }
                 _ => return false,
             }
             path.0.pop();
@@ -88,9 +91,9 @@ impl ModuleScope<'_> {
 
     /// Returns the value of a variable or a local value.
     fn named(&self, root: &str, name: &Text, at: Span) -> Result<Value, Box<Diagnostic>> {
-        if let Some((own, value)) = &self.own_variable
+        if let Some((validated, value)) = &self.own_variable
             && root == "var"
-            && own == name
+            && validated == name
         {
             return Ok(value.clone());
         }
@@ -172,8 +175,9 @@ impl ModuleScope<'_> {
                 self.output_or_all(&inner, module.ok_or_else(missing)?, steps.get(2), 2)
             }
             (shape @ (Shape::Count | Shape::ForEach), _) => {
-                let all = children.all().map(|(module, key)| (key, self.outputs(&inner, module)));
-                Ok(Resolved { value: shape.combine(all), consumed: 1 })
+                let outputs =
+                    children.all().map(|(module, key)| (key, self.outputs(&inner, module)));
+                Ok(Resolved { value: shape.combine(outputs), consumed: 1 })
             }
         }
     }

@@ -37,11 +37,14 @@ pub enum Shape {
 
 impl Shape {
     /// Combines the values of all instances: an object by key for `for_each`, otherwise a tuple.
-    pub(super) fn combine<'k>(self, all: impl Iterator<Item = (Option<&'k Key>, Value)>) -> Value {
+    pub(super) fn combine<'k>(
+        self,
+        instances: impl Iterator<Item = (Option<&'k Key>, Value)>,
+    ) -> Value {
         if self != Shape::ForEach {
-            return Value::tuple(all.map(|(_, value)| value));
+            return Value::tuple(instances.map(|(_, value)| value));
         }
-        Value::object(all.map(|(key, value)| match key {
+        Value::object(instances.map(|(key, value)| match key {
             Some(Key::Name(name)) => (name.clone(), value),
             _ => ("".into(), value),
         }))
@@ -144,7 +147,7 @@ impl Instances {
     pub fn new(expansion: Expansion) -> Instances {
         let count = expansion.instances.len();
         let (keys, each): (Vec<_>, Vec<_>) = expansion.instances.into_iter().unzip();
-        let by_key = keys.iter().enumerate().filter_map(|(i, key)| Some((key.clone()?, i)));
+        let by_key = keys.iter().enumerate().filter_map(|(index, key)| Some((key.clone()?, index)));
         Instances {
             shape: expansion.shape,
             by_key: by_key.collect(),
@@ -202,7 +205,7 @@ impl Tables {
         let root = ModuleAt { addr: ModuleInstance::default(), parent: 0, key: None, each: None };
         let count = graph.nodes.len();
         Tables {
-            modules: HashMap::from_iter([(ModulePath::default(), vec![root])]),
+            modules: [(ModulePath::default(), vec![root])].into_iter().collect(),
             children: HashMap::default(),
             no_children: Children::default(),
             values: vec![Vec::new(); count],
@@ -220,7 +223,10 @@ impl Tables {
 
     /// Returns the instances of a called module within one instance of the calling module.
     pub(super) fn children(&self, path: &ModulePath, parent: usize) -> &Children {
-        self.children.get(path).and_then(|of| of.get(&parent)).unwrap_or(&self.no_children)
+        self.children
+            .get(path)
+            .and_then(|by_parent| by_parent.get(&parent))
+            .unwrap_or(&self.no_children)
     }
 
     /// Adds the instances of a module call within one instance of the calling module.
@@ -275,37 +281,38 @@ impl Tables {
         parent: usize,
         expansion: Expansion,
     ) {
-        let children = self.children.get(path).and_then(|of| of.get(&parent));
-        let (Some(children), Some(all)) = (children, self.modules.get_mut(path)) else { return };
+        let Some(by_parent) = self.children.get(path) else { return };
+        let Some(children) = by_parent.get(&parent) else { return };
+        let Some(instances) = self.modules.get_mut(path) else { return };
         for (key, each) in expansion.instances {
-            if let Some(at) = key.and_then(|key| children.find(&key)) {
-                all[at].each = each;
+            if let Some(index) = key.and_then(|key| children.find(&key)) {
+                instances[index].each = each;
             }
         }
     }
 
     pub(super) fn set_instance(
         &mut self,
-        at: InstanceRef,
+        place: InstanceRef,
         value: Value,
         pending: bool,
         deps: Vec<NodeRef>,
     ) {
         if self.any_erroneous(&deps) {
-            self.mark_erroneous(NodeRef::Instance(at));
+            self.mark_erroneous(NodeRef::Instance(place));
         }
-        let Some(Some(instances)) = self.blocks[at.node].get_mut(at.module) else { return };
-        instances.values[at.index] = value;
-        instances.pending[at.index] = pending;
-        instances.deps[at.index] = deps;
+        let Some(Some(instances)) = self.blocks[place.node].get_mut(place.module) else { return };
+        instances.values[place.index] = value;
+        instances.pending[place.index] = pending;
+        instances.deps[place.index] = deps;
         instances.whole = OnceCell::new();
     }
 
     /// Replaces the value that other expressions see for an instance, after it was applied.
-    pub(crate) fn set_applied(&mut self, at: InstanceRef, value: Value) {
-        let Some(Some(instances)) = self.blocks[at.node].get_mut(at.module) else { return };
-        instances.values[at.index] = value;
-        instances.pending[at.index] = false;
+    pub(crate) fn set_applied(&mut self, place: InstanceRef, value: Value) {
+        let Some(Some(instances)) = self.blocks[place.node].get_mut(place.module) else { return };
+        instances.values[place.index] = value;
+        instances.pending[place.index] = false;
         instances.whole = OnceCell::new();
     }
 
@@ -320,13 +327,13 @@ impl Tables {
     }
 
     /// Returns the nodes that a value or an instance refers to.
-    pub(crate) fn deps(&self, of: NodeRef) -> &[NodeRef] {
-        let deps = match of {
+    pub(crate) fn deps(&self, dependent: NodeRef) -> &[NodeRef] {
+        let deps = match dependent {
             NodeRef::Value(node, module) => self.value_deps[node].get(module),
             NodeRef::Block(..) => None,
-            NodeRef::Instance(at) => {
-                self.instances(at.node, at.module).and_then(|all| all.deps.get(at.index))
-            }
+            NodeRef::Instance(place) => self
+                .instances(place.node, place.module)
+                .and_then(|instances| instances.deps.get(place.index)),
         };
         deps.map_or(&[], Vec::as_slice)
     }
@@ -342,14 +349,14 @@ impl Tables {
         node: usize,
         module: usize,
     ) -> impl Iterator<Item = InstanceRef> + use<> {
-        let count = self.instances(node, module).map_or(0, |all| all.values.len());
+        let count = self.instances(node, module).map_or(0, |instances| instances.values.len());
         (0..count).map(move |index| InstanceRef { node, module, index })
     }
 
     /// Marks `dep` as unknown because of an error that was already reported.
     pub(super) fn mark_erroneous(&mut self, dep: NodeRef) {
-        if let NodeRef::Instance(at) = dep {
-            self.erroneous.insert(NodeRef::Block(at.node, at.module));
+        if let NodeRef::Instance(place) = dep {
+            self.erroneous.insert(NodeRef::Block(place.node, place.module));
         }
         self.erroneous.insert(dep);
     }
@@ -363,12 +370,12 @@ impl Tables {
     pub(super) fn any_pending(&self, deps: &[NodeRef]) -> bool {
         deps.iter().any(|dep| match *dep {
             NodeRef::Value(node, module) => self.is_pending(node, module),
-            NodeRef::Block(node, module) => {
-                self.instances(node, module).is_some_and(|i| i.pending.contains(&true))
-            }
-            NodeRef::Instance(at) => {
-                self.instances(at.node, at.module).is_some_and(|i| i.pending[at.index])
-            }
+            NodeRef::Block(node, module) => self
+                .instances(node, module)
+                .is_some_and(|instances| instances.pending.contains(&true)),
+            NodeRef::Instance(place) => self
+                .instances(place.node, place.module)
+                .is_some_and(|instances| instances.pending[place.index]),
         })
     }
 }

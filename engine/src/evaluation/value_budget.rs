@@ -59,17 +59,21 @@ impl ValueBudget {
     }
 
     fn count(&mut self, value: &Value) {
-        let own = |parts: usize| parts * size_of::<Value>();
-        match value {
+        let size = |parts: usize| parts * size_of::<Value>();
+        let is_new = match value {
             Value::String(text) => self.once(text, text.len()),
             Value::Sensitive(inner) => return self.count(inner),
-            Value::List(s) | Value::Set(s) => self.once(s, own(s.items.len())),
-            Value::Tuple(items) => self.once(items, own(items.len())),
-            Value::Map(map) => self.once(map, own(map.items.len())),
-            Value::Object(attrs) => self.once(attrs, own(attrs.len())),
+            Value::List(sequence) | Value::Set(sequence) => {
+                self.once(sequence, size(sequence.items.len()))
+            }
+            Value::Tuple(items) => self.once(items, size(items.len())),
+            Value::Map(map) => self.once(map, size(map.items.len())),
+            Value::Object(attrs) => self.once(attrs, size(attrs.len())),
             Value::Null(_) | Value::Bool(_) | Value::Number(_) | Value::Unknown(_) => false,
+        };
+        if is_new {
+            value.parts().for_each(|part| self.count(part));
         }
-        .then(|| value.parts().for_each(|part| self.count(part)));
     }
 
     /// Counts a shared allocation once. Returns false if it was already counted.

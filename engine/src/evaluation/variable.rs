@@ -27,13 +27,16 @@ impl Evaluator<'_> {
         diagnostics: &mut Diagnostics,
     ) -> (Result<Value, Reported>, Vec<NodeRef>) {
         let config = &self.inputs.config;
-        let Some(variable) = config.modules.get(path).and_then(|m| m.variables.get(name)) else {
+        let Some(variable) =
+            config.modules.get(path).and_then(|declared| declared.variables.get(name))
+        else {
             return (Ok(Value::NULL), Vec::new());
         };
         let (given, mut deps) = self.given(path, name, variable, module, diagnostics);
         let is_builtin = caller(config, path).is_some();
         let value = given.and_then(|given| {
-            if let Some((value, span)) = given.as_ref().filter(|_| is_builtin)
+            if is_builtin
+                && let Some((value, span)) = &given
                 && let Some(error) = unknown_attribute(name, &variable.ty, value)
             {
                 return Err(diagnostics.error(error.at(*span)));
@@ -41,18 +44,18 @@ impl Evaluator<'_> {
             converted_value(variable, name, given, diagnostics)
         });
         let Ok(value) = value else { return (value, deps) };
-        let mut at = self.scope(path, module);
-        at.own_variable = Some((name.clone(), value.clone()));
-        let mut own = Diagnostics::default();
-        let checked = self.validate(&variable.validations, &at, &mut own);
+        let mut scope = self.scope(path, module);
+        scope.own_variable = Some((name.clone(), value.clone()));
+        let mut problems = Diagnostics::default();
+        let checked = self.validate(&variable.validations, &scope, &mut problems);
         let argument = config.argument(name, path).map(|(expr, _)| expr.span());
-        for error in own.iter().cloned() {
+        for error in problems.iter().cloned() {
             diagnostics.push(match argument {
                 Some(argument) => self.relocate_to_argument(error, argument),
                 None => error,
             });
         }
-        deps.extend(at.into_deps());
+        deps.extend(scope.into_deps());
         (checked.map(|()| value), deps)
     }
 
@@ -66,21 +69,23 @@ impl Evaluator<'_> {
         diagnostics: &mut Diagnostics,
     ) -> (Result<Given, Reported>, Vec<NodeRef>) {
         let Some((expr, caller)) = self.inputs.config.argument(name, path) else {
-            let given = self.inputs.variables.get(name).filter(|_| path.0.is_empty());
+            let is_root = path.0.is_empty();
+            let given = if is_root { self.inputs.variables.get(name) } else { None };
             return (Ok(given.map(|value| (value.clone(), variable.span))), Vec::new());
         };
         let instance = &self.tables.instances_of(path)[module];
-        let mut at = self.scope(&caller, instance.parent);
-        at.each = instance.each.clone();
-        let value = evaluate(expr, &at, diagnostics);
-        (value.map(|value| Some((value, expr.span()))), at.into_deps())
+        let mut scope = self.scope(&caller, instance.parent);
+        scope.each = instance.each.clone();
+        let value = evaluate(expr, &scope, diagnostics);
+        (value.map(|value| Some((value, expr.span()))), scope.into_deps())
     }
 
     /// Moves a validation error to the caller's argument, and names the rule in the help text.
     fn relocate_to_argument(&self, error: Diagnostic, argument: Span) -> Diagnostic {
-        let Some(rule) = error.span.filter(|_| error.summary == VALIDATION_FAILED) else {
+        if error.summary != VALIDATION_FAILED {
             return error;
-        };
+        }
+        let Some(rule) = error.span else { return error };
         let rule = self.inputs.config.sources.location(rule);
         let help = format!("The value is checked by the validation rule at {rule}.");
         Diagnostic { span: Some(argument), context: None, ..error }.help(help)
@@ -90,18 +95,18 @@ impl Evaluator<'_> {
     fn validate(
         &self,
         validations: &[Validation],
-        at: &ModuleScope<'_>,
+        scope: &ModuleScope<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Result<(), Reported> {
-        let unsure = self.mode == EvalMode::Types && !at.is_certain();
+        let unsure = self.mode == EvalMode::Types && !scope.is_certain();
         let mut result = Ok(());
         for rule in validations {
-            if condition_result(rule, at, diagnostics)?.unwrap_or(true) || unsure {
+            if condition_result(rule, scope, diagnostics)?.unwrap_or(true) || unsure {
                 continue;
             }
-            let detail = message(rule, at, diagnostics)?;
+            let detail = message(rule, scope, diagnostics)?;
             let mut error = Diagnostic::error(VALIDATION_FAILED, detail).at(rule.condition.span());
-            error.values = referenced_values(&rule.condition, at);
+            error.values = referenced_values(&rule.condition, scope);
             result = Err(diagnostics.error(error));
         }
         result
@@ -127,7 +132,7 @@ fn unknown_attribute(input: &str, ty: &Type, value: &Value) -> Option<Diagnostic
             format!("{input:?} has no attribute {key:?}. It accepts: {}.", known.join(", "));
         let contained = known.iter().find(|name| key.contains(**name));
         let help =
-            did_you_mean(key, &known).or(contained.map(|it| format!("Did you mean {it:?}?")));
+            did_you_mean(key, &known).or(contained.map(|name| format!("Did you mean {name:?}?")));
         Some(Diagnostic { help, ..Diagnostic::error("Unsupported attribute", detail) })
     })
 }
@@ -157,10 +162,10 @@ fn converted_value(
 /// Returns the result of a condition, or `None` if it is not known yet.
 fn condition_result(
     rule: &Validation,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Option<bool>, Reported> {
-    let value = evaluate(&rule.condition, at, diagnostics)?;
+    let value = evaluate(&rule.condition, scope, diagnostics)?;
     let problem = match value.convert(&Type::Bool) {
         Ok(truth) if truth.is_unknown() => return Ok(None),
         Ok(truth) => match truth.as_bool() {
@@ -170,17 +175,17 @@ fn condition_result(
         Err(reason) => format!("The condition must be either true or false: {reason}."),
     };
     let mut diagnostic = Diagnostic::error("Invalid condition result", problem);
-    diagnostic.values = referenced_values(&rule.condition, at);
+    diagnostic.values = referenced_values(&rule.condition, scope);
     Err(diagnostics.error(diagnostic.at(rule.condition.span())))
 }
 
 /// Returns the `error_message` of a failed rule.
 fn message(
     rule: &Validation,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<String, Reported> {
-    let value = evaluate(&rule.message, at, diagnostics)?;
+    let value = evaluate(&rule.message, scope, diagnostics)?;
     let message = match value.revealed().convert(&Type::String) {
         _ if value.has_sensitive() => {
             "The condition failed. Its error message contains sensitive values, so it is not \
@@ -204,15 +209,15 @@ fn message(
 pub(super) fn output(
     path: &ModulePath,
     output: &Output,
-    at: &ModuleScope<'_>,
+    scope: &ModuleScope<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Value, Reported> {
-    let value = evaluate(&output.value, at, diagnostics)?;
+    let value = evaluate(&output.value, scope, diagnostics)?;
     if path.0.is_empty() && !output.sensitive && value.has_sensitive() {
         let detail = "This root module output contains a sensitive value, which would be shown \
                       after every apply. The output must be marked as sensitive.";
         let mut problem = Diagnostic::error("Output refers to sensitive values", detail);
-        problem.values = referenced_values(&output.value, at);
+        problem.values = referenced_values(&output.value, scope);
         let help = "Add \"sensitive = true\" to this output.";
         return Err(diagnostics.error(problem.at(output.span).help(help)));
     }
