@@ -48,16 +48,20 @@ pub(crate) struct HighWaterMarks(BTreeMap<String, BTreeMap<String, u64>>);
 impl HighWaterMarks {
     /// Records a measurement. Returns true if it is better than all earlier ones of its attempt.
     pub fn advance(&mut self, activity: &Activity) -> bool {
-        let now = match activity.amount {
+        let progress = match activity.amount {
             Amount::Bytes { done, .. } | Amount::Effort { spent: done } => done,
             Amount::Backlog { entries } => u64::MAX - entries,
         };
         let attempts = self.0.entry(activity.what.clone()).or_default();
         if attempts.len() < MAX_ATTEMPTS {
-            attempts.entry(activity.attempt.clone()).or_insert(now);
+            attempts.entry(activity.attempt.clone()).or_insert(progress);
         }
-        let best = attempts.get_mut(&activity.attempt).filter(|best| **best < now);
-        best.map(|best| *best = now).is_some()
+        let Some(best) = attempts.get_mut(&activity.attempt) else { return false };
+        if progress <= *best {
+            return false;
+        }
+        *best = progress;
+        true
     }
 }
 

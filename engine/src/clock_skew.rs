@@ -23,21 +23,27 @@ impl ClockSkew {
     pub(crate) fn compare(&mut self, host: &Host, facts: &Reply, asked: &RangeInclusive<i64>) {
         let Reply::Value(facts) = facts else { return };
         let clock = facts.attr("clock_ms").and_then(|clock| clock.as_number()?.as_i64());
-        let wrong =
-            clock.map(|clock| minutes_ahead(clock, asked)).filter(|by| !TOLERATED.contains(by));
-        self.0.extend(wrong.map(|by| (host.clone(), by)));
+        let Some(clock) = clock else { return };
+        let offset = minutes_ahead(clock, asked);
+        if !TOLERATED.contains(&offset) {
+            self.0.insert(host.clone(), offset);
+        }
     }
 
     /// Returns an error if any of the relevant hosts has excessive clock skew.
     pub(crate) fn refusal(&self, is_relevant: impl Fn(&Host) -> bool) -> Option<Diagnostic> {
-        let row = |(host, by): (&Host, &i64)| format!("\n  - {host}: {}", describe_offset(*by));
+        let row =
+            |(host, offset): (&Host, &i64)| format!("\n  - {host}: {}", describe_offset(*offset));
         let rows: String = self.0.iter().filter(|(host, _)| is_relevant(host)).map(row).collect();
+        if rows.is_empty() {
+            return None;
+        }
         let detail = format!(
             "This plan issues or checks certificates using the local clock, but the clocks of \
              these hosts differ from it:{rows}\nNothing was changed."
         );
         let help = "Correct the clock that is wrong, preferably with NTP, and plan again.";
-        (!rows.is_empty()).then(|| Diagnostic::error("Clock skew detected", detail).help(help))
+        Some(Diagnostic::error("Clock skew detected", detail).help(help))
     }
 }
 
@@ -53,9 +59,10 @@ pub(crate) fn relevant_hosts(
         steps.any(|step| matches!(step.op, Op::Compute { .. }) || depends_on_time(&object.addr))
     };
     let modules: BTreeSet<_> =
-        plan.objects.iter().filter(is_time_sensitive).map(|of| &of.addr.module).collect();
-    let in_modules = plan.objects.iter().filter(|of| modules.contains(&of.addr.module));
-    let asks = in_modules.filter_map(|of| Some(registry.look(&of.addr, of.change.after()?)));
+        plan.objects.iter().filter(is_time_sensitive).map(|object| &object.addr.module).collect();
+    let in_modules = plan.objects.iter().filter(|object| modules.contains(&object.addr.module));
+    let asks =
+        in_modules.filter_map(|object| Some(registry.look(&object.addr, object.change.after()?)));
     asks.flatten().map(|ask| ask.host).collect()
 }
 

@@ -68,9 +68,12 @@ impl InstanceHandler for StateValues<'_> {
     ) -> Result<(Value, bool), Reported> {
         let stored = self.state.objects.get(&at.addr);
         let resource = self.registry.find_resource(&at.addr.block.kind);
-        let value = stored.zip(resource).and_then(|(stored, resource)| {
-            stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
-        });
+        let value = match (stored, resource) {
+            (Some(stored), Some(resource)) => {
+                stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
+            }
+            _ => None,
+        };
         Ok((value.unwrap_or_else(|| Value::unknown(Type::Any)), false))
     }
 }

@@ -37,14 +37,18 @@ pub(crate) async fn inspect(
 /// Checks that the hosts can run a plan's steps. A restore needs only one host of its plan, and a
 /// renewal does what it can.
 pub(crate) async fn preflight(inputs: &Inputs, plan: &Plan, look: &dyn Look) -> Vec<Diagnostic> {
-    let is_wanted = plan.options.goal == Goal::Converge && plan.options.restore.is_empty();
-    let Some(checks) = inputs.registry.checks.as_ref().filter(|_| is_wanted) else { return vec![] };
-    let objects = plan.objects.iter().filter_map(|of| {
-        let steps = of.change.planned().map_or(&[][..], |planned| &planned.steps);
-        let (before, after) = (of.change.before(), of.change.after()?);
-        Some(Proposed { addr: &of.addr, before, after, steps })
-    });
-    checks.preflight(look, &Vec::from_iter(objects)).await
+    if plan.options.goal != Goal::Converge || !plan.options.restore.is_empty() {
+        return Vec::new();
+    }
+    let Some(checks) = &inputs.registry.checks else { return Vec::new() };
+    let mut proposed = Vec::new();
+    for object in &plan.objects {
+        let change = &object.change;
+        let Some(after) = change.after() else { continue };
+        let steps = change.planned().map_or(&[][..], |planned| &planned.steps);
+        proposed.push(Proposed { addr: &object.addr, before: change.before(), after, steps });
+    }
+    checks.preflight(look, &proposed).await
 }
 
 /// Observes the tombstones whose hosts have returned. An unreachable host is not an error.
@@ -55,14 +59,21 @@ pub(crate) async fn probe_tombstones(
     observed: &Observed,
     look: &dyn Look,
 ) -> Vec<(InstanceAddr, Seen)> {
-    let is_wanted = options.goal == Goal::Converge;
+    if options.goal != Goal::Converge {
+        return Vec::new();
+    }
     let probes = state.tombstones(registry).into_iter().map(|(addr, attrs)| async move {
-        let resource = registry.find_resource(&addr.block.kind).filter(|_| is_wanted)?;
+        let resource = registry.find_resource(&addr.block.kind)?;
         let asks = resource.look(&attrs);
         let host = asks.first()?.host.clone();
         let address = attrs.attr("member")?.attr("host")?.attr("address");
-        let is_configured = observed.data.values().any(|(_, of)| of.attr("address") == address);
-        ((is_configured || !is_retired(&attrs)) && has_returned(look, &host).await).then_some(())?;
+        let is_configured = observed.data.values().any(|(_, data)| data.attr("address") == address);
+        if is_retired(&attrs) && !is_configured {
+            return None;
+        }
+        if !has_returned(look, &host).await {
+            return None;
+        }
         let replies = look.ask(&host, asks.into_iter().map(|ask| ask.query).collect()).await;
         Some((addr, resource.seen(&attrs, &replies.ok()?)))
     });

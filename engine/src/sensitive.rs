@@ -91,11 +91,11 @@ impl Secrets {
 
 fn collect(value: &Value, is_inside_secret: bool, found: &mut Vec<String>) {
     let is_secret = is_inside_secret || value.is_sensitive();
-    if let Some(text) = value.as_str().filter(|_| is_secret) {
-        let items = text.split(',').filter(|item| *item != text);
+    if is_secret && let Some(text) = value.as_str() {
+        let list_items = text.split(',').filter(|list_item| *list_item != text);
         let escaped = text.escape_debug().to_string();
-        let all = items.chain([text, &escaped]).filter(|item| !item.is_empty());
-        found.extend(all.map(str::to_owned));
+        let forms = list_items.chain([text, &escaped]).filter(|form| !form.is_empty());
+        found.extend(forms.map(str::to_owned));
     }
     value.parts().for_each(|part| collect(part, is_secret, found));
 }

@@ -12,10 +12,9 @@ pub fn unknown_variables(config: &Config) -> impl Iterator<Item = (Text, Value)>
     let root = config.modules.get(&crate::addr::ModulePath::default());
     let variables = root.into_iter().flat_map(|module| &module.variables);
     variables.map(|(name, variable)| {
-        let value = match variable.nullable {
-            true => Value::unknown(variable.ty.plain()),
-            false => Value::unknown_not_null(variable.ty.plain()),
-        };
+        let ty = variable.ty.plain();
+        let value =
+            if variable.nullable { Value::unknown(ty) } else { Value::unknown_not_null(ty) };
         (name.clone(), value.sensitive_if(variable.sensitive))
     })
 }

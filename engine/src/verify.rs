@@ -82,16 +82,14 @@ impl<'a> ScheduledObject<'a> {
     /// Returns an object that the plan does not change.
     pub fn unchanged(addr: &'a InstanceAddr, object: impl Into<Option<&'a Value>>) -> Self {
         let object = object.into();
-        let (before, after, depends_on) = (object, object, Vec::new());
-        let (destroy, apply, member_changes) = (None, None, &[][..]);
         ScheduledObject {
             addr,
-            before,
-            after,
-            destroy,
-            apply,
-            member_changes,
-            depends_on,
+            before: object,
+            after: object,
+            destroy: None,
+            apply: None,
+            member_changes: &[],
+            depends_on: Vec::new(),
             is_planned: false,
             is_imported: false,
         }

@@ -67,10 +67,10 @@ fn relocated(state: &State, moved_from: &BTreeMap<InstanceAddr, InstanceAddr>) -
         let swapped = moved_from.get(addr).filter(|from| from.instance() == *addr);
         let addr = moved_to.get(addr).copied().or(swapped).unwrap_or(addr);
         let mut stored = stored.clone();
-        let on = stored.depends_on.iter().filter_map(|on| blocks.get(on)).flatten();
-        let on: Vec<ConfigAddr> = on.cloned().collect();
-        if !on.is_empty() {
-            Arc::make_mut(&mut stored.depends_on).extend(on);
+        let moved_dependencies = stored.depends_on.iter().filter_map(|block| blocks.get(block));
+        let added: Vec<ConfigAddr> = moved_dependencies.flatten().cloned().collect();
+        if !added.is_empty() {
+            Arc::make_mut(&mut stored.depends_on).extend(added);
         }
         next.objects.insert(addr.clone(), stored);
     }
@@ -80,14 +80,19 @@ fn relocated(state: &State, moved_from: &BTreeMap<InstanceAddr, InstanceAddr>) -
 /// Returns the steps of moves whose destinations are free. As the only exception, a deposed object
 /// may move to its own instance, and then changes places with the object there.
 pub fn in_order(moves: Vec<(InstanceAddr, InstanceAddr)>) -> Vec<(InstanceAddr, InstanceAddr)> {
-    let steps = |(from, to): (InstanceAddr, InstanceAddr)| {
-        let Some(key) = from.deposed.filter(|_| from.instance() == to) else {
-            return vec![(from, to)];
-        };
-        let spare = to.with_deposed(DeposedKey(!key.0));
-        vec![(to.clone(), spare.clone()), (from.clone(), to), (spare, from)]
-    };
-    moves.into_iter().flat_map(steps).collect()
+    let mut steps = Vec::new();
+    for (from, to) in moves {
+        match from.deposed {
+            Some(DeposedKey(key)) if from.instance() == to => {
+                let spare = to.with_deposed(DeposedKey(!key));
+                steps.push((to.clone(), spare.clone()));
+                steps.push((from.clone(), to));
+                steps.push((spare, from));
+            }
+            _ => steps.push((from, to)),
+        }
+    }
+    steps
 }
 
 #[cfg(test)]

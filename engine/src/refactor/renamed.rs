@@ -31,8 +31,8 @@ pub(crate) fn renamed(
     }
     let is_gone = |addr: &&InstanceAddr| !wanted.contains_key(*addr) && addr.deposed.is_none();
     let successor = |addr: &InstanceAddr| {
-        let own = stored_footprint(state, registry, addr)?;
-        Some((new.remove(&own)?, addr.clone()))
+        let owned = stored_footprint(state, registry, addr)?;
+        Some((new.remove(&owned)?, addr.clone()))
     };
     let mut found: BTreeMap<_, _> =
         state.objects.keys().filter(is_gone).filter_map(successor).collect();
@@ -63,12 +63,19 @@ fn recounted(
     state: &State,
     wanted: &BTreeMap<InstanceAddr, Value>,
 ) -> BTreeMap<InstanceAddr, InstanceAddr> {
-    let gone = state.objects.keys().filter(|from| !wanted.contains_key(from));
-    let pairs = gone.filter(|from| matches!(from.key, None | Some(Key::Index(0)))).map(|from| {
-        let key = from.key.is_none().then_some(Key::Index(0));
-        (InstanceAddr { key, ..from.clone() }, from.clone())
-    });
-    pairs.filter(|(to, _)| wanted.contains_key(to) && !state.objects.contains_key(to)).collect()
+    let mut found = BTreeMap::new();
+    for from in state.objects.keys().filter(|from| !wanted.contains_key(from)) {
+        let key = match from.key {
+            None => Some(Key::Index(0)),
+            Some(Key::Index(0)) => None,
+            Some(_) => continue,
+        };
+        let to = InstanceAddr { key, ..from.clone() };
+        if wanted.contains_key(&to) && !state.objects.contains_key(&to) {
+            found.insert(to, from.clone());
+        }
+    }
+    found
 }
 
 /// Returns the deposed objects that are configured again, by their instance. Each changes places
@@ -78,14 +85,19 @@ pub(crate) fn reinstated(
     wanted: &BTreeMap<InstanceAddr, Value>,
     registry: &Registry,
 ) -> BTreeMap<InstanceAddr, InstanceAddr> {
-    let deposed = state.objects.keys().filter(|addr| addr.deposed.is_some());
-    let pairs = deposed.filter_map(|from| {
+    let mut found = BTreeMap::new();
+    for from in state.objects.keys().filter(|addr| addr.deposed.is_some()) {
         let to = from.instance();
-        let configured = footprint(&to, wanted.get(&to)?, registry)?;
-        let [old, new] = [from, &to].map(|addr| stored_footprint(state, registry, addr));
-        (old? == configured && new != Some(configured)).then(|| (to, from.clone()))
-    });
-    pairs.collect()
+        let configured = wanted.get(&to).and_then(|attrs| footprint(&to, attrs, registry));
+        let Some(configured) = configured else { continue };
+        let is_configured = |addr: &InstanceAddr| {
+            stored_footprint(state, registry, addr).is_some_and(|stored| stored == configured)
+        };
+        if is_configured(from) && !is_configured(&to) {
+            found.insert(to, from.clone());
+        }
+    }
+    found
 }
 
 /// Returns the new address of each module from which an object has moved to another module.
@@ -104,19 +116,22 @@ fn stored_footprint(state: &State, registry: &Registry, addr: &InstanceAddr) -> 
 fn footprint(addr: &InstanceAddr, attrs: &Value, registry: &Registry) -> Option<Footprint> {
     let asks = registry.look(addr, attrs);
     let has_files = asks.iter().any(is_file);
-    let owned =
-        asks.into_iter().filter(|ask| is_file(ask) == has_files).filter_map(|ask| {
-            match ask.query {
-                Query::File { path: name, .. }
-                | Query::Directory { path: name }
-                | Query::Package { name }
-                | Query::User { name }
-                | Query::Unit { name } => Some((connection_key(&ask.host), name)),
-                _ => None,
-            }
-        });
-    let owned: BTreeSet<_> = owned.collect();
-    (!owned.is_empty()).then(|| (addr.block.kind.clone(), owned))
+    let mut owned = BTreeSet::new();
+    for ask in asks {
+        // An object that has files is identified by them alone.
+        if has_files && !is_file(&ask) {
+            continue;
+        }
+        if let Query::File { path: name, .. }
+        | Query::Directory { path: name }
+        | Query::Package { name }
+        | Query::User { name }
+        | Query::Unit { name } = ask.query
+        {
+            owned.insert((connection_key(&ask.host), name));
+        }
+    }
+    if owned.is_empty() { None } else { Some((addr.block.kind.clone(), owned)) }
 }
 
 fn is_file(ask: &Ask) -> bool {
