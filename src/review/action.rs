@@ -53,11 +53,18 @@ pub fn verb(object: &PlannedObject) -> &'static str {
 
 /// Returns the reasons for the action, one per line.
 pub fn reasons(object: &PlannedObject) -> Vec<String> {
+    let mut reasons = Vec::new();
     // If the object only moves, its title already shows the old address.
-    let from = object.moved_from.iter().filter(|_| !matches!(object.change, Change::NoOp { .. }));
-    let moved = from.map(|from| format!("(moved from {from})"));
-    let imported = object.importing.iter().map(|id| format!("(imported from {})", quoted(id)));
-    moved.chain(imported).chain(change_reasons(&object.addr, &object.change)).collect()
+    if let Some(from) = &object.moved_from
+        && !matches!(object.change, Change::NoOp { .. })
+    {
+        reasons.push(format!("(moved from {from})"));
+    }
+    if let Some(id) = &object.importing {
+        reasons.push(format!("(imported from {})", quoted(id)));
+    }
+    reasons.extend(change_reasons(&object.addr, &object.change));
+    reasons
 }
 
 /// Returns the reasons that do not concern a move or an import.

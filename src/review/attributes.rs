@@ -90,11 +90,12 @@ pub fn drifted(object: &PlannedObject, drift: &Drift) -> Vec<Row> {
         let is_internal = attr(kind, name).is_some_and(|attr| attr.is_internal);
         let mut texts = [before, after].into_iter().flatten().filter_map(Value::as_str);
         let stays = planned.and_then(|planned| planned.attr(name)) == after;
-        match before == after {
-            true => Show::Hidden,
-            false if is_internal => Show::Hidden,
-            false if !stays && texts.any(is_multi_line) => Show::Restored,
-            false => Show::Full,
+        if before == after || is_internal {
+            Show::Hidden
+        } else if !stays && texts.any(is_multi_line) {
+            Show::Restored
+        } else {
+            Show::Full
         }
     };
     differences(Some(stored), Some(seen), &[], show)

@@ -6,21 +6,39 @@ use quorate_providers::tls::{Certificate, CertificateInfo};
 
 use crate::text::some_of;
 
-/// The attributes with a member's CA bundles, each with its name and the module input behind it.
-const BUNDLES: [(&str, &str, &str); 2] = [
-    ("ca_certificate_pem", "CA", "certificate_authorities"),
-    ("peer_ca_certificate_pem", "Peer CA", "peer_certificate_authorities"),
+/// A CA bundle of a member.
+#[derive(Clone, Copy)]
+struct Bundle {
+    /// The attribute that contains the bundle.
+    attribute: &'static str,
+    /// What messages call the CA.
+    ca: &'static str,
+    /// The module input that sets the bundle.
+    input: &'static str,
+}
+
+/// The attribute with the CAs that issue the certificates of clients.
+const CLIENT_BUNDLE: &str = "ca_certificate_pem";
+
+const BUNDLES: [Bundle; 2] = [
+    Bundle { attribute: CLIENT_BUNDLE, ca: "CA", input: "certificate_authorities" },
+    Bundle {
+        attribute: "peer_ca_certificate_pem",
+        ca: "Peer CA",
+        input: "peer_certificate_authorities",
+    },
 ];
 
 fn certificates(member: &Value, bundle: &str) -> Option<Vec<CertificateInfo>> {
-    let all = Certificate::bundle(member.attr(bundle)?.as_str()?).ok()?;
-    all.iter().map(|certificate| certificate.info().ok()).collect()
+    let parsed = Certificate::bundle(member.attr(bundle)?.as_str()?).ok()?;
+    parsed.iter().map(|certificate| certificate.info().ok()).collect()
 }
 
 /// Returns the names of the CAs, or `None` if the member has no such bundle or it is not known yet.
 fn names(member: &Value, bundle: &str) -> Option<Vec<String>> {
-    if bundle == BUNDLES[0].0 {
-        let names = member.attr("trusted_cas").filter(|of| !of.has_sensitive())?.elements()?;
+    if bundle == CLIENT_BUNDLE {
+        let names =
+            member.attr("trusted_cas").filter(|names| !names.has_sensitive())?.elements()?;
         return names.iter().map(|name| name.as_str().map(str::to_owned)).collect();
     }
     Some(certificates(member, bundle)?.into_iter().map(|info| info.subject).collect())
@@ -28,70 +46,87 @@ fn names(member: &Value, bundle: &str) -> Option<Vec<String>> {
 
 /// Returns the CA of a `pki_certificate`, or `None` for other objects.
 fn issuer(object: &Value) -> Option<CertificateInfo> {
-    certificates(object.attr("profile").and(object.attr("ca"))?, "certificate_pem")?
-        .into_iter()
-        .next()
+    // Only a certificate has a profile.
+    object.attr("profile")?;
+    certificates(object.attr("ca")?, "certificate_pem")?.into_iter().next()
 }
 
 /// Returns the CA of a member's bundle that takes over certificates in this plan.
 fn next_issuer(member: &Value, bundle: &str, objects: &[&PlannedObject]) -> Option<String> {
     let trusted = certificates(member, bundle)?;
-    objects.iter().filter(|object| !object.is_unchanged()).find_map(|object| {
-        let (old, new) = (issuer(object.change.before()?)?, issuer(object.change.after()?)?);
-        (old != new && trusted.contains(&new)).then_some(new.subject)
-    })
+    for object in objects.iter().filter(|object| !object.is_unchanged()) {
+        let Some(old) = object.change.before().and_then(issuer) else { continue };
+        let Some(new) = object.change.after().and_then(issuer) else { continue };
+        if old != new && trusted.contains(&new) {
+            return Some(new.subject);
+        }
+    }
+    None
 }
 
 /// Describes the rotation steps that the changes of a member and its cluster's `objects` perform.
 pub fn steps(before: &Value, after: &Value, objects: &[&PlannedObject]) -> Vec<String> {
-    let step = |(bundle, ca, _): (&str, &str, &str)| {
-        let Some(new) = names(after, bundle) else {
-            let is_generated = after.attr(bundle)?.is_unknown();
-            return is_generated.then(|| format!("{ca} rotation, step 1 of 3: trust a new CA"));
-        };
-        let old = names(before, bundle).filter(|old| !old.is_empty())?;
-        let added = some_of(new.iter().filter(|name| !old.contains(name)));
-        let removed = some_of(old.iter().filter(|name| !new.contains(name)));
-        let step = match (added.is_empty(), removed.is_empty()) {
-            (true, true) if after.attr(bundle)?.is_unknown() => "in one step".to_owned(),
-            (false, true) => format!("step 1 of 3: also trust {added}"),
-            (true, true) => format!(
-                "step 2 of 3: switch the issuer to {}",
-                next_issuer(before, bundle, objects)?
-            ),
-            (true, false) => format!("step 3 of 3: reject all certificates from {removed}"),
-            (false, false) => format!("in one step: replace {removed} with {added}"),
-        };
-        Some(format!("{ca} rotation, {step}"))
+    BUNDLES.into_iter().filter_map(|bundle| step(bundle, before, after, objects)).collect()
+}
+
+/// Describes the step for one bundle, or returns `None` if its CA is not being rotated.
+fn step(
+    bundle: Bundle,
+    before: &Value,
+    after: &Value,
+    objects: &[&PlannedObject],
+) -> Option<String> {
+    let Bundle { attribute, ca, .. } = bundle;
+    let Some(new) = names(after, attribute) else {
+        let is_generated = after.attr(attribute)?.is_unknown();
+        if !is_generated {
+            return None;
+        }
+        return Some(format!("{ca} rotation, step 1 of 3: trust a new CA"));
     };
-    BUNDLES.into_iter().filter_map(step).collect()
+    let old = names(before, attribute).filter(|old| !old.is_empty())?;
+    let added = some_of(new.iter().filter(|name| !old.contains(name)));
+    let removed = some_of(old.iter().filter(|name| !new.contains(name)));
+    let step = match (added.is_empty(), removed.is_empty()) {
+        (true, true) if after.attr(attribute)?.is_unknown() => "in one step".to_owned(),
+        (false, true) => format!("step 1 of 3: also trust {added}"),
+        (true, true) => format!(
+            "step 2 of 3: switch the issuer to {}",
+            next_issuer(before, attribute, objects)?
+        ),
+        (true, false) => format!("step 3 of 3: reject all certificates from {removed}"),
+        (false, false) => format!("in one step: replace {removed} with {added}"),
+    };
+    Some(format!("{ca} rotation, {step}"))
 }
 
 /// Describes the unfinished rotations of a member's CAs, each with its next step. The newest CA is
 /// taken to be the target. `objects` must include the cluster's certificates.
 pub fn in_progress(member: &Value, objects: &[&Value]) -> Vec<String> {
-    let rotation = |(bundle, ca, input): (&str, &str, &str)| {
-        let mut all = names(member, bundle)?.get(1).and(certificates(member, bundle))?;
-        all.sort_by_key(|info| info.not_before);
-        let [old, .., new] = &all[..] else { return None };
-        let issuers = Vec::from_iter(objects.iter().filter_map(|object| issuer(object)));
-        // The previous peer CA may go on issuing the other certificates.
-        let is_for_clients = bundle == BUNDLES[0].0;
-        let is_reissued = issuers.contains(new) && !(is_for_clients && issuers.contains(old));
-        let (done, for_clients, edit) = match is_reissued {
-            false => (
-                1,
-                "the new CA bundle (API servers read it only at startup)",
-                "move the new CA to the front of",
-            ),
-            true => (2, "new certificates", "remove the old CA from"),
-        };
-        let clients = is_for_clients.then(|| format!("give clients {for_clients}, "));
-        Some(format!(
-            "{ca} rotation: step {done} of 3 is done. Next, {}{edit} `{input}`, and run `quorate \
-             apply`.",
-            clients.unwrap_or_default()
-        ))
+    BUNDLES.into_iter().filter_map(|bundle| unfinished(bundle, member, objects)).collect()
+}
+
+/// Describes the rotation of one bundle, or returns `None` unless it has several CAs.
+fn unfinished(bundle: Bundle, member: &Value, objects: &[&Value]) -> Option<String> {
+    let Bundle { attribute, ca, input } = bundle;
+    if names(member, attribute)?.len() < 2 {
+        return None;
+    }
+    let mut trusted = certificates(member, attribute)?;
+    trusted.sort_by_key(|info| info.not_before);
+    let [old, .., new] = &trusted[..] else { return None };
+    let issuers: Vec<_> = objects.iter().filter_map(|object| issuer(object)).collect();
+    // The previous peer CA may go on issuing the other certificates.
+    let is_for_clients = attribute == CLIENT_BUNDLE;
+    let is_reissued = issuers.contains(new) && !(is_for_clients && issuers.contains(old));
+    let (done, for_clients, edit) = if is_reissued {
+        (2, "new certificates", "remove the old CA from")
+    } else {
+        let for_clients = "the new CA bundle (API servers read it only at startup)";
+        (1, for_clients, "move the new CA to the front of")
     };
-    BUNDLES.into_iter().filter_map(rotation).collect()
+    let clients =
+        if is_for_clients { format!("give clients {for_clients}, ") } else { String::new() };
+    let next = format!("{clients}{edit} `{input}`, and run `quorate apply`");
+    Some(format!("{ca} rotation: step {done} of 3 is done. Next, {next}."))
 }

@@ -51,7 +51,8 @@ fn sources_of(causes: &Causes, attrs: &BTreeSet<Text>) -> Vec<String> {
 /// Returns the attributes worth naming: the configurable ones, or else the non-internal ones.
 fn relevant(kind: &str, names: &BTreeSet<Text>) -> Vec<String> {
     let is_read = |name: &String| attr(kind, name).is_none_or(|attr| !attr.is_internal);
-    let is_written = |name: &String| attr(kind, name).is_none_or(|a| a.role != Role::Computed);
+    let is_written =
+        |name: &String| attr(kind, name).is_none_or(|attr| attr.role != Role::Computed);
     let mut relevant: Vec<String> = names.iter().map(ToString::to_string).filter(is_read).collect();
     if relevant.iter().any(is_written) {
         relevant.retain(is_written);

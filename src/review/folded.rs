@@ -48,9 +48,12 @@ pub fn is_folded(plan: &Plan, object: &PlannedObject) -> bool {
 pub fn rows(plan: &Plan) -> Vec<Row> {
     let objects = plan.objects.iter().filter(|object| is_folded(plan, object));
     let created = objects.clone().filter(|object| object.change.action() == Action::Create);
-    let hosts = Vec::from_iter(BTreeSet::from_iter(created.filter_map(host_label)));
-    let hosts = listed("Hosts:", &hosts).into_iter().filter(|_| !hosts.is_empty());
-    let mut rows = Vec::from_iter(hosts.map(|line| Row::of(Kind::Reason, line)));
+    let hosts: BTreeSet<String> = created.filter_map(host_label).collect();
+    let mut rows = Vec::new();
+    if !hosts.is_empty() {
+        let hosts: Vec<String> = hosts.into_iter().collect();
+        rows.extend(listed("Hosts:", &hosts).into_iter().map(|line| Row::of(Kind::Reason, line)));
+    }
     for (_, block) in grouped(objects.map(|object| (object.addr.config(), object))) {
         rows.push(title(plan, &block));
         let remaining = block.iter().filter(|object| object.change.after().is_some());
@@ -59,9 +62,11 @@ pub fn rows(plan: &Plan) -> Vec<Row> {
         });
         for (mut part, hosts) in grouped(parts) {
             let is_partial = hosts.len() < remaining.clone().count();
-            let hosts = BTreeSet::from_iter(hosts.into_iter().flatten());
-            for row in part.iter_mut().filter(|_| is_partial && !hosts.is_empty()) {
-                row.text += &format!(" ({})", some_of(&hosts));
+            let hosts: BTreeSet<&str> = hosts.into_iter().flatten().collect();
+            if is_partial && !hosts.is_empty() {
+                for row in &mut part {
+                    row.text += &format!(" ({})", some_of(&hosts));
+                }
             }
             rows.extend(part);
         }
@@ -72,15 +77,18 @@ pub fn rows(plan: &Plan) -> Vec<Row> {
 /// `~ module.etcd.etcd_service.member: update on infra0, infra1 (main.hcl:15)`
 fn title(plan: &Plan, block: &[&PlannedObject]) -> Row {
     let name = match block {
-        [one] => one.addr.to_string(),
+        [only] => only.addr.to_string(),
         _ => block[0].addr.config().to_string(),
     };
     // Beside other changes, it is not worth naming the hosts whose state entries only follow them.
-    let acting = Vec::from_iter(block.iter().copied().filter(|object| !is_state_only(object)));
+    let acting: Vec<_> = block.iter().copied().filter(|object| !is_state_only(object)).collect();
     let block = if acting.is_empty() { block } else { &acting };
-    let marks = BTreeSet::from_iter(block.iter().map(|object| mark(&object.change)));
-    let mark = marks.first().filter(|_| marks.len() == 1).map_or(Mark::Change, |mark| *mark);
-    let sources = BTreeSet::from_iter(block.iter().flat_map(|object| sources(plan, object)));
+    let marks: BTreeSet<Mark> = block.iter().map(|object| mark(&object.change)).collect();
+    let mark = match marks.first() {
+        Some(only) if marks.len() == 1 => *only,
+        _ => Mark::Change,
+    };
+    let sources: BTreeSet<String> = block.iter().flat_map(|object| sources(plan, object)).collect();
     let sources =
         if sources.is_empty() { String::new() } else { format!(" ({})", some_of(sources)) };
     Row::new(0, mark, format!("{name}: {}{sources}", actions(block)))
@@ -88,21 +96,24 @@ fn title(plan: &Plan, block: &[&PlannedObject]) -> Row {
 
 /// `create on infra3; destroy on infra1`
 pub fn actions(objects: &[&PlannedObject]) -> String {
-    let verbs = grouped(objects.iter().map(|object| (action::verb(object), host_of(object))));
-    let hosts = |hosts: Vec<_>| BTreeSet::from_iter(hosts.into_iter().flatten());
-    let parts = grouped(verbs.into_iter().map(|(verb, on)| (hosts(on), verb))).into_iter();
-    let parts = parts.map(|(hosts, verbs)| match hosts.is_empty() {
-        true => verbs.join(", "),
-        false => format!("{} on {}", verbs.join(", "), some_of(hosts)),
-    });
-    Vec::from_iter(parts).join("; ")
+    let by_verb = grouped(objects.iter().map(|object| (action::verb(object), host_of(object))));
+    let by_hosts = grouped(by_verb.into_iter().map(|(verb, hosts)| {
+        let hosts: BTreeSet<&str> = hosts.into_iter().flatten().collect();
+        (hosts, verb)
+    }));
+    let mut parts = Vec::new();
+    for (hosts, verbs) in by_hosts {
+        let verbs = verbs.join(", ");
+        parts.push(if hosts.is_empty() { verbs } else { format!("{verbs} on {}", some_of(hosts)) });
+    }
+    parts.join("; ")
 }
 
 /// Returns the user's lines and variables that are the only possible cause of a changed attribute.
 fn sources(plan: &Plan, object: &PlannedObject) -> Vec<String> {
     let causes = plan.causes.get(&object.addr).into_iter().flatten();
     let by_attr =
-        grouped(causes.flat_map(|(cause, attrs)| attrs.iter().map(move |of| (of, cause))));
+        grouped(causes.flat_map(|(cause, attrs)| attrs.iter().map(move |name| (name, cause))));
     let source = |(_, causes): (_, Vec<&Cause>)| match causes[..] {
         [Cause::Line(place)] => Some(place.clone()),
         [Cause::Variable(name)] => Some(format!("var.{name}")),
@@ -114,19 +125,21 @@ fn sources(plan: &Plan, object: &PlannedObject) -> Vec<String> {
 /// Returns the notes and values of an object, in parts that several hosts may have in common.
 fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
     let Some(planned) = object.change.planned() else { return Vec::new() };
-    let (before, after) = (object.change.before(), &planned.after);
+    let before = object.change.before();
+    let after = &planned.after;
     let certificate = planned_certificate(&object.addr.block.kind, after);
     // A renew-only plan takes the subject and the names from the state, so show both.
     let shown = if plan.options.goal == Goal::RenewOnly { 2 } else { before.is_none().into() };
     let notes = action::change_reasons(&object.addr, &object.change).into_iter();
     let notes = notes.chain(certificate[certificate.len().saturating_sub(shown)..].to_vec());
-    let mut parts = Vec::from_iter(notes.map(|note| vec![Row::remark(1, note)]));
+    let mut parts: Vec<_> = notes.map(|note| vec![Row::remark(1, note)]).collect();
     if let Some(review) = plan.builtin.get(&object.addr).filter(|review| !review.is_null()) {
         parts.push(review_rows(review));
         return parts;
     }
     for name in names([before, Some(after)]) {
-        let [old, new] = [before, Some(after)].map(|of| of?.attr(name).filter(|of| !of.is_null()));
+        let old = non_null_attr(before, name);
+        let new = non_null_attr(Some(after), name);
         let is_wiring = WIRING.contains(&&**name)
             || before.is_none() && WIRING_OF_NEW.contains(&&**name)
             || &**name == "certificate_pem" && new.is_some_and(Value::is_unknown);
@@ -137,9 +150,20 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
     parts
 }
 
+/// Returns an attribute or map element, treating null as absent.
+fn non_null_attr<'v>(object: Option<&'v Value>, name: &str) -> Option<&'v Value> {
+    object?.attr(name).filter(|value| !value.is_null())
+}
+
+/// Returns true for a map or an object whose keys may be shown.
+fn has_visible_keys(value: &Value) -> bool {
+    value.entries().is_some() && !value.is_sensitive()
+}
+
 /// Lists the values of a module's `local.review`, the short ones side by side.
 fn review_rows(review: &Value) -> Vec<Row> {
-    let (mut short, mut long) = (Vec::new(), Vec::new());
+    let mut short = Vec::new();
+    let mut long = Vec::new();
     for (name, value) in review.entries().into_iter().flatten() {
         let value = value.clone().sensitive_if(review.is_sensitive());
         match one_line(&value) {
@@ -163,48 +187,57 @@ pub fn flat_diff(
     if old == new {
         return Vec::new();
     }
-    if sides().all(|of| of.entries().is_some() && !of.is_sensitive() && connection(of).is_none()) {
+    if sides().all(|side| has_visible_keys(side) && connection(side).is_none()) {
         let entries = names([old, new]).into_iter().flat_map(|name| {
-            let [old, new] = [old, new].map(|of| of?.attr(name).filter(|of| !of.is_null()));
-            flat_diff(level, &format!("{path}.{name}"), old, new)
+            let path = format!("{path}.{name}");
+            flat_diff(level, &path, non_null_attr(old, name), non_null_attr(new, name))
         });
         return entries.collect();
     }
-    let (mut rows, lead) = (Vec::new(), &format!("{path} = "));
+    let mut rows = Vec::new();
+    let lead = &format!("{path} = ");
     push_difference(&mut rows, Position { level, mark: Mark::Same, lead, tail: "" }, old, new);
-    let is_flat = sides().all(|of| match of.elements() {
-        Some(items) => items.iter().all(|item| one_line(item).is_some()),
-        None => of.as_str().is_some_and(is_multi_line),
+    let is_flat = sides().all(|side| match side.elements() {
+        Some(elements) => elements.iter().all(|element| one_line(element).is_some()),
+        None => side.as_str().is_some_and(is_multi_line),
     });
-    let is_list = sides().all(|of| of.elements().is_some());
-    let lines = rows.iter().filter(|row| is_flat && row.level > level && row.mark != Mark::Same);
-    let lines = Vec::from_iter(lines.map(|row| {
-        let text = row.text.strip_suffix(',').filter(|_| is_list).unwrap_or(&row.text);
-        vec![Row::new(level, row.mark, format!("{path}: {}", text.trim_start()))]
-    }));
+    if !is_flat {
+        return vec![rows];
+    }
+    let is_list = sides().all(|side| side.elements().is_some());
+    let mut lines = Vec::new();
+    for row in rows.iter().filter(|row| row.level > level && row.mark != Mark::Same) {
+        let text =
+            if is_list { row.text.strip_suffix(',').unwrap_or(&row.text) } else { &row.text };
+        lines.push(vec![Row::new(level, row.mark, format!("{path}: {}", text.trim_start()))]);
+    }
     if lines.is_empty() { vec![rows] } else { lines }
 }
 
 /// Names the configured attributes of an existing object that change, or the keys within a map.
 pub fn changed_settings(object: &PlannedObject) -> Vec<String> {
-    fn differing(sides: [Option<&Value>; 2]) -> impl Iterator<Item = (&str, [Option<&Value>; 2])> {
-        let parts =
-            names(sides).into_iter().map(move |name| (&**name, sides.map(|of| of?.attr(name))));
-        parts.filter(|(_, [old, new])| old != new)
-    }
-    let mut all = Vec::new();
-    for (name, sides) in differing([object.change.before(), object.change.after()]) {
+    let mut settings = Vec::new();
+    for (name, old, new) in differing(object.change.before(), object.change.after()) {
         let is_configured =
-            attr(&object.addr.block.kind, name).is_some_and(|of| of.role != Role::Computed);
-        let is_plain =
-            sides.iter().flatten().all(|of| of.entries().is_some() && !of.is_sensitive());
-        match name {
-            "extra_args" if is_plain => {
-                all.extend(differing(sides).map(|of| format!("--{}", of.0)))
-            }
-            _ if is_configured && !WIRING.contains(&name) => all.push(name.to_owned()),
-            _ => {}
+            attr(&object.addr.block.kind, name).is_some_and(|attr| attr.role != Role::Computed);
+        if name == "extra_args" && old.into_iter().chain(new).all(has_visible_keys) {
+            settings.extend(differing(old, new).map(|(flag, ..)| format!("--{flag}")));
+        } else if is_configured && !WIRING.contains(&name) {
+            settings.push(name.to_owned());
         }
     }
-    all
+    settings
+}
+
+/// Returns each key whose value differs between two maps or objects, with its old and new value.
+fn differing<'v>(
+    before: Option<&'v Value>,
+    after: Option<&'v Value>,
+) -> impl Iterator<Item = (&'v str, Option<&'v Value>, Option<&'v Value>)> {
+    let entries = names([before, after]).into_iter().map(move |name| {
+        let old = before.and_then(|before| before.attr(name));
+        let new = after.and_then(|after| after.attr(name));
+        (&**name, old, new)
+    });
+    entries.filter(|(_, old, new)| old != new)
 }

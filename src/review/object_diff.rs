@@ -129,18 +129,23 @@ fn previous_addr(object: &PlannedObject) -> &InstanceAddr {
 /// Returns the rows for the drift between the state and the hosts.
 pub fn drift(plan: &Plan, detail: Detail) -> Vec<Row> {
     // A reinstalled host has lost every object. The folded lines name them, as "recreate".
-    let (recreated, others): (Vec<_>, Vec<_>) = plan
-        .objects
-        .iter()
-        .partition(|of| detail == Detail::Brief && action::is_recreated(of) && is_folded(plan, of));
-    let mut rows = Vec::from_iter(recreated.first().map(|_| Row::gap()));
-    for (host, all) in grouped(recreated.iter().map(|of| (host_of(of).unwrap_or("no host"), of))) {
-        let line = format!("# Deleted on {host}: {} to recreate", count(all.len(), "resource"));
+    let (recreated, others): (Vec<_>, Vec<_>) = plan.objects.iter().partition(|object| {
+        detail == Detail::Brief && action::is_recreated(object) && is_folded(plan, object)
+    });
+    let mut rows = Vec::new();
+    if !recreated.is_empty() {
+        rows.push(Row::gap());
+    }
+    let by_host = recreated.iter().map(|object| (host_of(object).unwrap_or("no host"), object));
+    for (host, objects) in grouped(by_host) {
+        let line = format!("# Deleted on {host}: {} to recreate", count(objects.len(), "resource"));
         rows.push(Row::of(Kind::Title, line));
     }
     for object in others {
         let Some(drift) = &object.drift else { continue };
-        rows.extend(rows.last().is_none_or(|row| row.kind != Kind::Title).then(Row::gap));
+        if rows.last().is_none_or(|row| row.kind != Kind::Title) {
+            rows.push(Row::gap());
+        }
         rows.push(Row::of(Kind::Title, format!("# {}", drift_title(object, drift))));
         push_block(&mut rows, Mark::Change, previous_addr(object), &drifted(object, drift));
     }
@@ -162,7 +167,8 @@ pub fn outputs(plan: &Plan) -> Vec<Row> {
     let changed = || plan.outputs.iter().filter(|(_, output)| output.before != output.after);
     let mut rows = Vec::new();
     for ((name, output), lead) in changed().zip(&leads(changed().map(|(name, _)| name))) {
-        let (old, new) = (output.before.as_ref(), output.after.as_ref());
+        let old = output.before.as_ref();
+        let new = output.after.as_ref();
         let is_list = old.into_iter().chain(new).all(|value| value.elements().is_some());
         if is_list && !plan.builtin.is_empty() {
             rows.extend(flat_diff(0, name, old, new).concat());

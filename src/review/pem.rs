@@ -29,16 +29,15 @@ pub fn planned_certificate(kind: &str, object: &Value) -> Vec<String> {
     let uses = if uses.is_empty() { uses } else { format!(", {uses}") };
     let certificate = format!("certificate {}, {validity}{uses}", planned.subject);
     let names = planned.alt_names.join(", ");
-    let names = (!names.is_empty()).then(|| format!("for {names}"));
-    [certificate].into_iter().chain(names).collect()
+    if names.is_empty() { vec![certificate] } else { vec![certificate, format!("for {names}")] }
 }
 
 fn certificates(text: &str) -> String {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-    let all: Vec<String> =
+    let summaries: Vec<String> =
         text.split(BEGIN).skip(1).map(|rest| certificate(&format!("{BEGIN}{rest}"))).collect();
-    match all.as_slice() {
-        [one] => format!("(certificate {one})"),
+    match summaries.as_slice() {
+        [only] => format!("(certificate {only})"),
         many => format!("({} certificates: {})", many.len(), many.join("; ")),
     }
 }

@@ -92,7 +92,10 @@ impl Row {
 
     /// Creates a comment with the number of hidden items, if there are any.
     pub fn hidden(level: usize, hidden: usize, noun: &str) -> Option<Row> {
-        let hidden = (hidden > 0).then(|| count(hidden, &format!("unchanged {noun}")))?;
+        if hidden == 0 {
+            return None;
+        }
+        let hidden = count(hidden, &format!("unchanged {noun}"));
         Some(Row::remark(level, format!("({hidden} hidden)")))
     }
 
@@ -108,7 +111,8 @@ impl Row {
 
     /// Returns the row as plain text.
     pub fn line(&self) -> String {
-        let (indent, symbol) = (self.indent(), self.mark.symbol());
+        let indent = self.indent();
+        let symbol = self.mark.symbol();
         let space = if self.mark == Mark::Same { "" } else { " " };
         format!("{:indent$}{symbol}{space}{}", "", self.text)
     }

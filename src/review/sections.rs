@@ -49,7 +49,7 @@ pub fn sections(plan: &Plan, detail: Detail) -> Vec<Section<'_>> {
     let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
     let shown = changed.filter(|object| detail == Detail::Full || !is_folded(plan, object));
     let places = grouped(shown.map(|object| (place(object), object))).into_iter();
-    let mut sections = Vec::from_iter(places.map(|(place, objects)| Section { place, objects }));
+    let mut sections: Vec<_> = places.map(|(place, objects)| Section { place, objects }).collect();
     sections.sort_by_cached_key(|section| match &section.place {
         Place::Local => (0, Vec::new()),
         Place::Host(label) => (1, natural_sort_key(label)),
@@ -103,16 +103,16 @@ fn hosts_of(step: &Step) -> impl Iterator<Item = &str> {
         Op::Await { asks, .. } => asks.as_slice(),
         _ => &[],
     };
-    let own = step.host.as_ref().map(|host| &*host.name);
-    own.into_iter().chain(asked.iter().map(|ask| &*ask.host.name))
+    let changed = step.host.as_ref().map(|host| &*host.name);
+    changed.into_iter().chain(asked.iter().map(|ask| &*ask.host.name))
 }
 
 impl Section<'_> {
     /// Returns the heading with the change counts: `infra0 (ssh 10.0.0.6) · 2 to update`.
     pub fn title(&self) -> String {
         let verbs = grouped(self.objects.iter().map(|object| (action::verb(object), ())));
-        let counts =
-            Vec::from_iter(verbs.iter().map(|(verb, all)| format!("{} to {verb}", all.len())));
+        let counts: Vec<String> =
+            verbs.iter().map(|(verb, objects)| format!("{} to {verb}", objects.len())).collect();
         format!("{} · {}", self.place.label(), counts.join(", "))
     }
 }

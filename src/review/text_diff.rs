@@ -24,9 +24,9 @@ pub fn push_diff(rows: &mut Vec<Row>, at: Position<'_>, old: &str, new: &str) {
 
 /// Returns the canonical form of a JSON or YAML document, with sorted keys.
 fn canonical(text: &str) -> Option<String> {
-    let keyed = |value: &serde_json::Value| value.is_object() || value.is_array();
     match serde_json::from_str::<serde_json::Value>(text) {
-        Ok(value) => keyed(&value).then(|| format!("{value:#}\n")),
+        Ok(json) if json.is_object() || json.is_array() => Some(format!("{json:#}\n")),
+        Ok(_) => None,
         Err(_) => normalize_yaml(text),
     }
 }
@@ -87,8 +87,10 @@ fn shown(lines: &[(ChangeTag, &str)]) -> Vec<bool> {
     // In unindented text, show one line of context on each side.
     for (index, (tag, line)) in lines.iter().enumerate() {
         if *tag != ChangeTag::Equal && depth(line) == 0 {
-            let beside = index.saturating_sub(1)..(index + 2).min(lines.len());
-            beside.filter(|at| depth(lines[*at].1) == 0).for_each(|at| shown[at] = true);
+            for neighbor in index.saturating_sub(1)..(index + 2).min(lines.len()) {
+                let (_, text) = lines[neighbor];
+                shown[neighbor] |= depth(text) == 0;
+            }
         }
     }
     shown
@@ -106,10 +108,13 @@ fn show_paths(lines: &[(ChangeTag, &str)], other_side: ChangeTag, shown: &mut [b
         above.retain(|(other, _)| *other < depth);
         above.push((depth, index));
         if *tag != ChangeTag::Equal {
-            // The ancestors of a selected line are already selected.
-            let hidden: Vec<usize> =
-                above.iter().rev().map(|(_, at)| *at).take_while(|at| !shown[*at]).collect();
-            hidden.into_iter().for_each(|at| shown[at] = true);
+            for &(_, ancestor) in above.iter().rev() {
+                // The ancestors of a selected line are already selected.
+                if shown[ancestor] {
+                    break;
+                }
+                shown[ancestor] = true;
+            }
         }
     }
 }
@@ -127,7 +132,8 @@ mod tests {
 
     #[test]
     fn changes_are_shown_under_their_parent_key() {
-        let (old, new) = ("a:\n- one\n- two\nb: 1\n", "a:\n- one\n- two\n- three\nb: 2\n");
+        let old = "a:\n- one\n- two\nb: 1\n";
+        let new = "a:\n- one\n- two\n- three\nb: 2\n";
         let diff = TextDiff::from_lines(old, new);
         let lines: Vec<_> = diff.iter_all_changes().map(|c| (c.tag(), c.value())).collect();
         let kept = lines.iter().zip(shown(&lines)).filter(|(_, shown)| *shown);

@@ -12,11 +12,14 @@ pub fn unreached(plan: &Plan) -> Vec<Row> {
     plan.unreached.iter().flat_map(rows).collect()
 }
 
-fn rows(unreached: &UnreachableHost) -> impl Iterator<Item = Row> {
+fn rows(unreached: &UnreachableHost) -> Vec<Row> {
     let UnreachableHost { host, error, objects } = unreached;
-    let host = Row::new(0, Mark::Same, format!("{host}: {}", error.summary));
-    let more = objects.len().saturating_sub(MAX_LISTED);
-    let more = (more > 0).then(|| format!("and {more} more"));
-    let names = objects.iter().take(MAX_LISTED).map(ToString::to_string).chain(more);
-    std::iter::once(host).chain(names.map(|name| Row::new(1, Mark::Same, name)))
+    let mut rows = vec![Row::new(0, Mark::Same, format!("{host}: {}", error.summary))];
+    for object in objects.iter().take(MAX_LISTED) {
+        rows.push(Row::new(1, Mark::Same, object.to_string()));
+    }
+    if objects.len() > MAX_LISTED {
+        rows.push(Row::new(1, Mark::Same, format!("and {} more", objects.len() - MAX_LISTED)));
+    }
+    rows
 }

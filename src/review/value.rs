@@ -88,9 +88,8 @@ pub fn one_line(value: &Value) -> Option<String> {
         Value::Bool(value) => Some(value.to_string()),
         Value::Number(number) => Some(number.to_string()),
         Value::Unknown(_) => Some("(known after apply)".to_owned()),
-        Value::String(text) => {
-            summary(text).or_else(|| (!is_multi_line(text)).then(|| quoted(text)))
-        }
+        Value::String(text) if is_multi_line(text) => summary(text),
+        Value::String(text) => Some(summary(text).unwrap_or_else(|| quoted(text))),
         _ => host(value).or_else(|| inline(value)),
     }
 }
@@ -117,7 +116,7 @@ fn inline(value: &Value) -> Option<String> {
         _ => return None,
     };
     let text = format!("{open}{}{close}", parts.join(", "));
-    (text.width() <= MAX_INLINE_WIDTH).then_some(text)
+    if text.width() <= MAX_INLINE_WIDTH { Some(text) } else { None }
 }
 
 /// Renders a host as its name and connection: `"infra0" (ssh root@10.0.0.6)`.

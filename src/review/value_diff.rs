@@ -42,12 +42,15 @@ fn push_change(rows: &mut Vec<Row>, at: Position<'_>, before: &Value, after: &Va
         push_entries(rows, at.level + 1, before, after);
         return rows.push(at.close("}"));
     }
-    if let (Some(old), Some(new)) = (before.elements(), after.elements()) {
+    if let Some(old) = before.elements()
+        && let Some(new) = after.elements()
+    {
         rows.push(at.open("["));
         push_elements(rows, at.level + 1, old, new);
         return rows.push(at.close("]"));
     }
-    if let (Some(old), Some(new)) = (before.as_str(), after.as_str())
+    if let Some(old) = before.as_str()
+        && let Some(new) = after.as_str()
         && (is_multi_line(old) || is_multi_line(new))
         && (one_line(before).is_none() || one_line(after).is_none())
     {
@@ -93,7 +96,8 @@ fn push_elements(rows: &mut Vec<Row>, level: usize, old: &[Value], new: &[Value]
     let at = Position { level, mark: Mark::Same, lead: "", tail: "," };
     let element = |value: &Value| Element(value.clone());
     for op in capture_diff_slices_by_key(Algorithm::Myers, old, new, element) {
-        let (removed, added) = (&old[op.old_range()], &new[op.new_range()]);
+        let removed = &old[op.old_range()];
+        let added = &new[op.new_range()];
         let is_large = |value: &Value| one_line(value).is_none();
         if let DiffOp::Equal { len, .. } = op {
             rows.extend(Row::hidden(level, len, "element"));
