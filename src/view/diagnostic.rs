@@ -37,8 +37,8 @@ pub fn render(
     let mut index: HashMap<_, Vec<usize>> = HashMap::new();
     for diagnostic in ordered(diagnostics) {
         let alike = index.entry((diagnostic.summary, diagnostic.span)).or_default();
-        match alike.iter().find(|at| is_repeat(groups[**at][0], diagnostic)) {
-            Some(at) => groups[*at].push(diagnostic),
+        match alike.iter().find(|group| is_repeat(groups[**group][0], diagnostic)) {
+            Some(group) => groups[*group].push(diagnostic),
             None => {
                 alike.push(groups.len());
                 groups.push(vec![diagnostic]);
@@ -51,11 +51,18 @@ pub fn render(
 /// Sorts and deduplicates diagnostics: warnings, then errors. In each group, external failures come
 /// first because they may cause the others. The rest are in source order.
 pub fn ordered(diagnostics: &Diagnostics) -> Vec<&Diagnostic> {
-    let mut all: Vec<&Diagnostic> = diagnostics.iter().collect();
-    all.sort_by_key(|d| (d.severity, d.fault != Fault::External, d.span.is_none(), d.span));
+    let mut sorted: Vec<&Diagnostic> = diagnostics.iter().collect();
+    sorted.sort_by_key(|diagnostic| {
+        (
+            diagnostic.severity,
+            diagnostic.fault != Fault::External,
+            diagnostic.span.is_none(),
+            diagnostic.span,
+        )
+    });
     // The same error may be detected several times.
-    all.dedup();
-    all
+    sorted.dedup();
+    sorted
 }
 
 /// Returns true if a diagnostic repeats an earlier one for another object.
@@ -63,12 +70,13 @@ pub fn ordered(diagnostics: &Diagnostics) -> Vec<&Diagnostic> {
 /// Warnings count as repeats if they have the same advice, even if their details name different
 /// hosts. Errors must have the same detail, location and values, which implies a single cause in
 /// the configuration.
-fn is_repeat(one: &Diagnostic, other: &Diagnostic) -> bool {
-    let (same_detail, same_help) = (one.detail == other.detail, one.help == other.help);
-    match (one.severity, other.severity) {
+fn is_repeat(first: &Diagnostic, other: &Diagnostic) -> bool {
+    let same_detail = first.detail == other.detail;
+    let same_help = first.help == other.help;
+    match (first.severity, other.severity) {
         (Severity::Warning, Severity::Warning) => same_detail || same_help,
         (Severity::Error, Severity::Error) => {
-            same_detail && same_help && one.span.is_some() && one.values == other.values
+            same_detail && same_help && first.span.is_some() && first.values == other.values
         }
         _ => false,
     }
@@ -182,11 +190,12 @@ impl MessageFrame<'_> {
     }
 
     fn objects(&mut self, group: &[&Diagnostic], comma: &str) -> io::Result<()> {
-        let mut all: Vec<&str> = group.iter().filter_map(|d| d.address.as_deref()).collect();
-        all.sort_by_cached_key(|address| natural_sort_key(address));
-        all.dedup();
-        let (named, rest) = all.split_at(all.len().min(MAX_LISTED));
-        named.iter().enumerate().try_for_each(|(at, address)| match (at + 1, rest.len()) {
+        let mut addresses: Vec<&str> =
+            group.iter().filter_map(|repeat| repeat.address.as_deref()).collect();
+        addresses.sort_by_cached_key(|address| natural_sort_key(address));
+        addresses.dedup();
+        let (named, rest) = addresses.split_at(addresses.len().min(MAX_LISTED));
+        named.iter().enumerate().try_for_each(|(index, address)| match (index + 1, rest.len()) {
             (MAX_LISTED, more @ 1..) => {
                 self.line(&format!("  with {} and {more} more{comma}", clean(address)))
             }
@@ -195,7 +204,8 @@ impl MessageFrame<'_> {
     }
 
     fn source(&mut self, snippet: &Snippet<'_>) -> io::Result<()> {
-        let within = snippet.header.as_ref().map_or(String::new(), |h| format!(", in {h}"));
+        let within =
+            snippet.header.as_ref().map_or(String::new(), |header| format!(", in {header}"));
         self.line(&format!("  on {} line {}{within}:", clean(snippet.name), snippet.line))?;
         let number = format!("{:>4}: ", snippet.line);
         let max_width = self.page.options.width.saturating_sub(EDGE + number.len()).max(20);

@@ -20,8 +20,10 @@ pub fn graph(edges: &Edges, page: &mut Page<'_>) -> io::Result<()> {
     page.line("  rankdir = \"RL\";")?;
     page.line("  node [shape = rect, fontname = \"sans-serif\"];")?;
     frame(&ModulePath::default(), edges, page)?;
-    for (node, on) in edges.iter().flat_map(|(node, all)| all.iter().map(move |on| (node, on))) {
-        page.line(format!("  {} -> {};", id(node), id(on)))?;
+    for (node, dependencies) in edges {
+        for dependency in dependencies {
+            page.line(format!("  {} -> {};", id(node), id(dependency)))?;
+        }
     }
     page.line("}")
 }
@@ -61,9 +63,12 @@ fn id(node: &Node) -> String {
 
 /// Returns a node's address relative to its module.
 fn label(node: &Node) -> String {
-    let (module, whole) = (node.module().to_string(), node.to_string());
-    let own = whole.strip_prefix(&module).map(|own| own.trim_start_matches('.'));
-    own.filter(|own| !own.is_empty()).unwrap_or(&whole).to_owned()
+    let whole = node.to_string();
+    let relative = whole.strip_prefix(&node.module().to_string()).unwrap_or_default();
+    match relative.trim_start_matches('.') {
+        "" => whole,
+        relative => relative.to_owned(),
+    }
 }
 
 /// Quotes a DOT string, escaping quotes and backslashes.
@@ -101,7 +106,8 @@ fn depths(edges: &Edges) -> BTreeMap<&Node, usize> {
         let before = open.len();
         open.extend(on().filter(|next| !depths.contains_key(next)));
         if open.len() == before {
-            let longest = on().filter_map(|next| depths.get(next)).max().map_or(0, |n| n + 1);
+            let longest =
+                on().filter_map(|next| depths.get(next)).max().map_or(0, |depth| depth + 1);
             depths.insert(block, longest);
             open.pop();
         }

@@ -12,16 +12,16 @@ pub fn sentence(event: &Event) -> String {
         Event::Reading { host, .. } => format!("{host}: Reading..."),
         Event::Read { host, took } => format!("{host}: Read complete after {}", seconds(*took)),
         Event::Imported { addr, id } => format!("{addr}: Import complete [id={id}]"),
-        Event::Started { addr, action } => format!("{addr}: {}...", words(*action).0),
+        Event::Started { addr, action } => format!("{addr}: {}...", participle(*action)),
         Event::StepStarted { step, .. } | Event::HostStep { step } => return step_line(step),
         Event::Waiting { addr, why, .. } | Event::Ailing { addr, why } => format!("{addr}: {why}"),
         Event::Working { addr, activity } => format!("{addr}: {}", activity.what),
         Event::HostWorking { host, activity } => format!("{host}: {}", activity.what),
         Event::RollingBack { addr, why } => format!("{addr}: Rolling back. {why}"),
         Event::Finished { addr, action, took } => {
-            format!("{addr}: {} complete after {}", words(*action).1, seconds(*took))
+            format!("{addr}: {} complete after {}", noun(*action), seconds(*took))
         }
-        Event::Failed { addr, action, .. } => format!("{addr}: {} failed", words(*action).1),
+        Event::Failed { addr, action, .. } => format!("{addr}: {} failed", noun(*action)),
         Event::Skipped { addr, because: None } => format!("{addr}: Not started"),
         Event::Skipped { addr, because: Some(failed) } => {
             format!("{addr}: Not started, because {failed} failed")
@@ -30,15 +30,28 @@ pub fn sentence(event: &Event) -> String {
     clean(&text).into_owned()
 }
 
-/// Returns the words for a running action and for a finished one.
-pub fn words(action: Action) -> (&'static str, &'static str) {
+/// Returns the word for a running action.
+pub fn participle(action: Action) -> &'static str {
     match action {
-        Action::NoOp => ("Keeping", "Check"),
-        Action::Read => ("Reading", "Read"),
-        Action::Create => ("Creating", "Creation"),
-        Action::Update => ("Modifying", "Modifications"),
-        Action::Replace => ("Replacing", "Replacement"),
-        Action::Delete => ("Destroying", "Destruction"),
-        Action::Forget => ("Forgetting", "Forgetting"),
+        Action::NoOp => "Keeping",
+        Action::Read => "Reading",
+        Action::Create => "Creating",
+        Action::Update => "Modifying",
+        Action::Replace => "Replacing",
+        Action::Delete => "Destroying",
+        Action::Forget => "Forgetting",
+    }
+}
+
+/// Returns the word for a finished action.
+fn noun(action: Action) -> &'static str {
+    match action {
+        Action::NoOp => "Check",
+        Action::Read => "Read",
+        Action::Create => "Creation",
+        Action::Update => "Modifications",
+        Action::Replace => "Replacement",
+        Action::Delete => "Destruction",
+        Action::Forget => "Forgetting",
     }
 }

@@ -7,6 +7,7 @@ mod tests;
 use std::io::{self, Write};
 
 use quorate_engine::plan::{Action, Plan, Summary};
+use quorate_engine::world::Step;
 
 use super::notice::{Notice, Origin};
 use crate::review::{
@@ -31,13 +32,15 @@ pub fn render(
     write_head(plan, origin, notices, out)?;
     write_contents(plan, &sections, out)?;
     write_part("Changed outside of Quorate", &drift(plan, Detail::Full), out)?;
-    let [before, after] = [&plan.safeguards.before, &plan.safeguards.after]
-        .map(|steps| Vec::from_iter(steps.iter().map(|step| Row::of(Kind::Step, step_line(step)))));
-    write_part("Before any change", &before, out)?;
+    write_part("Before any change", &step_rows(&plan.safeguards.before), out)?;
     write_sections(plan, &sections, out)?;
-    write_part("At the end", &after, out)?;
+    write_part("At the end", &step_rows(&plan.safeguards.after), out)?;
     write_part("Outputs", &outputs(plan), out)?;
     write!(out, "</main>\n<script>{SCRIPT}</script>\n</body>\n</html>\n")
+}
+
+fn step_rows(steps: &[Step]) -> Vec<Row> {
+    steps.iter().map(|step| Row::of(Kind::Step, step_line(step))).collect()
 }
 
 fn write_head(
@@ -67,7 +70,7 @@ fn write_head(
     writeln!(out, "<p class=\"origin\">{}</p>", escape(&origin.to_string()))?;
     write_summary(plan, out)?;
     for notice in notices {
-        let lines = Vec::from_iter(notice.sentence().lines().map(escape));
+        let lines: Vec<String> = notice.sentence().lines().map(escape).collect();
         writeln!(out, "<p class=\"warning\">Warning: {}</p>", lines.join("<br>"))?;
     }
     write!(out, "</header>\n<main>\n")

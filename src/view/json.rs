@@ -67,23 +67,25 @@ struct Module {
 fn root_module<'a>(objects: impl IntoIterator<Item = (&'a InstanceAddr, Json)>) -> Json {
     let mut root = Module::default();
     for (addr, object) in objects {
-        let calls = addr.module.0.iter();
-        let of = calls.fold(&mut root, |of, call| of.children.entry(call.clone()).or_default());
-        of.resources.push(object);
+        let mut module = &mut root;
+        for call in &addr.module.0 {
+            module = module.children.entry(call.clone()).or_default();
+        }
+        module.resources.push(object);
     }
     module_json(root, &ModuleInstance::default())
 }
 
 /// Converts a module and its children to JSON. The recursion depth is bounded by the nesting of
 /// module directories, because a state contains no deeper modules.
-fn module_json(module: Module, at: &ModuleInstance) -> Json {
+fn module_json(module: Module, addr: &ModuleInstance) -> Json {
     let mut json = json!({});
-    if !at.0.is_empty() {
-        json["address"] = json!(at.to_string());
+    if !addr.0.is_empty() {
+        json["address"] = json!(addr.to_string());
     }
     if !module.children.is_empty() {
         let below = module.children.into_iter();
-        let below = below.map(|((name, key), module)| module_json(module, &at.child(name, key)));
+        let below = below.map(|((name, key), module)| module_json(module, &addr.child(name, key)));
         json["child_modules"] = below.collect();
     }
     if !module.resources.is_empty() {

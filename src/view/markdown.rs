@@ -42,16 +42,19 @@ pub fn render(plan: &Plan, origin: &Origin, notices: &[Notice], limit: usize) ->
 
 /// Renders the summary in at most `budget` characters.
 fn head(plan: &Plan, origin: &Origin, notices: &[Notice], budget: usize) -> String {
-    let mut head = match plan.is_no_op() {
-        true => format!("### Quorate: no changes\n\n{}\n", no_changes_sentence(plan)),
-        false => format!("### Quorate plan: {}\n", plan_counts(plan)),
+    let mut head = if plan.is_no_op() {
+        format!("### Quorate: no changes\n\n{}\n", no_changes_sentence(plan))
+    } else {
+        format!("### Quorate plan: {}\n", plan_counts(plan))
     };
     let _ = write!(head, "\n{}\n", escape(&origin.to_string()));
     let fields = Summary::of(plan, []).fields();
-    head.extend(fields.first().map(|_| "\n| Summary | |\n|---|---|\n"));
+    if !fields.is_empty() {
+        head.push_str("\n| Summary | |\n|---|---|\n");
+    }
     for (label, lines) in &fields {
-        let cell = Vec::from_iter(lines.iter().map(|line| escape(line))).join("<br>");
-        let shown = String::from_iter(cell.chars().take(budget / 2 / fields.len()));
+        let cell = lines.iter().map(|line| escape(line)).collect::<Vec<_>>().join("<br>");
+        let shown: String = cell.chars().take(budget / 2 / fields.len()).collect();
         let cut = if shown == cell { "" } else { " … (truncated)" };
         let _ = writeln!(head, "| **{label}** | {shown}{cut} |");
     }
@@ -85,13 +88,16 @@ impl Fold {
 
     /// Appends rows, skipping those that are certain to exceed the budget.
     fn add(&mut self, rows: &[Row], budget: usize) {
+        // A character has at most four bytes.
+        let may_fit = |text: &str| text.len() / 4 <= budget;
         for row in rows {
-            let line = diff_line(row);
+            let line = diff_line(row) + "\n";
+            if may_fit(&self.text) {
+                self.text.push_str(&line);
+            }
             let is_title = row.kind == Kind::Title || row.level == 0 && row.mark != Mark::Same;
-            let all = [(true, &mut self.text), (is_title, &mut self.titles)];
-            for (_, text) in all.into_iter().filter(|(is, text)| *is && text.len() / 4 <= budget) {
-                text.push_str(&line);
-                text.push('\n');
+            if is_title && may_fit(&self.titles) {
+                self.titles.push_str(&line);
             }
         }
     }

@@ -33,17 +33,22 @@ impl Meter {
         let millis = now.saturating_duration_since(*since).as_millis() as u64;
         let rate = done.saturating_sub(before).saturating_mul(1000).checked_div(millis);
         let rate = rate.filter(|rate| *rate > 0);
-        let left = total.zip(rate).map(|(total, rate)| Duration::from_secs((total - done) / rate));
-        let figures = [
-            Some(size(done)),
-            total.map(|total| format!(" of {}", size(total))),
-            rate.map(|rate| format!(", {}/s", size(rate))),
-            left.map(|left| format!(", {} left", seconds(left))),
-        ];
-        let figures: String = figures.into_iter().flatten().collect();
-        let Some(total) = total.filter(|_| has_bar) else { return format!("{what}: {figures}") };
-        let bar = "=".repeat((done as f64 / total as f64 * BAR_WIDTH as f64) as usize);
-        format!("[{bar:BAR_WIDTH$}] {figures}: {what}")
+        let mut figures = size(done);
+        if let Some(total) = total {
+            figures += &format!(" of {}", size(total));
+        }
+        if let Some(rate) = rate {
+            figures += &format!(", {}/s", size(rate));
+            if let Some(total) = total {
+                figures +=
+                    &format!(", {} left", seconds(Duration::from_secs((total - done) / rate)));
+            }
+        }
+        if has_bar && let Some(total) = total {
+            let bar = "=".repeat((done as f64 / total as f64 * BAR_WIDTH as f64) as usize);
+            return format!("[{bar:BAR_WIDTH$}] {figures}: {what}");
+        }
+        format!("{what}: {figures}")
     }
 }
 
@@ -83,7 +88,8 @@ mod tests {
 
     #[test]
     fn rate_and_time_left_start_again_with_each_attempt() {
-        let (mut meter, start) = (Meter::default(), Instant::now());
+        let mut meter = Meter::default();
+        let start = Instant::now();
         let mut at = |seconds, attempt: &str, megabytes: u64, has_bar| {
             let activity = Activity::transfer("copying", megabytes * 1_000_000, Some(200_000_000));
             let activity = Activity { attempt: attempt.to_owned(), ..activity };

@@ -50,8 +50,10 @@ impl Notice {
 
 /// Returns the distinct warnings of a plan, each with all affected objects.
 pub fn notices<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Notice> {
-    let all = diagnostics.into_iter().map(|of| ((of.summary, &of.detail), of.address.clone()));
-    let notices = grouped(all).into_iter().map(|((title, detail), mut addresses)| {
+    let addresses = diagnostics
+        .into_iter()
+        .map(|warning| ((warning.summary, &warning.detail), warning.address.clone()));
+    let notices = grouped(addresses).into_iter().map(|((title, detail), mut addresses)| {
         addresses.dedup();
         let addresses = addresses.into_iter().flatten().collect();
         Notice { title: title.to_owned(), detail: detail.clone(), addresses }

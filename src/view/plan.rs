@@ -71,9 +71,11 @@ fn write_no_changes(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
 /// Explains the symbols that this plan uses.
 fn write_symbols(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     let is_full = page.options.detail == Detail::Full;
-    let shown =
-        plan.objects.iter().filter(|o| !o.is_unchanged() && (is_full || !is_folded(plan, o)));
-    let mut marks: BTreeSet<Mark> = shown.map(|o| mark(&o.change)).collect();
+    let shown = plan
+        .objects
+        .iter()
+        .filter(|object| !object.is_unchanged() && (is_full || !is_folded(plan, object)));
+    let mut marks: BTreeSet<Mark> = shown.map(|object| mark(&object.change)).collect();
     if marks.is_empty() {
         return Ok(());
     }
@@ -105,10 +107,13 @@ fn write_objects(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
         Piece::Title(title) => page.heading(title),
         Piece::Rows(rows) => page.rows(rows),
     })?;
-    let steps =
+    if page.options.detail != Detail::Full {
+        return Ok(());
+    }
+    let safeguards =
         [("Before any change", &plan.safeguards.before), ("At the end", &plan.safeguards.after)];
-    for (when, steps) in steps.iter().filter(|of| !of.1.is_empty()) {
-        if page.options.detail == Detail::Full {
+    for (when, steps) in safeguards {
+        if !steps.is_empty() {
             page.heading(when)?;
             steps.iter().try_for_each(|step| page.line(format!("    → {}", step_line(step))))?;
         }

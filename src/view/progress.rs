@@ -16,7 +16,7 @@ use quorate_engine::event::{Event, Events};
 use quorate_engine::plan::{Action, Plan};
 use quorate_engine::world::Host;
 
-use super::event::{sentence, words};
+use super::event::{participle, sentence};
 use super::meter::Meter;
 use super::page::{Page, Tone, ViewOptions};
 use crate::review::{Detail, grouped, host_of, is_folded, is_member};
@@ -112,7 +112,8 @@ impl Progress {
     /// Sets the total number of objects and starts the timer.
     pub fn expect(&self, objects: usize, now: Instant) {
         let mut inner = self.lock();
-        (inner.to_do, inner.since) = (objects, Some(now));
+        inner.to_do = objects;
+        inner.since = Some(now);
     }
 
     /// Clears the live rows. Call this before writing other output.
@@ -168,8 +169,14 @@ impl Inner {
                     self.line(&text);
                 }
                 self.hosts.clear();
-                let (step, why, meter) = Default::default();
-                let running = Running { action, since: now, reported: now, step, why, meter };
+                let running = Running {
+                    action,
+                    since: now,
+                    reported: now,
+                    step: None,
+                    why: None,
+                    meter: Meter::default(),
+                };
                 self.running.insert(addr, running);
             }
             Event::StepStarted { addr, step } => self.step(&addr, &text, step.op.to_string()),
@@ -178,7 +185,8 @@ impl Inner {
             Event::Working { addr, activity } => {
                 if let Some(running) = self.running.get_mut(&addr) {
                     let text = running.meter.describe(&activity, now, self.screen.is_live());
-                    (running.step, running.why) = (Some(text), None);
+                    running.step = Some(text);
+                    running.why = None;
                 }
             }
             Event::Waiting { addr, why, .. } => self.waiting(&addr, why),
@@ -208,21 +216,27 @@ impl Inner {
 
     fn is_internal(&self, addr: &InstanceAddr) -> bool {
         self.options.detail == Detail::Brief
-            && self.planned.get(addr).is_some_and(|of| of.is_internal)
+            && self.planned.get(addr).is_some_and(|planned| planned.is_internal)
     }
 
     fn finish(&mut self, addr: &InstanceAddr) {
         self.running.remove(addr);
         self.finished += 1;
-        self.planned.get_mut(addr).into_iter().for_each(|planned| planned.is_done = true);
+        if let Some(planned) = self.planned.get_mut(addr) {
+            planned.is_done = true;
+        }
     }
 
     /// Updates the live rows: the current step on each host, and the totals.
     fn show(&mut self, now: Instant) {
         let Screen::Live(live) = &mut self.screen else { return };
-        let planned = self.planned.iter().filter(|_| self.to_do > 0);
+        let by_host = if self.to_do > 0 {
+            grouped(self.planned.iter().map(|(addr, change)| (&change.host, (addr, change))))
+        } else {
+            Vec::new()
+        };
         let mut rows = BTreeMap::new();
-        for (host, changes) in grouped(planned.map(|change| (&change.1.host, change))) {
+        for (host, changes) in by_host {
             let running = changes.iter().filter_map(|(addr, _)| self.running.get(*addr));
             let text = match running.min_by_key(|running| running.since) {
                 Some(running) => running.describe(now),
@@ -234,9 +248,11 @@ impl Inner {
             rows.insert(host.clone(), clean(&format!("  {name}: {text}")).into_owned());
         }
         rows.extend(self.hosts.iter().map(|(host, (_, row, _))| (host.to_string(), row.clone())));
-        let total =
-            (self.to_do > 0).then(|| format!("  {} of {} changes done", self.finished, self.to_do));
-        live.show(&Vec::from_iter(rows), total.unwrap_or_default());
+        let total = match self.to_do {
+            0 => String::new(),
+            to_do => format!("  {} of {to_do} changes done", self.finished),
+        };
+        live.show(&rows.into_iter().collect::<Vec<_>>(), total);
     }
 
     fn host_step(&mut self, host: Option<Host>, row: String, now: Instant) {
@@ -244,8 +260,12 @@ impl Inner {
             self.screen.line(&row);
         }
         // The steps before and after the changes of a plan run one at a time.
-        self.hosts.retain(|_, _| self.to_do == 0);
-        self.hosts.extend(host.map(|host| (host, (Meter::default(), row, now))));
+        if self.to_do > 0 {
+            self.hosts.clear();
+        }
+        if let Some(host) = host {
+            self.hosts.insert(host, (Meter::default(), row, now));
+        }
     }
 
     fn step(&mut self, addr: &InstanceAddr, text: &str, op: String) {
@@ -253,7 +273,8 @@ impl Inner {
             self.screen.line(&format!("  {text}"));
         }
         if let Some(running) = self.running.get_mut(addr) {
-            (running.step, running.why) = (Some(op), None);
+            running.step = Some(op);
+            running.why = None;
         }
     }
 
@@ -284,7 +305,7 @@ impl Inner {
                 continue;
             }
             running.reported = now;
-            let doing = words(running.action).0.to_lowercase();
+            let doing = participle(running.action).to_lowercase();
             let elapsed = seconds(now.saturating_duration_since(running.since));
             let why = running.why.as_ref().or(running.step.as_ref());
             let why = why.map(|why| format!(": {why}")).unwrap_or_default();
@@ -298,7 +319,7 @@ impl Running {
     /// `[3s] sign certificate`
     fn describe(&self, now: Instant) -> String {
         let elapsed = seconds(now.saturating_duration_since(self.since));
-        let doing = self.why.as_deref().or(self.step.as_deref()).unwrap_or(words(self.action).0);
+        let doing = self.why.as_deref().or(self.step.as_deref()).unwrap_or(participle(self.action));
         format!("[{elapsed}] {doing}")
     }
 }

@@ -52,10 +52,7 @@ pub fn write_each<'v>(
 
 /// Renders a value as HCL, masking it if it is sensitive.
 pub fn shown(value: &Value) -> String {
-    match value.is_sensitive() {
-        true => "<sensitive>".to_owned(),
-        false => clean_lines(&value.to_console()),
-    }
+    if value.is_sensitive() { "<sensitive>".to_owned() } else { clean_lines(&value.to_console()) }
 }
 
 /// Escapes the control characters in each line of the text.

@@ -28,7 +28,7 @@ pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> 
     };
     page.line(page.paint(Tone::Bold, clean(title)))?;
     page.gap()?;
-    let mut rows = Vec::from_iter(cluster.members.iter().map(|member| cells(member, now)));
+    let mut rows: Vec<_> = cluster.members.iter().map(|member| cells(member, now)).collect();
     if cluster.id.is_none() {
         // Roles are unknown unless a member is reachable.
         rows.iter_mut().for_each(|cells| cells[1].clear());
@@ -78,16 +78,19 @@ pub fn write_not_evaluated(page: &mut Page<'_>, names: &[&str]) -> io::Result<()
 /// `Cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
 pub fn condition(cluster: &ClusterStatus) -> String {
     let Some(id) = &cluster.id else { return "No member responds.".to_owned() };
-    let (voters, down) = (cluster.voters(), cluster.down());
+    let voters = cluster.voters();
+    let down = cluster.down();
     let missing = (voters / 2 + 1).saturating_sub(voters - down.len());
-    let problem = match cluster.alarms().is_empty() {
-        _ if missing > 0 => &format!(
+    let problem = if missing > 0 {
+        &format!(
             "\nTo regain quorum, bring back {missing} of: {}.\nIf they are permanently lost, run: \
              quorate restore",
             clean(&down.join(", "))
-        ),
-        false => "\nAn alarm is active, so it rejects all writes.",
-        true => "",
+        )
+    } else if !cluster.alarms().is_empty() {
+        "\nAn alarm is active, so it rejects all writes."
+    } else {
+        ""
     };
     format!("Cluster {}: {}.{problem}", clean(id), health(cluster.healthy(), voters))
 }
@@ -109,9 +112,10 @@ fn cells(member: &MemberStatus, now: i64) -> [String; 9] {
     let of_quota = member.quota.map_or_else(String::new, |quota| {
         format!("{:.0}% of {}", 100.0 * member.db_size as f64 / quota as f64, size(quota))
     });
-    let [db_size, in_use, of_quota] = match member.version.is_empty() {
-        true => Default::default(),
-        false => [size(member.db_size), size(member.db_size_in_use), of_quota],
+    let [db_size, in_use, of_quota] = if member.version.is_empty() {
+        Default::default()
+    } else {
+        [size(member.db_size), size(member.db_size_in_use), of_quota]
     };
     let next = member.certificates.iter().min_by_key(|certificate| certificate.not_after);
     let next = next.map_or_else(String::new, |next| match next.not_after - now {

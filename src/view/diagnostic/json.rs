@@ -8,14 +8,15 @@ use super::{ordered, without_codes};
 
 /// Builds the output of `validate -json`.
 pub fn validation_json(diagnostics: &Diagnostics, sources: &Sources) -> Json {
-    let all = ordered(diagnostics);
-    let errors = all.iter().filter(|d| d.severity == Severity::Error).count();
+    let sorted = ordered(diagnostics);
+    let errors = sorted.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count();
+    let entries = sorted.iter().map(|diagnostic| diagnostic_json(diagnostic, sources));
     json!({
         "format_version": "1.0",
         "valid": errors == 0,
         "error_count": errors,
-        "warning_count": all.len() - errors,
-        "diagnostics": all.iter().map(|d| diagnostic_json(d, sources)).collect::<Vec<_>>(),
+        "warning_count": sorted.len() - errors,
+        "diagnostics": entries.collect::<Vec<_>>(),
     })
 }
 
@@ -53,13 +54,15 @@ fn detail(diagnostic: &Diagnostic) -> String {
 
 /// Returns the span to highlight. An empty span is widened to one byte.
 fn marked(source: &SourceText, span: Span) -> Span {
-    let (start, end) = (source.floor(span.start), source.floor(span.end));
+    let start = source.floor(span.start);
+    let end = source.floor(span.end);
     let end = if end <= start { start + 1 } else { end };
     Span { start, end, ..span }
 }
 
 fn range(source: &SourceText, span: Span) -> Json {
-    let place = |at: Position| json!({ "line": at.line, "column": at.column, "byte": at.byte });
+    let place =
+        |Position { line, column, byte }| json!({ "line": line, "column": column, "byte": byte });
     let start = source.position(span.start);
     let mut end = source.position(span.end);
     if end.byte < span.end {

@@ -30,8 +30,8 @@ impl<'s> Snippet<'s> {
         let line = source.position(span.start).line;
         let text = source.line(line);
         let (start, end) = within_line(source, text, span)?;
-        let mut at = 0;
-        let mut part = |text: &str| expand(text, &mut at);
+        let mut column = 0;
+        let mut part = |text: &str| expand(text, &mut column);
         Some(Snippet {
             name: &source.name,
             line,
@@ -59,20 +59,24 @@ fn within_line(source: &SourceText, text: &str, span: Span) -> Option<(usize, us
     let line_start = (text.as_ptr() as usize).checked_sub(source.text.as_ptr() as usize)?;
     let start = (span.start as usize).checked_sub(line_start)?.min(text.len());
     let end = (span.end as usize).saturating_sub(line_start).clamp(start, text.len());
-    (text.is_char_boundary(start) && text.is_char_boundary(end)).then_some((start, end))
+    if text.is_char_boundary(start) && text.is_char_boundary(end) {
+        Some((start, end))
+    } else {
+        None
+    }
 }
 
-/// Expands tabs and escapes control characters. `at` tracks the current column.
-fn expand(text: &str, at: &mut usize) -> String {
+/// Expands tabs and escapes control characters. `column` tracks the current column.
+fn expand(text: &str, column: &mut usize) -> String {
     let mut out = String::new();
     for part in text.split_inclusive('\t') {
         let plain = clean(part.trim_end_matches('\t'));
         out.push_str(&plain);
-        *at += plain.width();
+        *column += plain.width();
         if part.ends_with('\t') {
-            let fill = TAB - *at % TAB;
+            let fill = TAB - *column % TAB;
             out.push_str(&" ".repeat(fill));
-            *at += fill;
+            *column += fill;
         }
     }
     out

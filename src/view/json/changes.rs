@@ -52,7 +52,8 @@ pub fn object_drift(addr: &InstanceAddr, drift: &Drift) -> Json {
 
 /// Returns an entry of `output_changes`.
 pub fn output_change(output: &OutputChange) -> Json {
-    let (before, after) = (output.before.as_ref(), output.after.as_ref());
+    let before = output.before.as_ref();
+    let after = output.after.as_ref();
     let action = match (before, after) {
         (None, Some(_)) => "create",
         (Some(_), None) => "delete",
@@ -83,7 +84,7 @@ fn actions(change: &Change) -> Json {
 
 /// Returns Terraform's `action_reason`, if there is one.
 fn reason(object: &PlannedObject) -> Option<&'static str> {
-    let (change, addr) = (&object.change, &object.addr);
+    let PlannedObject { change, addr, .. } = object;
     let unwanted = match object.moved_from {
         Some(_) => "delete_because_no_move_target",
         None => "delete_because_no_resource_config",

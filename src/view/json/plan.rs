@@ -20,12 +20,16 @@ pub fn document(
 ) -> Json {
     let mut objects: Vec<&PlannedObject> = plan.objects.iter().collect();
     objects.sort_by_key(|object| &object.addr);
-    let drift = objects.iter().filter_map(|o| Some(object_drift(&o.addr, o.drift.as_ref()?)));
-    let planned = objects.iter().filter_map(|o| Some((&o.addr, planned_object(o, registry)?)));
-    let outputs = plan.outputs.iter().map(|(name, o)| (name.to_string(), output_change(o)));
+    let drift = objects
+        .iter()
+        .filter_map(|object| Some(object_drift(&object.addr, object.drift.as_ref()?)));
+    let planned =
+        objects.iter().filter_map(|object| Some((&object.addr, planned_object(object, registry)?)));
+    let outputs =
+        plan.outputs.iter().map(|(name, output)| (name.to_string(), output_change(output)));
     let variables = variables.iter();
     let variables =
-        variables.map(|(name, v)| (name.to_string(), json!({ "value": value_json(v) })));
+        variables.map(|(name, value)| (name.to_string(), json!({ "value": value_json(value) })));
     let mut document = json!({
         "applyable": !plan.is_no_op(),
         // Tools reject a plan without this key. The configuration itself is in the repository.

@@ -35,7 +35,8 @@ pub fn document(objects: &[StateObject], outputs: &BTreeMap<Text, Value>) -> Jso
         document["quorate_version"] = json!(env!("CARGO_PKG_VERSION"));
         document["values"] = json!({ "root_module": root_module(objects) });
         if !outputs.is_empty() {
-            let outputs = outputs.iter().map(|(name, v)| (name.to_string(), output_json(v)));
+            let outputs =
+                outputs.iter().map(|(name, value)| (name.to_string(), output_json(value)));
             document["values"]["outputs"] = outputs.collect();
         }
     }

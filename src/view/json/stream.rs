@@ -68,8 +68,8 @@ impl Stream {
             }
         }
         for object in plan.objects.iter().filter(|object| !object.is_unchanged()) {
-            let (address, action) = (&object.addr, object.change.action());
-            self.write_line(Fact::Change { address, action }, &title(object));
+            let change = Fact::Change { address: &object.addr, action: object.change.action() };
+            self.write_line(change, &title(object));
         }
         self.write_line(
             Fact::Plan { counts: plan.summary(), summary },

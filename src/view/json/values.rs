@@ -10,8 +10,9 @@ pub fn value_json(value: &Value) -> Json {
         Value::Sensitive(_) | Value::Unknown(_) => Json::Null,
         _ => match (value.entries(), value.elements()) {
             (Some(entries), _) => {
-                let known = entries.iter().filter(|(_, v)| !v.is_unknown() || is_hidden(v));
-                known.map(|(name, v)| (name.to_string(), value_json(v))).collect()
+                let known =
+                    entries.iter().filter(|(_, part)| !part.is_unknown() || is_hidden(part));
+                known.map(|(name, part)| (name.to_string(), value_json(part))).collect()
             }
             (_, Some(items)) => items.iter().map(value_json).collect(),
             _ => value.to_json().unwrap_or(Json::Null),
@@ -41,10 +42,11 @@ fn parts(value: &Value, predicate: &dyn Fn(&Value) -> bool) -> Json {
     }
     match (value.entries(), value.elements()) {
         (Some(entries), _) => {
-            let all = entries.iter().map(|(name, v)| (name.to_string(), parts(v, predicate)));
-            Json::Object(all.filter(|(_, part)| *part != Json::Bool(false)).collect())
+            let marks =
+                entries.iter().map(|(name, part)| (name.to_string(), parts(part, predicate)));
+            Json::Object(marks.filter(|(_, part)| *part != Json::Bool(false)).collect())
         }
-        (_, Some(items)) => items.iter().map(|item| parts(item, predicate)).collect(),
+        (_, Some(items)) => items.iter().map(|element| parts(element, predicate)).collect(),
         _ => Json::Bool(false),
     }
 }

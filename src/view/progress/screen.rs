@@ -72,9 +72,9 @@ impl Live {
             is_shown
         });
         for (addr, text) in shown {
-            let (all, last) = (&self.all, &self.last);
             let bar = self.rows.entry(addr.clone());
-            bar.or_insert_with(|| all.insert_before(last, row())).set_message(text.clone());
+            let bar = bar.or_insert_with(|| self.all.insert_before(&self.last, row()));
+            bar.set_message(text.clone());
         }
         self.last.set_message(sentence);
     }

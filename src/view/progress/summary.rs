@@ -60,8 +60,9 @@ pub fn write_summary(
     let in_flight = outcome.in_flight.iter().map(ToString::to_string);
     write_list(page, "In flight (the next run checks these again):", in_flight)?;
     let (internal, named): (Vec<_>, Vec<_>) =
-        outcome.skipped.iter().partition(|of| is_internal(&of.0));
-    let more = internal.first().map(|_| count(internal.len(), "supporting resource"));
+        outcome.skipped.iter().partition(|(addr, _)| is_internal(addr));
+    let more =
+        if internal.is_empty() { None } else { Some(count(internal.len(), "supporting resource")) };
     let skipped = named.into_iter().map(|(addr, because)| match because {
         Some(other) => format!("{addr} (depends on {other})"),
         None => addr.to_string(),
@@ -80,14 +81,13 @@ pub fn write_next_command(
     }
     page.gap()?;
     let is_saved = outcome.store_error.is_none() && outcome.output_errors.is_empty();
-    let saved = match is_saved {
-        true => "All completed changes are saved in the state.",
-        false => "Some changes could not be saved in the state.",
+    let saved = if is_saved {
+        "All completed changes are saved in the state."
+    } else {
+        "Some changes could not be saved in the state."
     };
-    let next = match is_saved && outcome.failed.is_empty() && outcome.unhealthy.is_empty() {
-        true => "To continue, run:",
-        false => "Fix the cause, then run:",
-    };
+    let has_no_failure = is_saved && outcome.failed.is_empty() && outcome.unhealthy.is_empty();
+    let next = if has_no_failure { "To continue, run:" } else { "Fix the cause, then run:" };
     page.prose(&format!("{saved} {next}"))?;
     page.line(format!("  {}", clean(resume_command)))
 }
@@ -110,7 +110,10 @@ pub fn headline(command: Command, outcome: &Outcome) -> String {
         (outcome.in_flight.len(), "in flight"),
         (outcome.skipped.len(), "not started"),
     ];
-    let more = more.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!(", {n} {what}"));
+    let more = more
+        .iter()
+        .filter(|(number, _)| *number > 0)
+        .map(|(number, what)| format!(", {number} {what}"));
     format!("{} {result} Resources: {done}{}.", command.title(), more.collect::<String>())
 }
 
