@@ -264,7 +264,12 @@ fn finish(context: &mut Context, outcome: Result<Exit, Stop>) -> Exit {
     let has_output = written.is_ok();
     let exit = context.exit_status(outcome.and_then(|exit| written.map(|()| exit)));
     context.ui.report(&context.diagnostics, &context.sources);
-    let (true, Err(error)) = (has_output, context.ui.flush_last_page()) else { return exit };
+    let last_page = context.ui.flush_last_page();
+    // An earlier failure to write was already reported.
+    if !has_output {
+        return exit;
+    }
+    let Err(error) = last_page else { return exit };
     context.diagnostics.retain(|_| false);
     let failed = context.exit_status(Err(Stop::Output(error)));
     context.ui.report(&context.diagnostics, &context.sources);

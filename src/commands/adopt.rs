@@ -47,7 +47,8 @@ pub fn run(context: &mut Context, args: &AdoptArgs) -> Result<Exit, Stop> {
         create_file(path, text)?;
         context.ui.line(format_args!("Created {path}."))?;
     }
-    let (id, names) = (&cluster.id, names.join(", "));
+    let id = &cluster.id;
+    let names = names.join(", ");
     context.ui.line(format_args!("\nThese files describe the running cluster {id}: {names}."))?;
     adoption_check::run(context, files, adopted_configuration::files(&cluster, user, &[]))?;
     init::run(context, &InitArgs { input: true, ..InitArgs::default() })

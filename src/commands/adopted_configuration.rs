@@ -1,7 +1,5 @@
 //! Generates the configuration that `adopt` writes for an existing cluster.
 
-use std::collections::BTreeSet;
-
 use quorate_engine::addr::quoted;
 use quorate_engine::source::Sources;
 use quorate_engine::syntax;
@@ -19,7 +17,9 @@ pub fn files(cluster: &RunningCluster, user: Option<&str>, kept: &[&str]) -> Fil
     ];
     for TrustedCa { prefix, certificates, chain } in cluster.authorities() {
         files.push((format!("{prefix}ca.crt"), certificates));
-        files.extend((!chain.is_empty()).then(|| (format!("{prefix}ca-chain.crt"), chain)));
+        if !chain.is_empty() {
+            files.push((format!("{prefix}ca-chain.crt"), chain));
+        }
     }
     files.push((".gitignore".to_owned(), super::initial_configuration::IGNORED.to_owned()));
     files
@@ -37,7 +37,7 @@ fn literal(value: &Value) -> String {
         Value::String(text) => quoted(text),
         Value::Tuple(items) if items.is_empty() => "[]".to_owned(),
         Value::Tuple(items) => {
-            let items = items.iter().map(|item| format!("{},\n", literal(item)));
+            let items = items.iter().map(|element| format!("{},\n", literal(element)));
             format!("[\n{}]", items.collect::<String>())
         }
         Value::Object(attrs) => {
@@ -88,13 +88,14 @@ value = module.etcd.endpoints
 
 /// Returns the module inputs of a CA, and the variable for its key.
 fn authority(cluster: &RunningCluster, ca: &TrustedCa, user: Option<&str>) -> (String, String) {
-    let (file, name) = (format!("{}ca", ca.prefix), format!("{}ca", ca.prefix.replace('-', "_")));
-    let (chain, certificate) = match ca.chain.is_empty() {
-        true => (String::new(), file.clone()),
-        false => {
-            (format!("{name}_chain_pem = file(\"{file}-chain.crt\")\n"), format!("{file}-chain"))
-        }
+    let file = format!("{}ca", ca.prefix);
+    let name = format!("{}ca", ca.prefix.replace('-', "_"));
+    let (chain, certificate) = if ca.chain.is_empty() {
+        (String::new(), file.clone())
+    } else {
+        (format!("{name}_chain_pem = file(\"{file}-chain.crt\")\n"), format!("{file}-chain"))
     };
+    let from_host = if certificate == "ca" { read_key(cluster, user) } else { None };
     let inputs = format!(
         "{name}_certificate_pem = file(\"{file}.crt\")\n{chain}{name}_private_key_pem = var.{name}_key\n"
     );
@@ -110,9 +111,7 @@ description = "The private key of the first certificate in {certificate}.crt."
 }}
 
 "#,
-        command = read_key(cluster, user)
-            .filter(|_| certificate == "ca")
-            .unwrap_or(format!("cat {file}.key")),
+        command = from_host.unwrap_or(format!("cat {file}.key")),
     );
     (inputs, variable)
 }
@@ -145,25 +144,28 @@ fn hosts(cluster: &RunningCluster, user: Option<&str>) -> (String, String) {
 }
 
 fn imports(cluster: &RunningCluster, imports: &[Imports]) -> String {
-    let single = [("pki_ca.this[\"etcd-ca\"]", "etcd-ca"), ("etcd_cluster.this", &*cluster.id)];
-    let peer = ("pki_ca.this[\"etcd-peer-ca\"]", "etcd-peer-ca");
-    let single = single
-        .into_iter()
-        .chain(cluster.authorities().get(1).map(|_| peer))
-        .map(|(to, id)| format!("import {{\nto = module.etcd.{to}\nid = {}\n}}\n\n", quoted(id)));
-    let each = imports.iter().filter(|(_, ids)| !ids.is_empty()).map(|(object, ids)| {
-        let values: BTreeSet<&String> = ids.values().collect();
-        let (for_each, id) = match ids.iter().all(|(name, id)| name == id) {
-            true => (names(ids.keys()), "each.key".to_owned()),
-            false if values.len() == 1 => (names(ids.keys()), quoted(ids.values().next().map_or("", String::as_str))),
-            false => {
-                let ids = ids.iter().map(|(name, id)| (&**name, Value::from(&**id)));
-                (literal(&Value::object(ids)), "each.value".to_owned())
-            }
+    let mut single =
+        vec![("pki_ca.this[\"etcd-ca\"]", "etcd-ca"), ("etcd_cluster.this", &*cluster.id)];
+    if cluster.authorities().len() > 1 {
+        single.push(("pki_ca.this[\"etcd-peer-ca\"]", "etcd-peer-ca"));
+    }
+    let mut blocks = String::new();
+    for (to, id) in single {
+        blocks += &format!("import {{\nto = module.etcd.{to}\nid = {}\n}}\n\n", quoted(id));
+    }
+    for (object, ids) in imports {
+        let Some(first_id) = ids.values().next() else { continue };
+        let (for_each, id) = if ids.iter().all(|(name, id)| name == id) {
+            (names(ids.keys()), "each.key".to_owned())
+        } else if ids.values().all(|id| id == first_id) {
+            (names(ids.keys()), quoted(first_id))
+        } else {
+            let ids = ids.iter().map(|(name, id)| (&**name, Value::from(&**id)));
+            (literal(&Value::object(ids)), "each.value".to_owned())
         };
-        format!("import {{\nfor_each = {for_each}\nto = module.etcd.{object}[each.key]\nid = {id}\n}}\n\n")
-    });
-    let blocks: String = single.chain(each).collect();
+        let to = format!("module.etcd.{object}[each.key]");
+        blocks += &format!("import {{\nfor_each = {for_each}\nto = {to}\nid = {id}\n}}\n\n");
+    }
     format!(
         "# Imports the existing cluster. Delete this file after the first apply.\n\n{}\n",
         blocks.trim_end()

@@ -46,8 +46,10 @@ pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), 
         }
         Err(other) => return Err(other),
     };
-    let warning = Diagnostic::warning(summary, format!("Without keep_existing_config:{rows}"));
-    context.diagnostics.extend_with((!rows.is_empty()).then(|| warning.help(DETAILS)));
+    if !rows.is_empty() {
+        let warning = Diagnostic::warning(summary, format!("Without keep_existing_config:{rows}"));
+        context.diagnostics.push(warning.help(DETAILS));
+    }
     Ok(context.ui.line("")?)
 }
 

@@ -61,7 +61,7 @@ fn client_name(text: &str) -> Result<String, &'static str> {
     };
     let is_valid = text.len() <= 64 && text.split(['-', '.']).all(is_word);
     let rule = "use up to 64 lowercase letters and digits, separated by single '-' or '.'";
-    is_valid.then(|| text.to_owned()).ok_or(rule)
+    if is_valid { Ok(text.to_owned()) } else { Err(rule) }
 }
 
 /// Runs a subcommand.
@@ -73,15 +73,16 @@ pub fn run(context: &mut Context, command: &CertCommand) -> Result<Exit, Stop> {
 }
 
 fn list(context: &mut Context) -> Result<Exit, Stop> {
-    let (state, now) = (peek(context)?, rfc3339(now()));
+    let state = peek(context)?;
+    let now = rfc3339(now());
     let status = certificate_status(&state, &registry());
-    let all = state.certificates.iter().filter(|of| of.not_after >= now);
-    let width = all.clone().map(|of| of.name.len()).fold(4, usize::max);
+    let unexpired = state.certificates.iter().filter(|issued| issued.not_after >= now);
+    let width = unexpired.clone().map(|issued| issued.name.len()).fold(4, usize::max);
     let mut row = |[name, serial, expiry, status]: [&str; 4]| {
         context.ui.line(clean(&format!("{name:width$}  {serial:16}  {expiry:10.10}  {status}")))
     };
     row(["NAME", "SERIAL", "EXPIRES", "STATUS"])?;
-    for IssuedCertificate { name, serial, not_after } in all {
+    for IssuedCertificate { name, serial, not_after } in unexpired {
         row([name, serial, not_after, &status(serial)])?;
     }
     Ok(Exit::Success)
@@ -93,7 +94,8 @@ fn hand_out(
     locked: &mut LockedState,
     args: &IssueArgs,
 ) -> Result<Exit, Stop> {
-    let (state, registry) = (locked.state(), registry());
+    let state = locked.state();
+    let registry = registry();
     let dir = args.out.as_deref().unwrap_or(Path::new(&args.name));
     if !args.secret && dir.join("tls.key").exists() {
         return Err(not_written(dir, &std::io::ErrorKind::AlreadyExists.into()).into());
@@ -104,7 +106,9 @@ fn hand_out(
     let issued = issue((state, &registry), &cluster, &args.name, args.valid_for, &*identity);
     let issued = issued.map_err(|refusal| refusal.diagnostic)?;
     locked.record(&[Entry::Issued(issued.record.clone())])?;
-    let (ca, certificate, key) = (&*issued.ca_bundle, &*issued.certificate, issued.key.as_str());
+    let ca = &*issued.ca_bundle;
+    let certificate = &*issued.certificate;
+    let key = issued.key.as_str();
     let endpoints = endpoints(&cluster);
     if args.secret {
         let data =
@@ -121,7 +125,8 @@ fn hand_out(
         let files =
             [(".gitignore", "*\n"), ("ca.crt", ca), ("tls.crt", certificate), ("tls.key", key)];
         atomic_file::create_dir(dir, &files).map_err(|error| not_written(dir, &error))?;
-        let (shown, IssuedCertificate { serial, not_after, .. }) = (dir.display(), &issued.record);
+        let shown = dir.display();
+        let IssuedCertificate { serial, not_after, .. } = &issued.record;
         context.ui.line(format_args!("Wrote ca.crt, tls.crt and tls.key to {shown}."))?;
         context.ui.line(format_args!("Serial:    {serial}\nExpires:   {not_after}"))?;
         context.ui.line(format_args!("Endpoints: {endpoints}"))?;

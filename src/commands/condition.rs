@@ -42,14 +42,18 @@ pub async fn query(
         Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => return Vec::new(),
         found = tokio::time::timeout(limit, clusters(hosts, members)) => found,
     };
-    match found {
-        // Members on other hosts may respond although these do not.
-        Ok((found, _)) if found.iter().any(|of| of.id.is_some()) => {
-            let known = found.iter().filter(|of| of.id.is_some());
-            known.flat_map(|of| [Some(condition(of)), advice(of)]).flatten().collect()
+    let mut lines = Vec::new();
+    if let Ok((found, _)) = found {
+        for cluster in found.iter().filter(|cluster| cluster.id.is_some()) {
+            lines.push(condition(cluster));
+            lines.extend(advice(cluster));
         }
-        _ => vec![format!("The cluster's condition is unknown. {CHECK}")],
     }
+    // Members on other hosts may respond although these do not.
+    if lines.is_empty() {
+        lines.push(format!("The cluster's condition is unknown. {CHECK}"));
+    }
+    lines
 }
 
 fn advice(cluster: &ClusterStatus) -> Option<String> {
@@ -57,27 +61,35 @@ fn advice(cluster: &ClusterStatus) -> Option<String> {
         return Some(CHECK.to_owned());
     }
     let grow = "To tolerate a failure, list at least three `members`, and run: quorate apply";
-    (cluster.voters() < 3).then(|| grow.to_owned())
+    if cluster.voters() < 3 { Some(grow.to_owned()) } else { None }
 }
 
 /// Describes the CA rotations that are in progress.
 pub fn rotations(state: &State) -> Vec<String> {
     let registry = registry();
     let certificates = state.values_of("pki_certificate", &registry);
-    let certificates = Vec::from_iter(&certificates);
+    let certificates: Vec<_> = certificates.iter().collect();
     let objects = state.cluster_objects(&registry);
     let members = objects.iter().filter(|object| registry.membership(&object.addr).is_some());
-    let members =
-        members.map(|of| (&of.addr.module, ca_rotation::in_progress(&of.attrs, &certificates)));
-    let of_cluster = |(_, each): (_, Vec<Vec<String>>)| match each.iter().all(|of| *of == each[0]) {
-        true => each[0].clone(),
-        false => vec!["CA rotation: a step is unfinished. Run `quorate apply`.".to_owned()],
-    };
-    crate::review::grouped(members).into_iter().flat_map(of_cluster).collect()
+    let members = members.map(|member| {
+        (&member.addr.module, ca_rotation::in_progress(&member.attrs, &certificates))
+    });
+    let mut lines = Vec::new();
+    for (_, by_member) in crate::review::grouped(members) {
+        let first = &by_member[0];
+        if by_member.iter().all(|rotations| rotations == first) {
+            lines.extend(first.iter().cloned());
+        } else {
+            lines.push("CA rotation: a step is unfinished. Run `quorate apply`.".to_owned());
+        }
+    }
+    lines
 }
 
 /// Writes the lines as one paragraph, if there are any.
 pub fn write(page: &mut Page<'_>, lines: &[String]) -> io::Result<()> {
-    lines.first().map_or(Ok(()), |_| page.gap())?;
+    if !lines.is_empty() {
+        page.gap()?;
+    }
     lines.iter().try_for_each(|line| page.prose(line))
 }

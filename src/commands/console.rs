@@ -41,10 +41,11 @@ pub fn run(context: &mut Context, args: &ConsoleArgs) -> Result<Exit, Stop> {
     if args.plan {
         return with_plan(context, args);
     }
-    let config = match has_configuration(".", &DiskFiles::default()) {
-        true => context.config()?,
+    let config = if has_configuration(".", &DiskFiles::default()) {
+        context.config()?
+    } else {
         // Functions can be evaluated without a configuration.
-        false => Config::empty(".", context.sources.clone()),
+        Config::empty(".", context.sources.clone())
     };
     let variables = context.variables(Missing::Unknown, &config, &args.variables)?;
     let config_graph = build(&config, &mut context.diagnostics)?;

@@ -54,9 +54,9 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
             context.ui.line("\nDefrag cancelled.")?;
             return Err(Stop::Cancelled);
         }
-        let all: Vec<Host> = vantages.iter().map(|vantage| vantage.host.clone()).collect();
+        let to_lock: Vec<Host> = vantages.iter().map(|vantage| vantage.host.clone()).collect();
         locked.note_plan(&steps);
-        let mut runner = begin(hosts, interrupts, &mut locked, &all).await?;
+        let mut runner = begin(hosts, interrupts, &mut locked, &to_lock).await?;
         context.ui.line("")?;
         runner.in_order(&steps, Finish, printer(context)).await.map_err(failed)?;
         context.ui.line("")?;
@@ -93,16 +93,17 @@ async fn plan(
         found.iter().try_for_each(|cluster| context.ui.last_page().prose(&condition(cluster)))?;
         return Ok(steps);
     }
-    let downtime = match found.iter().all(|cluster| cluster.fault_tolerance() > Some(0)) {
-        true => "None for the cluster, but each member is unavailable during its turn",
-        false => "The cluster is unavailable while a member is defragmented",
+    let downtime = if found.iter().all(|cluster| cluster.fault_tolerance() > Some(0)) {
+        "None for the cluster, but each member is unavailable during its turn"
+    } else {
+        "The cluster is unavailable while a member is defragmented"
     };
-    let loss = match found.iter().all(|cluster| !cluster.alarms().contains(&Alarm::NoSpace)) {
-        true => "None",
-        false => "Compaction discards the earlier revisions of all keys",
-    };
+    let is_full = found.iter().any(|cluster| cluster.alarms().contains(&Alarm::NoSpace));
+    let loss =
+        if is_full { "Compaction discards the earlier revisions of all keys" } else { "None" };
+    let clusters = found.iter().map(|cluster| health(cluster.healthy(), cluster.voters()));
     context.ui.summarize(&[
-        ("Cluster", found.iter().map(|of| health(of.healthy(), of.voters())).collect()),
+        ("Cluster", clusters.collect()),
         ("Changes", steps.iter().map(|step| step.op.to_string()).collect()),
         ("Downtime", vec![downtime.to_owned()]),
         ("Data loss", vec![loss.to_owned()]),

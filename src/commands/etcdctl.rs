@@ -39,7 +39,8 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
     }
     let state = peek(context)?;
     let cluster = find_cluster(&state, &registry(), args.target.as_slice())?;
-    let is_wanted = |of: &&KnownMember| args.member.as_ref().is_none_or(|name| *of.name == **name);
+    let is_wanted =
+        |member: &&KnownMember| args.member.as_ref().is_none_or(|name| *member.name == **name);
     let members: Vec<_> = cluster.members.iter().filter(is_wanted).collect();
     with_hosts(None, async |hosts, interrupts| {
         let member = first_reachable(context, hosts, &members).await?;
@@ -63,7 +64,7 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
 
 /// Returns the command that logs this run on the host. Flags and later arguments may be secret.
 fn journal_command(who: &str, args: &[String]) -> String {
-    let command = args.first().filter(|of| !of.starts_with('-')).map_or("", String::as_str);
+    let command = args.first().filter(|arg| !arg.starts_with('-')).map_or("", String::as_str);
     let message = shell_word(&format!("{who} runs \"quorate etcdctl {command}\""));
     format!("logger -t quorate -- {message} 2>/dev/null\n")
 }
@@ -83,10 +84,11 @@ fn stdin_after(line: Zeroizing<String>) -> io::Result<PipeReader> {
 fn snapshot_file(EtcdctlArgs { target, member, args }: &EtcdctlArgs) -> Result<Option<&str>, Stop> {
     let has_flags =
         target.is_some() || member.is_some() || args.iter().any(|arg| arg.starts_with('-'));
-    let is_flag = |at: usize| args[at].starts_with('-');
+    let is_flag = |index: usize| args[index].starts_with('-');
     // The command is the first word that is not a flag, or a later one if that word follows a flag.
-    let command = (0..args.len()).find(|at| !is_flag(*at) && (*at == 0 || !is_flag(at - 1)));
-    let mut leading = args.iter().take(command.map_or(args.len(), |at| at + 1));
+    let command =
+        (0..args.len()).find(|index| !is_flag(*index) && (*index == 0 || !is_flag(index - 1)));
+    let mut leading = args.iter().take(command.map_or(args.len(), |index| index + 1));
     match &args[..] {
         _ if !leading.any(|arg| arg == "snapshot") => Ok(None),
         [_, save, file] if save == "save" && !has_flags => Ok(Some(file)),

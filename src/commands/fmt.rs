@@ -52,9 +52,10 @@ const STDIN: &str = "<stdin>";
 
 /// Formats files or standard input.
 pub fn run(context: &mut Context, args: &FmtArgs) -> Result<Exit, Stop> {
-    let is_formatted = match args.paths.iter().any(|path| path == Path::new("-")) {
-        true => standard_input(context, args),
-        false => files(context, args),
+    let is_formatted = if args.paths.iter().any(|path| path == Path::new("-")) {
+        standard_input(context, args)
+    } else {
+        files(context, args)
     };
     match is_formatted {
         Err(Stop::Reported(_)) => Ok(Exit::FmtFailed),
@@ -68,15 +69,15 @@ pub fn run(context: &mut Context, args: &FmtArgs) -> Result<Exit, Stop> {
 /// Formats each file and returns true if all were already formatted. An error in one file is
 /// reported and does not stop the others.
 fn files(context: &mut Context, args: &FmtArgs) -> Result<bool, Stop> {
-    let mut all = true;
+    let mut all_formatted = true;
     for found in find_files(&args.paths, args.recursive) {
         let reported = found.map_err(|problem| context.diagnostics.error(*problem).into());
         match reported.and_then(|name| file(context, args, &name)) {
             Err(Stop::Reported(_)) => {}
-            is_formatted => all &= is_formatted?,
+            is_formatted => all_formatted &= is_formatted?,
         }
     }
-    Ok(all)
+    Ok(all_formatted)
 }
 
 fn file(context: &mut Context, args: &FmtArgs, name: &str) -> Result<bool, Stop> {
@@ -148,8 +149,9 @@ fn formatted(context: &mut Context, name: &str, text: &str) -> Result<String, Re
 /// Prints a unified diff with Terraform's labels, which `patch -p1` accepts.
 fn diff(context: &mut Context, name: &str, old: &str, new: &str) -> io::Result<()> {
     let diff = TextDiff::from_lines(old, new);
-    let labels = (format!("old/{name}"), format!("new/{name}"));
-    write!(context.ui.out, "{}", diff.unified_diff().header(&labels.0, &labels.1))
+    let old_label = format!("old/{name}");
+    let new_label = format!("new/{name}");
+    write!(context.ui.out, "{}", diff.unified_diff().header(&old_label, &new_label))
 }
 
 /// File extensions accepted for explicitly named files, including Terraform's.

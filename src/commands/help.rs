@@ -13,15 +13,16 @@ const GROUPS: [(&str, &[&str]); 5] = [
 
 /// Returns clap's template for the top-level help.
 pub fn template() -> String {
-    let all = super::Command::augment_subcommands(clap::Command::new("quorate"));
+    let root = super::Command::augment_subcommands(clap::Command::new("quorate"));
     let is_listed = |name: &&str| GROUPS.iter().any(|(_, names)| names.contains(name));
-    let names = all.get_subcommands().map(clap::Command::get_name);
-    let others = Vec::from_iter(names.filter(|name| !is_listed(name)));
-    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
+    let names = root.get_subcommands().map(clap::Command::get_name);
+    let others: Vec<&str> = names.filter(|name| !is_listed(name)).collect();
+    let header = root.get_styles().get_header();
+    let literal = root.get_styles().get_literal();
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS.into_iter().chain([("Other", &others[..])]) {
         text += &format!("\n{header}{heading}:{header:#}\n");
-        for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
             text += &format!("  {literal}{:14}{literal:#}{about}\n", command.get_name());
         }

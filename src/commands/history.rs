@@ -32,7 +32,8 @@ pub fn run(context: &mut Context, args: &HistoryArgs) -> Result<Exit, Stop> {
     };
     row(["TIME", "WHO", "COMMIT", "PLAN", "RESULT", "COMMAND"])?;
     for RunRecord { time, who, commit, plan, exit_status, command, .. } in &history {
-        let [commit, plan] = [commit, plan].map(|digest| digest.as_deref().unwrap_or("-"));
+        let commit = commit.as_deref().unwrap_or("-");
+        let plan = plan.as_deref().unwrap_or("-");
         let dirty = if commit.ends_with("-dirty") { "-dirty" } else { "" };
         let result = match *exit_status {
             None => "unfinished",

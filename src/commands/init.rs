@@ -25,12 +25,11 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
         must_be_empty()?;
         initial_configuration::write(context, &args.members, &args.etcd)?;
     }
-    let config = match is_empty() {
-        true => {
-            context.diagnostics.extend_with(terraform_names::files());
-            None
-        }
-        false => Some(context.config()?),
+    let config = if is_empty() {
+        context.diagnostics.extend_with(terraform_names::files());
+        None
+    } else {
+        Some(context.config()?)
     };
     if let Some(config) = &config {
         // Reject invalid recipients now instead of at the first encryption.
@@ -66,8 +65,10 @@ pub fn must_be_empty() -> Result<(), Diagnostic> {
 }
 
 fn is_empty() -> bool {
-    let Ok(mut entries) = fs::read_dir(".") else { return false };
-    !entries.any(|entry| entry.is_ok_and(|e| e.path().extension().is_some_and(|x| x == "hcl")))
+    let Ok(entries) = fs::read_dir(".") else { return false };
+    !entries
+        .flatten()
+        .any(|entry| entry.path().extension().is_some_and(|extension| extension == "hcl"))
 }
 
 /// Creates `.quorate` with a `.gitignore` that excludes it. Its contents can be recreated.
@@ -130,9 +131,9 @@ fn make_identity(context: &mut Context) -> Result<bool, Stop> {
 
 /// Warns if the state already contains secrets, which a new identity cannot decrypt.
 fn warn_of_existing_secrets(context: &mut Context) {
-    let backend = backend::of_dir(context);
     // Other commands report errors in the state.
-    let state = backend.ok().and_then(|at| peek(&*at, &Signing::Off).ok()).unwrap_or_default();
+    let Ok(backend) = backend::of_dir(context) else { return };
+    let Ok(state) = peek(&*backend, &Signing::Off) else { return };
     if sealed_texts(&state, &registry()).next().is_none() {
         return;
     }

@@ -62,7 +62,7 @@ impl FromStr for MemberArg {
         let in_name = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         let is_name = |text: &str| !text.is_empty() && text.chars().all(in_name);
         let is_unnamed = !text.contains('=') && address.parse::<IpAddr>().is_err();
-        let name = address.split('.').next().filter(|_| is_unnamed).unwrap_or(name);
+        let name = if is_unnamed { address.split('.').next().unwrap_or(address) } else { name };
         let (address, dns_name) = match address.parse() {
             _ if !is_name(name) || !user.as_deref().is_none_or(is_name) => return Err(form()),
             Ok(address) => (address, None),
@@ -77,9 +77,12 @@ impl FromStr for MemberArg {
 fn resolve(name: &str) -> Result<IpAddr, String> {
     let found =
         (name, 0).to_socket_addrs().map_err(|why| format!("cannot resolve {name}: {why}"))?;
-    let mut all = BTreeSet::from_iter(found.map(|of| of.ip()).filter(|of| !of.is_loopback()));
-    match all.pop_first() {
-        Some(first) if all.iter().all(|of| of.is_ipv4() != first.is_ipv4()) => Ok(first),
+    let mut addresses: BTreeSet<IpAddr> =
+        found.map(|socket| socket.ip()).filter(|address| !address.is_loopback()).collect();
+    match addresses.pop_first() {
+        Some(first) if addresses.iter().all(|other| other.is_ipv4() != first.is_ipv4()) => {
+            Ok(first)
+        }
         _ => Err(format!("{name} has no single address on a network; give the address instead")),
     }
 }
@@ -98,13 +101,14 @@ pub fn write(context: &mut Context, members: &[MemberArg], etcd: &EtcdArgs) -> R
     check_unique(members)?;
     let needs_systemd = etcd.etcd_package || etcd.etcd_mirror.is_some();
     let (facts, runner) = with_hosts(None, async |hosts, _| {
-        let all = Vec::from_iter(members.iter().map(|of| (ssh_host(&of.host()), of.address)));
-        let facts =
-            facts(join_all(all.iter().map(|of| hosts.ask(&of.0, vec![Query::Facts]))).await)?;
+        let targets: Vec<_> =
+            members.iter().map(|member| (ssh_host(&member.host()), member.address)).collect();
+        let asks = targets.iter().map(|(host, _)| hosts.ask(host, vec![Query::Facts]));
+        let facts = facts(join_all(asks).await)?;
         let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
         let has_release = runner == Runner::Systemd && !etcd.etcd_package;
         // These are warnings, because the inputs that they name belong in the file written below.
-        let unmet = preflight::of_defaults(hosts, &all, has_release).await;
+        let unmet = preflight::of_defaults(hosts, &targets, has_release).await;
         unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
         Ok((facts, runner))
     })?;
@@ -128,8 +132,10 @@ pub fn write(context: &mut Context, members: &[MemberArg], etcd: &EtcdArgs) -> R
 /// Fetches the release for each host's architecture, so that a missing one is reported at once.
 fn fetch_release(context: &Context, facts: &[Value], mirror: Option<&str>) -> Result<(), Stop> {
     let store = releases::store(&context.environment);
-    let all: BTreeSet<&str> = facts.iter().filter_map(|of| of.attr("arch")?.as_str()).collect();
-    all.into_iter().try_for_each(|arch| store.fetch_default(arch, mirror)).map_err(|error| {
+    let architectures: BTreeSet<&str> =
+        facts.iter().filter_map(|host| host.attr("arch")?.as_str()).collect();
+    let fetched = architectures.into_iter().try_for_each(|arch| store.fetch_default(arch, mirror));
+    fetched.map_err(|error| {
         let detail = format!("{} No configuration was written.", error.detail);
         if error.summary == "Checksum mismatch" {
             return Diagnostic { detail, ..error }.into();
@@ -166,12 +172,15 @@ pub fn common_user<'u>(
 
 /// Rejects duplicate names and addresses. In the configuration, the last duplicate would win.
 fn check_unique(members: &[MemberArg]) -> Result<(), Diagnostic> {
-    let (mut names, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for MemberArg { name, address, .. } in members {
-        let detail = match (names.insert(name), addresses.insert(address.to_canonical())) {
-            (true, true) => continue,
-            (false, _) => format!("Two members have the name {name}."),
-            (true, false) => format!("Two members have the address {address}."),
+        let detail = if !names.insert(name) {
+            format!("Two members have the name {name}.")
+        } else if !addresses.insert(address.to_canonical()) {
+            format!("Two members have the address {address}.")
+        } else {
+            continue;
         };
         let help = "Give each member a unique name and address.";
         return Err(Diagnostic::error("Duplicate member", detail).help(help));
@@ -218,8 +227,8 @@ fn configuration(members: &[MemberArg], user: Option<&str>, runner: Runner, more
     let width = members.iter().map(|member| quoted(&member.name).len()).max().unwrap_or_default();
     let row = |member: &MemberArg| {
         let name = member.dns_name.as_ref().map(|name| format!(" # {name}")).unwrap_or_default();
-        let (key, address) = (quoted(&member.name), format!("\"{}\"", member.address));
-        format!("    {key:width$} = {address}{name}\n")
+        let key = quoted(&member.name);
+        format!("    {key:width$} = \"{}\"{name}\n", member.address)
     };
     let members: String = members.iter().map(row).collect();
     let user =

@@ -37,7 +37,8 @@ pub struct Destination {
 /// Runs a subcommand.
 pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, Stop> {
     let (KubernetesCommand::Kubeconfig(to) | KubernetesCommand::ExportKeys(to)) = command;
-    let (object, path) = (&control_plane(context, to.target.as_ref())?, &to.path);
+    let object = &control_plane(context, to.target.as_ref())?;
+    let path = &to.path;
     let written = if let KubernetesCommand::Kubeconfig(_) = command {
         let text =
             with_hosts(None, async |hosts, _| Ok(recovery::kubeconfig(hosts, object).await?))?;
@@ -47,7 +48,8 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
         let settings = context.config()?.settings;
         let files = recovery::export(object, &*context.identity(&settings)?)?;
         let files = files.iter().map(|(name, text)| (name.as_str(), text.as_str()));
-        atomic_file::create_dir(path, &Vec::from_iter(files.chain([(".gitignore", "*\n")])))
+        let files: Vec<_> = files.chain([(".gitignore", "*\n")]).collect();
+        atomic_file::create_dir(path, &files)
     };
     let path = path.display();
     written.map_err(|error| {
@@ -61,14 +63,17 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
 
 fn control_plane(context: &mut Context, target: Option<&Target>) -> Result<Value, Stop> {
     let state = crate::session::peek(context)?;
-    let all = state.objects.iter().filter(|(addr, _)| *addr.block.kind == *CLUSTER);
-    let all = all.filter(|(addr, _)| target.is_none_or(|target| target.contains(addr)));
-    let all = Vec::from_iter(all.filter_map(|(addr, stored)| stored.value(addr, &registry())));
-    let help = match &all[..] {
+    let mut matching = Vec::new();
+    for (addr, stored) in &state.objects {
+        if *addr.block.kind == *CLUSTER && target.is_none_or(|target| target.contains(addr)) {
+            matching.extend(stored.value(addr, &registry()));
+        }
+    }
+    let help = match &matching[..] {
         [only] => return Ok(only.clone()),
         [] => "Apply the module `builtin:control-plane`, or `capture_kubernetes_keys = true`.",
         _ => "Select one with -target=module.NAME.",
     };
-    let detail = format!("The state has the keys of {} matching control planes.", all.len());
+    let detail = format!("The state has the keys of {} matching control planes.", matching.len());
     Err(Diagnostic::error("Cannot select a control plane", detail).help(help).into())
 }

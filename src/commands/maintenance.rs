@@ -25,7 +25,8 @@ pub async fn begin<'a>(
 ) -> Result<StepRunner<'a>, Stop> {
     world.lock(to_lock, state.holder()).await?;
     interrupts.begin_changes();
-    let (operation, stop) = (state.holder().operation.as_str().into(), interrupts.stop.clone());
+    let operation = state.holder().operation.as_str().into();
+    let stop = interrupts.stop.clone();
     Ok(StepRunner { operation, world, state, now: now(), stop, conditions: WAITS })
 }
 

@@ -50,10 +50,11 @@ pub struct InitArgs {
 /// Initializes the configured backend for this directory, migrating the state if requested.
 pub fn init_backend(context: &mut Context, args: &InitArgs, config: &Config) -> Result<(), Stop> {
     let block = config.settings.backend.as_ref();
-    let old = match args.reconfigure {
+    let old = if args.reconfigure {
         // An unreadable settings file is overwritten.
-        true => SavedBackend::read().unwrap_or_default(),
-        false => SavedBackend::read()?,
+        SavedBackend::read().unwrap_or_default()
+    } else {
+        SavedBackend::read()?
     };
     let mut given = if args.reconfigure { BTreeMap::new() } else { old.given.clone() };
     let kind = block.and_then(|block| Kind::named(block.label.as_deref()?).ok());
@@ -87,7 +88,7 @@ fn assignments(
     kind: Option<Kind>,
     given: &[String],
 ) -> Result<BTreeMap<String, String>, Stop> {
-    let mut all = BTreeMap::new();
+    let mut merged = BTreeMap::new();
     for text in given {
         let settings = match text.split_once('=') {
             Some((name, value)) => vec![(name.to_owned(), value.to_owned())],
@@ -103,10 +104,10 @@ fn assignments(
                 let help = format!("Set {} in the environment instead.", variables.join(" or "));
                 return Err(Diagnostic::error("Invalid backend setting", detail).help(help).into());
             }
-            all.insert(name, value);
+            merged.insert(name, value);
         }
     }
-    Ok(all)
+    Ok(merged)
 }
 
 /// Reads a file of `name = value` lines.
@@ -152,6 +153,7 @@ fn move_state(
     signing::create(context, &*to, Overwrite::IfNewer)?;
     let mut target = lock(context, to, "init", Duration::ZERO)?;
     audit::push(&mut target, source.state().clone(), overwrite)?;
-    let (from, to) = (source.location(), target.location());
+    let from = source.location();
+    let to = target.location();
     Ok(context.ui.line(format_args!("Copied the state from {from} to {to}.\n"))?)
 }

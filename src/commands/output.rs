@@ -77,8 +77,8 @@ fn one(context: &mut Context, state: &State, name: &str, args: &OutputArgs) -> R
         let help = did_you_mean(name, state.outputs.keys());
         return Err(Diagnostic::error("Output not found", detail).maybe_help(help).into());
     };
-    let all = decrypted(context, [found].into_iter())?;
-    let value = all.get(name).unwrap_or(&Value::NULL);
+    let outputs = decrypted(context, [found].into_iter())?;
+    let value = outputs.get(name).unwrap_or(&Value::NULL);
     match (args.raw, args.json) {
         (true, _) => context.ui.out.write_all(raw(name, value)?.as_bytes())?,
         (_, true) => context.ui.line(value_json(value))?,
@@ -96,12 +96,12 @@ fn decrypted<'s>(
     let settings = if sealed { settings_of_dir(context) } else { Default::default() };
     let identity = context.identity(&settings)?;
     let open = |text: &str| identity.unseal(text);
-    let one = |(name, output): (&Text, &StoredOutput)| {
+    let decrypt = |(name, output): (&Text, &StoredOutput)| {
         let value =
             output.record.opened(&Type::Any, &open).map_err(|error| decrypt_failed(name, error))?;
         Ok((name.clone(), value.revealed()))
     };
-    outputs.map(one).collect()
+    outputs.map(decrypt).collect()
 }
 
 fn decrypt_failed(name: &str, error: OpenError) -> Diagnostic {

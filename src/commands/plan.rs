@@ -50,8 +50,8 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     let (runtime, _interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
     let locked = session.open_state(context, "plan", Access::Read, args.work.lock_timeout())?;
     let made = runtime.block_on(async {
-        let (events, diagnostics) = (reporter.events(), &mut context.diagnostics);
-        let planning = session.plan(locked.state(), &options, &*events, diagnostics);
+        let events = reporter.events();
+        let planning = session.plan(locked.state(), &options, &*events, &mut context.diagnostics);
         let planning = reporter.during(0, planning).await;
         session.hosts.close().await;
         planning
@@ -70,7 +70,8 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
             print_saved_note(context, path, plan.is_no_op())?;
         }
     } else if !args.json && !plan.is_no_op() {
-        let (config, dir) = (&session.inputs.config, context.chdir.as_deref());
+        let config = &session.inputs.config;
+        let dir = context.chdir.as_deref();
         let command = if args.destroy { Command::Destroy } else { Command::Apply };
         let next = resume_hint::command(command, false, &args.work, dir, config, None);
         context

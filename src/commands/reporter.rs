@@ -117,8 +117,10 @@ impl Reporter {
 pub fn progress(context: &mut Context) -> Result<Arc<Progress>, Stop> {
     context.ui.out.flush()?;
     let view = context.ui.view;
-    Ok(Arc::new(match context.ui.is_live {
-        true => Progress::live(view),
-        false => Progress::new(context.ui.live(), view),
-    }))
+    let progress = if context.ui.is_live {
+        Progress::live(view)
+    } else {
+        Progress::new(context.ui.live(), view)
+    };
+    Ok(Arc::new(progress))
 }

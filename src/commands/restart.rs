@@ -74,9 +74,13 @@ pub fn reboot(context: &mut Context, args: &RebootArgs) -> Result<Exit, Stop> {
 
 fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Result<Exit, Stop> {
     let members = args.members.iter().map(|name| name.as_str().into()).collect();
-    let (verb, before) =
-        reboot.as_ref().map_or(("Restart", None), |of| ("Reboot the hosts of", of.before.clone()));
-    let (request, registry, now) = (Request { members, reboot }, registry(), now());
+    let (verb, before) = match &reboot {
+        Some(reboot) => ("Reboot the hosts of", reboot.before.clone()),
+        None => ("Restart", None),
+    };
+    let request = Request { members, reboot };
+    let registry = registry();
+    let now = now();
     let command = request.command();
     let mut locked = lock_state(context, command, args.lock.lock_timeout)?;
     let cluster = find_cluster(locked.state(), &registry, args.target.as_slice())?;
@@ -94,14 +98,18 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         }
         context.ui.line("")?;
         let members = count(plan.turns.len(), "member");
-        locked.note_plan(&Vec::from_iter(plan.turns.iter().map(|turn| turn.steps())));
+        locked.note_plan(&plan.turns.iter().map(|turn| turn.steps()).collect::<Vec<_>>());
         // The plan locks its hosts itself.
         let runner = begin(hosts, interrupts, &mut locked, &[]).await?;
         let changed = plan.turns.iter().map(|turn| turn.host.clone()).collect();
         // The member of each step. A step is done once the next one starts.
-        let steps =
-            plan.turns.iter().flat_map(|turn| vec![turn.member.clone(); turn.steps().len()]);
-        let (steps, mut started, mut print) = (Vec::from_iter(steps), 0_usize, printer(context));
+        let step_members: Vec<_> = plan
+            .turns
+            .iter()
+            .flat_map(|turn| vec![turn.member.clone(); turn.steps().len()])
+            .collect();
+        let mut started = 0_usize;
+        let mut print = printer(context);
         let report = |progress: Progress<'_>| {
             started += usize::from(matches!(progress, Progress::Started(_)));
             print(progress);
@@ -116,13 +124,12 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         }
         let mut lines =
             condition::query(hosts, locked.state(), &changed, result.is_ok(), interrupts).await;
-        let left = BTreeSet::from_iter(steps.iter().skip(started.saturating_sub(1)));
-        match (&result, some_of(left)) {
-            (Ok(()), _) => {
-                lines.insert(0, format!("The rolling {command} of {members} is complete."))
-            }
-            (_, left) if left.is_empty() => {}
-            (_, left) => lines.push(format!("Not done: {left}. The same command continues there.")),
+        let left: BTreeSet<_> = step_members.iter().skip(started.saturating_sub(1)).collect();
+        let left = some_of(left);
+        if result.is_ok() {
+            lines.insert(0, format!("The rolling {command} of {members} is complete."));
+        } else if !left.is_empty() {
+            lines.push(format!("Not done: {left}. The same command continues there."));
         }
         condition::write(&mut context.ui.last_page(), &lines)?;
         result.map(|()| Exit::Success)
@@ -131,26 +138,26 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
 }
 
 fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Vec<Field> {
-    let (now, order) = (&plan.rollout.before, rollout::turns(&plan.rollout));
+    let current = &plan.rollout.before;
+    let health = rollout::health(current.healthy(), current.voters());
+    let order = rollout::turns(&plan.rollout);
     let names = |is_done| {
         let turns = plan.turns.iter().filter(|turn| turn.is_done == is_done);
         Some(some_of(turns.map(|turn| &turn.member))).filter(|names| !names.is_empty())
     };
     let downtime = rollout::downtime(&plan.rollout);
-    [
-        ("Cluster", Some(format!("{cluster}: {}", rollout::health(now.healthy(), now.voters())))),
-        ("Changes", names(false).map(|names| format!("{verb} {names}"))),
-        ("Command", before.map(|command| format!("As root, before each reboot: {command}"))),
-        ("Skipped", names(true).map(|names| format!("{names} (done by an earlier run)"))),
-    ]
-    .map(|(label, line)| (label, Vec::from_iter(line)))
-    .into_iter()
-    .chain([
+    let changes = names(false).map(|names| format!("{verb} {names}"));
+    let command = before.map(|command| format!("As root, before each reboot: {command}"));
+    let skipped = names(true).map(|names| format!("{names} (done by an earlier run)"));
+    vec![
+        ("Cluster", vec![format!("{cluster}: {health}")]),
+        ("Changes", changes.into_iter().collect()),
+        ("Command", command.into_iter().collect()),
+        ("Skipped", skipped.into_iter().collect()),
         ("Order", rollout::rows(&order)),
         ("Downtime", vec![downtime.unwrap_or(rollout::no_downtime(&order).to_owned())]),
         ("Data loss", vec!["None".to_owned()]),
-    ])
-    .collect()
+    ]
 }
 
 fn print_steps(context: &mut Context, plan: &Plan) -> Result<(), Stop> {

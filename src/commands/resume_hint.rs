@@ -36,7 +36,8 @@ fn options(work: &WorkArgs, config: &Config, outcome: Option<&Outcome>) -> Vec<S
         let skipped = outcome.skipped.iter().map(|(addr, _)| addr);
         failed.chain(skipped).chain(&outcome.in_flight).any(|left| left == addr)
     };
-    let replace = replace.iter().filter(|addr| outcome.is_none_or(|of| is_left(addr, of)));
+    let replace =
+        replace.iter().filter(|addr| outcome.is_none_or(|outcome| is_left(addr, outcome)));
     let variables = work.variables.given.iter().map(|given| assignment(given, config));
     variables
         .chain(target.iter().map(|target| option("target", target)))
@@ -54,11 +55,11 @@ fn assignment(given: &VarSource, config: &Config) -> String {
     let name = text.split('=').next().unwrap_or_default();
     let root = config.modules.get(&ModulePath::default());
     let declared = root.and_then(|root| root.variables.get(name));
-    match declared.is_some_and(|variable| !variable.sensitive) {
-        true => option("var", text),
-        // The value may be a secret, so it is not repeated.
-        false => option("var", format_args!("{name}=...")),
+    if declared.is_some_and(|variable| !variable.sensitive) {
+        return option("var", text);
     }
+    // The value may be a secret, so it is not repeated.
+    option("var", format_args!("{name}=..."))
 }
 
 fn option(name: &str, value: impl Display) -> String {

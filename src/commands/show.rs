@@ -48,7 +48,8 @@ pub fn run(context: &mut Context, args: &ShowArgs) -> Result<Exit, Stop> {
             File::Plan(plan) => return print_plan(context, path, &plan, args),
         },
     };
-    let (objects, outputs) = (objects(&state), outputs(&state));
+    let objects = objects(&state);
+    let outputs = outputs(&state);
     if args.json {
         context.ui.line(json::state::document(&objects, &outputs))?;
         return Ok(Exit::Success);
@@ -111,7 +112,8 @@ fn print_plan(
 ) -> Result<Exit, Stop> {
     let refused = |reason| plan_file::unusable(path, &reason);
     let plan = saved.plan().map_err(refused)?;
-    let (origin, notices) = (plan_file::origin(saved, &plan), notice::saved(&saved.review));
+    let origin = plan_file::origin(saved, &plan);
+    let notices = notice::saved(&saved.review);
     let summary = Summary::of(&plan, notices.iter().map(|notice| &*notice.title));
     if args.markdown {
         let comment = markdown::render(&plan, &origin, &notices, markdown::COMMENT_LIMIT);

@@ -41,9 +41,10 @@ pub fn run(context: &mut Context, args: &ValidateArgs) -> Result<Exit, Stop> {
     outcome?;
     let page = context.ui.page();
     let success = page.paint(Tone::Add, "Success!");
-    let rest = match context.diagnostics.is_empty() {
-        true => "The configuration is valid.",
-        false => "The configuration is valid, but there were some warnings as shown below.",
+    let rest = if context.diagnostics.is_empty() {
+        "The configuration is valid."
+    } else {
+        "The configuration is valid, but there were some warnings as shown below."
     };
     context.ui.page().line(format_args!("{success} {rest}"))?;
     Ok(Exit::Success)
@@ -51,9 +52,10 @@ pub fn run(context: &mut Context, args: &ValidateArgs) -> Result<Exit, Stop> {
 
 fn check(context: &mut Context, args: &VariableArgs) -> Result<(), Stop> {
     let config = context.config()?;
-    let variables = match args.given.is_empty() {
-        true => unknown_variables(&config).collect(),
-        false => context.variables(Missing::Reject, &config, args)?,
+    let variables = if args.given.is_empty() {
+        unknown_variables(&config).collect()
+    } else {
+        context.variables(Missing::Reject, &config, args)?
     };
     configured_settings(
         config.settings.backend.as_ref(),

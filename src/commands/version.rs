@@ -21,9 +21,10 @@ pub struct VersionArgs {
 
 /// Prints the version.
 pub fn run(context: &mut Context, args: VersionArgs) -> Result<Exit, Stop> {
-    match args.json {
-        true => context.ui.line(format_args!("{:#}", document()))?,
-        false => context.ui.line(format_args!("Quorate v{VERSION}"))?,
+    if args.json {
+        context.ui.line(format_args!("{:#}", document()))?;
+    } else {
+        context.ui.line(format_args!("Quorate v{VERSION}"))?;
     }
     Ok(Exit::Success)
 }

@@ -47,7 +47,7 @@ impl Pending {
             self.text.push('\n');
             self.text.push_str(line.trim_end_matches('\r'));
         }
-        (!is_unfinished(&self.text)).then(|| self.end())
+        if is_unfinished(&self.text) { None } else { Some(self.end()) }
     }
 
     /// Returns the pending entry, even if a bracket or a string is still open.
