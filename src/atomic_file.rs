@@ -60,7 +60,8 @@ pub fn replace(path: &Path, text: &str) -> io::Result<()> {
     let before = OpenOptions::new().write(true).open(&target)?.metadata()?;
     write(&target, text.as_bytes(), before.mode())?;
     // Only root can change the owner. Other users can change the group to one of their own.
-    let (owner, group) = (Some(before.uid()), Some(before.gid()));
+    let owner = Some(before.uid());
+    let group = Some(before.gid());
     let _ = chown(&target, owner, group).or_else(|_| chown(&target, None, group));
     Ok(())
 }
@@ -98,7 +99,8 @@ mod tests {
     #[test]
     fn replace_preserves_symlinks_and_modes() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, link) = (dir.path().join("a.hcl"), dir.path().join("b.hcl"));
+        let file = dir.path().join("a.hcl");
+        let link = dir.path().join("b.hcl");
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
         symlink("a.hcl", &link).unwrap();

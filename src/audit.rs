@@ -18,16 +18,23 @@ pub const RESEAL: &str = "state reseal";
 /// Makes the first change of a state record this run. A command that may encrypt passes `settings`.
 pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
     let Holder { id, who, operation, since: time, .. } = locked.holder().clone();
-    let (command, commit, recipients) = (command_line(), commit(), settings.map(recipients));
-    locked.run =
-        Some(RunRecord { id, time, who, operation, command, commit, recipients, ..<_>::default() });
+    locked.run = Some(RunRecord {
+        id,
+        time,
+        who,
+        operation,
+        command: command_line(),
+        commit: commit(),
+        recipients: settings.map(recipients),
+        ..RunRecord::default()
+    });
 }
 
 /// Replaces a state, and records this run with the recipients that the new secrets have.
 pub fn push(locked: &mut LockedState, next: State, overwrite: Overwrite) -> Result<(), Stop> {
     begin(locked, None);
     if let Some(run) = &mut locked.run {
-        run.recipients = used_recipients(&next).cloned().reduce(|all, more| &all | &more);
+        run.recipients = used_recipients(&next).cloned().reduce(|common, used| &common | &used);
         run.exit_status = Some(0);
     }
     Ok(locked.push(next, overwrite)?)
@@ -40,17 +47,19 @@ pub fn finish(
     outcome: Result<Exit, Stop>,
 ) -> Result<Exit, Stop> {
     let exit = context.exit_status(outcome);
-    if let Err(error) = locked.set_exit_status(exit.code()) {
+    if let Err(error) = locked.set_exit_status(exit.code())
+        && exit == Exit::Success
+    {
         let help = "The history lacks the result of this command. Nothing else is affected.";
-        let warning = state_failed(&error).as_warning().help(help);
-        context.diagnostics.extend_with((exit == Exit::Success).then_some(warning));
+        context.diagnostics.push(state_failed(&error).as_warning().help(help));
     }
     Ok(exit)
 }
 
 /// Returns the arguments of this process without the values of `-var`, which may be secret.
 fn command_line() -> String {
-    let words = Vec::from_iter(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    let words: Vec<String> =
+        std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     let shown = words.iter().zip(words.iter().skip(1)).map(|(previous, word)| {
         match (previous.trim_start_matches('-'), word.trim_start_matches('-').split_once('=')) {
             ("var", _) => "...".to_owned(),
@@ -58,7 +67,7 @@ fn command_line() -> String {
             _ => shell_word(word),
         }
     });
-    Vec::from_iter(shown).join(" ")
+    shown.collect::<Vec<_>>().join(" ")
 }
 
 /// Returns a `git` command that ignores an embedded bare repository, which could run commands.
@@ -87,13 +96,21 @@ fn used_recipients(state: &State) -> impl Iterator<Item = &BTreeSet<String>> {
 /// Warns if secrets may be encrypted for other recipients than those in the configuration.
 pub fn recipient_drift(state: &State, settings: &Settings) -> Option<Diagnostic> {
     let wanted = recipients(settings);
-    let differences = BTreeSet::from_iter(used_recipients(state).flat_map(|used| used ^ &wanted));
-    let lines = String::from_iter(differences.iter().map(|of| match wanted.contains(of) {
-        true => format!("\n  + {of} cannot decrypt yet"),
-        false => format!("\n  - {of} can still decrypt"),
-    }));
+    let differences: BTreeSet<String> =
+        used_recipients(state).flat_map(|used| used ^ &wanted).collect();
+    if differences.is_empty() {
+        return None;
+    }
+    let mut lines = String::new();
+    for recipient in &differences {
+        if wanted.contains(recipient) {
+            lines.push_str(&format!("\n  + {recipient} cannot decrypt yet"));
+        } else {
+            lines.push_str(&format!("\n  - {recipient} can still decrypt"));
+        }
+    }
     let detail = format!("The state is encrypted for other recipients than configured:{lines}");
     let help = "Run \"quorate state reseal\". A removed recipient may have a copy of the CA key: \
                 see SECURITY.md.";
-    (!lines.is_empty()).then(|| Diagnostic::warning("Recipients have changed", detail).help(help))
+    Some(Diagnostic::warning("Recipients have changed", detail).help(help))
 }

@@ -113,7 +113,8 @@ pub fn configured_settings(
     let label = block.label.as_deref().unwrap_or_default();
     let kind = Kind::named(label);
     let kind = kind.map_err(|error| diagnostics.error(invalid(&error).at(block.span)))?;
-    let (mut settings, before) = (Settings::new(kind), diagnostics.len());
+    let mut settings = Settings::new(kind);
+    let before = diagnostics.len();
     let written =
         block.attrs.iter().map(|(name, (value, at))| (&**name, setting_text(value), Some(*at)));
     let given = given.iter().map(|(name, text)| (&**name, Some(text.clone()), None));
@@ -250,7 +251,7 @@ pub fn verify_locking(context: &Context, backend: &dyn Backend) -> Result<(), St
     if !backend.has_lock_on_server() {
         return Ok(());
     }
-    let runs = [(); 2].map(|()| holder(&context.environment, "init"));
+    let runs = [holder(&context.environment, "init"), holder(&context.environment, "init")];
     let taken = runs.iter().try_for_each(|run| context.locks.take(backend, run).map(drop));
     context.locks.release()?;
     // Other lock errors are reported by the commands that lock. Reading the state needs no lock.

@@ -32,9 +32,9 @@ pub fn remove_own() {
 /// Removes all downloads. The caller holds the state lock.
 pub fn remove_all() {
     for entry in fs::read_dir(WORKING_DIR).into_iter().flatten().flatten() {
-        let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with(PREFIX) && name.ends_with(".db") {
-            let _ = fs::remove_file(path);
+            let _ = fs::remove_file(entry.path());
         }
     }
 }

@@ -19,9 +19,12 @@ pub struct Environment {
 }
 
 impl FromIterator<(OsString, OsString)> for Environment {
-    fn from_iter<I: IntoIterator<Item = (OsString, OsString)>>(all: I) -> Self {
+    fn from_iter<I: IntoIterator<Item = (OsString, OsString)>>(pairs: I) -> Self {
         let known = |(name, value): (OsString, OsString)| Some((name.into_string().ok()?, value));
-        Environment { variables: all.into_iter().filter_map(known).collect(), is_unattended: false }
+        Environment {
+            variables: pairs.into_iter().filter_map(known).collect(),
+            is_unattended: false,
+        }
     }
 }
 
@@ -43,9 +46,12 @@ impl Environment {
 
     /// Expands a leading `~/` to the home directory.
     pub fn path(&self, text: &str) -> PathBuf {
-        let home = self.get("HOME").map(PathBuf::from);
-        let below = text.strip_prefix("~/").zip(home);
-        below.map_or_else(|| PathBuf::from(text), |(below, home)| home.join(below))
+        if let Some(below_home) = text.strip_prefix("~/")
+            && let Some(home) = self.get("HOME")
+        {
+            return PathBuf::from(home).join(below_home);
+        }
+        PathBuf::from(text)
     }
 
     /// Returns the input variables, and the names of those that are not valid UTF-8.

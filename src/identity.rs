@@ -149,11 +149,11 @@ impl LocalIdentity {
     /// Returns a sealer for `recipients` plus the user's identity, so that the user keeps access.
     /// The identity is optional if there are recipients, because planning decrypts nothing.
     fn sealer_for(&self, recipients: &[String]) -> Result<Sealer, Box<Diagnostic>> {
-        let own = match self.location.find()? {
+        let user_recipients = match self.location.find()? {
             None if !recipients.is_empty() => Vec::new(),
             _ => self.identity()?.recipients(),
         };
-        Sealer::for_recipients(own.iter().chain(recipients))
+        Sealer::for_recipients(user_recipients.iter().chain(recipients))
             .map_err(|error| invalid_recipient(error).into())
     }
 
@@ -256,7 +256,8 @@ mod tests {
     #[test]
     fn encryption_needs_only_recipients_and_only_they_can_decrypt() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, two) = (dir.path().join("one"), dir.path().join("two"));
+        let one = dir.path().join("one");
+        let two = dir.path().join("two");
         let recipient = generate(&one).unwrap();
         generate(&two).unwrap();
         let absent = Location::File(dir.path().join("absent"));

@@ -100,9 +100,11 @@ struct Signals(Vec<Signal>);
 
 impl Signals {
     fn new() -> std::io::Result<Signals> {
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()];
-        let hangup = (!ignores_hangup()).then(SignalKind::hangup);
-        let signals = kinds.into_iter().chain(hangup).map(signal);
+        let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()];
+        if !ignores_hangup() {
+            kinds.push(SignalKind::hangup());
+        }
+        let signals = kinds.into_iter().map(signal);
         signals.collect::<std::io::Result<_>>().map(Signals)
     }
 

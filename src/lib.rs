@@ -59,11 +59,14 @@ pub fn run() -> ExitCode {
         Ok(args) => args,
         Err(error) => return print_clap_output(&error),
     };
-    let ui = Ui::of_process(args.no_color);
-    let sources = Sources::default();
-    let (diagnostics, chdir) = (Diagnostics::default(), args.chdir.clone());
-    let locks = Arc::default();
-    let mut context = Context { environment, ui, sources, diagnostics, locks, chdir };
+    let mut context = Context {
+        environment,
+        ui: Ui::of_process(args.no_color),
+        sources: Sources::default(),
+        diagnostics: Diagnostics::default(),
+        locks: Arc::default(),
+        chdir: args.chdir.clone(),
+    };
     let exit = match prepare(&context) {
         Ok(()) => commands::run(&mut context, &args),
         Err(diagnostic) => {

@@ -54,9 +54,10 @@ where
     let libraries = [("h2", LevelFilter::OFF), ("tonic", LevelFilter::OFF)];
     let targets = Targets::new().with_default(level).with_targets(libraries);
     // This fails only if a subscriber is already installed, which then stays in use.
-    let _ = match is_json {
-        true => builder.json().flatten_event(true).finish().with(targets).try_init(),
-        false => builder.finish().with(targets).try_init(),
+    let _ = if is_json {
+        builder.json().flatten_event(true).finish().with(targets).try_init()
+    } else {
+        builder.finish().with(targets).try_init()
     };
 }
 

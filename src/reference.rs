@@ -86,7 +86,8 @@ pub fn modules() -> Vec<Entry> {
 
 fn of_schema(prefix: &str, schema: &Schema) -> Entry {
     let name = format!("{prefix}{}", schema.kind);
-    let example = EXAMPLES.iter().find(|(of, _)| *of == name).map_or("", |(_, text)| text);
+    let example =
+        EXAMPLES.iter().find(|(type_name, _)| *type_name == name).map_or("", |(_, text)| text);
     let (results, arguments): (Vec<&Attr>, Vec<&Attr>) =
         schema.attrs.iter().partition(|attr| attr.role == Role::Computed);
     let results = results.into_iter().filter(|attr| !attr.is_internal);
@@ -113,7 +114,8 @@ fn attribute(attr: &Attr) -> Field {
 fn module(name: &str, about: &'static str, example: &'static str) -> Option<Entry> {
     let texts = *builtin_modules().get(name)?;
     let files: MemoryFiles = texts.iter().copied().collect();
-    let (mut sources, mut diagnostics) = (Sources::default(), Diagnostics::default());
+    let mut sources = Sources::default();
+    let mut diagnostics = Diagnostics::default();
     let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics).ok()?;
     let module = config.modules.values().next()?;
     let mut arguments: Vec<(&str, Vec<Field>)> = Vec::new();
@@ -141,7 +143,8 @@ fn module(name: &str, about: &'static str, example: &'static str) -> Option<Entr
 /// Returns the topic and name of each block of a kind, in source order. A comment that starts with
 /// `##` names the topic of the blocks below it.
 fn declarations(files: ModuleFiles, kind: &str) -> Vec<(&'static str, &'static str)> {
-    let (start, mut found) = (format!("{kind} \""), Vec::new());
+    let start = format!("{kind} \"");
+    let mut found = Vec::new();
     for (_, text) in files {
         let mut topic = ARGUMENTS;
         for line in text.lines() {

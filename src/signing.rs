@@ -76,6 +76,9 @@ fn unusable(reason: impl std::fmt::Display) -> Diagnostic {
 
 /// Returns the key file of a remote state, or `None` for a local state.
 fn pinned(backend: &dyn Backend) -> Result<Option<KeyFile>, Diagnostic> {
+    if !backend.is_remote() {
+        return Ok(None);
+    }
     let missing = || {
         let place = backend.location();
         let detail = format!("The state {place} must be signed, but this directory has no {FILE}.");
@@ -85,7 +88,7 @@ fn pinned(backend: &dyn Backend) -> Result<Option<KeyFile>, Diagnostic> {
              you have reviewed with \"quorate state push -force FILE\".",
         )
     };
-    backend.is_remote().then(|| KeyFile::read()?.ok_or_else(missing)).transpose()
+    KeyFile::read()?.ok_or_else(missing).map(Some)
 }
 
 /// Returns the key for reading a state.
@@ -106,7 +109,8 @@ pub fn create(
     }
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
-    KeyFile::generate(&*identity, |seed| identity.seal(seed))?.0.save(context)
+    let (file, _) = KeyFile::generate(&*identity, |seed| identity.seal(seed))?;
+    file.save(context)
 }
 
 /// Returns the key for reading a state that is about to get a new key. First pins the key of an

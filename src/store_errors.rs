@@ -104,7 +104,8 @@ fn damaged_journal_help(path: &Path, intact: usize) -> String {
              it:\n{aside}\n{LOST}"
         );
     }
-    let (from, to) = (shell_path(&damaged(path)), shell_path(path));
+    let from = shell_path(&damaged(path));
+    let to = shell_path(path);
     format!(
         "Nothing was changed. The first {intact} lines of the journal are intact. To continue with \
          them:\n{aside} && head -n {intact} {from} > {to}\nTo continue without it:\n{aside}\n{LOST}"
@@ -122,9 +123,9 @@ fn shell_path(path: &Path) -> String {
 
 /// Returns an unused `.damaged` path, so that an earlier damaged file is not overwritten.
 fn damaged(path: &Path) -> PathBuf {
-    let numbered = (2..).map(|n| format!("damaged.{n}"));
-    let mut all = std::iter::once("damaged".to_owned()).chain(numbered);
-    let free = all.find(|extension| !path.with_added_extension(extension).exists());
+    let numbered = (2..).map(|number| format!("damaged.{number}"));
+    let mut extensions = std::iter::once("damaged".to_owned()).chain(numbered);
+    let free = extensions.find(|extension| !path.with_added_extension(extension).exists());
     path.with_added_extension(free.unwrap_or_default())
 }
 

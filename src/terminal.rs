@@ -36,8 +36,8 @@ impl<W: Write> Write for Terminal<W> {
 /// whole strings, so a sequence is never split.
 fn allowed(bytes: &[u8]) -> usize {
     let is_control = |byte: &u8| byte.is_ascii_control() && !b"\n\t".contains(byte);
-    let may_be_c1 = |at: usize| at > 0 && bytes[at] == 0xc2;
-    let text = (0..bytes.len()).find(|at| is_control(&bytes[*at]) || may_be_c1(*at));
+    let may_be_c1 = |index: usize| index > 0 && bytes[index] == 0xc2;
+    let text = (0..bytes.len()).find(|index| is_control(&bytes[*index]) || may_be_c1(*index));
     let text = text.unwrap_or(bytes.len());
     if text > 0 {
         return text;

@@ -73,6 +73,9 @@ pub fn instead_of(kind: Kind, setting: &str) -> Option<&'static str> {
 }
 
 fn warning(found: &[String], help: &str) -> Option<Diagnostic> {
+    if found.is_empty() {
+        return None;
+    }
     let detail = format!("Only Terraform reads {}.", found.join(", "));
-    (!found.is_empty()).then(|| Diagnostic::warning("Ignored by Quorate", detail).help(help))
+    Some(Diagnostic::warning("Ignored by Quorate", detail).help(help))
 }

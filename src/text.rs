@@ -68,7 +68,8 @@ pub fn listed(lead: &str, words: &[String]) -> Vec<String> {
 pub fn some_of(items: impl IntoIterator<Item: ToString>) -> String {
     const MAX_LISTED: usize = 7;
     let mut items = items.into_iter();
-    let first = Vec::from_iter(items.by_ref().take(MAX_LISTED).map(|of| of.to_string())).join(", ");
+    let first: Vec<String> = items.by_ref().take(MAX_LISTED).map(|name| name.to_string()).collect();
+    let first = first.join(", ");
     match items.count() {
         0 => first,
         more => format!("{first} and {more} more"),

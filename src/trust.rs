@@ -42,7 +42,7 @@ pub fn check<'v>(
 
 /// Checks that a file is inside the confinement, or granted. `text` is the path as configured.
 pub fn check_path(environment: &Environment, text: &str, path: &Path) -> Result<(), Diagnostic> {
-    check(environment, "path", environment.files().is_outside(path).then_some(text))
+    if environment.files().is_outside(path) { check(environment, "path", [text]) } else { Ok(()) }
 }
 
 /// Checks the identity file of a `seal` block.
@@ -57,12 +57,13 @@ fn require<'v>(
     values: impl IntoIterator<Item = &'v str>,
 ) -> Result<(), WorldError> {
     let allowed = environment.get("QUORATE_ALLOW").unwrap_or_default();
-    let mut missing = BTreeSet::from_iter(values.into_iter().map(|of| format!("{setting}={of}")));
-    missing.retain(|grant| !allowed.to_string_lossy().split(',').any(|of| of == grant));
+    let mut missing: BTreeSet<String> =
+        values.into_iter().map(|value| format!("{setting}={value}")).collect();
+    missing.retain(|grant| !allowed.to_string_lossy().split(',').any(|granted| granted == grant));
     if missing.is_empty() || environment.confinement().is_none() {
         return Ok(());
     }
-    let grants = Vec::from_iter(missing).join(",");
+    let grants = missing.into_iter().collect::<Vec<_>>().join(",");
     let detail = format!(
         "QUORATE_CONFINE is set, so {grants} requires your consent. It could run code or expose \
          data, so it was not used."

@@ -95,8 +95,10 @@ impl Ui {
     pub fn report(&mut self, diagnostics: &Diagnostics, sources: &Sources) {
         let _ = self.out.flush();
         if let Some(stream) = &self.stream {
-            let all = diagnostic::ordered(diagnostics);
-            return all.into_iter().for_each(|message| stream.diagnostic(message, sources));
+            for message in diagnostic::ordered(diagnostics) {
+                stream.diagnostic(message, sources);
+            }
+            return;
         }
         self.err_view.has_short_warnings &= !diagnostics.has_errors();
         if self.err_view.has_short_warnings && !diagnostics.is_empty() {
@@ -158,8 +160,11 @@ impl Ui {
 /// Enables color on terminals, unless the user has disabled it.
 fn view_options<S: RawStream>(stream: &S, no_color: bool) -> ViewOptions {
     let color = !no_color && AutoStream::choice(stream) != ColorChoice::Never;
-    let size = stream.is_terminal().then(terminal_size::terminal_size).flatten();
-    let width = size.map_or(PLAIN_WIDTH, |(width, _)| usize::from(width.0).max(NARROWEST));
+    let size = if stream.is_terminal() { terminal_size::terminal_size() } else { None };
+    let width = match size {
+        Some((terminal_size::Width(columns), _)) => usize::from(columns).max(NARROWEST),
+        None => PLAIN_WIDTH,
+    };
     ViewOptions::new(color, width)
 }
 
@@ -170,10 +175,7 @@ fn can_move_cursor() -> bool {
 
 /// Wraps the output in a control character filter if it is a terminal.
 fn guarded(out: impl Write + Send + 'static, stream: &impl IsTerminal) -> Box<dyn Write + Send> {
-    match stream.is_terminal() {
-        true => Box::new(Terminal(out)),
-        false => Box::new(out),
-    }
+    if stream.is_terminal() { Box::new(Terminal(out)) } else { Box::new(out) }
 }
 
 /// A confirmation prompt.

@@ -15,16 +15,16 @@ pub fn insert_args(
     if path.is_empty() {
         return Ok(typed.to_vec());
     }
-    let mut all = typed[..end].to_vec();
+    let mut args = typed[..end].to_vec();
     for name in ["QUORATE_CLI_ARGS".to_owned(), format!("QUORATE_CLI_ARGS_{}", path.join("_"))] {
         let Some(value) = variable(&name) else { continue };
         let value = value.into_string().map_err(|_| format!("{name} is not UTF-8"))?;
         let words =
             shlex::split(&value).ok_or_else(|| format!("{name} has an unterminated quote"))?;
-        all.extend(words.into_iter().map(OsString::from));
+        args.extend(words.into_iter().map(OsString::from));
     }
-    all.extend_from_slice(&typed[end..]);
-    Ok(all)
+    args.extend_from_slice(&typed[end..]);
+    Ok(args)
 }
 
 /// Returns the index after the last subcommand name, and the subcommand names.
@@ -33,18 +33,22 @@ fn command_path(
     command: &clap::Command,
     flags: &Flags,
 ) -> (usize, Vec<String>) {
-    let (mut end, mut path) = (0, Vec::new());
-    let mut at = command;
+    let mut end = 0;
+    let mut path = Vec::new();
+    let mut current = command;
     let mut index = 1;
-    while let Some(arg) = typed.get(index).filter(|_| at.has_subcommands()) {
+    while current.has_subcommands()
+        && let Some(arg) = typed.get(index)
+    {
         index += 1;
         if arg.to_str().is_some_and(|text| text.starts_with('-')) {
             index += usize::from(flags.takes_next(arg));
             continue;
         }
-        let Some(found) = at.find_subcommand(arg) else { break };
+        let Some(found) = current.find_subcommand(arg) else { break };
         path.push(found.get_name().to_owned());
-        (at, end) = (found, index);
+        current = found;
+        end = index;
     }
     (end, path)
 }

@@ -64,8 +64,11 @@ const ETCD_TASKS: [(&[&str], &str); 16] = [
 
 /// Returns the alternative to a command that does not exist, such as `snapshot restore`.
 fn tip(command: &str) -> Option<&'static str> {
-    let terraform = TERRAFORM_ONLY.iter().find(|(name, _)| *name == command).map(|(_, tip)| *tip);
-    terraform.or_else(|| Some(ETCD_TASKS.iter().find(|(names, _)| names.contains(&command))?.1))
+    if let Some((_, tip)) = TERRAFORM_ONLY.iter().find(|(name, _)| *name == command) {
+        return Some(tip);
+    }
+    let (_, tip) = ETCD_TASKS.iter().find(|(names, _)| names.contains(&command))?;
+    Some(tip)
 }
 
 /// Replaces clap's suggestions, which favor longer names that merely share letters. Never suggests
@@ -73,8 +76,8 @@ fn tip(command: &str) -> Option<&'static str> {
 pub fn suggest(mut error: clap::Error, root: &clap::Command, line: &[OsString]) -> clap::Error {
     if let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) {
         let parent = selected_subcommand(root, line);
-        let all = parent.get_subcommands().map(clap::Command::get_name);
-        let near = nearest(typed, all.filter(|name| *name != "destroy")).map(str::to_owned);
+        let names = parent.get_subcommands().map(clap::Command::get_name);
+        let near = nearest(typed, names.filter(|name| *name != "destroy")).map(str::to_owned);
         let command = format!("{} {typed}", parent.get_name());
         let tip = tip(command.trim_start_matches("quorate "));
         error.remove(ContextKind::SuggestedSubcommand);
@@ -109,5 +112,5 @@ pub fn suggest(mut error: clap::Error, root: &clap::Command, line: &[OsString]) 
 
 /// Returns the subcommand that a command line selects.
 fn selected_subcommand<'a>(root: &'a clap::Command, line: &[OsString]) -> &'a clap::Command {
-    line.iter().skip(1).fold(root, |at, arg| at.find_subcommand(arg).unwrap_or(at))
+    line.iter().skip(1).fold(root, |parent, arg| parent.find_subcommand(arg).unwrap_or(parent))
 }

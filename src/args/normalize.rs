@@ -47,16 +47,26 @@ impl Flags {
 /// Turns `-flag` and `-flag=value` into `--flag` and `--flag=value`. The executable name, `-C`,
 /// other short flags, values, everything after `--` and the arguments for etcdctl are unchanged.
 pub fn normalize(args: Vec<OsString>, flags: &Flags) -> Vec<OsString> {
+    // The executable name is kept like a value.
     let mut is_value = true;
-    let (mut ended, mut is_etcdctl) = (false, false);
-    let one = |arg: OsString| {
-        ended |= !is_value && (arg == "--" || is_etcdctl && !flags.has(&arg));
-        let keep = is_value || ended;
-        is_etcdctl |= !keep && arg == "etcdctl";
-        is_value = !keep && flags.takes_next(&arg);
-        if keep { arg } else { doubled(arg) }
-    };
-    args.into_iter().map(one).collect()
+    let mut has_ended = false;
+    let mut is_etcdctl = false;
+    let mut normalized = Vec::new();
+    for arg in args {
+        let is_for_etcdctl = is_etcdctl && !flags.has(&arg);
+        if !is_value && (arg == "--" || is_for_etcdctl) {
+            has_ended = true;
+        }
+        if is_value || has_ended {
+            is_value = false;
+            normalized.push(arg);
+            continue;
+        }
+        is_etcdctl |= arg == "etcdctl";
+        is_value = flags.takes_next(&arg);
+        normalized.push(doubled(arg));
+    }
+    normalized
 }
 
 /// Doubles the dash of a long flag that was given with a single one.

@@ -35,8 +35,8 @@ impl Keyring {
             identities.push((location.describe(), location.unsealer()?));
         }
         let configured = Location::configured(environment, &opening);
-        let own = default_file(environment).map(Location::File);
-        for location in [Location::given(environment), configured, own].into_iter().flatten() {
+        let default = default_file(environment).map(Location::File);
+        for location in [Location::given(environment), configured, default].into_iter().flatten() {
             if location.find()?.is_some() {
                 identities.push((location.describe(), location.unsealer()?));
             }
@@ -60,8 +60,9 @@ impl Keyring {
 
     /// Returns true if the user can decrypt the state after it is re-encrypted.
     pub fn can_decrypt(&self) -> bool {
-        let mut own = self.identities.iter().flat_map(|(_, unsealer)| unsealer.recipients());
-        own.any(|own| self.recipients.contains(&own))
+        let mut public_keys =
+            self.identities.iter().flat_map(|(_, unsealer)| unsealer.recipients());
+        public_keys.any(|public_key| self.recipients.contains(&public_key))
     }
 
     /// Decrypts a secret with the first identity that works.
@@ -73,7 +74,7 @@ impl Keyring {
             let detail = format!("Decryption failed: {error}.");
             Box::new(Diagnostic::error("Cannot decrypt secret", detail))
         };
-        let mut attempts = self.identities.iter().map(|(_, own)| own.unseal(sealed));
+        let mut attempts = self.identities.iter().map(|(_, unsealer)| unsealer.unseal(sealed));
         let opened = attempts.find(|opened| !matches!(opened, Err(UnsealError::WrongIdentity)));
         opened.ok_or_else(|| self.no_identity())?.map_err(damaged)
     }
@@ -81,9 +82,10 @@ impl Keyring {
     fn no_identity(&self) -> Box<Diagnostic> {
         let places: Vec<&str> =
             self.identities.iter().map(|(location, _)| location.as_str()).collect();
-        let reason = match places.is_empty() {
-            true => "No identity was found.".to_owned(),
-            false => format!("None of your identities can decrypt it ({}).", places.join(", ")),
+        let reason = if places.is_empty() {
+            "No identity was found.".to_owned()
+        } else {
+            format!("None of your identities can decrypt it ({}).", places.join(", "))
         };
         let detail = format!("A secret is encrypted for an age identity. {reason}");
         let help = format!("Provide the state's current identity with -from=FILE or {VARIABLE}.");
@@ -96,18 +98,19 @@ fn new_recipients(
     environment: &Environment,
     settings: &Settings,
 ) -> Result<Vec<String>, Box<Diagnostic>> {
-    let mut all = recipients(settings)?;
+    let mut public_keys = recipients(settings)?;
     let opening = opening(settings);
     let configured = Location::configured(environment, &opening);
-    let own = match all.is_empty() {
-        true => Some(configured.unwrap_or_else(|| Location::of(environment, &opening))),
+    let identity = if public_keys.is_empty() {
+        Some(configured.unwrap_or_else(|| Location::of(environment, &opening)))
+    } else {
         // The configured identity file need not exist on this machine.
-        false => configured.filter(|location| matches!(location.find(), Ok(Some(_)))),
+        configured.filter(|location| matches!(location.find(), Ok(Some(_))))
     };
-    if let Some(location) = own {
-        all.extend(location.unsealer()?.recipients());
+    if let Some(location) = identity {
+        public_keys.extend(location.unsealer()?.recipients());
     }
-    all.sort();
-    all.dedup();
-    Ok(all)
+    public_keys.sort();
+    public_keys.dedup();
+    Ok(public_keys)
 }

@@ -36,9 +36,10 @@ impl Location {
         // Paths appear in messages, so never treat a value that could contain a key as a path. The
         // key may be preceded by comment lines.
         let is_text = given.contains("AGE-SECRET-KEY-") || given.trim().contains('\n');
-        Some(match is_text {
-            true => Location::Text(Zeroizing::new(given)),
-            false => Location::File(given.into()),
+        Some(if is_text {
+            Location::Text(Zeroizing::new(given))
+        } else {
+            Location::File(given.into())
         })
     }
 
