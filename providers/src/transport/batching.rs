@@ -94,9 +94,9 @@ fn share_directories(made: &mut BTreeSet<String>, ops: &[Op], replies: &mut [Rep
                 };
                 made.extend(mine.iter().filter(|dir| *dir != path).cloned());
                 let within = |dir: &&String| path.starts_with(&format!("{dir}/"));
-                let all: BTreeSet<_> =
+                let shared: BTreeSet<_> =
                     of_others.iter().filter(within).cloned().chain(mine).collect();
-                *reply = Reply::Written { made: all.into_iter().collect() };
+                *reply = Reply::Written { made: shared.into_iter().collect() };
             }
             Op::RemoveDir { path } => {
                 made.remove(path);

@@ -44,8 +44,8 @@ impl Transport {
 
     /// Looks up a transport by its name in the configuration.
     pub fn named(name: &str) -> Option<Transport> {
-        let all = [Transport::Ssh, Transport::Directory, Transport::Local, Transport::Fake];
-        all.into_iter().find(|transport| transport.as_str() == name)
+        let transports = [Transport::Ssh, Transport::Directory, Transport::Local, Transport::Fake];
+        transports.into_iter().find(|transport| transport.as_str() == name)
     }
 }
 

@@ -134,7 +134,8 @@ impl Directory {
         let sha256 = sha256_hex(&bytes);
         let wanted = want.wants(&sha256);
         let (owner, group) = self.owners().get(path, &metadata);
-        let (mode, content) = (metadata.mode() & 0o7777, wanted.then(|| Arc::from(bytes)));
+        let mode = metadata.mode() & 0o7777;
+        let content = wanted.then(|| Arc::from(bytes));
         Ok(Reply::File(FileReply { mode, owner, group, sha256, content }))
     }
 
@@ -251,7 +252,8 @@ impl Directory {
             made.push(path.to_owned());
         }
         fs::set_permissions(&place, Permissions::from_mode(mode)).map_err(failed)?;
-        self.owners().set(path, owner.0, owner.1).map_err(failed)?;
+        let (user, group) = owner;
+        self.owners().set(path, user, group).map_err(failed)?;
         Ok(if made.is_empty() { Reply::Done } else { Reply::Written { made } })
     }
 
@@ -324,7 +326,8 @@ fn stage(
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let (dir, name) = (staged.parent().unwrap_or(place), staged.file_name().unwrap_or_default());
+    let dir = staged.parent().unwrap_or(place);
+    let name = staged.file_name().unwrap_or_default();
     let mut file = tempfile::Builder::new().prefix(name).rand_bytes(0).tempfile_in(dir)?;
     match content {
         Content::File(local) => drop(io::copy(&mut File::open(&local.path)?, &mut file)?),

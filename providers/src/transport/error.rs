@@ -100,9 +100,10 @@ pub(super) fn not_started(host: &str, answer: &Answer) -> WorldError {
         ),
     };
     let why = answer.broken.as_deref().unwrap_or("the script did not start");
-    let detail = match output_tail.is_empty() {
-        true => format!("{host}: {why}."),
-        false => format!("{host} reported:\n{output_tail}"),
+    let detail = if output_tail.is_empty() {
+        format!("{host}: {why}.")
+    } else {
+        format!("{host} reported:\n{output_tail}")
     };
     world(summary, detail, help)
 }

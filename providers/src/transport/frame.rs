@@ -10,7 +10,8 @@ use super::sh;
 /// a control character, so that a reader never holds back the end of a line.
 pub(super) fn around(script: &str) -> (String, Vec<u8>) {
     let id = format!("quorate-{:016x}", RandomState::new().hash_one(0));
-    let (mark, script) = (format!(r"printf '\036{id}'"), sh::quote(&format!("{HEAD}{script}")));
+    let mark = format!(r"printf '\036{id}'");
+    let script = sh::quote(&format!("{HEAD}{script}"));
     (format!("{mark}; sh -c {script}; s=$?; {mark}; exit $s"), format!("\x1e{id}").into())
 }
 
@@ -33,7 +34,7 @@ impl<R: Read> Read for Frame<R> {
         let Frame { inner, marker, buffer, markers_seen } = self;
         loop {
             let may_be_marker =
-                |at: &usize| buffer[*at..].iter().zip(&*marker).all(|(a, b)| a == b);
+                |start: &usize| buffer[*start..].iter().zip(&*marker).all(|(a, b)| a == b);
             let data =
                 memchr::memchr_iter(marker[0], buffer).find(may_be_marker).unwrap_or(buffer.len());
             if data > 0 && *markers_seen == 1 {

@@ -68,7 +68,8 @@ impl Channel {
         request: impl IntoRequest<Vec<u8>>,
         limit: Duration,
     ) -> Reply {
-        let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(method));
+        let mut grpc = self.0.clone();
+        let path = PathAndQuery::from_static(method);
         match within(limit, grpc.unary(request.into_request(), path, Encoded)).await {
             Ok(response) => Reply::Message(response.get_ref()[..].into()),
             Err(failure) => failure,
@@ -82,7 +83,8 @@ impl Channel {
         request: Request<Vec<u8>>,
         limit: Duration,
     ) -> Result<Responses, Reply> {
-        let (mut grpc, path) = (self.0.clone(), PathAndQuery::from_static(method));
+        let mut grpc = self.0.clone();
+        let path = PathAndQuery::from_static(method);
         let response = within(limit, grpc.server_streaming(request, path, Encoded)).await?;
         Ok(Responses { messages: response.into_inner(), limit, _channel: self })
     }

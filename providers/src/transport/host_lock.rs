@@ -26,7 +26,8 @@ const SCRIPT: &str = include_str!("script/lock.sh");
 
 /// The request for the lock.
 pub fn request(holder: &LockHolder) -> Request {
-    let (id, description) = (sh::quote(&holder.id), sh::quote(&holder.description));
+    let id = sh::quote(&holder.id);
+    let description = sh::quote(&holder.description);
     Request::new(&format!("{HEAD}run={id}\nholder={description}\n{SCRIPT}"), &[], LIMIT)
 }
 
@@ -48,7 +49,8 @@ pub async fn keep(
     result_tx: oneshot::Sender<Answer>,
     mut end: oneshot::Receiver<()>,
 ) {
-    let (Some(mut stdin), Some(stdout)) = (stdin, stdout) else { return };
+    let Some(mut stdin) = stdin else { return };
+    let Some(stdout) = stdout else { return };
     let mut lines = BufReader::new(stdout).lines();
     let ask = async {
         stdin.write_all(&request.input).await.ok()?;

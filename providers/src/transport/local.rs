@@ -115,11 +115,11 @@ pub async fn communicate(
         }
         Ok(())
     };
-    let all = async {
+    let exchange = async {
         let read = drain(stdout, &mut answer.output, MAX_STDOUT, &request.trackers);
         tokio::try_join!(send, read, drain(stderr, &mut stderr_bytes, MAX_STDERR, &[]))
     };
-    let result = tokio::time::timeout(request.limit, all).await;
+    let result = tokio::time::timeout(request.limit, exchange).await;
     answer.stderr = String::from_utf8_lossy(&stderr_bytes).into_owned();
     answer.broken = match result {
         Ok(Ok(_)) => None,
@@ -135,9 +135,10 @@ pub async fn communicate(
 /// Writes the input, streaming local files into it at their offsets.
 async fn send(request: &Request, stdin: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
     let mut sent = 0;
-    for (at, file) in &request.files {
-        stdin.write_all(&request.input[sent..*at]).await?;
-        let (mut bytes, mut done) = (tokio::fs::File::open(&file.path).await?.take(file.size), 0);
+    for (offset, file) in &request.files {
+        stdin.write_all(&request.input[sent..*offset]).await?;
+        let mut bytes = tokio::fs::File::open(&file.path).await?.take(file.size);
+        let mut done = 0;
         let mut chunk = Zeroizing::new(vec![0; UPLOAD_CHUNK]);
         while done < file.size {
             // If the file has shrunk, the host would read the following input as part of it.
@@ -147,10 +148,10 @@ async fn send(request: &Request, stdin: &mut (impl AsyncWrite + Unpin)) -> io::R
             stdin.write_all(&chunk[..length]).await?;
             done += length as u64;
             for tracker in &request.trackers {
-                tracker.send_modify(|at| at.upload = Some((file.clone(), done)));
+                tracker.send_modify(|progress| progress.upload = Some((file.clone(), done)));
             }
         }
-        sent = *at;
+        sent = *offset;
     }
     stdin.write_all(&request.input[sent..]).await
 }

@@ -149,8 +149,13 @@ impl Hosts {
     /// # Errors
     /// Fails if the host's connection settings are invalid.
     pub fn connect(&self, host: &Host) -> Result<Caller, WorldError> {
-        let (clients, api, login) = (self.clients.clone(), self.api.clone(), self.login.clone());
-        Ok(Caller { host: host.clone(), batcher: self.batcher_for(host)?, clients, api, login })
+        Ok(Caller {
+            host: host.clone(),
+            batcher: self.batcher_for(host)?,
+            clients: self.clients.clone(),
+            api: self.api.clone(),
+            login: self.login.clone(),
+        })
     }
 
     /// Starts a script on a host, and returns the local process that stands for it.
@@ -187,8 +192,8 @@ impl Hosts {
         self.permit.iter().try_for_each(|permit| permit(&connection))?;
         let Connection { name, root, transport, .. } = connection.clone();
         tracing::info!(host = %name, ?transport, "connecting");
-        let (root, binaries) = (root.unwrap_or_default(), self.binaries.clone());
-        let scripts = Scripts { name, root, binaries };
+        let scripts =
+            Scripts { name, root: root.unwrap_or_default(), binaries: self.binaries.clone() };
         Ok(match transport {
             Transport::Directory => Arc::new(Directory::open(&scripts.name, &scripts.root)?),
             Transport::Local => Arc::new(LocalShell { scripts, sudo: connection.sudo }),
@@ -216,14 +221,16 @@ impl Look for Hosts {
             queries.iter().cloned().partition(is_service_query);
         let calls = join_all(over_ports.iter().map(|query| caller.answer(query)));
         let (called, printed) = tokio::join!(calls, caller.batcher.clone().ask(by_script));
-        let (mut called, mut printed) = (called.into_iter(), printed?.into_iter());
+        let mut called = called.into_iter();
+        let mut printed = printed?.into_iter();
         let next = |query| if is_service_query(query) { called.next() } else { printed.next() };
         queries.iter().filter_map(next).collect()
     }
 
     async fn login_timeout(&self, host: &Host) -> Duration {
         let permitted = self.batcher_for(host).ok().and(Connection::of(host).ok());
-        let Some(ssh) = permitted.filter(|of| of.transport == Transport::Ssh) else {
+        let Some(ssh) = permitted.filter(|connection| connection.transport == Transport::Ssh)
+        else {
             return Duration::ZERO;
         };
         ssh::configured_timeouts(&ssh).await.into_iter().flatten().max().unwrap_or_default()

@@ -74,8 +74,12 @@ impl Clients {
                 _ => false,
             })
         };
-        self.opening.lock().unwrap_or_else(PoisonError::into_inner).retain(|of, _| of.0 != *host);
-        self.lock().retain(|(of, files), _| of != host || !files.iter().any(changes));
+        self.opening
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|(client_host, ..), _| client_host != host);
+        self.lock()
+            .retain(|(client_host, files), _| client_host != host || !files.iter().any(changes));
     }
 }
 
@@ -150,8 +154,9 @@ impl Caller {
     /// Fails if the host is unreachable. The inner error is [`Reply::Absent`] or [`Reply::Failed`].
     pub async fn channel(&self, url: &str, files: &Files) -> Opened {
         let shared = {
-            let mut all = self.clients.opening.lock().unwrap_or_else(PoisonError::into_inner);
-            let entry = all.entry((self.host.clone(), url.to_owned(), files.clone())).or_default();
+            let mut opening = self.clients.opening.lock().unwrap_or_else(PoisonError::into_inner);
+            let entry =
+                opening.entry((self.host.clone(), url.to_owned(), files.clone())).or_default();
             let shared = entry.upgrade().filter(|cell| !cell.initialized()).unwrap_or_default();
             *entry = Arc::downgrade(&shared);
             shared

@@ -19,16 +19,17 @@ pub fn of(contents: &mut [Option<Arc<[u8]>>], files: &Files) -> Result<Arc<Clien
 }
 
 fn config(contents: &[Option<Arc<[u8]>>], files: &Files) -> Result<ClientConfig, String> {
-    let pem = |at: usize| match contents.get(at) {
+    let pem = |index: usize| match contents.get(index) {
         Some(Some(bytes)) => Ok(&**bytes),
-        _ => Err(format!("{} does not exist", files[at])),
+        _ => Err(format!("{} does not exist", files[index])),
     };
     let [ca_file, cert_file, key_file] = files;
     let mut roots = RootCertStore::empty();
     for root in certificates(pem(0)?, ca_file)? {
         roots.add(root).map_err(|error| format!("{ca_file}: {error}"))?;
     }
-    let (chain, key) = (pem(1)?, pem(2)?);
+    let chain = pem(1)?;
+    let key = pem(2)?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -41,9 +42,9 @@ fn config(contents: &[Option<Arc<[u8]>>], files: &Files) -> Result<ClientConfig,
 }
 
 fn certificates(pem: &[u8], path: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    match all {
-        Ok(all) if !all.is_empty() => Ok(all),
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    match parsed {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         _ => Err(format!("{path} contains no certificate")),
     }
 }

@@ -78,12 +78,13 @@ impl<'a> Writer<'a> {
         };
         let mut chain = vec![format!("object {index} {}", ops.iter().map(size).sum::<u64>())];
         let mut unsynced = BTreeSet::new();
-        let stages =
-            |at: &usize| matches!(ops[*at], Op::WriteFile { .. }) || validates_new_file(ops, *at);
+        let stages = |position: &usize| {
+            matches!(ops[*position], Op::WriteFile { .. }) || validates_new_file(ops, *position)
+        };
         let first = (0..ops.len()).find(stages);
-        for (at, op) in ops.iter().enumerate() {
-            if first == Some(at) {
-                self.stage_all(ops, at, &mut chain);
+        for (position, op) in ops.iter().enumerate() {
+            if first == Some(position) {
+                self.stage_all(ops, position, &mut chain);
             }
             match op {
                 Op::WriteFile { path, .. }
@@ -91,12 +92,12 @@ impl<'a> Writer<'a> {
                 | Op::HideFile { path } => drop(unsynced.insert(self.directory(path))),
                 _ => sync_dirs(&mut unsynced, &mut chain),
             }
-            if !untouched_before(ops, at) {
+            if !untouched_before(ops, position) {
                 chain.extend(self.expect(op));
             }
-            chain.push(self.command(ops, at));
+            chain.push(self.command(ops, position));
             chain.extend(self.sync(op));
-            if at + 1 == ops.len() {
+            if position + 1 == ops.len() {
                 sync_dirs(&mut unsynced, &mut chain);
             }
             chain.push("ok".to_owned());
@@ -130,9 +131,12 @@ impl<'a> Writer<'a> {
             }
             _ => return None,
         };
-        Some(
-            paths.iter().fold("sync_file_systems".to_owned(), |all, of| all + " " + &self.path(of)),
-        )
+        let mut command = "sync_file_systems".to_owned();
+        for path in paths {
+            command.push(' ');
+            command.push_str(&self.path(path));
+        }
+        Some(command)
     }
 
     /// Writes all files of an object to temporary paths, and checks their preconditions.
@@ -332,8 +336,12 @@ pub fn track(trackers: &[Tracker], output: &[u8]) {
     }
     let lines = output.split(|byte| *byte == b'\n').skip_while(|line| *line != b"@quorate act");
     let lines: Vec<&[u8]> = lines.collect();
-    for (tracker, own) in trackers.iter().zip(lines.split(|line| line.starts_with(b"o ")).skip(1)) {
-        tracker.send_modify(|at| at.done = own.iter().filter(|line| **line == b"d").count());
+    for (tracker, object_lines) in
+        trackers.iter().zip(lines.split(|line| line.starts_with(b"o ")).skip(1))
+    {
+        tracker.send_modify(|progress| {
+            progress.done = object_lines.iter().filter(|line| **line == b"d").count()
+        });
     }
 }
 
@@ -342,27 +350,27 @@ fn results(scripts: &Scripts, ops: &[Op], lines: &[&str]) -> StepResults {
     let mut results = StepResults { replies: vec![], failed: None };
     let mut made: BTreeMap<usize, Vec<String>> = BTreeMap::new();
     for line in lines {
-        let at = results.replies.len();
+        let current = results.replies.len();
         match line.split_once(' ') {
             None if *line == "d" => {
-                let made = made.remove(&at).unwrap_or_default();
-                results.replies.push(match ops.get(at) {
+                let made = made.remove(&current).unwrap_or_default();
+                results.replies.push(match ops.get(current) {
                     Some(Op::WriteFile { .. }) => Reply::Written { made },
                     Some(Op::MakeDir { .. }) if !made.is_empty() => Reply::Written { made },
                     _ => Reply::Done,
                 });
             }
             Some(("m", dir)) => {
-                let (at, path) = dir.split_once(' ').unwrap_or_default();
-                if let (Ok(at), Some(path)) =
-                    (at.parse::<usize>(), path.strip_prefix(&*scripts.root))
+                let (position, path) = dir.split_once(' ').unwrap_or_default();
+                if let Ok(position) = position.parse::<usize>()
+                    && let Some(path) = path.strip_prefix(&*scripts.root)
                 {
-                    made.entry(at).or_default().push(path.to_owned());
+                    made.entry(position).or_default().push(path.to_owned());
                 }
             }
             Some(("f", failure)) => {
                 let staged = failure.get(1..).and_then(|rest| rest.split(' ').next()?.parse().ok());
-                let op = ops.get(staged.unwrap_or(at));
+                let op = ops.get(staged.unwrap_or(current));
                 results.failed = Some(self::failure(scripts, op, failure));
             }
             _ => {}
@@ -374,7 +382,8 @@ fn results(scripts: &Scripts, ops: &[Op], lines: &[&str]) -> StepResults {
 fn failure(scripts: &Scripts, op: Option<&Op>, failure: &str) -> WorldError {
     let (kind, text) = failure.split_once(' ').unwrap_or((failure, ""));
     let text = String::from_utf8_lossy(&decode(text).unwrap_or_default()).into_owned();
-    let (host, path) = (&scripts.name, text.strip_prefix(&*scripts.root).unwrap_or(&text));
+    let host = &scripts.name;
+    let path = text.strip_prefix(&*scripts.root).unwrap_or(&text);
     match kind {
         "c" => error::conflict(host, path, "not what the plan expected"),
         "g" => error::conflict(host, path, "missing"),

@@ -23,8 +23,12 @@ const PATHS_AT_ONCE: usize = 400;
 /// Writes the script that answers queries.
 pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     let word = |path: &str| sh::quote(&format!("{}{path}", scripts.root));
-    let (mut paths, mut units, mut packages) = (vec![], vec![], vec![]);
-    let (mut commands, mut logs, mut patterns) = (Vec::new(), Vec::new(), String::new());
+    let mut paths = Vec::new();
+    let mut units = Vec::new();
+    let mut packages = Vec::new();
+    let mut commands = Vec::new();
+    let mut logs = Vec::new();
+    let mut patterns = String::new();
     for (index, query) in queries.iter().enumerate() {
         match query {
             _ if path::check_query(&scripts.name, query).is_err() => {}
@@ -66,7 +70,8 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 commands.push(format!("readers {index} {} {}", sh::quote(executable), word(path)));
             }
             Query::Log { unit, pod, within } => {
-                let (unit, pod) = (sh::quote(unit), sh::quote(pod.as_deref().unwrap_or_default()));
+                let unit = sh::quote(unit);
+                let pod = sh::quote(pod.as_deref().unwrap_or_default());
                 let seconds = within.map(|within| format!("{:.1}", within.as_secs_f64()));
                 logs.push(format!("logs {index} {unit} {pod} '{}'", seconds.unwrap_or_default()));
             }
@@ -91,7 +96,8 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     }
     // Read logs last, so that they cover a unit that has just exited.
     commands.extend(logs);
-    let (cached, commands) = (scripts.binaries.words(&scripts.name), commands.join("\n"));
+    let cached = scripts.binaries.words(&scripts.name);
+    let commands = commands.join("\n");
     let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
     Request::new(&script, &[], Duration::from_secs(60))
 }
@@ -127,7 +133,8 @@ fn pattern(index: usize, arguments: &[String], since: Option<&str>) -> String {
     };
     let begin: String = arguments.iter().map(has).collect();
     let since = since.map(|file| format!("began_since {} &&\n", sh::quote(file)));
-    let (since, end) = (since.unwrap_or_default(), ";; esac\n".repeat(arguments.len()));
+    let since = since.unwrap_or_default();
+    let end = ";; esac\n".repeat(arguments.len());
     format!("{begin}{since}printf 'q {index} %s\\n' \"$pid\"\n{end}")
 }
 
@@ -199,10 +206,17 @@ fn usage(encoded: &str) -> Option<Usage> {
     let text = String::from_utf8(decode(encoded)?).ok()?;
     let mut words = text.splitn(7, ' ');
     let mut number = || words.next()?.parse::<u64>().ok();
-    let (pid, ticks) = (number()?, number()?.saturating_add(number()?));
-    let (read, inode, size) = (number()?, number()?, number());
+    let pid = number()?;
+    let ticks = number()?.saturating_add(number()?);
+    let read = number()?;
+    let inode = number()?;
+    let size = number();
     let cpu = Duration::from_millis(ticks.saturating_mul(10));
-    Some(Usage { pid, inode, cpu, read, open: words.next().map(str::to_owned).zip(size) })
+    let open = match (words.next(), size) {
+        (Some(path), Some(size)) => Some((path.to_owned(), size)),
+        _ => None,
+    };
+    Some(Usage { pid, inode, cpu, read, open })
 }
 
 /// Parses the output of `disk`. A total of 0 means that the file system has no limit (statfs(2)).
@@ -342,10 +356,10 @@ impl<'a> ScriptOutput<'a> {
                 let mine = self.processes.iter().filter(|(query, _)| *query == index);
                 Ok(Reply::Processes(mine.map(|(_, pid)| *pid).collect()))
             }
-            Query::User { name } => match self.users.contains(&index) {
-                true => Ok(Reply::Value(name.as_str().into())),
-                false => Ok(Reply::Absent),
-            },
+            Query::User { name } if self.users.contains(&index) => {
+                Ok(Reply::Value(name.as_str().into()))
+            }
+            Query::User { .. } => Ok(Reply::Absent),
             Query::Log { .. } => Ok(self.log(index)),
             Query::Disk { .. } => Ok(self
                 .values
@@ -390,11 +404,9 @@ impl<'a> ScriptOutput<'a> {
     }
 
     fn file(&self, host: &str, path: &str, want: &WantContent) -> Result<Reply, WorldError> {
-        let (Some((mode, owner, group)), Some(digest)) =
-            (self.stats.get(path).cloned(), self.digests.get(path))
-        else {
-            return Err(self.read_error(host, path, "file"));
-        };
+        let unreadable = || self.read_error(host, path, "file");
+        let (mode, owner, group) = self.stats.get(path).cloned().ok_or_else(unreadable)?;
+        let digest = self.digests.get(path).ok_or_else(unreadable)?;
         let content = self.contents.get(path).and_then(|content| decode(content));
         // The file may have changed between hashing and reading, so hash the content if present.
         let sha256 = content.as_deref().map_or_else(|| digest.clone(), sha256_hex);
@@ -402,7 +414,7 @@ impl<'a> ScriptOutput<'a> {
         if wanted && content.is_none() {
             return Err(self.read_error(host, path, "file"));
         }
-        let content = content.filter(|_| wanted).map(Arc::from);
+        let content = if wanted { content.map(Arc::from) } else { None };
         Ok(Reply::File(FileReply { mode, owner, group, sha256, content }))
     }
 

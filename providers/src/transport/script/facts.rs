@@ -84,21 +84,22 @@ fn files_of(text: &str) -> BTreeMap<String, String> {
 
 /// The host's own addresses: IPv4 from the kernel's table of local routes, IPv6 of global scope.
 fn addresses(fib_trie: &str, if_inet6: &str) -> Value {
-    let mut own = BTreeSet::new();
+    let mut local_routes = BTreeSet::new();
     let mut last = None;
     for line in fib_trie.lines() {
         if let Some((_, address)) = line.split_once("|-- ") {
             last = address.trim().parse::<std::net::Ipv4Addr>().ok();
         } else if line.contains("/32 host LOCAL") {
-            own.extend(last.filter(|address| !address.is_loopback()));
+            local_routes.extend(last.filter(|address| !address.is_loopback()));
         }
     }
     let inet6 = if_inet6.lines().filter_map(|line| {
         let mut parts = line.split_whitespace();
         let address = u128::from_str_radix(parts.next()?, 16).ok()?;
-        (parts.nth(2)? == "00").then(|| std::net::Ipv6Addr::from(address).to_string())
+        let is_global = parts.nth(2)? == "00";
+        is_global.then(|| std::net::Ipv6Addr::from(address).to_string())
     });
-    let inet4 = own.iter().map(ToString::to_string);
+    let inet4 = local_routes.iter().map(ToString::to_string);
     let sorted6: BTreeSet<_> = inet6.collect();
     Value::list(Type::String, inet4.chain(sorted6).map(Value::from))
 }

@@ -61,10 +61,10 @@ pub fn refused(connection: &Connection, output: &str) -> WorldError {
 
 /// Returns the command for connecting manually: `ssh -p 2222 root@10.0.0.6`.
 fn command(connection: &Connection) -> String {
-    let file = connection.config_file.as_ref().map(|file| format!("-F {file} "));
-    let port = connection.port.map(|port| format!("-p {port} "));
-    let user = connection.user.as_ref().map(|user| format!("{user}@"));
-    let [file, port, user] = [file, port, user].map(Option::unwrap_or_default);
+    let file =
+        connection.config_file.as_ref().map(|file| format!("-F {file} ")).unwrap_or_default();
+    let port = connection.port.map(|port| format!("-p {port} ")).unwrap_or_default();
+    let user = connection.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
     format!("ssh {file}{port}{user}{}", connection.address.as_deref().unwrap_or_default())
 }
 

@@ -56,9 +56,11 @@ impl Master {
                 Ok(Some(output)) => output,
                 Err(error) => return Err(spawn_error(connection, &error)),
             };
-            match pauses.next().filter(|_| is_transient(&output)) {
-                Some(pause) => tokio::time::sleep(Duration::from_millis(*pause)).await,
-                None => return Err(refused(connection, &output)),
+            match pauses.next() {
+                Some(pause) if is_transient(&output) => {
+                    tokio::time::sleep(Duration::from_millis(*pause)).await
+                }
+                _ => return Err(refused(connection, &output)),
             }
         }
     }
@@ -119,9 +121,10 @@ fn new_dir(connection: &Connection, prefix: &str, at: &Path) -> Result<TempDir, 
 
 /// Starts the control master. Returns ssh's error output if the connection fails.
 async fn connect(connection: &Connection, dir: &Path, socket: &Path) -> io::Result<Option<String>> {
-    let own = configured_timeouts(connection).await.map(|of| of.unwrap_or(scaled(DEFAULT_TIMEOUT)));
-    let mut ssh = command(connection, dir, socket, own.map(|timeout| timeout.as_secs()));
-    let limit = own.into_iter().sum::<Duration>() + scaled(SETUP_TIMEOUT);
+    let configured = configured_timeouts(connection).await;
+    let timeouts = configured.map(|timeout| timeout.unwrap_or(scaled(DEFAULT_TIMEOUT)));
+    let mut ssh = command(connection, dir, socket, timeouts.map(|timeout| timeout.as_secs()));
+    let limit = timeouts.into_iter().sum::<Duration>() + scaled(SETUP_TIMEOUT);
     let status = match tokio::time::timeout(limit, ssh.status()).await {
         Ok(status) => status?,
         Err(_) => return Ok(Some("connection setup timed out".to_owned())),
@@ -169,20 +172,26 @@ pub async fn configured_timeouts(connection: &Connection) -> [Option<Duration>; 
     let mut ssh = Command::from(child_process("ssh"));
     ssh.stdin(Stdio::null()).kill_on_drop(true).args(["-G", "-o", "BatchMode=no"]);
     let output = ssh.args(destination(connection)).output().await.map(|output| output.stdout);
-    let all = String::from_utf8(output.unwrap_or_default()).unwrap_or_default();
-    let get = |key| all.lines().find_map(|line| line.strip_prefix(key))?.parse::<u32>().ok();
-    let (interval, count) = (get("serveraliveinterval "), get("serveralivecountmax "));
-    let silence = interval.zip(count).map(|(interval, count)| interval.saturating_mul(count + 1));
-    [get("connecttimeout "), interval, silence]
-        .map(|of| of.filter(|of| *of > 0).map(|of| Duration::from_secs(of.into())))
+    let options = String::from_utf8(output.unwrap_or_default()).unwrap_or_default();
+    let get = |key| options.lines().find_map(|line| line.strip_prefix(key))?.parse::<u32>().ok();
+    let interval = get("serveraliveinterval ");
+    let silence = match (interval, get("serveralivecountmax ")) {
+        (Some(interval), Some(count)) => Some(interval.saturating_mul(count + 1)),
+        _ => None,
+    };
+    let duration = |seconds: Option<u32>| match seconds {
+        None | Some(0) => None,
+        Some(seconds) => Some(Duration::from_secs(seconds.into())),
+    };
+    [duration(get("connecttimeout ")), duration(interval), duration(silence)]
 }
 
 /// Returns the arguments that name a host and its configuration file.
 fn destination(connection: &Connection) -> Vec<String> {
     let Connection { config_file, port, user, address, .. } = connection.clone();
     let port = port.map(|port| port.to_string());
-    let all = [("-F", config_file), ("-p", port), ("-l", user), ("--", address)].into_iter();
-    all.filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten().collect()
+    let options = [("-F", config_file), ("-p", port), ("-l", user), ("--", address)].into_iter();
+    options.filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten().collect()
 }
 
 fn spawn_error(connection: &Connection, error: &io::Error) -> WorldError {

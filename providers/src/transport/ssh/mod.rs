@@ -118,10 +118,13 @@ impl SshShell {
         if let Some(Ok(Ok(master))) = state.attempt.try_join_next() {
             return Ok(master);
         }
-        let (connection, dir) = (self.connection.clone(), self.sockets.path().to_owned());
+        let connection = self.connection.clone();
+        let dir = self.sockets.path().to_owned();
         let attempt = async move { Master::start(&connection, &dir).await };
-        let earlier = state.refused.clone().filter(|_| state.is_silent);
-        let Some((_, earlier)) = earlier else { return attempt.await };
+        if !state.is_silent {
+            return attempt.await;
+        }
+        let Some((_, earlier)) = state.refused.clone() else { return attempt.await };
         if state.attempt.is_empty() {
             state.attempt.spawn(attempt);
         }
@@ -139,11 +142,14 @@ impl SshShell {
             let Ok(new) = self.link(Some(&link)).await else { return Ok(None) };
             link = new;
         }
-        let ((end, ended), (result_tx, result_rx)) = (oneshot::channel(), oneshot::channel());
-        let (command, asked) = (self.command.clone(), request.clone());
+        let (end, ended) = oneshot::channel();
+        let (result_tx, result_rx) = oneshot::channel();
+        let command = self.command.clone();
+        let asked = request.clone();
         let task = tokio::spawn(async move {
             let Ok(mut shell) = spawn(&link.master.session, &command).await else { return };
-            let (stdin, stdout) = (shell.stdin().take(), shell.stdout().take());
+            let stdin = shell.stdin().take();
+            let stdout = shell.stdout().take();
             host_lock::keep(&asked, stdin, stdout, result_tx, ended).await;
             let _ = tokio::time::timeout(EXIT_TIMEOUT, shell.wait()).await;
         });
@@ -184,7 +190,8 @@ type Child = openssh::Child<Arc<Session>>;
 
 /// Starts a command. If the host allows no more sessions, waits for one to end, and then briefly.
 async fn spawn(session: &Arc<Session>, command: &str) -> Result<Child, openssh::Error> {
-    let (mut pauses, deadline) = (PAUSES.iter(), Instant::now() + scaled(SESSION_TIMEOUT));
+    let mut pauses = PAUSES.iter();
+    let deadline = Instant::now() + scaled(SESSION_TIMEOUT);
     loop {
         let mut shell = session.clone().arc_raw_command(command);
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -208,13 +215,16 @@ fn is_full(error: &openssh::Error) -> bool {
 
 /// Runs a script in a started shell.
 async fn run_script(session: &Session, mut child: Child, request: &Request) -> Answer {
-    let (stdin, stdout) = (child.stdin().take(), child.stdout().take());
+    let stdin = child.stdin().take();
+    let stdout = child.stdout().take();
     let mut answer = communicate(request, stdin, stdout, child.stderr().take()).await;
     if answer.broken.is_none() {
         // Status 127, signals and a lost connection look the same here, so check the connection.
         let exited = tokio::time::timeout(EXIT_TIMEOUT, child.wait()).await;
         let lost = !matches!(exited, Ok(Ok(_))) && session.check().await.is_err();
-        answer.broken = lost.then(|| "the connection was closed".to_owned());
+        if lost {
+            answer.broken = Some("the connection was closed".to_owned());
+        }
     }
     answer
 }
@@ -238,7 +248,9 @@ impl SshShell {
             started = spawn(&link.master.session, command).await;
         }
         let child = started.map_err(|error| {
-            if let Some(line) = link.master.log().lines().find(|of| of.contains("not responding")) {
+            if let Some(line) =
+                link.master.log().lines().find(|line| line.contains("not responding"))
+            {
                 return connect_error::refused(&self.connection, line);
             }
             let detail = format!("{}: {}.", self.connection.name, chain(&error));
@@ -334,7 +346,8 @@ impl Link {
             Some(path) => path.clone(),
             None => {
                 let path = self.master.socket(&format!("f{}", forwards.len()));
-                let (session, to) = (&self.master.session, Socket::new(host.to_owned(), port));
+                let session = &self.master.session;
+                let to = Socket::new(host.to_owned(), port);
                 let request = session.request_port_forward(ForwardType::Local, &*path, to);
                 request.await.map_err(|error| io::Error::other(chain(&error)))?;
                 forwards.insert(key, path.clone());

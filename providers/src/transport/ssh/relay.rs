@@ -25,15 +25,18 @@ pub fn command(host: &str, port: u16) -> String {
 /// Skips the output of the login, and returns the stream. It is empty if nothing listens.
 pub async fn stream(mut child: Child) -> io::Result<DuplexStream> {
     let failed = || io::Error::other("sshd forbids TCP forwarding, and bash did not start");
-    let (mut stdin, stdout) = child.stdin().take().zip(child.stdout().take()).ok_or_else(failed)?;
-    let (mut stdout, mut login) = (BufReader::with_capacity(BUFFER_SIZE, stdout), Vec::new());
+    let mut stdin = child.stdin().take().ok_or_else(failed)?;
+    let stdout = child.stdout().take().ok_or_else(failed)?;
+    let mut stdout = BufReader::with_capacity(BUFFER_SIZE, stdout);
+    let mut login = Vec::new();
     let mut limited = (&mut stdout).take(1 << 20);
     while !login.trim_ascii_end().ends_with(MARKER.as_bytes()) {
         let 1.. = limited.read_until(b'\n', &mut login).await? else { return Err(failed()) };
     }
     let (near, far) = tokio::io::duplex(BUFFER_SIZE);
     tokio::spawn(async move {
-        let (_session, (mut requests, mut responses)) = (child, tokio::io::split(far));
+        let _session = child;
+        let (mut requests, mut responses) = tokio::io::split(far);
         tokio::select! {
             _ = copy_buf(&mut stdout, &mut responses) => {}
             Ok(_) = copy(&mut requests, &mut stdin) => {}

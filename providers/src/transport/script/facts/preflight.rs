@@ -61,8 +61,11 @@ fn drop_ins(files: &BTreeMap<String, String>) -> Vec<&str> {
     let commands =
         |text: &str| text.lines().any(|line| line.trim_start().starts_with("ExecStart="));
     let ours = |text: &str| text.contains("etcd-service-manager");
-    let all = files.iter().filter(|(path, _)| path.contains("/kubelet.service.d/"));
-    all.filter(|(_, text)| commands(text) && !ours(text)).map(|(path, _)| path.as_str()).collect()
+    let drop_ins = files.iter().filter(|(path, _)| path.contains("/kubelet.service.d/"));
+    drop_ins
+        .filter(|(_, text)| commands(text) && !ours(text))
+        .map(|(path, _)| path.as_str())
+        .collect()
 }
 
 /// Reads the free space from the last line of `df -Pk`.
@@ -74,7 +77,10 @@ fn free_mib(line: &str) -> Option<i64> {
 /// True unless the existing member data is larger than the free space. Both are in KiB.
 fn has_space_for_copy(free: &[&str], data: &[&str]) -> bool {
     let kib = |lines: &[&str], at| lines.first()?.split_whitespace().nth(at)?.parse::<u64>().ok();
-    kib(free, 3).zip(kib(data, 0)).is_none_or(|(free, data)| data < free)
+    match (kib(free, 3), kib(data, 0)) {
+        (Some(free), Some(data)) => data < free,
+        _ => true,
+    }
 }
 
 /// Parses the address and the process from a line of `ss` (which requires iproute2), such as `0 128
