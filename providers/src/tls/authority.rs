@@ -310,7 +310,10 @@ pub(crate) fn check_issuer(
 ) -> Result<(), AuthorityError> {
     for (below, ca) in path.iter().enumerate() {
         constraints::check_ca(ca, below, now)?;
-        if let Some(part) = repeated_part(&ca.parse()?).filter(|_| below == 0) {
+        let is_signer = below == 0;
+        if let Some(part) = repeated_part(&ca.parse()?)
+            && is_signer
+        {
             return Err(AuthorityError::RepeatedPart { name: ca.info()?.subject, part });
         }
     }

@@ -17,19 +17,17 @@ pub fn trusts(bundle: &str, leaf: &str) -> bool {
 
 /// Returns the CA in a bundle that issued a leaf certificate, as [`trusts`] decides it.
 pub fn issuer(bundle: &str, leaf: &str) -> Option<Certificate> {
-    let (authorities, all) = (Certificate::bundle(bundle).ok()?, Certificate::bundle(leaf).ok()?);
-    let (leaf, chain) = all.split_first()?;
+    let authorities = Certificate::bundle(bundle).ok()?;
+    let leaf_and_chain = Certificate::bundle(leaf).ok()?;
+    let (leaf, chain) = leaf_and_chain.split_first()?;
     authorities.into_iter().find(|authority| leaf.verify_chain(chain, authority).is_ok())
 }
 
 /// True if a bundle contains a certificate, regardless of PEM formatting.
 pub fn holds(bundle: &str, certificate: &str) -> bool {
-    let (Ok(all), Ok(certificate)) =
-        (Certificate::bundle(bundle), Certificate::from_pem(certificate))
-    else {
-        return false;
-    };
-    all.iter().any(|one| one.fingerprint() == certificate.fingerprint())
+    let Ok(bundle) = Certificate::bundle(bundle) else { return false };
+    let Ok(certificate) = Certificate::from_pem(certificate) else { return false };
+    bundle.iter().any(|held| held.fingerprint() == certificate.fingerprint())
 }
 
 /// Re-encodes the certificates of a bundle and drops everything else. etcd trusts a certificate
@@ -40,17 +38,22 @@ pub fn canonical(bundle: &str) -> String {
 
 /// Returns the latest expiry time in a bundle, as a Unix timestamp.
 pub fn latest_expiry(bundle: &str) -> Option<i64> {
-    let all = Certificate::bundle(bundle).ok()?;
-    let expiry = |one: &Certificate| Some(one.info().ok()?.not_after.unix_timestamp());
-    all.iter().filter_map(expiry).max()
+    let certificates = Certificate::bundle(bundle).ok()?;
+    let expiry =
+        |certificate: &Certificate| Some(certificate.info().ok()?.not_after.unix_timestamp());
+    certificates.iter().filter_map(expiry).max()
 }
 
 /// Returns when the first certificate of a file expires, as a Unix timestamp. A leaf also expires
 /// with the intermediate certificates that follow it.
 pub fn expiry(file: &str) -> Option<i64> {
-    let all = Certificate::bundle(file).ok()?;
-    let count = if all.first()?.parse().ok()?.is_ca() { 1 } else { all.len() };
-    all.iter().take(count).filter_map(|one| Some(one.info().ok()?.not_after.unix_timestamp())).min()
+    let certificates = Certificate::bundle(file).ok()?;
+    let count = if certificates.first()?.parse().ok()?.is_ca() { 1 } else { certificates.len() };
+    certificates
+        .iter()
+        .take(count)
+        .filter_map(|certificate| Some(certificate.info().ok()?.not_after.unix_timestamp()))
+        .min()
 }
 
 /// Returns a digest of the certificates that a PEM bundle holds: 64 lower-case hexadecimal digits.

@@ -165,7 +165,7 @@ impl Certificate {
             organizations: parsed.subject().iter_organization().filter_map(text).collect(),
             alt_names: names
                 .iter()
-                .flat_map(|all| &all.value.general_names)
+                .flat_map(|extension| &extension.value.general_names)
                 .filter_map(plain)
                 .collect(),
             uses: uses.map(|(name, _)| name.to_owned()).collect(),
@@ -189,10 +189,12 @@ impl Certificate {
         chain: &[Self],
         root: TrustAnchor<'_>,
     ) -> Result<(), webpki::Error> {
-        let begins = chain.iter().chain([self]).filter_map(|one| one.parse().ok());
-        let begin = begins.map(|one| one.validity().not_before.timestamp()).fold(0, i64::max);
+        let begins = chain.iter().chain([self]).filter_map(|certificate| certificate.parse().ok());
+        let begin = begins
+            .map(|certificate| certificate.validity().not_before.timestamp())
+            .fold(0, i64::max);
         let time = UnixTime::since_unix_epoch(Duration::from_secs(begin.unsigned_abs()));
-        let chain = Vec::from_iter(chain.iter().map(|one| one.der.clone()));
+        let chain: Vec<_> = chain.iter().map(|intermediate| intermediate.der.clone()).collect();
         let algorithms = webpki::ALL_VERIFICATION_ALGS;
         EndEntityCert::try_from(&self.der)?
             .verify_for_usage(algorithms, &[root], &chain, time, AnyUsage, None, None)
@@ -201,8 +203,9 @@ impl Certificate {
 
     /// True if this certificate's issuer is the subject of `ca`. The signature is not checked.
     pub(crate) fn names_as_issuer(&self, ca: &Self) -> bool {
-        let both = self.parse().ok().zip(ca.parse().ok());
-        both.is_some_and(|(own, ca)| own.issuer().as_raw() == ca.subject().as_raw())
+        let Ok(certificate) = self.parse() else { return false };
+        let Ok(ca) = ca.parse() else { return false };
+        certificate.issuer().as_raw() == ca.subject().as_raw()
     }
 
     pub(super) fn parse(&self) -> Result<X509Certificate<'_>, ReadError> {
@@ -224,11 +227,15 @@ impl ExtendedKeyUsageValidator for AnyUsage {
 
 /// Escapes control characters, so that names in a certificate cannot inject terminal sequences.
 fn printable(text: &str) -> String {
-    let escaped = |character: char| match character.is_control() {
-        true => character.escape_default().collect::<String>(),
-        false => character.into(),
-    };
-    text.chars().map(escaped).collect()
+    let mut printable = String::new();
+    for character in text.chars() {
+        if character.is_control() {
+            printable.extend(character.escape_default());
+        } else {
+            printable.push(character);
+        }
+    }
+    printable
 }
 
 fn extended_key_usage(parsed: &X509Certificate<'_>) -> Result<Vec<String>, ReadError> {

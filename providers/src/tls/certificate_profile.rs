@@ -186,14 +186,14 @@ impl Member {
     /// Addresses: the advertised one, 127.0.0.1, ::1, then the additional ones, deduplicated.
     /// Source: kubeadm's `getAltNames` for etcd, checked with files of kubeadm 1.20.2.
     fn alt_names(&self) -> Vec<AltName> {
-        let own = [
+        let defaults = [
             AltName::Dns(self.name.clone()),
             AltName::Dns("localhost".to_owned()),
             AltName::Ip(self.address.to_canonical()),
             AltName::Ip(Ipv4Addr::LOCALHOST.into()),
             AltName::Ip(Ipv6Addr::LOCALHOST.into()),
         ];
-        alt_name::in_order(own.into_iter().chain(self.extra.iter().cloned()))
+        alt_name::in_order(defaults.into_iter().chain(self.extra.iter().cloned()))
     }
 
     fn template(&self) -> Template {
@@ -209,10 +209,10 @@ impl Profile {
     /// Returns true if kubeadm gives this profile that subject. Before 1.29, it put clients in
     /// `system:masters` (PRs 119859 and 120521), and upgraded clusters may still have those.
     pub(crate) fn has_subject(&self, subject: &Subject) -> bool {
-        let own = self.template().subject;
+        let current = self.template().subject;
         let is_client = matches!(self, Self::HealthcheckClient | Self::ApiserverEtcdClient);
-        let old = Subject { organizations: vec!["system:masters".to_owned()], ..own.clone() };
-        *subject == own || is_client && *subject == old
+        let old = Subject { organizations: vec!["system:masters".to_owned()], ..current.clone() };
+        *subject == current || is_client && *subject == old
     }
 
     /// Returns the content of a certificate of this profile.

@@ -15,7 +15,7 @@ use super::key::{KeyAlgorithm, PrivateKey};
 
 /// Returns the CAs from the signing one up to `root`, or `None` if `chain` names another issuer.
 pub(crate) fn path(chain: &[Certificate], root: &Certificate) -> Option<Vec<Certificate>> {
-    let below = Vec::from_iter(chain.iter().take_while(|ca| *ca != root));
+    let below: Vec<_> = chain.iter().take_while(|ca| *ca != root).collect();
     let is_linked = below.last().is_none_or(|top| top.names_as_issuer(root));
     is_linked.then(|| below.into_iter().chain([root]).cloned().collect())
 }
@@ -26,7 +26,8 @@ pub(super) fn check_ca(
     below: usize,
     now: OffsetDateTime,
 ) -> Result<(), AuthorityError> {
-    let (parsed, info) = (ca.parse()?, ca.info()?);
+    let parsed = ca.parse()?;
+    let info = ca.info()?;
     // RFC 5280, section 4.2.1.3: without the extension, every use is allowed.
     let usage = parsed.key_usage().map_err(|_| ReadError::Fields)?;
     let basic = parsed.basic_constraints().map_err(|_| ReadError::Fields)?;
@@ -60,7 +61,7 @@ pub(crate) fn check_leaf(path: &[Certificate], leaf: &Template) -> Result<(), Au
             return Err(AuthorityError::ExtendedUsage(info.subject, usage.name()));
         }
         let names = leaf.alt_names.iter().filter(|name| !permits(ca, name));
-        let names = Vec::from_iter(names.map(AltName::to_string));
+        let names: Vec<String> = names.map(AltName::to_string).collect();
         if !names.is_empty() {
             return Err(AuthorityError::NameConstraints(info.subject, names.join(", ")));
         }

@@ -22,8 +22,11 @@ impl Serial {
     pub fn parse(text: &str) -> Option<Serial> {
         let digits = text.chars().filter(|c| *c != ':').skip_while(|c| *c == '0');
         let digits: Vec<u8> = digits.map(|c| Some(c.to_digit(16)? as u8)).collect::<Option<_>>()?;
+        if digits.is_empty() {
+            return None;
+        }
         let byte = |pair: &[u8]| pair.iter().fold(0, |high, low| high << 4 | low);
-        (!digits.is_empty()).then(|| Serial(digits.rchunks(2).rev().map(byte).collect()))
+        Some(Serial(digits.rchunks(2).rev().map(byte).collect()))
     }
 }
 
