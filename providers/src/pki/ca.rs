@@ -40,7 +40,7 @@ use crate::{attrs, import_id};
 
 attributes! {
     /// The attributes of a CA.
-    pub(super) struct Ca {
+    pub(crate) struct Ca {
         /// The common name of the CA.
         optional common_name: String = "etcd-ca",
         /// The key algorithm: `RSA-2048`, `RSA-3072`, `RSA-4096`, `ECDSA-P256`, `ECDSA-P384` or
@@ -82,7 +82,7 @@ impl Resource for PkiCa {
         let results = [
             name(config).err(),
             algorithm(config).err(),
-            lifetime(config).err().filter(|_| !is_unknown),
+            if is_unknown { None } else { lifetime(config).err() },
             check_chain(config).err(),
         ];
         results.into_iter().flatten().chain(key_without_certificate(config)).collect()
@@ -123,8 +123,11 @@ impl Resource for PkiCa {
             return Err(String::refusal(Names::<Ca>::chain_pem));
         }
         // Like the certificate, the chain stays when the configuration no longer supplies the CA.
-        let source = request.prior.filter(|_| !is_adopted(request.config));
-        let chain = Ca::chain_pem(Ca::of(source.unwrap_or(request.config)).chain_pem());
+        let source = match request.prior {
+            Some(prior) if !is_adopted(request.config) => prior,
+            _ => request.config,
+        };
+        let chain = Ca::chain_pem(Ca::of(source).chain_pem());
         let proposed = attrs::with(request.proposed, [Ca::private_key_pem(None), chain]);
         match request.prior {
             Some(prior) => keep(prior, &proposed, request),
@@ -218,7 +221,8 @@ fn adopt(request: &PlanRequest<'_>, proposed: &Value) -> Result<Planned, Refusal
 /// change together with the key, because the members trust only the certificate above it.
 fn keep(prior: &Value, proposed: &Value, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     check_same_ca(prior, proposed)?;
-    let [pem, key] = [Names::<Ca>::certificate_pem, Names::<Ca>::sealed_key];
+    let pem = Names::<Ca>::certificate_pem;
+    let key = Names::<Ca>::sealed_key;
     let needs_key = attrs::is_empty(prior, key) || chain(prior) != chain(proposed);
     let gets_key = needs_key && has_key(request.config);
     if gets_key && !attrs::any_unknown(request.config, &[pem, Names::<Ca>::private_key_pem]) {
@@ -263,8 +267,9 @@ pub(super) fn chain(ca: &Value) -> String {
 
 /// True if the first certificate in `pem` verifies with the chain and certificate of a `pki_ca`.
 pub(crate) fn has_issued(ca: &Value, pem: &str) -> bool {
-    let both = Ca::of(ca).certificate_pem().zip(Certificate::from_pem(pem).ok());
-    both.is_some_and(|(roots, leaf)| bundle::trusts(&roots, &(leaf.to_pem() + &chain(ca))))
+    let Some(roots) = Ca::of(ca).certificate_pem() else { return false };
+    let Ok(leaf) = Certificate::from_pem(pem) else { return false };
+    bundle::trusts(&roots, &(leaf.to_pem() + &chain(ca)))
 }
 
 /// True if `private_key_pem` is set, even to an unknown value.
@@ -275,7 +280,7 @@ fn has_key(config: &Value) -> bool {
 
 /// Returns the certificate of a CA that is configured without a key.
 fn without_key(config: &Value) -> Option<String> {
-    Ca::of(config).certificate_pem().filter(|_| !has_key(config))
+    if has_key(config) { None } else { Ca::of(config).certificate_pem() }
 }
 
 fn described(pem: &str) -> Result<[(&'static str, Value); 4], Refusal> {
@@ -287,13 +292,13 @@ fn described(pem: &str) -> Result<[(&'static str, Value); 4], Refusal> {
 /// Returns a note that a changed lifetime applies only to the next CA.
 fn lifetime_note(prior: &Value, after: &Value) -> Option<String> {
     let end = Description::of(prior).not_after()?;
-    let is_same = attrs::same(prior, after, &[Names::<Lifetime>::validity_hours]);
-    (!is_same).then(|| {
-        format!(
-            "this CA still expires on {end}: the new lifetime applies to the next CA in \
-             certificate_authorities"
-        )
-    })
+    if attrs::same(prior, after, &[Names::<Lifetime>::validity_hours]) {
+        return None;
+    }
+    Some(format!(
+        "this CA still expires on {end}: the new lifetime applies to the next CA in \
+         certificate_authorities"
+    ))
 }
 
 /// Rejects an in-place change of the CA. It would replace every certificate and `ca.crt` of a
@@ -338,7 +343,8 @@ fn is_other_certificate(prior: &Value, proposed: &Value) -> bool {
 
 /// Rejects a private key without a certificate.
 fn key_without_certificate(config: &Value) -> Option<Refusal> {
-    let (certificate, key) = (Names::<Ca>::certificate_pem, Names::<Ca>::private_key_pem);
+    let certificate = Names::<Ca>::certificate_pem;
+    let key = Names::<Ca>::private_key_pem;
     if !has_key(config) || !attrs::is_empty(config, certificate) {
         return None;
     }
@@ -348,8 +354,8 @@ fn key_without_certificate(config: &Value) -> Option<Refusal> {
 }
 
 fn adopted(config: &Value, now: OffsetDateTime) -> Result<Authority, Refusal> {
-    let (certificate, key) = (Ca::of(config).certificate_pem(), Ca::of(config).private_key_pem());
-    let key = Zeroizing::new(key.unwrap_or_default());
+    let certificate = Ca::of(config).certificate_pem();
+    let key = Zeroizing::new(Ca::of(config).private_key_pem().unwrap_or_default());
     let chain = Ca::of(config).chain_pem();
     Authority::adopt_with_chain(&certificate.unwrap_or_default(), chain.as_deref(), &key, now)
         .map_err(|error| attrs::unusable("certificate_pem", &error))
@@ -387,20 +393,15 @@ fn expiry_warning(object: &Value, now: i64) -> Option<Diagnostic> {
         .and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok())
         .map_or_else(|| "the CA".to_owned(), |info| info.subject);
     let detail = format!("{name}: {}.", validity.describe());
-    let (summary, help) = match validity.left.is_negative() {
-        true => (
-            "A CA certificate has expired",
-            "The certificates that this CA issued are no longer accepted. Replace its name with a \
-             new one in the module's `certificate_authorities`, and apply.",
-        ),
-        false => (
-            "A CA certificate expires soon",
-            "All certificates that this CA issued stop working when it expires. To rotate the CA, \
-             append a new name to the module's `certificate_authorities`, and apply. The plan \
-             shows the next step.",
-        ),
-    };
-    Some(Diagnostic::warning(summary, detail).help(help))
+    if validity.left.is_negative() {
+        let help = "The certificates that this CA issued are no longer accepted. Replace its name \
+                    with a new one in the module's `certificate_authorities`, and apply.";
+        return Some(Diagnostic::warning("A CA certificate has expired", detail).help(help));
+    }
+    let help = "All certificates that this CA issued stop working when it expires. To rotate the \
+                CA, append a new name to the module's `certificate_authorities`, and apply. The \
+                plan shows the next step.";
+    Some(Diagnostic::warning("A CA certificate expires soon", detail).help(help))
 }
 
 #[cfg(test)]

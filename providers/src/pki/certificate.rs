@@ -49,9 +49,10 @@ use crate::{attrs, import_id};
 pub struct PkiCertificate;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
-    let own = [Signed::schema(), Identity::schema(), Lifetime::schema(), Place::schema()].concat();
+    let inputs =
+        [Signed::schema(), Identity::schema(), Lifetime::schema(), Place::schema()].concat();
     let made = [Made::schema(), files::file_attrs(), Description::schema()];
-    let attrs = [own, KeepExistingConfig::schema(), made.concat()].concat();
+    let attrs = [inputs, KeepExistingConfig::schema(), made.concat()].concat();
     Schema::new(
         "pki_certificate",
         1,
@@ -73,7 +74,7 @@ impl Resource for PkiCertificate {
         let has_unknown = attrs::any_unknown(config, &Place::NAMES);
         let checks = [
             profile::profile(config).err(),
-            paths.err().filter(|_| !has_unknown),
+            if has_unknown { None } else { paths.err() },
             algorithm(config).err(),
             check_window(config).err(),
         ];
@@ -116,10 +117,12 @@ impl Resource for PkiCertificate {
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         // An interrupted run must still verify the certificate that it wrote.
-        let prior = request.prior.filter(|_| !request.in_flight);
-        if let Some((prior, renewed)) = prior.zip(prior.and_then(import::renewed_elsewhere)) {
-            let [prior, proposed] =
-                [prior, request.proposed].map(|object| attrs::with(object, renewed.clone()));
+        if !request.in_flight
+            && let Some(prior) = request.prior
+            && let Some(renewed) = import::renewed_elsewhere(prior)
+        {
+            let prior = attrs::with(prior, renewed.clone());
+            let proposed = attrs::with(request.proposed, renewed);
             return self.plan(&PlanRequest {
                 prior: Some(&prior),
                 proposed: &proposed,
@@ -147,7 +150,9 @@ impl Resource for PkiCertificate {
             return Ok(Planned { replace: Some(reason), ..planned });
         }
         let is_due = validity::outdated(&as_seen(prior), &wanted, request.now).is_some();
-        if let Some(kept) = keep_existing::keep(request, &[]).filter(|_| !is_due && !request.renew)
+        if !is_due
+            && !request.renew
+            && let Some(kept) = keep_existing::keep(request, &[])
         {
             return Ok(kept);
         }
@@ -176,19 +181,22 @@ impl Resource for PkiCertificate {
                 .next(NextStep::RestoreState));
         }
         let pem = |ca: &Value| Ca::of(ca).certificate_pem();
-        let own = object.attr(Names::<Signed>::ca).filter(|own| pem(own).is_some());
-        let own =
-            own.ok_or_else(|| not_renewed(object, "was issued by a CA that is not in the state"))?;
-        let both = pem(own).zip(Made::of(seen).certificate_pem());
-        if !both.is_some_and(|(cas, leaf)| bundle::trusts(&cas, &leaf)) {
+        let Some(issuer) = object.attr(Names::<Signed>::ca).filter(|ca| pem(ca).is_some()) else {
+            return Err(not_renewed(object, "was issued by a CA that is not in the state"));
+        };
+        let has_same_issuer = match (pem(issuer), Made::of(seen).certificate_pem()) {
+            (Some(cas), Some(leaf)) => bundle::trusts(&cas, &leaf),
+            _ => false,
+        };
+        if !has_same_issuer {
             return Err(not_renewed(object, "has another issuer than the state records")
                 .next(NextStep::RestoreState));
         }
         // Several intermediate CAs can have the same root.
-        let known = used.iter().filter(|ca| pem(ca) == pem(own));
+        let known = used.iter().filter(|ca| pem(ca) == pem(issuer));
         let known = known.min_by_key(|ca| renewal::other_chain(seen, ca).is_some()).cloned();
         let ca =
-            known.unwrap_or_else(|| attrs::with(own, [(Names::<Ca>::sealed_key, Value::NULL)]));
+            known.unwrap_or_else(|| attrs::with(issuer, [(Names::<Ca>::sealed_key, Value::NULL)]));
         Ok(Some(attrs::with(object, [(Names::<Signed>::ca, ca)])))
     }
 
@@ -332,9 +340,10 @@ fn issue(request: &PlanRequest<'_>, host: &Host, wanted: &Value) -> Result<Plann
     )?;
     let after = written.described(&after);
     steps.extend(written.steps);
-    let unseals = match ca.is_unknown() {
-        true => Some(Value::unknown(Type::String)),
-        false => ca.attr(Names::<Ca>::sealed_key).cloned(),
+    let unseals = if ca.is_unknown() {
+        Some(Value::unknown(Type::String))
+    } else {
+        ca.attr(Names::<Ca>::sealed_key).cloned()
     };
     Ok(Planned { unseals, ..Planned::new(after, steps) })
 }

@@ -40,36 +40,50 @@ fn no_serials(value: &Value) -> Option<String> {
 
 /// Returns the `revoked_serials` of a `pki_crl` or a member.
 pub(crate) fn revoked(object: &Value) -> BTreeSet<Serial> {
-    Crl::of(object).revoked_serials().iter().flatten().filter_map(|of| Serial::parse(of)).collect()
+    Crl::of(object)
+        .revoked_serials()
+        .iter()
+        .flatten()
+        .filter_map(|text| Serial::parse(text))
+        .collect()
 }
 
 /// Warns if a plan ends a revocation, as it does in an outdated checkout.
 pub fn dropped_serials(plan: &Plan) -> Option<Diagnostic> {
-    let dropped = plan.objects.iter().filter_map(|object| {
-        let Change::Update { before, planned } = &object.change else { return None };
-        let (all, kept) = (Crl::of(before).revoked_serials()?, revoked(&planned.after));
-        Some(
-            all.into_iter()
-                .filter(move |of| Serial::parse(of).is_some_and(|of| !kept.contains(&of))),
-        )
-    });
-    let list = Vec::from_iter(BTreeSet::from_iter(dropped.flatten())).join(", ");
+    let mut dropped = BTreeSet::new();
+    for object in plan.objects.iter() {
+        let Change::Update { before, planned } = &object.change else { continue };
+        let Some(serials) = Crl::of(before).revoked_serials() else { continue };
+        let kept = revoked(&planned.after);
+        let is_dropped =
+            |text: &String| Serial::parse(text).is_some_and(|serial| !kept.contains(&serial));
+        dropped.extend(serials.into_iter().filter(is_dropped));
+    }
+    if dropped.is_empty() {
+        return None;
+    }
+    let list = dropped.into_iter().collect::<Vec<_>>().join(", ");
     let detail = format!("This plan removes {list} from revoked_serials.");
     let warning = Diagnostic::warning("Revoked certificates become valid again", detail);
-    (!list.is_empty()).then(|| warning.help("Keep each entry until its certificate has expired."))
+    Some(warning.help("Keep each entry until its certificate has expired."))
 }
 
 /// Warns if a plan writes serial numbers that the state does not know. They may be mistyped.
 pub fn unknown_serials(plan: &Plan, state: &State) -> Option<Diagnostic> {
-    let planned = plan.objects.iter().filter(|of| &*of.addr.block.kind == "pki_crl");
-    let lists = planned.filter_map(|of| Crl::of(&of.change.planned()?.after).revoked_serials());
-    let known = BTreeSet::from_iter(state.certificates.iter().map(|of| Serial::parse(&of.serial)));
-    let unknown =
-        BTreeSet::from_iter(lists.flatten().filter(|of| !known.contains(&Serial::parse(of))));
-    let list = Vec::from_iter(unknown).join(", ");
+    let planned = plan.objects.iter().filter(|object| &*object.addr.block.kind == "pki_crl");
+    let lists =
+        planned.filter_map(|object| Crl::of(&object.change.planned()?.after).revoked_serials());
+    let known: BTreeSet<_> =
+        state.certificates.iter().map(|issued| Serial::parse(&issued.serial)).collect();
+    let unknown: BTreeSet<_> =
+        lists.flatten().filter(|text| !known.contains(&Serial::parse(text))).collect();
+    let list = unknown.into_iter().collect::<Vec<_>>().join(", ");
+    if list.is_empty() {
+        return None;
+    }
     let detail = format!("The state records no certificate for {list} in revoked_serials.");
     let help = "Unless another tool issued it, compare the number with `quorate cert list`.";
-    (!list.is_empty()).then(|| Diagnostic::warning("Unknown serial number", detail).help(help))
+    Some(Diagnostic::warning("Unknown serial number", detail).help(help))
 }
 
 /// The resource type `pki_crl`.
@@ -98,7 +112,8 @@ impl Resource for PkiCrl {
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        Vec::from_iter(Crl::read(attrs).map(|of| files::ask_secret(&of.host, &of.path)))
+        let Ok(list) = Crl::read(attrs) else { return Vec::new() };
+        vec![files::ask_secret(&list.host, &list.path)]
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
@@ -116,7 +131,7 @@ impl Resource for PkiCrl {
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
-        let remove = |of: Crl| files::remove_all(request.prior, &of.host, [&*of.path]);
+        let remove = |list: Crl| files::remove_all(request.prior, &list.host, [&*list.path]);
         Crl::read(request.prior).map(remove).unwrap_or_default()
     }
 

@@ -40,7 +40,8 @@ pub(super) fn renewed_elsewhere(seen: &Value) -> Option<Vec<(&'static str, Value
     }
     let pem = Made::of(seen).certificate_pem()?;
     let certificate = Certificate::from_pem(&pem).ok()?;
-    let (info, profile) = (certificate.info().ok()?, profile::profile(seen).ok()?);
+    let info = certificate.info().ok()?;
+    let profile = profile::profile(seen).ok()?;
     let subject = subject_of(&certificate)?;
     let is_renewal = profile.has_subject(&subject)
         && differences(seen, &info).ok()?.is_empty()
@@ -105,7 +106,7 @@ pub(super) fn kept_subject(prior: &Value, wanted: &Value) -> Option<ImportedSubj
         Names::<Identity>::common_name,
         Names::<Identity>::organizations,
     ];
-    Made::of(prior).imported_subject().filter(|_| attrs::same(prior, wanted, &names))
+    if attrs::same(prior, wanted, &names) { Made::of(prior).imported_subject() } else { None }
 }
 
 /// Lists the attributes in which the certificate differs from the configuration.
@@ -125,7 +126,7 @@ fn differences(
     if names != info.alt_names.iter().cloned().collect() {
         found.push(Identity::sans(info.alt_names.clone()));
     }
-    let uses: BTreeSet<&str> = template.uses.iter().map(|one| one.name()).collect();
+    let uses: BTreeSet<&str> = template.uses.iter().map(|usage| usage.name()).collect();
     if uses != info.extended_key_usage.iter().map(String::as_str).collect() {
         found.push(Identity::uses(info.extended_key_usage.clone()));
     }
@@ -136,14 +137,22 @@ fn differences(
 /// the configuration is unchanged, as with `-renew-only`. Certificates are public, so the host must
 /// have the recorded one, or its key. Otherwise it could get another certificate's names signed.
 pub(super) fn with_own_names(prior: &Value, wanted: &Value) -> Option<Value> {
-    with_found_names(prior, wanted).filter(|_| is_own(prior))
+    let with_names = with_found_names(prior, wanted)?;
+    is_own(prior).then_some(with_names)
 }
 
 /// Warns about the names that [`with_own_names`] does not copy because the key is missing.
 pub(super) fn unproven_names(prior: &Value, wanted: &Value) -> Option<Diagnostic> {
-    let found = with_found_names(prior, wanted).filter(|_| !is_own(prior))?;
-    let (found, kept) = (profile::alt_names(&found)?, profile::alt_names(wanted)?);
-    let lost = Vec::from_iter(found.difference(&kept).map(ToString::to_string)).join(", ");
+    let found = with_found_names(prior, wanted)?;
+    if is_own(prior) {
+        return None;
+    }
+    let found = profile::alt_names(&found)?;
+    let kept = profile::alt_names(wanted)?;
+    let lost = found.difference(&kept).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if lost.is_empty() {
+        return None;
+    }
     let detail = format!(
         "{} is not the certificate in the state, and the host does not have its key. The new \
          certificate will lack these names: {lost}.",
@@ -151,7 +160,7 @@ pub(super) fn unproven_names(prior: &Value, wanted: &Value) -> Option<Diagnostic
     );
     let help = "If they belong to this member, add them to member_sans. Otherwise, find out who \
                 put the certificate there.";
-    (!lost.is_empty()).then(|| Diagnostic::warning("Certificate loses names", detail).help(help))
+    Some(Diagnostic::warning("Certificate loses names", detail).help(help))
 }
 
 /// True if the certificate on the host is the recorded one, or matches the last key seen there.
@@ -165,7 +174,8 @@ pub(crate) fn is_own(seen: &Value) -> bool {
 
 /// Returns `wanted` with the names of the certificate on the host, if the CA has signed them.
 fn with_found_names(prior: &Value, wanted: &Value) -> Option<Value> {
-    let (pem, ca) = (Made::of(prior).certificate_pem()?, Signed::of(wanted).ca()?.certificate_pem?);
+    let pem = Made::of(prior).certificate_pem()?;
+    let ca = Signed::of(wanted).ca()?.certificate_pem?;
     let certificate = Certificate::from_pem(&pem).ok()?;
     let info = certificate.info().ok()?;
     let is_kept = was_imported(prior, &info) && attrs::same(prior, wanted, &Identity::NAMES);
@@ -198,7 +208,10 @@ fn was_imported(prior: &Value, info: &CertificateInfo) -> bool {
 /// Clears `ca` if the configured CA did not sign the certificate.
 fn other_issuer(wanted: &Value, pem: &str) -> Option<(&'static str, Value)> {
     let cas = Signed::of(wanted).ca()?.certificate_pem?;
-    (!bundle::trusts(&cas, pem)).then(|| Signed::ca(Signer { certificate_pem: None }))
+    if bundle::trusts(&cas, pem) {
+        return None;
+    }
+    Some(Signed::ca(Signer { certificate_pem: None }))
 }
 
 fn unreadable(seen: &Value, error: &dyn std::error::Error) -> Refusal {

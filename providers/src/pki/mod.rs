@@ -25,7 +25,7 @@ use quorate_engine::resource::Refusal;
 use quorate_engine::value::{Type, Value};
 use time::OffsetDateTime;
 
-use self::ca::Ca;
+pub(crate) use self::ca::Ca;
 use self::profile::Identity;
 use crate::attrs;
 use crate::attrs::typed::attributes;
@@ -91,13 +91,18 @@ fn check_issuer(ca: &Value, leaf: &Value, now: i64, is_in_use: bool) -> Result<(
     if chain.is_empty() && roots.iter().any(is_signer) {
         roots.retain(is_signer);
     }
-    let template = match attrs::any_unknown(leaf, &Identity::NAMES) {
-        true => None,
-        false => Some(profile::profile(leaf)?.template()),
+    let template = if attrs::any_unknown(leaf, &Identity::NAMES) {
+        None
+    } else {
+        Some(profile::profile(leaf)?.template())
     };
     let checks = roots.iter().filter_map(|root| constraints::path(&chain, root)).map(|path| {
-        let begins = path.iter().filter_map(|one| Some(one.info().ok()?.not_before));
-        tls::check_issuer(&path, begins.filter(|_| !is_in_use).fold(moment(now), Ord::max))?;
+        let mut checked_at = moment(now);
+        if !is_in_use {
+            let begins = path.iter().filter_map(|issuer| Some(issuer.info().ok()?.not_before));
+            checked_at = begins.fold(checked_at, Ord::max);
+        }
+        tls::check_issuer(&path, checked_at)?;
         template.iter().try_for_each(|template| constraints::check_leaf(&path, template))
     });
     checks.reduce(Result::or).unwrap_or(Ok(())).map_err(|error| cannot_sign(&error))

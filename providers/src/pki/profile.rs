@@ -134,7 +134,8 @@ fn configured_profile(object: &Value) -> Result<Profile, Refusal> {
 
 /// Returns the paths of an object's certificate and key.
 pub(super) fn paths(config: &Value, object: &Value) -> Result<[String; 2], Refusal> {
-    let (given, dir) = (Place::of(config), Place::of(object).certificates_dir());
+    let given = Place::of(config);
+    let dir = Place::of(object).certificates_dir();
     let dir = dir.unwrap_or_else(|| CERTIFICATES_DIR.to_owned());
     let profile = Identity::of(object).profile();
     let place = PLACES.iter().find(|(name, _)| Some(*name) == profile.as_deref());
@@ -147,7 +148,8 @@ pub(super) fn paths(config: &Value, object: &Value) -> Result<[String; 2], Refus
 
 /// Returns the owner of a certificate's files: `root:root`.
 pub(super) fn owner(object: &Value) -> String {
-    let (place, root) = (Place::of(object), || "root".to_owned());
+    let place = Place::of(object);
+    let root = || "root".to_owned();
     format!("{}:{}", place.owner().unwrap_or_else(root), place.group().unwrap_or_else(root))
 }
 
@@ -162,7 +164,8 @@ pub(super) fn describe(object: &Value) -> String {
     };
     // This subject is not in the configuration, so the plan shows it for approval.
     let imported = Made::of(object).imported_subject();
-    match imported.and_then(|own| Subject::new(own.organizations, own.common_name).ok()) {
+    match imported.and_then(|subject| Subject::new(subject.organizations, subject.common_name).ok())
+    {
         Some(subject) => format!("{name} with the subject {subject} from the state"),
         None => name,
     }

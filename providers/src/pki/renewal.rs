@@ -17,9 +17,8 @@ use crate::tls::Certificate;
 ///
 /// Reordered or duplicate names and usages, and equivalent IP notations, are not changes.
 pub(super) fn with_prior_spelling(prior: &Value, wanted: &Value) -> Value {
-    let (Ok(before), Ok(after)) = (Identity::read(prior), Identity::read(wanted)) else {
-        return wanted.clone();
-    };
+    let Ok(before) = Identity::read(prior) else { return wanted.clone() };
+    let Ok(after) = Identity::read(wanted) else { return wanted.clone() };
     if attrs::any_unknown(wanted, &Identity::NAMES) {
         return wanted.clone();
     }
@@ -27,7 +26,7 @@ pub(super) fn with_prior_spelling(prior: &Value, wanted: &Value) -> Value {
     let address = |text: &Option<String>| text.as_ref()?.parse::<IpAddr>().ok();
     let set = |names: &[String]| names.iter().cloned().collect::<BTreeSet<_>>();
     let is_same_address =
-        address(&before.address).is_some_and(|at| Some(at) == address(&after.address));
+        address(&before.address).is_some_and(|old| Some(old) == address(&after.address));
     let is_same = [
         (Names::<Identity>::name, lower(&before.name) == lower(&after.name)),
         (Names::<Identity>::address, is_same_address),
@@ -44,7 +43,8 @@ pub(super) fn with_prior_spelling(prior: &Value, wanted: &Value) -> Value {
 
 /// Records the previous address when the address changes. The next reissue drops it.
 pub(super) fn with_previous_address(prior: &Value, wanted: &Value) -> Value {
-    let [before, after] = [prior, wanted].map(|object| Identity::of(object).address());
+    let before = Identity::of(prior).address();
+    let after = Identity::of(wanted).address();
     attrs::with(
         wanted,
         [Made::previous_address(before.filter(|before| Some(before) != after.as_ref()))],
@@ -71,7 +71,10 @@ fn unusable_replacement(prior: &Value, now: i64) -> Option<String> {
         let ips = found.alt_names.iter().filter_map(|name| name.strip_prefix("IP:")?.parse().ok());
         let ips: Vec<IpAddr> =
             ips.filter(|ip: &IpAddr| *ip == address || !ip.is_loopback()).collect();
-        let other = ips.first().filter(|_| !ips.contains(&address))?;
+        if ips.contains(&address) {
+            return None;
+        }
+        let other = ips.first()?;
         format!("is for {other}, not for {address}")
     };
     Some(format!("reissued: the certificate on the host was replaced by one that {problem}"))
@@ -96,8 +99,10 @@ fn certificate_problem(prior: &Value) -> Option<String> {
         return Some("reissued: the certificate is missing".to_owned());
     };
     let found = Certificate::from_pem(&pem).ok().map(|found| found.fingerprint());
-    let same = found == Description::of(prior).fingerprint();
-    (!same).then(|| "reissued: the certificate was modified".to_owned())
+    if found == Description::of(prior).fingerprint() {
+        return None;
+    }
+    Some("reissued: the certificate was modified".to_owned())
 }
 
 fn changed(prior: &Value, wanted: &Value) -> Option<String> {
@@ -115,9 +120,11 @@ fn changed(prior: &Value, wanted: &Value) -> Option<String> {
 /// Returns a reason if the certificate would not verify with the current chain of `ca`.
 pub(super) fn other_chain(prior: &Value, ca: &Value) -> Option<String> {
     let pem = Made::of(prior).certificate_pem()?;
-    let is_same = pem == Certificate::from_pem(&pem).ok()?.to_pem() + &ca::chain(ca);
-    let reason = "reissued: the intermediate CA changes";
-    (!is_same && !ca::has_issued(ca, &pem)).then(|| reason.to_owned())
+    let has_same_chain = pem == Certificate::from_pem(&pem).ok()?.to_pem() + &ca::chain(ca);
+    if has_same_chain || ca::has_issued(ca, &pem) {
+        return None;
+    }
+    Some("reissued: the intermediate CA changes".to_owned())
 }
 
 /// True if `prior` and `wanted` have the same CA certificate.
@@ -126,7 +133,8 @@ pub(super) fn is_same_ca(prior: &Value, wanted: &Value) -> bool {
         let pem = Ca::of(object.attr(Names::<Signed>::ca)?).certificate_pem()?;
         Some(Certificate::from_pem(&pem).ok()?.fingerprint())
     };
-    let (before, after) = (fingerprint(prior), fingerprint(wanted));
+    let before = fingerprint(prior);
+    let after = fingerprint(wanted);
     before.is_some() && before == after
 }
 

@@ -65,9 +65,11 @@ pub(super) fn check_clock(config: &Value, host: &Host, lifetime: Duration) -> Re
 /// Rejects a renewal window that covers the whole lifetime, which would renew on every apply.
 pub(super) fn check_window(object: &Value) -> Result<(), Refusal> {
     let known = Lifetime::of(object);
-    let given = known.renew_before_hours().zip(known.validity_hours());
-    let wrong = given.filter(|(window, lifetime)| !(0..*lifetime).contains(window));
-    let Some((window, lifetime)) = wrong else { return Ok(()) };
+    let Some(window) = known.renew_before_hours() else { return Ok(()) };
+    let Some(lifetime) = known.validity_hours() else { return Ok(()) };
+    if (0..lifetime).contains(&window) {
+        return Ok(());
+    }
     let detail = format!(
         "`renew_before_hours` is {window}, but the certificate is valid for {lifetime} hours, so \
          it would be renewed on every apply."
@@ -97,8 +99,10 @@ pub(super) fn outdated(prior: &Value, wanted: &Value, now: i64) -> Option<String
 
 /// Returns a note on when a changed lifetime takes effect. The current certificate is kept.
 pub(super) fn lifetime_note(prior: &Value, wanted: &Value) -> Option<String> {
-    let [before, after] = [prior, wanted].map(|object| Lifetime::of(object).validity_hours());
-    let hours = after.filter(|after| before.is_some_and(|before| before != *after))?;
+    let hours = Lifetime::of(wanted).validity_hours()?;
+    if hours == Lifetime::of(prior).validity_hours()? {
+        return None;
+    }
     let validity = Validity::of(prior, 0)?;
     let window = validity.window(Lifetime::of(wanted).renew_before_hours().map(Duration::hours));
     let renewed = OffsetDateTime::UNIX_EPOCH.checked_add(validity.left - window)?.date();
@@ -120,7 +124,8 @@ impl Validity {
     pub fn of(object: &Value, now: i64) -> Option<Self> {
         let time = |text: Option<String>| OffsetDateTime::parse(&text?, &Rfc3339).ok();
         let known = Description::of(object);
-        let (begin, end) = (time(known.not_before())?, time(known.not_after())?);
+        let begin = time(known.not_before())?;
+        let end = time(known.not_after())?;
         let left = Duration::seconds(end.unix_timestamp().saturating_sub(now));
         Some(Self { total: end - begin, left })
     }
