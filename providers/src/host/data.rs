@@ -65,8 +65,11 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
 /// Returns the configured connection, or `None` if part of it is unknown.
 fn connection(config: &Value) -> Option<Connection> {
     let inputs = Inputs::read(config).ok()?;
-    let (address, user, root) = (inputs.address.known?, inputs.user.known?, inputs.root.known?);
-    let (port, config_file) = (inputs.port.known?, inputs.config_file.known?);
+    let address = inputs.address.known?;
+    let user = inputs.user.known?;
+    let root = inputs.root.known?;
+    let port = inputs.port.known?;
+    let config_file = inputs.config_file.known?;
     let default = if root.is_some() { Transport::Directory } else { Transport::Ssh };
     let transport = inputs.transport.known.flatten();
     let transport = transport.map_or(Some(default), |name| Transport::named(&name))?;
@@ -109,8 +112,10 @@ fn check_address(config: &Inputs) -> Option<Refusal> {
 
 fn check_port(config: &Value) -> Option<Refusal> {
     let port = config.attr(Names::<Inputs>::port)?.as_number()?;
-    let good = port.as_i64().is_some_and(|port| (1..=65535).contains(&port));
-    (!good).then(|| invalid_host("port", format!("The port must be from 1 to 65535, not {port}.")))
+    if port.as_i64().is_some_and(|port| (1..=65535).contains(&port)) {
+        return None;
+    }
+    Some(invalid_host("port", format!("The port must be from 1 to 65535, not {port}.")))
 }
 
 /// Rejects a configuration that lacks an attribute required by its transport.

@@ -52,7 +52,10 @@ fn check_found(found: &Place, wanted: &Place) -> Result<(), Refusal> {
     let differs = found.bits() != wanted.bits()
         || is_other(&found.owner, &wanted.owner)
         || is_other(&found.group, &wanted.group);
-    let Some((_, owner, group)) = found.access().filter(|_| differs) else { return Ok(()) };
+    if !differs {
+        return Ok(());
+    }
+    let Some((_, owner, group)) = found.access() else { return Ok(()) };
     let Place { host, path, mode, .. } = found;
     let detail = format!(
         "{path} on {} already exists with mode {mode} and owner {owner}:{group}. It is not in the \
@@ -107,7 +110,10 @@ impl Resource for HostDirectory {
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let wanted = Place::read(request.proposed)?;
         let seen = request.prior.or(request.found).map(Place::read).transpose()?;
-        if let (None, Some(found), false) = (request.prior, &seen, request.in_flight) {
+        if request.prior.is_none()
+            && !request.in_flight
+            && let Some(found) = &seen
+        {
             check_found(found, &wanted)?;
         }
         let replace = place::moved(request.prior, request.proposed);

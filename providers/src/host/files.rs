@@ -66,8 +66,13 @@ pub(crate) struct WantedFile {
 impl WantedFile {
     /// Returns a root-owned file that must not overwrite different content.
     pub fn new(path: impl Into<String>, mode: u32, content: Content) -> WantedFile {
-        let (path, owner) = (path.into(), ROOT.to_owned());
-        WantedFile { path, mode, owner, content, over: Expect::AbsentOrSame }
+        WantedFile {
+            path: path.into(),
+            mode,
+            owner: ROOT.to_owned(),
+            content,
+            over: Expect::AbsentOrSame,
+        }
     }
 
     fn facts(&self) -> FileFacts {
@@ -127,9 +132,10 @@ pub(crate) fn is_simulated(object: &Value) -> bool {
 
 /// Queries a file. The content is fetched only if it differs from the recorded digest.
 pub(crate) fn ask(host: &Host, object: &Value, path: &str) -> Ask {
-    let content = match is_sealed(object) {
-        true => WantContent::Always,
-        false => known_sha256(object, path).map_or(WantContent::Never, WantContent::UnlessSha256),
+    let content = if is_sealed(object) {
+        WantContent::Always
+    } else {
+        known_sha256(object, path).map_or(WantContent::Never, WantContent::UnlessSha256)
     };
     steps::ask(host, Query::File { path: path.to_owned(), content })
 }
@@ -173,7 +179,8 @@ pub(crate) fn seen_files<'a>(
     object: &Value,
     answers: impl IntoIterator<Item = (&'a str, Option<&'a Reply>)>,
 ) -> Value {
-    let (known, is_simulated) = (known(object), is_simulated(object));
+    let known = known(object);
+    let is_simulated = is_simulated(object);
     // On a simulated host, all files belong to the user who runs Quorate.
     let simulated_owner = |path: &str| {
         let owner = known.get(path).map(|file| &file.owner).filter(|owner| !owner.is_empty());
@@ -196,9 +203,8 @@ pub(crate) fn seen_files<'a>(
 /// Returns `files` with the previously recorded digest of `path`, so that it shows no drift.
 pub(crate) fn with_known_content(object: &Value, files: Value, path: &str) -> Value {
     let seen = attrs::with(object, [(FILES, files.clone())]);
-    let (Some(sha256), mut files_seen) = (known_sha256(object, path), known(&seen)) else {
-        return files;
-    };
+    let Some(sha256) = known_sha256(object, path) else { return files };
+    let mut files_seen = known(&seen);
     files_seen.entry(path.to_owned()).and_modify(|file| file.sha256 = sha256.into());
     files_seen.write()
 }
@@ -283,8 +289,8 @@ fn unmanaged_file_error(config: &Value, host: &Host, path: &str) -> Diagnostic {
     };
     let found = Facts::about(config).and_then(|facts| facts.readiness);
     let removed_by = found.is_some_and(has_leftovers).then_some("kubeadm reset");
-    let (host, path) = (host.to_string(), path.to_owned());
-    let obstacle = Obstacle { host, path, in_use: None, removed_by };
+    let obstacle =
+        Obstacle { host: host.to_string(), path: path.to_owned(), in_use: None, removed_by };
     let help = "Quorate does not overwrite files that it does not manage. If another state \
                 manages the file, restore that state. Otherwise, import it. Remove the file only \
                 if nothing uses it.";
@@ -307,7 +313,8 @@ pub(crate) fn write(file: &WantedFile, expect: Expect) -> Op {
 
 /// Creates a directory that only root can access.
 pub(crate) fn private_dir(host: &Host, path: &str) -> Step {
-    let (owner, group) = ("root".to_owned(), "root".to_owned());
+    let owner = "root".to_owned();
+    let group = "root".to_owned();
     Step::on(host, Op::MakeDir { path: path.to_owned(), mode: 0o700, owner, group })
 }
 

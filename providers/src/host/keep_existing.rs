@@ -26,10 +26,10 @@ fn keeps_existing(request: &PlanRequest<'_>) -> bool {
 /// Returns a plan without steps if `keep_existing_config` applies. Only the `following` attributes
 /// track the configuration.
 pub(crate) fn keep(request: &PlanRequest<'_>, following: &[&'static str]) -> Option<Planned> {
-    request
-        .prior
-        .filter(|_| keeps_existing(request))
-        .map(|prior| unchanged(request, prior, following))
+    if !keeps_existing(request) {
+        return None;
+    }
+    Some(unchanged(request, request.prior?, following))
 }
 
 /// Returns a plan without steps that updates only `host`, the flag itself and `following`.
@@ -38,8 +38,8 @@ pub(crate) fn unchanged(
     prior: &Value,
     following: &[&'static str],
 ) -> Planned {
-    let own = ["host", Names::<KeepExistingConfig>::keep_existing_config];
-    let following = own.iter().chain(following);
+    let always_following = ["host", Names::<KeepExistingConfig>::keep_existing_config];
+    let following = always_following.iter().chain(following);
     let following =
         following.filter_map(|name| Some((*name, request.proposed.attr(name)?.clone())));
     Planned::new(attrs::with(prior, following), Vec::new())

@@ -121,8 +121,11 @@ impl Resource for HostKernel {
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let wanted = Kernel::read(request.proposed)?;
-        let prior =
-            request.prior.filter(|_| !request.in_flight).map(Kernel::recorded).transpose()?;
+        // After an interrupted run, the recorded settings may not be in effect.
+        let prior = match request.prior {
+            Some(prior) if !request.in_flight => Some(Kernel::recorded(prior)?),
+            _ => None,
+        };
         let written = plan_files(request, &wanted.host, &wanted.files())?;
         let after = written.described(request.proposed);
         let set = if wanted.host.is_dir() { Vec::new() } else { wanted.set(prior.as_ref()) };
@@ -233,7 +236,7 @@ impl Kernel {
     /// Parses the replies to [`Kernel::asks`].
     fn live_settings(&self, replies: &[Reply]) -> LiveSettings {
         let texts: Vec<Option<String>> = replies.iter().map(text).collect();
-        let file = |at: usize| texts.get(at).cloned().flatten().unwrap_or_default();
+        let file = |index: usize| texts.get(index).cloned().flatten().unwrap_or_default();
         let listed = file(0).replace('-', "_");
         let is_listed = |name: &&String| {
             let name = format!("{} ", name.replace('-', "_"));
@@ -267,7 +270,8 @@ impl LiveSettings {
             known.modules.iter().filter(|name| !gone(name)).cloned().collect();
         // `swap = true` allows swap, but does not require it.
         let swap = Kernel::swap(self.swaps || known.swap);
-        let (modules, sysctls) = (Kernel::modules(modules), Kernel::sysctls(self.sysctls));
+        let modules = Kernel::modules(modules);
+        let sysctls = Kernel::sysctls(self.sysctls);
         attrs::with(object, [Kernel::visible(Some(visible)), modules, sysctls, swap])
     }
 }

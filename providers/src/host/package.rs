@@ -97,9 +97,9 @@ impl Resource for HostPackage {
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(packages) = Packages::recorded(attrs) else { return Vec::new() };
         // `apt-cache` is slow, so only a new object asks for the available versions.
-        let new = packages.names.iter().filter(|_| packages.added.is_none());
+        let new = if packages.added.is_none() { &packages.names[..] } else { &[] };
         let ask = |name: &String| Query::PackageCandidate { name: name.clone() };
-        let candidates = new.map(|name| steps::ask(&packages.host, ask(name)));
+        let candidates = new.iter().map(|name| steps::ask(&packages.host, ask(name)));
         let hold = |name: &String| Query::PackageHold { name: name.clone() };
         let holds = packages.to_hold().iter().map(|name| steps::ask(&packages.host, hold(name)));
         packages.asks().into_iter().chain(holds).chain(candidates).collect()
@@ -119,8 +119,10 @@ impl Resource for HostPackage {
         if installed.is_empty() && available.is_empty() {
             return Seen::Absent;
         }
-        let available = (!available.is_empty()).then(|| (AVAILABLE, available.write()));
-        let seen = [Packages::installed(installed), held].into_iter().chain(available);
+        let mut seen = vec![Packages::installed(installed), held];
+        if !available.is_empty() {
+            seen.push((AVAILABLE, available.write()));
+        }
         Seen::Present(attrs::with(attrs, seen))
     }
 
@@ -149,21 +151,24 @@ impl Resource for HostPackage {
         let added: BTreeSet<String> = kept.into_iter().chain(new.copied().cloned()).collect();
         let installed = wanted.names.iter().map(|name| {
             let pin = wanted.versions.get(name).filter(|pin| !pin.ends_with('*'));
-            let version = match missing.contains(&name) {
-                true => pin.map_or_else(Given::later, |pin| Given::from(Some(pin.clone()))),
-                false => Given::from(present.get(name).cloned()),
+            let version = if missing.contains(&name) {
+                pin.map_or_else(Given::later, |pin| Given::from(Some(pin.clone())))
+            } else {
+                Given::from(present.get(name).cloned())
             };
             (name.clone(), version)
         });
         let installed = Packages::installed(installed.collect::<BTreeMap<_, _>>());
-        let added = Packages::added(Vec::from_iter(added));
+        let added = Packages::added(added.into_iter().collect::<Vec<_>>());
         let held = wanted.held_attr(wanted.to_hold().to_vec());
         let after = attrs::with(request.proposed, [installed, added, held]);
+        let mut holds = seen.and_then(|seen| seen.held);
         // Holds are observed only once `hold` is in the state, so any package may have one before.
-        let unobserved = || wanted.to_hold().iter().filter(|name| present.contains_key(*name));
-        let unobserved = || (!missing.is_empty()).then(|| unobserved().cloned().collect());
-        let steps =
-            wanted.steps(seen.and_then(|seen| seen.held).or_else(unobserved), dropped, &missing);
+        if holds.is_none() && !missing.is_empty() {
+            let installed = wanted.to_hold().iter().filter(|name| present.contains_key(*name));
+            holds = Some(installed.cloned().collect());
+        }
+        let steps = wanted.steps(holds, dropped, &missing);
         let replace = place::moved(request.prior, &after);
         let unpinned = missing.into_iter().filter(|name| !wanted.versions.contains_key(*name));
         let planned = Planned { replace, ..Planned::new(after, steps) };
@@ -223,8 +228,8 @@ impl Packages {
 
     /// True if a package is installed in the required version.
     fn has(&self, present: &BTreeMap<String, String>, name: &str) -> bool {
-        let (version, pin) = (present.get(name), self.versions.get(name));
-        version.is_some_and(|version| pin.is_none_or(|pin| matches_pin(pin, version)))
+        let Some(version) = present.get(name) else { return false };
+        self.versions.get(name).is_none_or(|pin| matches_pin(pin, version))
     }
 
     /// Returns the packages that should be held.
@@ -248,7 +253,8 @@ impl Packages {
         let stays = |name: &String| missing.is_empty() && self.to_hold().contains(name);
         let (kept, lifted): (Vec<_>, Vec<_>) = held.into_iter().flatten().partition(stays);
         let unheld = self.to_hold().iter().filter(|name| !kept.contains(name)).cloned();
-        let (install, wait) = (!missing.is_empty()).then(|| self.install(missing)).unzip();
+        let installation = if missing.is_empty() { None } else { Some(self.install(missing)) };
+        let (install, wait) = installation.unzip();
         let steps = set_hold(&self.host, lifted, false).into_iter();
         let steps = steps.chain(uninstall(&self.host, dropped)).chain(install);
         steps.chain(set_hold(&self.host, unheld.collect(), true)).chain(wait).collect()

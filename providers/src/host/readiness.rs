@@ -43,20 +43,21 @@ impl Readiness {
     }
 }
 
-/// Describes the port conflict if a process outside the unit `own` already listens on `wanted`.
+/// Describes the port conflict if a process outside `own_unit` already listens on `wanted`.
 pub(crate) fn port_conflict(
     facts: &Facts,
     wanted: SocketAddr,
-    own: Option<&str>,
+    own_unit: Option<&str>,
 ) -> Option<String> {
     let conflicts = |address: SocketAddr| {
         let any = address.ip().is_unspecified() || wanted.ip().is_unspecified();
         address.port() == wanted.port() && (any || address.ip() == wanted.ip())
     };
-    let mut all = facts.readiness.as_ref()?.listeners.iter().flatten();
-    let is_own = |who: &str| own.is_some() && who.split_once(", ").map(|(_, unit)| unit) == own;
+    let mut listeners = facts.readiness.as_ref()?.listeners.iter().flatten();
+    let is_own =
+        |who: &str| own_unit.is_some() && who.split_once(", ").map(|(_, unit)| unit) == own_unit;
     let (_, who) =
-        all.find(|(address, who)| address.parse().is_ok_and(conflicts) && !is_own(who))?;
+        listeners.find(|(address, who)| address.parse().is_ok_and(conflicts) && !is_own(who))?;
     let remediation = match who.split(',').next() {
         Some("etcd") => {
             "an etcd member that is not in this state is running there. To adopt its cluster, run \

@@ -18,9 +18,14 @@ pub(crate) fn run(host: &Host, words: &[impl AsRef<str>], limit: Duration) -> St
 
 /// Returns a step that runs a command as `user` and its group.
 pub(crate) fn run_as(host: &Host, user: &str, words: &[impl AsRef<str>], limit: Duration) -> Step {
-    let (uid, gid) = (format!("--reuid={user}"), format!("--regid={user}"));
-    let prefix = ["setpriv", &uid, &gid, "--clear-groups"].into_iter().filter(|_| user != "root");
-    run(host, &prefix.chain(words.iter().map(AsRef::as_ref)).collect::<Vec<_>>(), limit)
+    let uid = format!("--reuid={user}");
+    let gid = format!("--regid={user}");
+    let mut argv = Vec::new();
+    if user != "root" {
+        argv.extend(["setpriv", &uid, &gid, "--clear-groups"]);
+    }
+    argv.extend(words.iter().map(AsRef::as_ref));
+    run(host, &argv, limit)
 }
 
 /// Returns a step that polls `asks` until the resource type accepts the replies.
@@ -39,5 +44,6 @@ pub(crate) fn wait(host: &Host, what: &str, asks: Vec<Ask>, limit: Duration) -> 
 
 /// Returns the final replies of the last step, if it was a wait.
 pub(crate) fn awaited<'r>(steps: &[Step], replies: &'r [Vec<Reply>]) -> Option<&'r [Reply]> {
-    matches!(steps.last()?.op, Op::Await { .. }).then(|| replies.last())?.map(Vec::as_slice)
+    let Op::Await { .. } = steps.last()?.op else { return None };
+    replies.last().map(Vec::as_slice)
 }

@@ -61,9 +61,10 @@ impl Resource for HostSystemUser {
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let is_simulated = User::read(attrs).is_ok_and(|user| user.host.is_dir());
-        match is_simulated || matches!(replies, [Reply::Value(_)]) {
-            true => Seen::Present(attrs.clone()),
-            false => Seen::Absent,
+        if is_simulated || matches!(replies, [Reply::Value(_)]) {
+            Seen::Present(attrs.clone())
+        } else {
+            Seen::Absent
         }
     }
 

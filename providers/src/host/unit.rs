@@ -103,10 +103,12 @@ impl Resource for SystemdService {
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let wanted = Unit::read(request.proposed)?;
         let seen = request.prior.or(request.found).map(Unit::read).transpose()?;
-        let first = seen.as_ref().filter(|_| request.prior.is_none() && !request.in_flight);
-        let was = |kept: Option<bool>, found: fn(&Unit) -> bool| {
-            let kept = kept.filter(|_| request.prior.is_some());
-            kept.unwrap_or_else(|| first.is_some_and(found))
+        // What the unit was like before Quorate managed it. An interrupted run may have changed it.
+        let was = |recorded: Option<bool>, found: fn(&Unit) -> bool| {
+            if request.prior.is_some() {
+                return recorded.unwrap_or(false);
+            }
+            !request.in_flight && seen.as_ref().is_some_and(found)
         };
         let after = [
             Unit::loaded(true),
@@ -117,7 +119,7 @@ impl Resource for SystemdService {
         if wanted.host.is_dir() {
             return Ok(Planned::new(after, Vec::new()));
         }
-        let prior = seen.as_ref().filter(|_| request.prior.is_some());
+        let prior = if request.prior.is_some() { seen.as_ref() } else { None };
         let restarts = request.in_flight || wanted.needs_restart(prior);
         let replace = place::moved(request.prior, &after);
         Ok(Planned { replace, ..Planned::new(after, wanted.steps(seen.as_ref(), restarts)) })
