@@ -24,7 +24,8 @@ impl Encryption {
     /// Returns the names of the keys as `PROVIDER:NAME`. A KMS provider has none.
     pub fn key_names(&self) -> BTreeSet<String> {
         let keys = self.providers().filter_map(Json::as_object).flatten();
-        let keys = keys.flat_map(|(kind, of)| items(&of["keys"]).map(move |key| (kind, key)));
+        let keys =
+            keys.flat_map(|(kind, settings)| items(&settings["keys"]).map(move |key| (kind, key)));
         keys.filter_map(|(kind, key)| Some(format!("{kind}:{}", key["name"].as_str()?))).collect()
     }
 
@@ -41,7 +42,7 @@ impl Encryption {
         let Some(Json::Array(entries)) = self.config.get_mut("resources") else { return };
         let plain = |name| json!({ "resources": [name], "providers": [{ "identity": {} }] });
         entries.extend(dropped.into_iter().map(plain));
-        let lists = entries.iter_mut().filter_map(|of| of.get_mut("providers"));
+        let lists = entries.iter_mut().filter_map(|entry| entry.get_mut("providers"));
         for providers in lists.filter_map(Json::as_array_mut) {
             for provider in earlier.providers().flat_map(with_one_key) {
                 if !providers.iter().flat_map(with_one_key).any(|known| known == provider) {
@@ -53,14 +54,15 @@ impl Encryption {
 
     /// Returns a configuration at the same path that encrypts nothing.
     pub fn turned_off(&self) -> Encryption {
-        let (version, kind) = (&self.config["apiVersion"], &self.config["kind"]);
+        let version = &self.config["apiVersion"];
+        let kind = &self.config["kind"];
         let config = json!({ "apiVersion": version, "kind": kind, "resources": [] });
         Encryption { path: self.path.clone(), config }
     }
 
     fn resources(&self) -> Vec<String> {
-        let all = items(&self.config["resources"]).flat_map(|entry| items(&entry["resources"]));
-        all.filter_map(Json::as_str).map(str::to_owned).collect()
+        let names = items(&self.config["resources"]).flat_map(|entry| items(&entry["resources"]));
+        names.filter_map(Json::as_str).map(str::to_owned).collect()
     }
 
     fn providers(&self) -> impl Iterator<Item = &Json> {
@@ -71,8 +73,8 @@ impl Encryption {
 /// Splits a provider into one for each of its keys. `identity` stays, and `kms` is dropped.
 fn with_one_key(provider: &Json) -> impl Iterator<Item = Json> {
     let kinds = provider.as_object().into_iter().flatten();
-    let keys = kinds.flat_map(|(kind, of)| {
-        items(&of["keys"]).map(move |key| json!({ kind: { "keys": [key] } }))
+    let keys = kinds.flat_map(|(kind, settings)| {
+        items(&settings["keys"]).map(move |key| json!({ kind: { "keys": [key] } }))
     });
     keys.chain(provider.get("identity").map(|_| json!({ "identity": {} })))
 }
@@ -89,9 +91,11 @@ pub(crate) fn path_in(manifest: &str) -> Option<String> {
     let inside = words.find_map(|word| flag_in(word.as_str()?, FLAG))?;
     let mounts = items(&container["volumeMounts"]).filter_map(|mount| {
         let rest = inside.strip_prefix(mount["mountPath"].as_str()?.trim_end_matches('/'))?;
-        let volume = items(&pod["spec"]["volumes"]).find(|of| of["name"] == mount["name"])?;
+        let volume =
+            items(&pod["spec"]["volumes"]).find(|volume| volume["name"] == mount["name"])?;
         let source = volume["hostPath"]["path"].as_str()?.trim_end_matches('/');
-        (rest.is_empty() || rest.starts_with('/')).then(|| (rest.len(), format!("{source}{rest}")))
+        let is_below_mount = rest.is_empty() || rest.starts_with('/');
+        is_below_mount.then(|| (rest.len(), format!("{source}{rest}")))
     });
     Some(mounts.min().map_or_else(|| inside.to_owned(), |(_, path)| path))
 }
@@ -99,7 +103,8 @@ pub(crate) fn path_in(manifest: &str) -> Option<String> {
 /// Returns the key of a stored value that starts with `k8s:enc:PROVIDER:VERSION:NAME:`.
 pub(crate) fn key_name_in(value: &[u8]) -> Option<String> {
     let mut parts = value.strip_prefix(b"k8s:enc:")?.split(|byte| *byte == b':');
-    let [provider, name] = [parts.next()?, parts.nth(1)?].map(String::from_utf8_lossy);
+    let provider = String::from_utf8_lossy(parts.next()?);
+    let name = String::from_utf8_lossy(parts.nth(1)?);
     Some(format!("{provider}:{name}"))
 }
 

@@ -15,7 +15,7 @@ impl KubernetesVersion {
     /// The tag of the etcd image that kubeadm deploys by default, or the last known one.
     pub(crate) fn default_etcd_tag(self) -> &'static str {
         let tags = RELEASES.kubernetes.range(..=self.minor()).flat_map(|(minor, tags)| {
-            let last = self.patch().filter(|_| *minor == self.minor());
+            let last = if *minor == self.minor() { self.patch() } else { None };
             tags.iter().filter(move |(patch, _)| last.is_none_or(|last| **patch <= last))
         });
         tags.last().map_or("", |(_, tag)| tag)

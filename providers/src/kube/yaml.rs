@@ -38,8 +38,8 @@ fn lines(value: &Value) -> Vec<String> {
             entries.sort_by_key(|(key, _)| *key);
             entries.into_iter().flat_map(|(key, value)| entry(&text(key), value)).collect()
         }
-        Value::Array(items) if !items.is_empty() => {
-            items.iter().flat_map(|item| indented("- ", lines(item))).collect()
+        Value::Array(elements) if !elements.is_empty() => {
+            elements.iter().flat_map(|element| indented("- ", lines(element))).collect()
         }
         Value::String(string) => vec![text(string)],
         flat => vec![flat.to_string()],

@@ -83,9 +83,10 @@ impl Settings {
 
     /// Returns true if kubeadm gives a new API server an encryption configuration.
     pub fn encrypts(&self) -> bool {
-        let args = self.cluster.get("apiServer").map_or(&Value::Null, |of| &of["extraArgs"]);
+        let args =
+            self.cluster.get("apiServer").map_or(&Value::Null, |server| &server["extraArgs"]);
         args.get(FLAG).is_some()
-            || args.as_array().into_iter().flatten().any(|of| of["name"] == FLAG)
+            || args.as_array().into_iter().flatten().any(|arg| arg["name"] == FLAG)
     }
 
     /// Makes the API servers use the encryption configuration at `path`. The Kubernetes
@@ -103,9 +104,12 @@ impl Settings {
             _ => {}
         }
         if let Value::Array(volumes) = server.entry("extraVolumes").or_insert(json!([])) {
-            let (name, at) = ("kubernetes-encryption", ENCRYPTION_MOUNT);
-            volumes
-                .push(json!({ "name": name, "hostPath": dir, "mountPath": at, "readOnly": true }));
+            volumes.push(json!({
+                "name": "kubernetes-encryption",
+                "hostPath": dir,
+                "mountPath": ENCRYPTION_MOUNT,
+                "readOnly": true,
+            }));
         }
     }
 
@@ -150,13 +154,14 @@ impl Settings {
         ca_hashes: &[String],
     ) -> Zeroizing<String> {
         let local = |address| json!({ "localAPIEndpoint": { "advertiseAddress": address } });
+        let ca_hashes: Vec<_> = ca_hashes.iter().map(|hash| format!("sha256:{hash}")).collect();
         let join = json!({
             "apiVersion": self.api_version(),
             "kind": "JoinConfiguration",
             "controlPlane": node.advertise_address.map(local),
             "discovery": { "bootstrapToken": {
                 "apiServerEndpoint": self.cluster.get("controlPlaneEndpoint"),
-                "caCertHashes": Vec::from_iter(ca_hashes.iter().map(|of| format!("sha256:{of}"))),
+                "caCertHashes": ca_hashes,
                 "token": token,
             } },
             "nodeRegistration": { "name": node.name, "criSocket": node.cri_socket },
