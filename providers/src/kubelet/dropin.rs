@@ -92,14 +92,16 @@ impl Resource for KubeletDropin {
             return Ok(kept);
         }
         let wanted = Inputs::read(request.proposed)?;
-        let (host, is_dir) = (&wanted.host, wanted.host.is_dir());
-        let Rendered { object, files, warnings } = match needs_unread_facts(request) {
-            true => render_unknown(request.proposed, &wanted),
-            false => render(request, &wanted)?,
+        let host = &wanted.host;
+        let is_dir = host.is_dir();
+        let Rendered { object, files, warnings } = if needs_unread_facts(request) {
+            render_unknown(request.proposed, &wanted)
+        } else {
+            render(request, &wanted)?
         };
         let written = plan_files(request, host, &files)?;
         let running = (!is_dir).then(|| RUNNING.to_owned());
-        let after = written.described(&attrs::with(&object, [Inputs::unit(running)]));
+        let mut after = written.described(&attrs::with(&object, [Inputs::unit(running)]));
         let mut steps = written.steps;
         let state = request.prior.or(request.found).and_then(|seen| Inputs::of(seen).unit());
         let is_up_to_date =
@@ -109,8 +111,9 @@ impl Resource for KubeletDropin {
         }
         // A kubelet upgrade that needs no other settings is not a change.
         let recorded = request.prior.and_then(|prior| Inputs::of(prior).kubernetes_version());
-        let recorded = recorded.filter(|_| is_up_to_date);
-        let after = attrs::with(&after, recorded.map(|old| Inputs::kubernetes_version(Some(old))));
+        if is_up_to_date && recorded.is_some() {
+            after = attrs::with(&after, [Inputs::kubernetes_version(recorded)]);
+        }
         let replace = files::moved(request.prior, &after);
         Ok(Planned { warnings, replace, ..Planned::new(after, steps) })
     }
@@ -180,7 +183,8 @@ fn render(request: &PlanRequest<'_>, wanted: &Inputs) -> Result<Rendered, Refusa
     let drop_in =
         kubelet.drop_in().map_err(|error| attrs::unusable("hostname_override", &error))?;
     let drop_in = wanted.requires_mounts_for.iter().map(|path| mount_guard(path)).chain([drop_in]);
-    let (drop_in, config) = (drop_in.collect::<String>(), kubelet.config());
+    let drop_in: String = drop_in.collect();
+    let config = kubelet.config();
     let [path, config_path] = wanted.paths();
     let readiness = readiness::for_kubelet(request.config, &kubelet, path).judge(request.prior)?;
     let driver = inputs::driver_mismatch(request.config, &kubelet.cgroup_driver);

@@ -13,8 +13,7 @@ const MAX_MESSAGE_LEN: usize = 300;
 
 /// Returns a query for the kubelet's log and, optionally, a static pod's log.
 pub(crate) fn query(pod: Option<&str>) -> Query {
-    let (unit, pod) = (KUBELET.to_owned(), pod.map(str::to_owned));
-    Query::Log { unit, pod, within: None }
+    Query::Log { unit: KUBELET.to_owned(), pod: pod.map(str::to_owned), within: None }
 }
 
 /// Appends the most severe log message to an unfinished wait's reason. Fails the wait if the same
@@ -36,12 +35,13 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
     else {
         return WaitStatus::Pending(why);
     };
-    let advice = corruption_advice(&message.text, None).map_or_else(String::new, |of| match of {
-        Advice::DamagedData => {
-            format!(". {of}, with the `-replace` command that `quorate status` prints")
+    let advice = match corruption_advice(&message.text, None) {
+        Some(advice @ Advice::DamagedData) => {
+            format!(". {advice}, with the `-replace` command that `quorate status` prints")
         }
-        _ => format!(". {of}"),
-    });
+        Some(advice) => format!(". {advice}"),
+        None => String::new(),
+    };
     let why = format!("{why}; {} on {host} logged: {}{advice}", message.source, message.text);
     match message.severity {
         Severity::Fatal if times > 1 => WaitStatus::Failed(why),
@@ -66,8 +66,8 @@ fn logged_hash(reply: &Reply) -> Option<(u32, u64, i64)> {
     unit.iter().chain(pod).rev().find_map(|line| {
         let json: serde_json::Value = serde_json::from_str(&line[line.find('{')?..]).ok()?;
         let fields = ["hash", "revision", "compact-revision"];
-        serde_json::from_value(fields.map(|of| json[format!("local-member-{of}")].clone()).into())
-            .ok()
+        let values = fields.map(|field| json[format!("local-member-{field}")].clone());
+        serde_json::from_value(values.into()).ok()
     })
 }
 
@@ -121,9 +121,8 @@ enum Severity {
 }
 
 fn messages(query: &Query, reply: &Reply) -> Option<Vec<Message>> {
-    let (Query::Log { unit: queried_unit, .. }, Reply::Log { unit, pod }) = (query, reply) else {
-        return None;
-    };
+    let Query::Log { unit: queried_unit, .. } = query else { return None };
+    let Reply::Log { unit, pod } = reply else { return None };
     let is_kubelet = queried_unit == KUBELET;
     let fatal =
         |line: &str| Message { severity: Severity::Fatal, source: "etcd", text: plain(line) };
@@ -141,11 +140,13 @@ fn parse_kubelet_line(line: &str) -> Option<Message> {
     let digit = |rest: &str| rest.starts_with(|first: char| first.is_ascii_digit());
     let is_error = line.strip_prefix('E').is_some_and(digit);
     let is_fatal = !is_error || text.contains("\"command failed\"");
-    let reason = match is_fatal {
-        true => after("err=").unwrap_or(text),
+    let reason = if is_fatal {
+        after("err=").unwrap_or(text)
+    } else if text.contains("BackOff") {
         // A back-off message does not state the cause.
-        false if text.contains("BackOff") => return None,
-        false => after("skipping: ").or(after("skipping\" err="))?,
+        return None;
+    } else {
+        after("skipping: ").or(after("skipping\" err="))?
     };
     let reason = reason.split("\" pod=\"").next().unwrap_or(reason);
     Some(Message { severity: Severity::Fatal, source: "kubelet", text: plain(reason) })
@@ -153,7 +154,8 @@ fn parse_kubelet_line(line: &str) -> Option<Message> {
 
 /// Parses an etcd log line in JSON or text format, after the container runtime's prefix.
 fn parse_etcd_line(line: &str) -> Option<Message> {
-    let text = line.splitn(4, ' ').nth(3).filter(|_| line.contains(" std")).unwrap_or(line);
+    let has_prefix = line.contains(" std");
+    let text = if has_prefix { line.splitn(4, ' ').nth(3).unwrap_or(line) } else { line };
     // etcd warns about data directories that were moved aside.
     if text.contains("under data dir") {
         return None;

@@ -61,7 +61,8 @@ impl Inputs {
 
 /// Fills in the attributes that default to host facts.
 pub(super) fn with_defaults(config: &Value, proposed: &Value) -> Result<Value, Refusal> {
-    let (given, kept) = (Inputs::of(config), Inputs::of(proposed));
+    let given = Inputs::of(config);
+    let kept = Inputs::of(proposed);
     let facts = Facts::about(config);
     let runtime = facts.as_ref().and_then(|facts| facts.container_runtime.as_ref());
     let version = version(facts.as_ref(), given.kubernetes_version(), kept.kubernetes_version());
@@ -92,7 +93,8 @@ pub(super) fn with_defaults(config: &Value, proposed: &Value) -> Result<Value, R
 
 /// Builds the kubelet model from an object whose defaults are resolved.
 pub(super) fn kubelet(object: &Value) -> Result<EtcdKubelet, Refusal> {
-    let (inputs, known) = (Inputs::read(object)?, Inputs::of(object));
+    let inputs = Inputs::read(object)?;
+    let known = Inputs::of(object);
     let version = known.kubernetes_version().unwrap_or_default().parse::<KubernetesVersion>();
     let version = version.map_err(|error| attrs::unusable("kubernetes_version", &error))?;
     let cgroup_driver = known.cgroup_driver().unwrap_or_default();
@@ -116,7 +118,7 @@ pub(super) fn kubelet(object: &Value) -> Result<EtcdKubelet, Refusal> {
 /// or unsupported.
 fn version(facts: Option<&Facts>, given: Option<String>, kept: Option<String>) -> Option<String> {
     let is_supported = |text: &String| text.parse::<KubernetesVersion>().is_ok();
-    let unread = kept.clone().filter(|_| facts.is_some_and(Facts::are_unread));
+    let unread = if facts.is_some_and(Facts::are_unread) { kept.clone() } else { None };
     let installed =
         facts.and_then(|facts| facts.kubelet_version.known.clone().flatten()).or(unread);
     installed.filter(|text| given.is_none() || is_supported(text)).or(given).or(kept)
@@ -125,26 +127,29 @@ fn version(facts: Option<&Facts>, given: Option<String>, kept: Option<String>) -
 /// Warns if the configured minor version differs from the kubelet's.
 pub(super) fn version_mismatch(config: &Value, kubelet: KubernetesVersion) -> Option<Diagnostic> {
     let configured: KubernetesVersion = Inputs::of(config).kubernetes_version()?.parse().ok()?;
-    (configured.minor() != kubelet.minor()).then(|| {
-        let detail = format!(
-            "The host has kubelet {kubelet}, but `kubernetes_version` is {configured}. The \
-             kubelet is configured for its installed version, and etcd as kubeadm {configured} \
-             would configure it."
-        );
-        Diagnostic::warning("Kubelet version differs from the configured version", detail).help(
-            format!(
-                "To make them match, install kubelet {configured} or change `kubernetes_version`."
-            ),
-        )
-    })
+    if configured.minor() == kubelet.minor() {
+        return None;
+    }
+    let detail = format!(
+        "The host has kubelet {kubelet}, but `kubernetes_version` is {configured}. The kubelet is \
+         configured for its installed version, and etcd as kubeadm {configured} would configure it."
+    );
+    let help =
+        format!("To make them match, install kubelet {configured} or change `kubernetes_version`.");
+    let warning =
+        Diagnostic::warning("Kubelet version differs from the configured version", detail);
+    Some(warning.help(help))
 }
 
 /// Warns if the configured cgroup driver overrides the one that the container runtime reports.
 pub(super) fn driver_mismatch(config: &Value, wanted: &str) -> Option<Diagnostic> {
     let found = Facts::about(config)?.container_runtime?.cgroup_driver?;
+    if found == wanted {
+        return None;
+    }
     let detail = format!("The container runtime reports {found}, but `cgroup_driver` is {wanted}.");
     let help = "Pods start only if the kubelet uses the runtime's actual driver.";
-    (found != wanted).then(|| Diagnostic::warning("Cgroup drivers differ", detail).help(help))
+    Some(Diagnostic::warning("Cgroup drivers differ", detail).help(help))
 }
 
 /// Rejects a cgroup driver that the kubelet does not support.
@@ -159,9 +164,10 @@ fn as_url(socket: &str) -> String {
 }
 
 fn no_kubelet(proposed: &Value) -> Refusal {
-    let help = match Inputs::of(proposed).host().is_some_and(|host| host.is_dir()) {
-        true => "Set `kubernetes_version`, because a simulated host has no kubelet.",
-        false => "Install the kubelet on the host, or set `kubernetes_version`.",
+    let help = if Inputs::of(proposed).host().is_some_and(|host| host.is_dir()) {
+        "Set `kubernetes_version`, because a simulated host has no kubelet."
+    } else {
+        "Install the kubelet on the host, or set `kubernetes_version`."
     };
     let detail = "The host did not report a kubelet version.";
     let diagnostic = Diagnostic::error("Unknown kubelet version", detail);

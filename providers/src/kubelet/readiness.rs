@@ -45,8 +45,10 @@ fn belongs_to_a_cluster(facts: &Facts, _: &EtcdKubelet) -> Option<String> {
 
 fn is_missing(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
     let is_missing = are_known(facts) && facts.kubelet_version.known == Some(None);
-    (is_missing && kubelet.kubelet_path == KUBELET_PATH)
-        .then(|| format!("the kubelet is not installed: install kubelet {}", kubelet.version))
+    if is_missing && kubelet.kubelet_path == KUBELET_PATH {
+        return Some(format!("the kubelet is not installed: install kubelet {}", kubelet.version));
+    }
+    None
 }
 
 fn swap_enabled(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
@@ -60,7 +62,10 @@ fn swap_enabled(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
 
 fn lacks_runtime(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
     let containerd = kubelet.runtime.ends_with("/run/containerd/containerd.sock");
-    let runtime = facts.container_runtime.as_ref().filter(|_| containerd && are_known(facts))?;
+    if !containerd || !are_known(facts) {
+        return None;
+    }
+    let runtime = facts.container_runtime.as_ref()?;
     if runtime.name.is_none() {
         return Some(
             "no container runtime is running: install containerd, or run `systemctl enable --now \
@@ -68,7 +73,8 @@ fn lacks_runtime(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
                 .to_owned(),
         );
     }
-    (runtime.cri == Some(false)).then(|| {
+    let is_cri_disabled = runtime.cri == Some(false);
+    is_cri_disabled.then(|| {
         "containerd's CRI plugin is disabled: remove `cri` from disabled_plugins in \
          /etc/containerd/config.toml and restart containerd"
             .to_owned()
@@ -76,21 +82,22 @@ fn lacks_runtime(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
 }
 
 fn cgroup_v1(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
-    let old = facts.cgroup_version == Some(1) && kubelet.version.has(&NO_CGROUP_V1);
-    (old && !kubelet.tolerates_cgroup_v1).then(|| {
-        format!(
-            "the host uses cgroup v1, so kubelet {} will not start: boot with \
+    let is_unsupported = facts.cgroup_version == Some(1) && kubelet.version.has(&NO_CGROUP_V1);
+    if !is_unsupported || kubelet.tolerates_cgroup_v1 {
+        return None;
+    }
+    Some(format!(
+        "the host uses cgroup v1, so kubelet {} will not start: boot with \
              systemd.unified_cgroup_hierarchy=1, or set `tolerate_cgroup_v1`",
-            kubelet.version
-        )
-    })
+        kubelet.version
+    ))
 }
 
 /// systemd sorts drop-ins by file name across directories, and the last command line wins.
 fn later_drop_in(facts: &Facts, ours: &str) -> Option<String> {
     let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
-    let mut all = facts.readiness.as_ref()?.kubelet_drop_ins.iter().flatten();
-    let later = all.find(|path| name(path) > name(ours))?;
+    let mut drop_ins = facts.readiness.as_ref()?.kubelet_drop_ins.iter().flatten();
+    let later = drop_ins.find(|path| name(path) > name(ours))?;
     Some(format!(
         "{later} sets the kubelet's command line and overrides Quorate's drop-in ({}): remove it, \
          or rename it to sort earlier",
