@@ -218,8 +218,8 @@ impl Settings {
     pub fn plain(&self) -> BTreeMap<&str, &str> {
         let public =
             |(name, value): &(&str, &str)| Self::is_secret(self.kind, name, value).is_none();
-        let all = self.values.iter().map(|(name, value)| (*name, value.as_str()));
-        all.filter(public).collect()
+        let settings = self.values.iter().map(|(name, value)| (*name, value.as_str()));
+        settings.filter(public).collect()
     }
 
     /// Returns the local files that these settings name.
@@ -253,14 +253,14 @@ impl Settings {
 
     /// Returns PEM data, given either inline or as a file path.
     pub(super) fn pem(&self, name: &'static str) -> Result<Option<Vec<u8>>, SettingError> {
-        let read = |text: &str| match is_pem(text) {
-            true => Ok(text.as_bytes().to_vec()),
-            false => std::fs::read(text).map_err(|error| {
-                let reason = "is not inline PEM, and reading the file";
-                invalid_setting(name, format!("{reason} {text:?} failed: {error}"))
-            }),
-        };
-        self.text(name).map(read).transpose()
+        let Some(text) = self.text(name) else { return Ok(None) };
+        if is_pem(text) {
+            return Ok(Some(text.as_bytes().to_vec()));
+        }
+        std::fs::read(text).map(Some).map_err(|error| {
+            let reason = "is not inline PEM, and reading the file";
+            invalid_setting(name, format!("{reason} {text:?} failed: {error}"))
+        })
     }
 
     /// Returns a setting as a number.

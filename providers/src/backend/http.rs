@@ -151,8 +151,8 @@ fn client(settings: &Settings) -> Result<Client, SettingError> {
         move |error: reqwest::Error| invalid_setting(name, format!("is invalid: {}", chain(&error)))
     };
     if let Some(pem) = settings.pem(PEM)? {
-        let all = reqwest::Certificate::from_pem_bundle(&pem).map_err(unusable(PEM))?;
-        builder = all.into_iter().fold(builder, reqwest::ClientBuilder::add_root_certificate);
+        let roots = reqwest::Certificate::from_pem_bundle(&pem).map_err(unusable(PEM))?;
+        builder = roots.into_iter().fold(builder, reqwest::ClientBuilder::add_root_certificate);
     }
     match (settings.pem(CERTIFICATE)?, settings.pem(KEY)?) {
         (Some(certificate), Some(key)) => {
@@ -238,16 +238,17 @@ impl Server {
     async fn once(request: RequestBuilder) -> Result<HttpResponse, String> {
         let explained = |error: reqwest::Error| {
             let text = chain(&error.without_url());
-            match text.contains("CertificateRequired") {
-                true => format!(
-                    "{text}: the server requires a client certificate; set client_certificate_pem \
-                     and client_private_key_pem"
-                ),
-                false => text,
+            if !text.contains("CertificateRequired") {
+                return text;
             }
+            format!(
+                "{text}: the server requires a client certificate; set client_certificate_pem and \
+                 client_private_key_pem"
+            )
         };
         let mut response = request.send().await.map_err(explained)?;
-        let (status, retry_after) = (response.status(), retry_after(&response));
+        let status = response.status();
+        let retry_after = retry_after(&response);
         let mut body = Vec::new();
         while let Some(part) = response.chunk().await.map_err(explained)? {
             body.extend_from_slice(&part);
@@ -309,8 +310,8 @@ impl Backend for HttpBackend {
     /// Compares the stored state first, because the protocol has no conditional write.
     fn write(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError> {
         let server = &self.0;
-        let now = self.read()?.map_or(Seen::Nothing, |snapshot| snapshot.seen());
-        if now != *over {
+        let stored = self.read()?.map_or(Seen::Nothing, |snapshot| snapshot.seen());
+        if stored != *over {
             return Err(StoreError::Changed { place: self.location() });
         }
         let mut url = server.address.clone();
@@ -318,10 +319,10 @@ impl Backend for HttpBackend {
             url.query_pairs_mut().append_pair("ID", id);
         }
         let answer = server.send("writing", &server.update, &url, Some(text.to_vec()))?;
-        match answer.status.is_success() {
-            true => Ok(Seen::text(text)),
-            false => Err(server.unexpected("writing", &answer)),
+        if !answer.status.is_success() {
+            return Err(server.unexpected("writing", &answer));
         }
+        Ok(Seen::text(text))
     }
 
     fn lock(&self, holder: &Holder) -> Result<Arc<dyn Lease>, StoreError> {
@@ -355,11 +356,12 @@ impl Backend for HttpBackend {
     }
 
     fn force_unlock(&self, id: &str) -> Result<(), StoreError> {
-        let answer = self.0.unlock(&LockInfo { id: id.to_owned(), ..LockInfo::default() })?;
-        match answer.status.is_success() {
-            true => Ok(()),
-            false => Err(self.0.unexpected("unlocking", &answer)),
+        let server = &self.0;
+        let answer = server.unlock(&LockInfo { id: id.to_owned(), ..LockInfo::default() })?;
+        if !answer.status.is_success() {
+            return Err(server.unexpected("unlocking", &answer));
         }
+        Ok(())
     }
 
     fn pause(&self) -> Duration {

@@ -77,7 +77,9 @@ fn builder(settings: &Settings) -> Result<AmazonS3Builder, SettingError> {
     }
     let path_style = settings.boolean("use_path_style", false)?;
     builder = builder.with_virtual_hosted_style_request(!path_style);
-    if let (Some(id), Some(key)) = (settings.text("access_key"), settings.text("secret_key")) {
+    if let Some(id) = settings.text("access_key")
+        && let Some(key) = settings.text("secret_key")
+    {
         builder = builder.with_access_key_id(id).with_secret_access_key(key);
     }
     Ok(match settings.text("token") {
@@ -107,7 +109,8 @@ impl Bucket {
 
     /// Reads an object. Returns `None` if it does not exist.
     fn get(&self, doing: &'static str, path: &Path) -> Result<Option<Snapshot>, StoreError> {
-        let (store, path) = (self.store.clone(), path.clone());
+        let store = self.store.clone();
+        let path = path.clone();
         self.request(doing, is_missing, async move {
             let got = store.get(&path).await?;
             let tag = got.meta.e_tag.clone();
@@ -126,7 +129,8 @@ impl Bucket {
         let is_refused = |error: &Error| {
             matches!(error, Error::AlreadyExists { .. } | Error::Precondition { .. })
         };
-        let (store, path) = (self.store.clone(), path.clone());
+        let store = self.store.clone();
+        let path = path.clone();
         let options = PutOptions { mode, ..PutOptions::default() };
         self.request(doing, is_refused, async move {
             store.put_opts(&path, PutPayload::from(text), options).await
@@ -139,7 +143,8 @@ impl Bucket {
     }
 
     fn remove_lock(&self) -> Result<(), StoreError> {
-        let (store, path) = (self.store.clone(), self.lock.clone());
+        let store = self.store.clone();
+        let path = self.lock.clone();
         self.request("unlocking", is_missing, async move { store.delete(&path).await }).map(drop)
     }
 }
