@@ -19,36 +19,45 @@ fn is_routable(address: &IpAddr) -> bool {
 
 /// Returns the host of a URL if it is a routable address or a DNS name, and so safe to pass to ssh.
 fn usable_host(url: &str) -> Option<&str> {
-    let is_name = |host| is_dns_name(host) && host != "localhost";
-    Some(host_of(url)).filter(|host| host.parse().map_or(is_name(host), |at| is_routable(&at)))
+    let host = host_of(url);
+    let is_usable = match host.parse() {
+        Ok(address) => is_routable(&address),
+        Err(_) => is_dns_name(host) && host != "localhost",
+    };
+    is_usable.then_some(host)
 }
 
 /// Returns where to reach a listed member over SSH: on the client network, unless the `first` host
 /// was reached on the peer network.
 pub(super) fn ssh_address(member: &ListedMember, first: &Probe) -> Result<String, Box<Diagnostic>> {
-    let is_peer = first.list.members.iter().any(|of| host_of(of.peer_url()) == first.reached_at);
-    let host = usable_host(member.client_url()).filter(|_| !is_peer);
+    let mut peer_hosts = first.list.members.iter().map(|listed| host_of(listed.peer_url()));
+    let is_on_peer_network = peer_hosts.any(|host| host == first.reached_at);
+    let host = if is_on_peer_network { None } else { usable_host(member.client_url()) };
     let host = host.or(usable_host(member.peer_url())).map(str::to_owned);
     host.ok_or_else(|| no_address(&member.name, member.peer_url()))
 }
 
-/// Returns the client address of the probed member `own`, and its other addresses and names.
+/// Returns the client address of the probed `member`, and its other addresses and names.
 pub(super) async fn of(
     look: &dyn Look,
     probe: &Probe,
-    own: &ListedMember,
+    member: &ListedMember,
 ) -> Result<(IpAddr, Network), Box<Diagnostic>> {
-    let peer = usable_host(own.peer_url()).ok_or_else(|| no_address(&own.name, own.peer_url()))?;
+    let peer = usable_host(member.peer_url())
+        .ok_or_else(|| no_address(&member.name, member.peer_url()))?;
     let client = probe.process.client_url().and_then(usable_host).unwrap_or(peer);
-    let address = resolve(look, probe, client, "listen-client-urls", ListedMember::client_url);
-    let peer_address = resolve(look, probe, peer, "listen-peer-urls", ListedMember::peer_url);
-    let (address, peer_address) = (address.await?, peer_address.await?);
+    let address =
+        resolve(look, probe, client, "listen-client-urls", ListedMember::client_url).await?;
+    let peer_address =
+        resolve(look, probe, peer, "listen-peer-urls", ListedMember::peer_url).await?;
     let name = |host: &str| is_dns_name(host).then(|| host.to_owned());
     let mut network = Network { dns_name: name(client), ..Network::default() };
     if peer_address != address || !is_dns_name(peer) && network.dns_name.is_some() {
         network.peer_address = Some(peer_address);
     }
-    network.peer_dns_name = name(peer).filter(|_| network.peer_host(address) != peer);
+    if network.peer_host(address) != peer {
+        network.peer_dns_name = name(peer);
+    }
     Ok((address, network))
 }
 
@@ -85,12 +94,15 @@ impl RunningMember {
     pub fn entry(&self) -> Value {
         let Network { peer_address, dns_name, peer_dns_name } = self.network.clone();
         let texts = [
-            ("peer_address", peer_address.map(|at| at.to_string())),
+            ("peer_address", peer_address.map(|address| address.to_string())),
             ("dns_name", dns_name),
             ("peer_dns_name", peer_dns_name),
         ];
         let texts = texts.into_iter().filter_map(|(name, text)| Some((name, Value::from(text?))));
-        let more: Vec<_> = texts.chain(self.is_learner.then(|| ("learner", true.into()))).collect();
+        let mut more: Vec<_> = texts.collect();
+        if self.is_learner {
+            more.push(("learner", true.into()));
+        }
         let address = Value::from(self.address.to_string());
         if more.is_empty() {
             address

@@ -25,9 +25,9 @@ impl RunningCluster {
 
     /// True if the CAs may sign the names that the modules add by default.
     pub(super) fn permits_default_sans(&self) -> bool {
-        let all: String =
+        let pems: String =
             self.authorities().into_iter().flat_map(|ca| [ca.certificates, ca.chain]).collect();
-        let cas = Certificate::bundle(&all).unwrap_or_default();
+        let cas = Certificate::bundle(&pems).unwrap_or_default();
         let names = self.members.iter().map(|member| &*member.name);
         let names = names.chain(["localhost", "127.0.0.1", "::1"]);
         let mut names = names.filter_map(|name| name.parse().ok());
@@ -38,17 +38,19 @@ impl RunningCluster {
 impl RunningMember {
     /// Returns the CA according to the files that the member's flags with `prefix` name.
     pub(super) fn authority(&self, prefix: &'static str) -> TrustedCa {
-        let [cas, own] = ["trusted-ca-file", "cert-file"].map(|flag| {
+        let file = |flag: &str| {
             let path = self.process.flag(&format!("{prefix}{flag}"));
             path.and_then(|path| self.text(path)).unwrap_or_default()
-        });
-        let (mut all, issuer) =
-            (Certificate::bundle(cas).unwrap_or_default(), bundle::issuer(cas, own));
-        all.sort_by_key(|ca| Some(ca) != issuer.as_ref());
-        let chain = Certificate::bundle(own).unwrap_or_default().into_iter().skip(1);
+        };
+        let ca_file = file("trusted-ca-file");
+        let cert_file = file("cert-file");
+        let issuer = bundle::issuer(ca_file, cert_file);
+        let mut trusted = Certificate::bundle(ca_file).unwrap_or_default();
+        trusted.sort_by_key(|ca| Some(ca) != issuer.as_ref());
+        let chain = Certificate::bundle(cert_file).unwrap_or_default().into_iter().skip(1);
         TrustedCa {
             prefix,
-            certificates: all.iter().map(Certificate::to_pem).collect(),
+            certificates: trusted.iter().map(Certificate::to_pem).collect(),
             chain: chain.filter(|ca| !ca.names_as_issuer(ca)).map(|ca| ca.to_pem()).collect(),
         }
     }

@@ -21,12 +21,12 @@ impl RunningCluster {
     pub fn ca_key_paths(&self) -> Vec<(&str, String)> {
         let keys = |member: &'_ RunningMember| member.ca_key_paths().into_iter();
         let members = self.members.iter();
-        members.flat_map(|one| keys(one).map(|path| (&*one.reached_at, path))).collect()
+        members.flat_map(|member| keys(member).map(|path| (&*member.reached_at, path))).collect()
     }
 
     /// Returns the warnings to show before the cluster is changed. `now` is a Unix timestamp.
     pub fn findings(&self, now: i64) -> Vec<Diagnostic> {
-        let all = [
+        let warnings = [
             self.copied_keys(),
             self.exposed_ca_key(),
             self.expiring_certificates(now),
@@ -36,7 +36,7 @@ impl RunningCluster {
             self.no_snapshot_timer(),
             self.unconfirmed_paths(),
         ];
-        all.into_iter().flatten().chain(self.unsafe_releases()).collect()
+        warnings.into_iter().flatten().chain(self.unsafe_releases()).collect()
     }
 
     fn list(&self, rows: impl Fn(&RunningMember) -> Vec<String>) -> Option<String> {
@@ -102,11 +102,12 @@ impl RunningCluster {
     /// Lists the settings that a member loses when it is removed from `keep_existing_config`.
     fn unpreserved_settings(&self) -> Option<Diagnostic> {
         let rows = self.list(|member| {
-            let pod = member.text(MANIFEST).filter(|_| member.is_pod());
+            let pod = if member.is_pod() { member.text(MANIFEST) } else { None };
             let pod = pod.and_then(|text| ParsedPod::parse(text).ok());
             let urls = member.process.flag("advertise-client-urls").unwrap_or_default();
             let urls = urls.split(',').skip(1).map(|url| format!("the client URL {url}"));
-            let unit = member.own_unit_settings().into_iter().filter(|of| !self.preserves(of));
+            let unit =
+                member.own_unit_settings().into_iter().filter(|setting| !self.preserves(setting));
             let unit = unit.map(|((input, name), _)| format!("{name}, unless you set `{input}`"));
             pod.iter().flat_map(ParsedPod::extras).chain(urls).chain(unit).collect()
         })?;
@@ -145,12 +146,14 @@ impl RunningCluster {
     }
 
     fn no_snapshot_timer(&self) -> Option<Diagnostic> {
-        let has_timer = self.members.iter().any(|member| member.files.contains_key(SNAPSHOTS));
+        if self.members.iter().any(|member| member.files.contains_key(SNAPSHOTS)) {
+            return None;
+        }
         let detail = "This cluster has no Quorate snapshot timer. Without a snapshot, it cannot \
                       be recovered if a majority of members lose their data.";
         let help = "After adopting the cluster, run `quorate snapshot save` to save a snapshot, \
                     and set `snapshots` in the module to schedule them.";
-        (!has_timer).then(|| Diagnostic::warning("No scheduled snapshots found", detail).help(help))
+        Some(Diagnostic::warning("No scheduled snapshots found", detail).help(help))
     }
 
     /// Warns once for each running etcd release that can lose or corrupt data.
@@ -174,10 +177,14 @@ impl RunningCluster {
 
 fn expiry_notice(path: &str, text: &str, now: i64) -> Option<String> {
     let info = Certificate::from_pem(text).ok()?.info().ok()?;
-    let [begin, end] = [info.not_before, info.not_after].map(|time| time.unix_timestamp());
+    let begin = info.not_before.unix_timestamp();
+    let end = info.not_after.unix_timestamp();
     let left = end - now;
     let is_due = left * 100 < (end - begin) * DUE_BELOW_PERCENT;
-    is_due.then(|| match left {
+    if !is_due {
+        return None;
+    }
+    Some(match left {
         ..0 => format!("{path} has expired"),
         _ => format!("{path} expires in {} days", left / 86_400),
     })
@@ -234,9 +241,9 @@ pub(super) mod tests {
         let arguments =
             "etcd\0--advertise-client-urls=https://10.0.0.6:2379,https://10.0.0.6:4001\0";
         second.process = Process::read(arguments, "", "0::/system.slice/etcd.service").unwrap();
-        let (runner, id) = (Runner::Systemd, "1".to_owned());
-        let warning =
-            RunningCluster { runner, id, members: vec![second] }.unpreserved_settings().unwrap();
+        let cluster =
+            RunningCluster { runner: Runner::Systemd, id: "1".to_owned(), members: vec![second] };
+        let warning = cluster.unpreserved_settings().unwrap();
         assert!(
             warning.detail.ends_with("10.0.0.6: the client URL https://10.0.0.6:4001"),
             "{warning:?}"

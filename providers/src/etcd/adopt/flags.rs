@@ -24,25 +24,30 @@ pub(super) fn inputs(members: &[RunningMember]) -> Vec<(&'static str, Value)> {
         urls.contains("://127.0.0.1:") || urls.contains("://[::1]:")
     });
     let metrics = metrics_urls(members);
-    let own = members.iter().map(|member| {
-        let single = custom_metrics_urls(member).filter(|_| metrics.is_none());
-        let single = single.map(|urls| (METRICS.to_owned(), urls.to_owned()));
-        extra_flags(member, on_loopback).into_iter().chain(single).collect()
-    });
-    let own: Vec<BTreeMap<String, String>> = own.collect();
+    let mut by_member: Vec<BTreeMap<String, String>> = Vec::new();
+    for member in members {
+        let mut flags = extra_flags(member, on_loopback);
+        // `metrics_urls` can only express URLs that all members share.
+        if metrics.is_none()
+            && let Some(urls) = custom_metrics_urls(member)
+        {
+            flags.insert(METRICS.to_owned(), urls.to_owned());
+        }
+        by_member.push(flags);
+    }
     let is_common = |(name, value): &(&String, &String)| {
-        own.iter().all(|flags| flags.get(*name) == Some(*value))
+        by_member.iter().all(|flags| flags.get(*name) == Some(*value))
     };
     let common: BTreeMap<&String, &String> =
-        own.iter().take(1).flatten().filter(is_common).collect();
-    let single = members.iter().zip(&own).filter_map(|(member, flags)| {
+        by_member.iter().take(1).flatten().filter(is_common).collect();
+    let single = members.iter().zip(&by_member).filter_map(|(member, flags)| {
         let single = flags.iter().filter(|(name, _)| !common.contains_key(name));
         Some((member.name.clone(), object(single)?))
     });
     let single: Vec<(String, Value)> = single.collect();
     let overrides: BTreeSet<&str> = LISTENERS
         .into_iter()
-        .filter(|name| own.iter().any(|flags| flags.contains_key(*name)))
+        .filter(|name| by_member.iter().any(|flags| flags.contains_key(*name)))
         .collect();
     let mut inputs = Vec::new();
     if on_loopback {
@@ -65,14 +70,15 @@ pub(super) fn inputs(members: &[RunningMember]) -> Vec<(&'static str, Value)> {
 fn object<'f>(flags: impl Iterator<Item = (&'f String, &'f String)>) -> Option<Value> {
     let mut flags =
         flags.map(|(name, value)| (name.as_str(), Value::from(value.as_str()))).peekable();
-    flags.peek().is_some().then(|| Value::object(flags))
+    flags.peek()?;
+    Some(Value::object(flags))
 }
 
 /// Returns the non-default metrics URLs if all members share them.
 fn metrics_urls(members: &[RunningMember]) -> Option<&str> {
     let mut urls = members.iter().map(custom_metrics_urls);
     let first = urls.next()?;
-    first.filter(|_| urls.all(|url| url == first))
+    if urls.all(|url| url == first) { first } else { None }
 }
 
 /// Returns a member's metrics URLs unless they are the loopback default.
@@ -85,7 +91,7 @@ fn custom_metrics_urls(member: &RunningMember) -> Option<&str> {
 fn default_member(member: &RunningMember, listens_on_loopback: bool) -> EtcdMember {
     let version = member.kubelet.unwrap_or(KubernetesVersion::OLDEST);
     let tag = member.version.clone();
-    let own =
+    let peer =
         Peer::new(&member.name, &url(&member.network.peer_host(member.address), member.ports.peer));
     EtcdMember {
         network: member.network.clone(),
@@ -93,7 +99,7 @@ fn default_member(member: &RunningMember, listens_on_loopback: bool) -> EtcdMemb
         listens_on_loopback,
         has_kubeadm_flags: member.is_pod() && member.kubelet.is_some(),
         image: EtcdImage { repository: String::new(), tag },
-        ..EtcdMember::initial(version, &member.name, member.address, &[own])
+        ..EtcdMember::initial(version, &member.name, member.address, &[peer])
     }
 }
 
@@ -109,8 +115,8 @@ fn extra_flags(member: &RunningMember, on_loopback: bool) -> BTreeMap<String, St
         let is_ignored = is_default || name == METRICS || IGNORED.contains(&name);
         is_settable && !is_ignored && release.is_none_or(|release| lint::has_flag(release, name))
     };
-    let all = member.process.flags.iter().filter(is_extra);
-    all.map(|(name, value)| (name.clone(), value.clone())).collect()
+    let extra = member.process.flags.iter().filter(is_extra);
+    extra.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// Splits a URL list so that it can be compared regardless of order.

@@ -35,15 +35,20 @@ impl RunningCluster {
         if data_dir != DATA_DIR {
             inputs.push(("data_dir", data_dir.into()));
         }
-        let (ports, default) = (self.members.first().map(|first| first.ports), Ports::default());
-        let Ports { client, peer, .. } = ports.unwrap_or(default);
-        inputs
-            .extend((client != default.client).then(|| ("client_port", i64::from(client).into())));
-        inputs.extend((peer != default.peer).then(|| ("peer_port", i64::from(peer).into())));
+        let default = Ports::default();
+        let Ports { client, peer, .. } = self.members.first().map_or(default, |first| first.ports);
+        if client != default.client {
+            inputs.push(("client_port", i64::from(client).into()));
+        }
+        if peer != default.peer {
+            inputs.push(("peer_port", i64::from(peer).into()));
+        }
         inputs.extend(self.san_inputs());
         // Static pods are not restricted by default. A restriction that the members already have is
         // among their flags.
-        inputs.extend((self.runner == Runner::Systemd).then(|| ("restrict_peers", false.into())));
+        if self.runner == Runner::Systemd {
+            inputs.push(("restrict_peers", false.into()));
+        }
         inputs.extend(flags::inputs(&self.members).into_iter().chain(self.unit_inputs()));
         inputs
     }
@@ -52,7 +57,7 @@ impl RunningCluster {
     fn common(&self, flag: &str) -> Option<&str> {
         let mut values = self.members.iter().map(|member| member.process.flag(flag));
         let first = values.next()?;
-        first.filter(|_| values.all(|value| value == first))
+        if values.all(|value| value == first) { first } else { None }
     }
 
     fn each(&self, object: &'static str, id: impl Fn(&RunningMember) -> Option<String>) -> Imports {
@@ -95,10 +100,8 @@ impl RunningCluster {
         });
         let found: BTreeMap<&str, &str> = found.collect();
         let is_everywhere = found.len() == self.members.len();
-        match found.values().all(|manifest| is_stacked(manifest) == is_everywhere) {
-            true => found,
-            false => BTreeMap::new(),
-        }
+        let is_uniform = found.values().all(|manifest| is_stacked(manifest) == is_everywhere);
+        if is_uniform { found } else { BTreeMap::new() }
     }
 
     /// Returns true if every member outside the control plane has the module's kubelet drop-in.
@@ -164,9 +167,11 @@ impl RunningCluster {
         }
         // All members have a separate peer certificate or CA, or none has.
         let is_separate = |flag| first.process.peer_flag(flag).is_some();
-        let peer_ca =
-            self.common("peer-trusted-ca-file").filter(|_| is_separate("trusted-ca-file"));
-        inputs.extend(peer_ca.map(|path| ("peer_ca_file", path.into())));
+        if is_separate("trusted-ca-file")
+            && let Some(path) = self.common("peer-trusted-ca-file")
+        {
+            inputs.push(("peer_ca_file", path.into()));
+        }
         let mut files = vec![("cert_file", "cert-file"), ("key_file", "key-file")];
         if is_separate("cert-file") {
             let peer = [("peer_cert_file", "peer-cert-file"), ("peer_key_file", "peer-key-file")];
@@ -220,31 +225,41 @@ impl RunningCluster {
     fn san_inputs(&self) -> Vec<(&'static str, Value)> {
         let is_common =
             |name: &String| self.members.iter().all(|member| member.sans.contains(name));
-        let list = |names: BTreeSet<String>| {
-            (!names.is_empty()).then(|| Value::tuple(names.into_iter().map(Value::from)))
-        };
+        let list = |names: BTreeSet<String>| Value::tuple(names.into_iter().map(Value::from));
         let has_defaults = self.permits_default_sans();
-        let common =
-            self.members.iter().flat_map(|of| of.extra_sans(has_defaults)).filter(is_common);
-        let own = self.members.iter().filter_map(|member| {
-            let names = member.extra_sans(has_defaults).filter(|name| !is_common(name));
-            Some((member.name.clone(), list(names.collect())?))
-        });
-        let own = Some(own.collect::<Vec<_>>()).filter(|own| !own.is_empty()).map(Value::object);
-        let defaults = ("default_sans", (!has_defaults).then(|| false.into()));
-        let inputs = [defaults, ("sans", list(common.collect())), ("member_sans", own)];
-        inputs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+        let mut common = BTreeSet::new();
+        let mut by_member = Vec::new();
+        for member in &self.members {
+            let (shared, individual): (BTreeSet<_>, BTreeSet<_>) =
+                member.extra_sans(has_defaults).partition(is_common);
+            common.extend(shared);
+            if !individual.is_empty() {
+                by_member.push((member.name.clone(), list(individual)));
+            }
+        }
+        let mut inputs = Vec::new();
+        if !has_defaults {
+            inputs.push(("default_sans", false.into()));
+        }
+        if !common.is_empty() {
+            inputs.push(("sans", list(common)));
+        }
+        if !by_member.is_empty() {
+            inputs.push(("member_sans", Value::object(by_member)));
+        }
+        inputs
     }
 }
 
 impl RunningMember {
     /// Returns the member's certified names, except those that the module adds by default.
     fn extra_sans(&self, has_defaults: bool) -> impl Iterator<Item = String> {
-        let own = self.name.to_lowercase();
+        let member_name = self.name.to_lowercase();
         let is_default = move |name: &String| {
-            *name == own || ["localhost", "127.0.0.1", "::1"].contains(&name.as_str())
+            *name == member_name || ["localhost", "127.0.0.1", "::1"].contains(&name.as_str())
         };
-        let (address, network) = (self.address, &self.network);
+        let address = self.address;
+        let network = &self.network;
         let advertised = [
             address.to_string(),
             network.peer_address.unwrap_or(address).to_string(),

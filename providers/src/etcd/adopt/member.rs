@@ -57,11 +57,12 @@ impl RunningMember {
         look: &dyn Look,
         probe: Probe,
     ) -> Result<RunningMember, Box<Diagnostic>> {
-        let own = probe.list.members.iter().find(|of| of.id == probe.status.header.member_id);
-        let own = own.cloned().unwrap_or_default();
-        let (address, network) = addresses::of(look, &probe, &own).await?;
+        let listed =
+            probe.list.members.iter().find(|member| member.id == probe.status.header.member_id);
+        let listed = listed.cloned().unwrap_or_default();
+        let (address, network) = addresses::of(look, &probe, &listed).await?;
         let Probe { host, reached_at, process, status, list } = probe;
-        let urls = [process.client_url().unwrap_or_default(), own.peer_url()];
+        let urls = [process.client_url().unwrap_or_default(), listed.peer_url()];
         let [client, peer] = urls.map(|url| port_of(url).unwrap_or_default());
         let packages = PACKAGES.map(|name| Query::Package { name: name.to_owned() });
         let first = [Query::Facts, Query::Unit { name: UNIT.to_owned() }].into_iter();
@@ -82,7 +83,7 @@ impl RunningMember {
         let texts = unit.iter().flat_map(|unit| unit.files.clone()).chain(process.certificates());
         let texts = texts.chain([MANIFEST, API_SERVER].map(str::to_owned));
         let others = list.members.iter().map(|member| host_of(member.peer_url()));
-        let copies = others.map(|at| format!("/tmp/{at}/pki/etcd/peer.key"));
+        let copies = others.map(|peer_host| format!("/tmp/{peer_host}/pki/etcd/peer.key"));
         let keys = process.ca_key_candidates().into_iter().chain(copies);
         let paths: Vec<(String, WantContent)> = (texts.map(|path| (path, WantContent::Always)))
             .chain(keys.map(|path| (path, WantContent::Never)))
@@ -94,17 +95,17 @@ impl RunningMember {
         let existing = existing.filter(|(_, reply)| matches!(reply, Reply::File(_)));
         let files =
             existing.map(|((path, _), reply)| (path, text(Some(reply)).unwrap_or_default()));
-        let (files, name, version) = (files.collect(), own.name, status.version);
+        let files = files.collect();
         let sans = certified_names(look, &host, &process, &files).await?;
         let mut member = Self {
-            name,
+            name: listed.name,
             address,
             network,
             ports: Ports { client, peer, ..Ports::default() },
-            is_learner: own.is_learner,
+            is_learner: listed.is_learner,
             reached_at,
             process,
-            version,
+            version: status.version,
             kubelet,
             packages,
             unit,
@@ -120,7 +121,10 @@ impl RunningMember {
 
     /// Returns the image in the member's manifest.
     pub(super) fn image(&self) -> Option<String> {
-        let pod = ParsedPod::parse(self.text(MANIFEST).filter(|_| self.is_pod())?).ok()?;
+        if !self.is_pod() {
+            return None;
+        }
+        let pod = ParsedPod::parse(self.text(MANIFEST)?).ok()?;
         pod.image().map(str::to_owned)
     }
 
@@ -172,7 +176,8 @@ async fn certified_names(
     let pairs = process.key_pairs();
     let keys = ask(look, host, pairs.iter().map(|[_, key]| file(key)).collect()).await?;
     let names = pairs.iter().zip(keys).filter_map(|([path, _], key)| {
-        let (pem, Reply::File(key)) = (files.get(path)?, key) else { return None };
+        let pem = files.get(path)?;
+        let Reply::File(key) = key else { return None };
         let info = Certificate::from_pem(pem).ok()?.info().ok()?;
         let has_key = PrivateKey::public_fingerprint(&key.content?)? == info.key_fingerprint;
         (has_key && bundle::trusts(cas(path)?, pem)).then_some(info.alt_names)

@@ -76,7 +76,8 @@ pub async fn discover(
     let probe_named = async |name: &String| probe_host(look, host_for(name), name.clone()).await;
     let mut probes = all(join_all(named.iter().map(probe_named)).await)?;
     let first = probes.iter().find(|probe| !probe.list.members.is_empty()).ok_or_else(no_voter)?;
-    let (id, listed) = (first.list.header.cluster_id.clone(), first.list.members.clone());
+    let id = first.list.header.cluster_id.clone();
+    let listed = first.list.members.clone();
     if let Some(unstarted) = first.list.members.iter().find(|member| member.name.is_empty()) {
         let detail =
             format!("{} was added to the cluster but has never started.", unstarted.peer_url());
@@ -101,9 +102,13 @@ pub async fn discover(
     let others = all(join_all(missing.iter().map(probe_listed)).await)?;
     probes.extend(others);
     for probe in &mut probes {
-        let own = listed.iter().find(|member| member.id == probe.status.header.member_id);
-        if let Some(own) = own.filter(|own| own.is_learner && probe.list.members.is_empty()) {
-            unsupported::check_member(&probe.process, own, &probe.reached_at)?;
+        let entry = listed.iter().find(|member| member.id == probe.status.header.member_id);
+        // A learner does not return the member list.
+        if let Some(entry) = entry
+            && entry.is_learner
+            && probe.list.members.is_empty()
+        {
+            unsupported::check_member(&probe.process, entry, &probe.reached_at)?;
             probe.list.members.clone_from(&listed);
         }
     }
@@ -152,11 +157,12 @@ async fn not_found(
 /// Fails unless every host lists exactly the probed members, with the same names and URLs.
 fn check_member_lists(probes: &[Probe]) -> Result<(), Box<Diagnostic>> {
     let list = |probe: &Probe| {
-        let entry = |one: &ListedMember| {
-            let role = if one.is_learner { ", learner" } else { "" };
-            format!("{} ({}, {}{role})", one.name, one.id, one.peer_url())
+        let entry = |member: &ListedMember| {
+            let role = if member.is_learner { ", learner" } else { "" };
+            format!("{} ({}, {}{role})", member.name, member.id, member.peer_url())
         };
-        Vec::from_iter(BTreeSet::from_iter(probe.list.members.iter().map(entry))).join(", ")
+        let entries: BTreeSet<String> = probe.list.members.iter().map(entry).collect();
+        entries.into_iter().collect::<Vec<_>>().join(", ")
     };
     let probed: BTreeSet<_> = probes.iter().map(|probe| &probe.status.header.member_id).collect();
     let agrees = |probe: &Probe| {
@@ -232,7 +238,8 @@ async fn probe_host(
         let help = "Specify hosts that run etcd members, and start any stopped members first.";
         return Err(refused(NO_MEMBER, detail, help));
     };
-    let url = process.client_url().filter(|_| process.has_tls()).ok_or_else(|| {
+    let tls_url = if process.has_tls() { process.client_url() } else { None };
+    let url = tls_url.ok_or_else(|| {
         let detail = format!("The member on {reached_at} serves clients without TLS.");
         let help = "Quorate requires mutual TLS for clients and peers. See docs/adopt.md to enable \
                     TLS on a running cluster in stages.";
@@ -249,8 +256,10 @@ async fn probe_host(
     let is_learner = response.is_learner();
     match (response.status, response.list) {
         (Ok(status), Ok(list)) => {
-            let own = list.members.iter().find(|member| member.id == status.header.member_id);
-            own.map_or(Ok(()), |own| unsupported::check_member(&process, own, &reached_at))?;
+            let id = &status.header.member_id;
+            if let Some(entry) = list.members.iter().find(|member| member.id == *id) {
+                unsupported::check_member(&process, entry, &reached_at)?;
+            }
             Ok(Probe { host, reached_at, process, status, list })
         }
         // A learner reports its status but rejects member list requests.

@@ -25,8 +25,9 @@ impl Mounts {
         if self.own == self.host {
             return Some(path.to_owned());
         }
-        let (own, host) = (table(&self.own), table(&self.host));
-        let mount = covering(&own, path)?;
+        let container = table(&self.own);
+        let host = table(&self.host);
+        let mount = covering(&container, path)?;
         let on_device = format!("{}{}", bare(mount.root), below(path, mount.at)?);
         // A container's root is ephemeral. A unit with private mounts shares the host's root.
         let is_same_filesystem = |known: &&Mount<'_>| {

@@ -43,13 +43,12 @@ pub(in crate::etcd) async fn running(
     host: &Host,
 ) -> Result<Option<Process>, WorldError> {
     let found = look.ask(host, vec![Query::Executable { name: "etcd".to_owned() }]).await?;
-    let Some(Reply::Processes(pids)) =
-        found.first().filter(|all| **all != Reply::Processes(Vec::new()))
-    else {
+    let Some(Reply::Processes(pids)) = found.first() else { return Ok(None) };
+    if pids.is_empty() {
         return Ok(None);
-    };
-    let of = |pid: &u32| FILES.map(|name| file(&format!("/proc/{pid}/{name}")));
-    let files = [file("/proc/self/mountinfo")].into_iter().chain(pids.iter().flat_map(of));
+    }
+    let proc_files = |pid: &u32| FILES.map(|name| file(&format!("/proc/{pid}/{name}")));
+    let files = [file("/proc/self/mountinfo")].into_iter().chain(pids.iter().flat_map(proc_files));
     let replies = look.ask(host, files.collect()).await?;
     let texts: Vec<String> =
         replies.iter().map(|reply| text(Some(reply)).unwrap_or_default()).collect();
@@ -85,7 +84,8 @@ impl Process {
         let variables = environment.split('\0').collect::<Vec<_>>().join("\n");
         let mut flags = SettingsFormat::Environment.read(&variables);
         flags.extend(flags_in(arguments));
-        let (supervisor, mounts) = (supervisor(cgroup), Mounts::default());
+        let supervisor = supervisor(cgroup);
+        let mounts = Mounts::default();
         let mut paths = cgroup.lines().filter_map(|line| line.splitn(3, ':').nth(2));
         let is_trusted = paths.clone().any(is_started_by_root);
         let is_unprivileged = paths.any(|path| {
@@ -114,9 +114,9 @@ impl Process {
 
     /// Maps path flags to host paths, dropping those that exist only inside the container.
     fn on_host(&self, flags: Flags) -> Flags {
-        let on_host = |(name, value): (String, String)| match value.starts_with('/') {
-            true => Some((name, self.mounts.on_host(&value)?)),
-            false => Some((name, value)),
+        let on_host = |(name, value): (String, String)| {
+            let value = if value.starts_with('/') { self.mounts.on_host(&value)? } else { value };
+            Some((name, value))
         };
         flags.into_iter().filter_map(on_host).collect()
     }
@@ -163,12 +163,14 @@ impl Process {
     /// peer certificate of the same CA is preferred, because it must allow client authentication.
     pub fn credentials(&self) -> Credentials {
         let shares_ca = self.flag("peer-trusted-ca-file") == self.flag("trusted-ca-file");
-        let peer = |name| self.peer_flag(name).filter(|_| shares_ca);
+        let peer = |name| if shares_ca { self.peer_flag(name) } else { None };
         let file = |name| peer(name).or(self.flag(name)).unwrap_or_default().to_owned();
         let has_untrusted_ca = !self.is_trusted;
-        match self.kubeadm_dir().filter(|_| self.supervisor == Supervisor::Kubelet) {
-            Some(dir) => Credentials { has_untrusted_ca, ..Credentials::healthcheck(dir) },
-            None => Credentials {
+        match self.kubeadm_dir() {
+            Some(dir) if self.supervisor == Supervisor::Kubelet => {
+                Credentials { has_untrusted_ca, ..Credentials::healthcheck(dir) }
+            }
+            _ => Credentials {
                 ca_file: file("trusted-ca-file"),
                 cert_file: file("cert-file"),
                 key_file: file("key-file"),
@@ -185,9 +187,9 @@ impl Process {
     /// Returns the paths of the CA, server, peer and client certificates.
     pub fn certificates(&self) -> Vec<String> {
         let flags = ["trusted-ca-file", "cert-file", "peer-cert-file"];
-        match self.kubeadm_dir().filter(|_| self.supervisor == Supervisor::Kubelet) {
-            Some(dir) => kubeadm_certificates(dir),
-            None => {
+        match self.kubeadm_dir() {
+            Some(dir) if self.supervisor == Supervisor::Kubelet => kubeadm_certificates(dir),
+            _ => {
                 let paths = flags.iter().filter_map(|name| self.flag(name));
                 paths.chain(self.peer_flag("trusted-ca-file")).map(str::to_owned).collect()
             }
@@ -204,8 +206,8 @@ impl Process {
             }
             _ => None,
         };
-        let own = self.certificates().into_iter().skip(1);
-        own.filter_map(|path| key(&path).map(|key| [path, key])).collect()
+        let leaves = self.certificates().into_iter().skip(1);
+        leaves.filter_map(|path| key(&path).map(|key| [path, key])).collect()
     }
 
     /// Returns the candidate CA key paths next to the CA certificate: `ca.key` and `ca-key.pem`.
@@ -231,7 +233,7 @@ fn is_started_by_root(path: &str) -> bool {
 fn is_workload(path: &str) -> bool {
     let is_uuid = |text: &str| {
         let groups =
-            text.split(['-', '_']).take_while(|it| it.bytes().all(|b| b.is_ascii_hexdigit()));
+            text.split(['-', '_']).take_while(|group| group.bytes().all(|b| b.is_ascii_hexdigit()));
         groups.map(str::len).take(4).eq([8, 4, 4, 4])
     };
     path.split("pod").skip(1).any(is_uuid)

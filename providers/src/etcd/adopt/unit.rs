@@ -17,14 +17,20 @@ impl RunningMember {
         let in_unit = self.unit_settings("Environment").filter_map(shlex::split).flatten();
         let in_file = file.lines().filter_map(shlex::split).map(|words| words.join(" "));
         let command = self.unit_setting("ExecStart").unwrap_or_default();
-        let variables = in_unit.map(|of| of.replace("%%", "%")).chain(in_file).filter_map(|pair| {
-            let (name, value) = pair.split_once('=')?;
-            let mut words = command.split(|c: char| !c.is_alphanumeric() && c != '_');
-            let is_flag = name.starts_with("ETCD") || words.any(|word| word == name);
-            (!is_flag).then(|| (("extra_envs", name.to_owned()), value.to_owned()))
-        });
+        let variables =
+            in_unit.map(|pair| pair.replace("%%", "%")).chain(in_file).filter_map(|pair| {
+                let (name, value) = pair.split_once('=')?;
+                let mut words = command.split(|c: char| !c.is_alphanumeric() && c != '_');
+                let is_flag = name.starts_with("ETCD") || words.any(|word| word == name);
+                if is_flag {
+                    return None;
+                }
+                Some((("extra_envs", name.to_owned()), value.to_owned()))
+            });
         let set = DIRECTIVES.iter().filter_map(|(name, _)| Some((*name, self.unit_setting(name)?)));
-        let set = set.filter(|pair| *pair != ("LimitNOFILE", "65536") && !pair.1.is_empty());
+        let set = set.filter(|&(name, value)| {
+            (name, value) != ("LimitNOFILE", "65536") && !value.is_empty()
+        });
         let set = set.map(|(name, value)| (("unit_settings", name.to_owned()), value.to_owned()));
         set.chain(variables).collect()
     }
@@ -37,13 +43,15 @@ impl RunningCluster {
         let pair = format!("{name}={value}").to_uppercase();
         self.members.iter().all(|member| member.own_unit_settings().get(key) == Some(value))
             && validate(&Value::object([(&**name, value.as_str().into())])).is_none()
-            && !["PASS", "SECRET", "TOKEN", "KEY", "AUTH", "@"].iter().any(|of| pair.contains(of))
+            && !["PASS", "SECRET", "TOKEN", "KEY", "AUTH", "@"]
+                .iter()
+                .any(|word| pair.contains(word))
     }
 
     pub(super) fn unit_inputs(&self) -> impl Iterator<Item = (&'static str, Value)> {
-        let all = self.members.iter().take(1).flat_map(RunningMember::own_unit_settings);
+        let settings = self.members.iter().take(1).flat_map(RunningMember::own_unit_settings);
         let mut inputs: BTreeMap<_, Vec<(String, Value)>> = BTreeMap::new();
-        for ((input, name), value) in all.filter(|setting| self.preserves(setting)) {
+        for ((input, name), value) in settings.filter(|setting| self.preserves(setting)) {
             inputs.entry(input).or_default().push((name, value.into()));
         }
         inputs.into_iter().map(|(input, entries)| (input, Value::object(entries)))

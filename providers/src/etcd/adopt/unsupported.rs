@@ -96,35 +96,38 @@ const SHARED: [Shared; 10] = [
     ("ports", |member| Some(format!("{} and {}", member.ports.client, member.ports.peer))),
     // Root prepares these paths for the service user, who can falsify the flags of its process.
     ("WAL, log or socket paths", |member| {
-        let flags = member.process.flags.iter().filter(|_| !member.is_pod());
-        Some(
-            Vec::from_iter(written_paths(flags.map(|(name, value)| (&**name, &**value))))
-                .join(", "),
-        )
+        if member.is_pod() {
+            return Some(String::new());
+        }
+        let flags = member.process.flags.iter().map(|(name, value)| (&**name, &**value));
+        Some(written_paths(flags).into_iter().collect::<Vec<_>>().join(", "))
     }),
     ("data directories", |member| member.process.flag("data-dir").map(str::to_owned)),
     ("images", RunningMember::image),
     ("certificate directories", |member| {
-        let dirs = ["cert-file", "key-file"].map(|flag| member.process.flag(flag).map(parent));
-        match member.is_pod() {
-            true => member.process.kubeadm_dir().map(str::to_owned),
-            false => Some(dirs.map(Option::unwrap_or_default).join(", ")),
+        if member.is_pod() {
+            return member.process.kubeadm_dir().map(str::to_owned);
         }
+        let dirs = ["cert-file", "key-file"].map(|flag| member.process.flag(flag).map(parent));
+        Some(dirs.map(Option::unwrap_or_default).join(", "))
     }),
     ("peer certificate directories or CA files", |member| {
         let dirs = ["cert-file", "key-file"].map(|flag| member.process.peer_flag(flag).map(parent));
         let paths = dirs.into_iter().chain([member.process.peer_flag("trusted-ca-file")]);
-        Some(Vec::from_iter(paths.flatten()).join(", "))
+        Some(paths.flatten().collect::<Vec<_>>().join(", "))
     }),
     ("intermediate CAs (SHA-256)", |member| {
         let chains = ["", "peer-"].map(|prefix| bundle::digest(&member.authority(prefix).chain));
         Some(chains.map(|digest| digest.unwrap_or("none".to_owned())).join(", "))
     }),
     ("binaries", |member| {
-        (!member.is_pod()).then(|| format!("{} {}", member.process.executable, member.version))
+        if member.is_pod() {
+            return None;
+        }
+        Some(format!("{} {}", member.process.executable, member.version))
     }),
     ("users", |member| Some(member.user().to_owned())),
-    ("settings files", |member| member.settings_file().filter(|_| !member.is_pod())),
+    ("settings files", |member| if member.is_pod() { None } else { member.settings_file() }),
 ];
 
 /// Rejects members that a single module cannot describe together.
@@ -157,7 +160,8 @@ pub(super) fn check_all(members: &[RunningMember]) -> Result<(), Box<Diagnostic>
         }
     }
     let differs = |flag: &&str| {
-        different(members, |of| bundle::digest(of.text(of.process.flag(flag)?)?)).is_some()
+        different(members, |member| bundle::digest(member.text(member.process.flag(flag)?)?))
+            .is_some()
     };
     if let Some(flag) = ["trusted-ca-file", "peer-trusted-ca-file"].into_iter().find(differs) {
         let paths = |member: &RunningMember| member.process.flag(flag).map(str::to_owned);
