@@ -22,7 +22,8 @@ pub(super) struct Pinned {
 impl Checksums {
     /// Parses a list. The error does not quote the text, which could be any file.
     pub fn parse(bytes: &[u8]) -> Result<Checksums, String> {
-        let (text, mut all) = (String::from_utf8_lossy(bytes), BTreeMap::new());
+        let text = String::from_utf8_lossy(bytes);
+        let mut sums = BTreeMap::new();
         let is_sha256 = |sum: &str| sum.len() == 64 && sum.bytes().all(|b| b.is_ascii_hexdigit());
         for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
             match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -30,14 +31,14 @@ impl Checksums {
                 [sum, name] if is_sha256(sum) => {
                     let name = name.trim_start_matches('*').trim_start_matches("./");
                     let sum = sum.to_ascii_lowercase();
-                    if *all.entry(name.to_owned()).or_insert_with(|| sum.clone()) != sum {
+                    if *sums.entry(name.to_owned()).or_insert_with(|| sum.clone()) != sum {
                         return Err(format!("line {number} contradicts an earlier line"));
                     }
                 }
                 _ => return Err(format!("line {number} is not a checksum and a file name")),
             }
         }
-        Ok(Checksums(all))
+        Ok(Checksums(sums))
     }
 
     /// Adds checksums. One that is already listed is never replaced.

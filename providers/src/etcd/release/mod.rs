@@ -61,8 +61,10 @@ fn no_version(value: &Value) -> Option<String> {
     let text = value.as_str()?;
     let release = text.parse::<EtcdVersion>().map(|version| version.release());
     let is_valid = release.is_ok_and(|r| r.to_string() == text && r >= EtcdRelease::v3(4, 0));
-    (!is_valid)
-        .then(|| format!("`{text}` is not an etcd release since 3.4, such as {DEFAULT_VERSION}"))
+    if is_valid {
+        return None;
+    }
+    Some(format!("`{text}` is not an etcd release since 3.4, such as {DEFAULT_VERSION}"))
 }
 
 /// Validates an architecture. It comes from an untrusted host, and becomes part of a local path.
@@ -76,7 +78,10 @@ fn no_arch(value: &Value) -> Option<String> {
 fn no_mirror(value: &Value) -> Option<String> {
     let (scheme, rest) = value.as_str()?.split_once("://")?;
     let is_valid = matches!(scheme, "http" | "https") && !rest.split('/').next()?.contains('@');
-    (!is_valid).then(|| "a mirror must be a directory, or an HTTP(S) URL without a login".into())
+    if is_valid {
+        return None;
+    }
+    Some("a mirror must be a directory, or an HTTP(S) URL without a login".into())
 }
 
 impl Release {
@@ -103,9 +108,10 @@ impl Release {
 
     /// Returns the names of the binaries. `etcdutl` was added in etcd 3.5.
     fn binaries(&self) -> &'static [&'static str] {
-        match self.version.starts_with("3.4.") {
-            true => &["etcd", "etcdctl"],
-            false => &["etcd", "etcdctl", "etcdutl"],
+        if self.version.starts_with("3.4.") {
+            &["etcd", "etcdctl"]
+        } else {
+            &["etcd", "etcdctl", "etcdutl"]
         }
     }
 }

@@ -89,7 +89,8 @@ impl ReleaseStore {
                 format!("Cannot fetch etcd: {problem}."),
             ));
         }
-        let (version, mirror) = (DEFAULT_VERSION.to_owned(), mirror.map(str::to_owned));
+        let version = DEFAULT_VERSION.to_owned();
+        let mirror = mirror.map(str::to_owned);
         let release = Release { version, arch: arch.to_owned(), mirror };
         self.provide(&release, &self.pinned(&release)?)
     }
@@ -106,11 +107,13 @@ impl ReleaseStore {
         let changes = plan.objects.iter().filter_map(|object| object.change.planned());
         let uploads = changes.filter(|planned| !planned.steps.is_empty());
         let sources = uploads.filter_map(|planned| attrs::text(&planned.after, "source"));
-        let mut needed: BTreeSet<&Path> = sources.filter_map(|at| Path::new(at).parent()).collect();
+        let mut needed: BTreeSet<&Path> =
+            sources.filter_map(|source| Path::new(source).parent()).collect();
         for (_, (_, read)) in observed.data.iter().filter(|(addr, _)| &*addr.block.kind == KIND) {
             let contents = Contents::of(read);
             if let Ok(release) = Release::read(read)
-                && let Some((archive, binaries)) = contents.sha256().zip(contents.checksums())
+                && let Some(archive) = contents.sha256()
+                && let Some(binaries) = contents.checksums()
                 && needed.remove(Path::new(&release.directory()))
             {
                 self.provide(&release, &Pinned { archive, binaries })?;
@@ -132,16 +135,17 @@ impl ReleaseStore {
     }
 
     fn add_to_lock(&self, release: &Release, mut lock: Checksums) -> Result<Pinned, Diagnostic> {
-        let (name, sums) = (release.name(), release.location("SHA256SUMS"));
+        let name = release.name();
+        let sums = release.location("SHA256SUMS");
         if !lock.0.contains_key(&release.archive()) {
             if self.is_frozen {
                 return Err(not_locked(release));
             }
             let published = Checksums::parse(&self.download(release, &sums)?);
-            let published = published.map_err(|reason| invalid(&sums, &reason))?.0.into_iter();
+            let Checksums(published) = published.map_err(|reason| invalid(&sums, &reason))?;
             // Pin all architectures now, so that a later host does not depend on the mirror's list.
             let prefix = format!("etcd-v{}-linux-", release.version);
-            lock.add(published.filter(|(file, _)| file.starts_with(&prefix)));
+            lock.add(published.into_iter().filter(|(file, _)| file.starts_with(&prefix)));
         }
         let unlisted = || invalid(&sums, &format!("it does not list {}", release.archive()));
         let binaries =
@@ -225,7 +229,8 @@ fn read_lock() -> Result<Checksums, Diagnostic> {
 }
 
 fn not_locked(release: &Release) -> Diagnostic {
-    let (archive, sums) = (release.archive(), release.location("SHA256SUMS"));
+    let archive = release.archive();
+    let sums = release.location("SHA256SUMS");
     let detail = format!("{LOCK_FILE} has no checksum for {archive}. No host was changed.");
     Diagnostic::error("etcd release is not locked", detail).help(format!(
         "Run \"quorate plan\" without -input=false, or copy the archive's line from {sums} to \
