@@ -81,7 +81,7 @@ pub(crate) fn ask_for_content(data_dir: &str, wal_dir: String) -> [Query; 2] {
 /// (`internal/common/meta.go`). The file can be larger: current releases preallocate 16 MiB.
 pub(crate) fn used_size(head: &[u8]) -> Option<u64> {
     const MAGIC: u32 = 0xED0C_DAED;
-    let u32_at = |at: usize| Some(u32::from_le_bytes(*head.get(at..)?.first_chunk()?));
+    let u32_at = |offset: usize| Some(u32::from_le_bytes(*head.get(offset..)?.first_chunk()?));
     let pages = u64::from_le_bytes(*head.get(56..)?.first_chunk()?);
     (u32_at(16)? == MAGIC).then_some(pages.saturating_mul(u32_at(24)?.into()))
 }
@@ -127,7 +127,8 @@ pub(crate) fn stale_data_warning(host: &Host, data_dir: &str) -> Diagnostic {
 pub(crate) fn in_use(host: &Host, data_dir: &str) -> Refusal {
     let summary = "Existing etcd data is not in the state";
     let detail = format!("{data_dir} on {host} already contains the data of an etcd member.");
-    let (host, path) = (host.to_string(), data_dir.to_owned());
+    let host = host.to_string();
+    let path = data_dir.to_owned();
     let obstacle = Obstacle { host, path, in_use: Some(summary), removed_by: None };
     Refusal::of("data_dir", Diagnostic::error(summary, detail).because_of(obstacle))
 }

@@ -233,8 +233,8 @@ impl EtcdMember {
         let peer_address = self.network.peer_address.unwrap_or(self.advertise_address);
         args.push(Arg::new("listen-peer-urls", https(peer_address, self.ports.peer)));
         if !self.listens_on_loopback {
-            let own = https(self.advertise_address, self.ports.client);
-            args.push(Arg::new("listen-client-urls", own));
+            let client_url = https(self.advertise_address, self.ports.client);
+            args.push(Arg::new("listen-client-urls", client_url));
         } else if self.ports.client != Ports::default().client {
             args.push(self.default_listeners());
         }
@@ -249,7 +249,8 @@ impl EtcdMember {
     }
 
     fn default_listeners(&self) -> Arg {
-        let urls = [self.loopback(), self.advertise_address].map(|at| https(at, self.ports.client));
+        let urls = [self.loopback(), self.advertise_address]
+            .map(|address| https(address, self.ports.client));
         Arg::new("listen-client-urls", urls.join(","))
     }
 
@@ -291,16 +292,19 @@ impl EtcdMember {
     /// release of a package may be unknown, so the old flag is used for as long as etcd has it.
     fn corrupt_check(&self, release: Option<EtcdRelease>) -> Option<Arg> {
         let is_set = self.extra_args.iter().any(|arg| arg.value.contains("InitialCorruptCheck"));
-        (!is_set).then(|| match release >= Some(EtcdRelease::v3(7, 0)) {
-            true => Arg::new("feature-gates", "InitialCorruptCheck=true"),
-            false => Arg::new("experimental-initial-corrupt-check", "true"),
-        })
+        if is_set {
+            None
+        } else if release >= Some(EtcdRelease::v3(7, 0)) {
+            Some(Arg::new("feature-gates", "InitialCorruptCheck=true"))
+        } else {
+            Some(Arg::new("experimental-initial-corrupt-check", "true"))
+        }
     }
 
     fn safety_flags(&self) -> Vec<Arg> {
         let image: Option<EtcdVersion> = self.image.tag.parse().ok();
         if self.tls.is_some() {
-            return Vec::from_iter(self.corrupt_check(image.map(|etcd| etcd.release())));
+            return self.corrupt_check(image.map(|etcd| etcd.release())).into_iter().collect();
         }
         if !self.has_kubeadm_flags {
             return Vec::new();

@@ -181,8 +181,10 @@ pub(crate) fn resolve(config: &Value, proposed: &Value) -> Result<Value, Refusal
 /// its own kubelet does not choose another etcd.
 pub(crate) fn with_cluster_version(proposed: &Value, cluster: Option<&ObservedCluster>) -> Value {
     let is_open = attrs::any_unknown(proposed, &[Names::<Inputs>::kubernetes_version]);
-    let members = cluster.filter(|_| is_open).into_iter().flat_map(|all| all.members.values());
-    let versions = members.filter_map(|of| Inputs::of(of.stored.as_ref()?).kubernetes_version());
+    let deciding_cluster = if is_open { cluster } else { None };
+    let members = deciding_cluster.into_iter().flat_map(|cluster| cluster.members.values());
+    let versions =
+        members.filter_map(|member| Inputs::of(member.stored.as_ref()?).kubernetes_version());
     let oldest = versions.min_by_key(|text| kubernetes(text).ok().map(KubernetesVersion::minor));
     attrs::with(proposed, oldest.map(Inputs::kubernetes_version))
 }
@@ -219,16 +221,18 @@ pub(crate) fn of(
 ) -> Result<EtcdMember, Refusal> {
     let inputs = Inputs::read(object)?;
     let Inputs { name, mut cluster, .. } = inputs;
-    let ((advertised, network), ports) = (network(object)?, ports(object)?);
-    let (own, is_learner) = (network.peer_host(advertised), is_learner(object));
-    if is_learner && cluster.insert(name.clone(), own.clone()).is_some() {
+    let (advertised, network) = network(object)?;
+    let ports = ports(object)?;
+    let peer_host = network.peer_host(advertised);
+    let is_learner = is_learner(object);
+    if is_learner && cluster.insert(name.clone(), peer_host.clone()).is_some() {
         let detail = format!("`cluster` lists only voting members, but {name} is a learner.");
         return Err(attrs::invalid("cluster", detail));
     }
-    let peer = |(name, at): (&String, &String)| Peer::new(name, &url(at, ports.peer));
+    let peer = |(name, host): (&String, &String)| Peer::new(name, &url(host, ports.peer));
     let peers: Vec<Peer> = cluster.iter().map(peer).collect();
-    if !peers.contains(&peer((&name, &own))) {
-        return Err(not_a_member(&name, &own));
+    if !peers.contains(&peer((&name, &peer_host))) {
+        return Err(not_a_member(&name, &peer_host));
     }
     Ok(EtcdMember {
         network,
@@ -252,16 +256,16 @@ pub(crate) fn wait_timeout(object: &Value) -> Option<Duration> {
 /// Returns true if two lists name the same CAs, in any order.
 fn trusts_same(a: &Value, b: &Value) -> bool {
     let names = |list: &Value| -> BTreeSet<String> {
-        let all = list.elements().unwrap_or_default().iter();
-        all.filter_map(|name| name.as_str().map(str::to_owned)).collect()
+        let elements = list.elements().unwrap_or_default().iter();
+        elements.filter_map(|name| name.as_str().map(str::to_owned)).collect()
     };
     names(a) == names(b)
 }
 
 /// Returns true if two bundles have the same digest, which ignores the order of the CAs.
 fn has_same_cas(a: &Value, b: &Value) -> bool {
-    let [a, b] = [a, b].map(|pem| pem.as_str().and_then(bundle::digest));
-    a.is_some() && a == b
+    let digest = |pem: &Value| pem.as_str().and_then(bundle::digest);
+    digest(a).is_some_and(|first| Some(first) == digest(b))
 }
 
 /// Returns the marker that makes the runner restart a member when its CAs or revocations change.
@@ -269,11 +273,14 @@ fn has_same_cas(a: &Value, b: &Value) -> bool {
 pub(crate) fn restarted_for(prior: &Value, wanted: &Value) -> Option<String> {
     let mut names = Inputs::of(wanted).trusted_cas()?;
     names.sort_unstable();
-    let [before, after] = [prior, wanted].map(|object| object.attr(Names::<Inputs>::trusted_cas));
-    if before.zip(after).is_some_and(|(before, after)| !trusts_same(before, after)) {
+    if let Some(before) = prior.attr(Names::<Inputs>::trusted_cas)
+        && let Some(after) = wanted.attr(Names::<Inputs>::trusted_cas)
+        && !trusts_same(before, after)
+    {
         return Some(names.join(","));
     }
-    let [before, after] = [prior, wanted].map(|object| LoadedCas::of(object).revoked_serials());
+    let before = LoadedCas::of(prior).revoked_serials();
+    let after = LoadedCas::of(wanted).revoked_serials();
     if before != after {
         let digest = sha256_hex(after.unwrap_or_default().join(",").as_bytes());
         return Some(format!("{},crl-{digest:.16}", names.join(",")));
@@ -319,9 +326,11 @@ pub(crate) fn is_learner(object: &Value) -> bool {
 
 /// Returns a member's address, and its other addresses and names.
 pub(crate) fn network(object: &Value) -> Result<(IpAddr, Network), Refusal> {
-    let known = |name| match attrs::any_unknown(object, &[name]) {
-        true => Err(String::refusal(name)),
-        false => Ok(attrs::text(object, name).map(str::to_owned)),
+    let known = |name| {
+        if attrs::any_unknown(object, &[name]) {
+            return Err(String::refusal(name));
+        }
+        Ok(attrs::text(object, name).map(str::to_owned))
     };
     let name = |attr| match known(attr)? {
         Some(name) if !is_dns_name(&name) => {
@@ -331,7 +340,7 @@ pub(crate) fn network(object: &Value) -> Result<(IpAddr, Network), Refusal> {
     };
     let peer_address = Names::<Inputs>::peer_address;
     let network = Network {
-        peer_address: known(peer_address)?.map(|at| ip(peer_address, &at)).transpose()?,
+        peer_address: known(peer_address)?.map(|text| ip(peer_address, &text)).transpose()?,
         dns_name: name(Names::<Inputs>::dns_name)?,
         peer_dns_name: name(Names::<Inputs>::peer_dns_name)?,
     };
@@ -372,7 +381,8 @@ pub(crate) fn peer_socket(object: &Value) -> Option<SocketAddr> {
 
 /// Rejects a port change on a running member, which its peers could no longer reach.
 pub(crate) fn check_ports_unchanged(prior: &Value, wanted: &Value) -> Result<(), Refusal> {
-    let (old, new) = (ports(prior)?, ports(wanted)?);
+    let old = ports(prior)?;
+    let new = ports(wanted)?;
     let attr = match (old.client == new.client, old.peer == new.peer) {
         (true, true) => return Ok(()),
         (false, _) => Names::<Inputs>::client_port,
@@ -393,10 +403,11 @@ pub(crate) fn storage_dirs(object: &Value) -> Vec<String> {
 /// Lints the entries of `cluster` that are already known.
 pub(crate) fn cluster_findings(config: &Value) -> Vec<Finding> {
     let cluster = attrs::text_map(config, Names::<Inputs>::cluster);
-    let known: Vec<(&str, &str)> = cluster.iter().map(|(name, at)| (&**name, &**at)).collect();
+    let known: Vec<(&str, &str)> =
+        cluster.iter().map(|(name, address)| (&**name, &**address)).collect();
     let names: Vec<&str> = cluster.keys().map(String::as_str).collect();
-    let all = lint::member_names(&names).into_iter().chain(lint::addresses(&known));
-    about(Names::<Inputs>::cluster, all).collect()
+    let findings = lint::member_names(&names).into_iter().chain(lint::addresses(&known));
+    about(Names::<Inputs>::cluster, findings).collect()
 }
 
 /// Lints a member and its initial cluster.
@@ -405,8 +416,8 @@ pub(crate) fn findings(member: &EtcdMember, inputs: &Inputs) -> Vec<Finding> {
     let addresses: Vec<(&str, &str)> =
         cluster.iter().map(|(name, address)| (name.as_str(), address.as_str())).collect();
     let mut found = lint::member(member, override_flags);
-    let all = lint::addresses(&addresses).into_iter().chain(lint::member_count(cluster.len()));
-    found.extend(about(Names::<Inputs>::cluster, all));
+    let findings = lint::addresses(&addresses).into_iter().chain(lint::member_count(cluster.len()));
+    found.extend(about(Names::<Inputs>::cluster, findings));
     let mut unique: Vec<Finding> = Vec::new();
     for finding in found {
         if !unique.contains(&finding) {
@@ -455,9 +466,10 @@ pub(crate) fn args(map: &BTreeMap<String, String>) -> Vec<Arg> {
 }
 
 fn no_version(config: &Value) -> Refusal {
-    let detail = match Facts::about(config).is_some_and(|facts| facts.are_unread()) {
-        true => "Its default, the host's kubelet version, is not known at this point in the plan.",
-        false => "The host did not report a kubelet version.",
+    let detail = if Facts::about(config).is_some_and(|facts| facts.are_unread()) {
+        "Its default, the host's kubelet version, is not known at this point in the plan."
+    } else {
+        "The host did not report a kubelet version."
     };
     let diagnostic = Diagnostic::error("Unknown Kubernetes version", detail);
     Refusal::of("kubernetes_version", diagnostic.help("Set `kubernetes_version`."))

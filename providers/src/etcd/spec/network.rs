@@ -27,14 +27,17 @@ impl Network {
 
     /// Returns the host in the peer URL of a member at `address`.
     pub fn peer_host(&self, address: IpAddr) -> String {
-        let own = self.peer_dns_name.clone().or(self.peer_address.map(|at| at.to_string()));
-        own.unwrap_or_else(|| self.client_host(address))
+        match (&self.peer_dns_name, self.peer_address) {
+            (Some(name), _) => name.clone(),
+            (None, Some(peer_address)) => peer_address.to_string(),
+            (None, None) => self.client_host(address),
+        }
     }
 }
 
 /// Formats the URL of an IP address or a DNS name.
 pub fn url(host: &str, port: u16) -> String {
-    host.parse().map_or_else(|_| format!("https://{host}:{port}"), |at| https(at, port))
+    host.parse().map_or_else(|_| format!("https://{host}:{port}"), |address| https(address, port))
 }
 
 /// Returns the port of a URL such as `https://10.0.0.6:2379`.

@@ -97,7 +97,8 @@ fn read_variable(line: &str) -> Option<(String, String)> {
 
 /// Returns true if etcd reads the flag from a YAML file. An unknown release counts as the newest.
 pub fn has_yaml_key(flag: &str, release: Option<EtcdRelease>) -> bool {
-    let since = |minor, patch| release.is_none_or(|it| it >= EtcdRelease::v3(minor, patch));
+    let since =
+        |minor, patch| release.is_none_or(|release| release >= EtcdRelease::v3(minor, patch));
     match flag {
         "client-crl-file" | "peer-crl-file" | "raft-read-timeout" | "raft-write-timeout" => false,
         "experimental-peer-skip-client-san-verification" => since(6, 0),
@@ -120,9 +121,10 @@ fn yaml_key(flag: &str) -> (Option<&'static str>, &str) {
 
 fn write_yaml(flags: &[Arg]) -> String {
     let mut document = Value::Object(Map::new());
-    for (_, key, default) in FLAG_DEFAULTS.iter().filter(|it| flags.iter().any(|f| f.name == it.0))
-    {
-        document[*key] = (*default).into();
+    for (name, key, default) in FLAG_DEFAULTS.iter() {
+        if flags.iter().any(|flag| flag.name == *name) {
+            document[*key] = (*default).into();
+        }
     }
     for flag in flags {
         match yaml_key(&flag.name) {
@@ -161,17 +163,20 @@ fn read_yaml(text: &str) -> BTreeMap<String, String> {
 
 /// The inverse of [`typed`]. Returns `None` for a key without a value.
 fn flag_value(flag: &str, value: &Value) -> Option<String> {
-    Some(match (value, value.as_u64().filter(|_| kind(flag) == Some(&Kind::Duration))) {
-        (_, Some(nanoseconds)) => {
-            format!("{:?}", Duration::from_nanos(nanoseconds)).replace('µ', "u")
+    if kind(flag) == Some(&Kind::Duration)
+        && let Some(nanoseconds) = value.as_u64()
+    {
+        return Some(format!("{:?}", Duration::from_nanos(nanoseconds)).replace('µ', "u"));
+    }
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        Value::Array(elements) => {
+            let texts = elements.iter().filter_map(|element| flag_value(flag, element));
+            Some(texts.collect::<Vec<_>>().join(","))
         }
-        (Value::Null, _) => return None,
-        (Value::String(text), _) => text.clone(),
-        (Value::Array(items), _) => {
-            items.iter().filter_map(|item| flag_value(flag, item)).collect::<Vec<_>>().join(",")
-        }
-        _ => value.to_string(),
-    })
+        _ => Some(value.to_string()),
+    }
 }
 
 #[cfg(test)]

@@ -36,19 +36,21 @@ impl EtcdRelease {
 
     /// Returns what is known about the release's minor version.
     pub(crate) fn known_minor(self) -> Option<&'static Minor> {
-        RELEASES.etcd.iter().find(|of| self.sibling(&of.newest).is_some())
+        RELEASES.etcd.iter().find(|minor| self.sibling(&minor.newest).is_some())
     }
 
     /// Returns the newest known patch release of the same minor version, or else this release.
     pub(crate) fn newest(self) -> EtcdRelease {
-        self.known_minor().and_then(|of| self.sibling(&of.newest)).unwrap_or(self)
+        self.known_minor().and_then(|minor| self.sibling(&minor.newest)).unwrap_or(self)
     }
 
     /// Returns the advisories that affect the release, each with the patch release that fixes it.
     pub(crate) fn advisories(self) -> impl Iterator<Item = (&'static Advisory, EtcdRelease)> {
-        let fix = move |of: &Advisory| of.fixed.iter().find_map(|text| self.sibling(text));
-        let all = RELEASES.advisories.iter().filter_map(move |of| Some((of, fix(of)?)));
-        all.filter(move |(_, fixed)| self < *fixed)
+        let fix =
+            move |advisory: &Advisory| advisory.fixed.iter().find_map(|text| self.sibling(text));
+        let with_fix =
+            RELEASES.advisories.iter().filter_map(move |advisory| Some((advisory, fix(advisory)?)));
+        with_fix.filter(move |(_, fixed)| self < *fixed)
     }
 
     fn sibling(self, text: &str) -> Option<EtcdRelease> {

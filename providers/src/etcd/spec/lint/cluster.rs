@@ -62,7 +62,8 @@ pub fn member_count(members: usize) -> Vec<Finding> {
         findings
             .push(Finding::error("Cluster has no members", "At least one is required.".to_owned()));
     } else if members.is_multiple_of(2) {
-        let (fewer, tolerance) = (members - 1, (members - 1) / 2);
+        let fewer = members - 1;
+        let tolerance = fewer / 2;
         let detail = format!(
             "A cluster of {members} members has a failure tolerance of {tolerance}, the same \
                      as a cluster of {fewer}."

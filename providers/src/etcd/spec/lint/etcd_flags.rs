@@ -67,9 +67,12 @@ pub(super) fn etcd_flags(member: &EtcdMember) -> Vec<Finding> {
 fn bypassed_crl(release: EtcdRelease, settings: &[Setting]) -> Option<Finding> {
     value(settings, "client-crl-file").and(value(settings, "listen-client-http-urls"))?;
     let fixed = if release.minor < 6 { EtcdRelease::v3(5, 32) } else { EtcdRelease::v3(6, 13) };
+    if release >= fixed {
+        return None;
+    }
     let detail = format!("With --listen-client-http-urls, etcd {release} accepts revoked clients.");
     let help = format!("Upgrade to etcd {fixed} or later, or remove that flag.");
-    (release < fixed).then(|| Finding::error("Revocation would have no effect", detail).help(help))
+    Some(Finding::error("Revocation would have no effect", detail).help(help))
 }
 
 /// Returns the attribute that a setting comes from.
@@ -118,13 +121,16 @@ fn forbidden(setting: &Setting) -> Option<Finding> {
         let detail = format!("With {setting}, etcd ignores every other flag.");
         return Some(Finding::error("Flag makes etcd ignore all other flags", detail));
     }
-    setting.name.starts_with("force-new-cluster").then(|| {
+    if setting.name.starts_with("force-new-cluster") {
         let detail = format!(
             "With {setting}, each member discards the cluster membership at startup and forms its \
              own single-member cluster."
         );
-        Finding::error("Flag would split the cluster", detail).help("Remove the flag.")
-    })
+        return Some(
+            Finding::error("Flag would split the cluster", detail).help("Remove the flag."),
+        );
+    }
+    None
 }
 
 fn missing(release: Option<EtcdRelease>, setting: &Setting) -> Finding {
@@ -146,7 +152,8 @@ fn not_in_yaml(release: Option<EtcdRelease>, setting: &Setting) -> Finding {
 
 /// Suggests a replacement for an unsupported flag.
 fn suggest_replacement(release: Option<EtcdRelease>, setting: &Setting) -> Option<String> {
-    let (name, spell) = (setting.name.as_str(), |name: &str| setting.source.spell(name));
+    let name = setting.name.as_str();
+    let spell = |name: &str| setting.source.spell(name);
     let plain = name.strip_prefix("experimental-");
     let renamed = plain.map_or_else(|| format!("experimental-{name}"), str::to_owned);
     if flag(release, &renamed).is_some() {
@@ -170,10 +177,12 @@ fn suggest_replacement(release: Option<EtcdRelease>, setting: &Setting) -> Optio
 /// Rejects command substitution: no shell runs it, and the kubelet expands `$(NAME)` itself.
 fn expansion(setting: &Setting) -> Option<Finding> {
     let value = &setting.value;
-    (value.contains("$(") || value.contains('`')).then(|| {
-        let detail = format!("The value of {setting}, `{value}`, is not evaluated by a shell.");
-        Finding::error("Command substitution is not supported", detail).help("Use a literal value.")
-    })
+    if !value.contains("$(") && !value.contains('`') {
+        return None;
+    }
+    let detail = format!("The value of {setting}, `{value}`, is not evaluated by a shell.");
+    let finding = Finding::error("Command substitution is not supported", detail);
+    Some(finding.help("Use a literal value."))
 }
 
 #[cfg(test)]

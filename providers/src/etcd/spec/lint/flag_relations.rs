@@ -48,8 +48,8 @@ pub(super) fn conflicts(settings: &[Setting]) -> Vec<Finding> {
     };
     let text = |name| value(settings, name).unwrap_or_default();
     let number = |name, default| text(name).parse::<u64>().unwrap_or(default);
-    let (heartbeat, election) =
-        (number("heartbeat-interval", 100), number("election-timeout", 1000));
+    let heartbeat = number("heartbeat-interval", 100);
+    let election = number("election-timeout", 1000);
     require(heartbeat > 0, "--heartbeat-interval must be greater than 0 ms.".to_owned());
     require(
         heartbeat.checked_mul(5).is_some_and(|min| min <= election),
@@ -109,7 +109,8 @@ fn successor(settings: &[Setting], name: &str) -> Option<String> {
     }
     let gate = flag_table::history(name).find_map(|flag| flag.successor)?;
     let gate = gate.strip_prefix("feature-gates=")?.strip_suffix("true")?;
-    let is_given = value(settings, "feature-gates")?.split(',').any(|one| one.starts_with(gate));
+    let is_given =
+        value(settings, "feature-gates")?.split(',').any(|given| given.starts_with(gate));
     is_given.then(|| format!("the feature gate {}", gate.trim_end_matches('=')))
 }
 

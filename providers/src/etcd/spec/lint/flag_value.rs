@@ -25,10 +25,12 @@ pub(super) fn check(member: &EtcdMember, kind: &Kind, setting: &Setting) -> Opti
     };
     let detail = format!("{setting} is `{value}`, but etcd expects {expected}.");
     let finding = Finding::error("Invalid flag value", detail);
-    Some(match in_bytes(value).filter(|_| *kind == Kind::Bytes) {
-        Some(bytes) => finding.help(format!("Use {bytes}.")),
-        None => finding.help("etcd would exit at startup and the member would stay down."),
-    })
+    if *kind == Kind::Bytes
+        && let Some(bytes) = in_bytes(value)
+    {
+        return Some(finding.help(format!("Use {bytes}.")));
+    }
+    Some(finding.help("etcd would exit at startup and the member would stay down."))
 }
 
 /// Describes the expected values if `value` is invalid.
@@ -71,11 +73,12 @@ fn expected_if_invalid(kind: &Kind, value: &str) -> Option<String> {
 
 fn wrong_gate(known: &[&'static str], gate: &str) -> Option<String> {
     let (name, state) = gate.split_once('=').unwrap_or((gate, ""));
-    let example = match known.contains(&name) {
-        true if BOOLS.contains(&state) => return None,
-        true => name,
-        false => nearest(name, known).unwrap_or("InitialCorruptCheck"),
-    };
+    let is_known = known.contains(&name);
+    if is_known && BOOLS.contains(&state) {
+        return None;
+    }
+    let example =
+        if is_known { name } else { nearest(name, known).unwrap_or("InitialCorruptCheck") };
     Some(format!("feature gates that this release supports, such as `{example}=true`"))
 }
 

@@ -24,12 +24,15 @@ pub fn image(version: KubernetesVersion, image: &EtcdImage) -> Vec<Finding> {
 
 /// Checks a Debian package, by its name and version, if it is etcd's.
 pub fn package(name: &str, version: &str) -> Option<Finding> {
-    end_of_life(&version.parse().ok().filter(|_| name == "etcd-server")?)
+    if name != "etcd-server" {
+        return None;
+    }
+    end_of_life(&version.parse().ok()?)
 }
 
 /// Reports releases that must not be installed.
 pub fn corrupts_data(etcd: &EtcdVersion) -> Option<Finding> {
-    let (advisory, _) = etcd.release().advisories().find(|(of, _)| of.is_refused)?;
+    let (advisory, _) = etcd.release().advisories().find(|(advisory, _)| advisory.is_refused)?;
     let detail = format!("{} in etcd {etcd} ({}).", advisory.summary, advisory.source);
     Some(Finding::error("etcd version can corrupt data", detail).help(upgrade(etcd)))
 }
@@ -41,14 +44,22 @@ pub fn end_of_life(etcd: &EtcdVersion) -> Option<Finding> {
     let help = "Set `etcd_version` to a supported release. Upgrade an existing cluster one minor \
                 version at a time.";
     let finding = Finding::warning("etcd version is end-of-life", detail).help(help);
-    release.known_minor().map_or(release < OLDEST, |of| !of.is_supported).then_some(finding)
+    let is_end_of_life = match release.known_minor() {
+        Some(minor) => !minor.is_supported,
+        None => release < OLDEST,
+    };
+    is_end_of_life.then_some(finding)
 }
 
 /// Reports the corruption and security bugs that later patch releases fix.
 pub fn advisories(etcd: &EtcdVersion) -> Option<Finding> {
-    let all = etcd.release().advisories();
-    let rows = all.map(|(of, fixed)| format!("\n  {fixed}: {}\n    {}", of.summary, of.source));
-    let rows = Some(String::from_iter(rows)).filter(|rows| !rows.is_empty())?;
+    let mut rows = String::new();
+    for (advisory, fixed) in etcd.release().advisories() {
+        rows += &format!("\n  {fixed}: {}\n    {}", advisory.summary, advisory.source);
+    }
+    if rows.is_empty() {
+        return None;
+    }
     let detail = format!("etcd {} lacks the fixes of these releases:{rows}", etcd.release());
     Some(Finding::warning("etcd version has known bugs", detail).help(upgrade(etcd)))
 }
@@ -75,12 +86,12 @@ fn probes(version: KubernetesVersion, etcd: &EtcdVersion) -> Option<Finding> {
         EtcdRelease { major: 3, minor: ..=4, .. } => EtcdRelease::v3(4, 29),
         _ => EtcdRelease::v3(5, 11),
     };
-    (version.minor() >= LIVEZ_SINCE && release < needed).then(|| {
-        let detail =
-            format!("Kubernetes {version} probes /livez, which etcd {etcd} does not serve.");
-        Finding::error("etcd version does not support the Kubernetes probes", detail)
-            .help(format!("Set the image tag to {needed} or newer."))
-    })
+    if version.minor() < LIVEZ_SINCE || release >= needed {
+        return None;
+    }
+    let detail = format!("Kubernetes {version} probes /livez, which etcd {etcd} does not serve.");
+    let finding = Finding::error("etcd version does not support the Kubernetes probes", detail);
+    Some(finding.help(format!("Set the image tag to {needed} or newer.")))
 }
 
 #[cfg(test)]

@@ -32,8 +32,9 @@ pub fn has_flag(release: EtcdRelease, flag: &str) -> bool {
 /// `permitted` lists the managed flags in the user's `override_flags`.
 pub fn member(member: &EtcdMember, permitted: &[String]) -> Vec<Finding> {
     let mut findings: Vec<Finding> = about("name", member_names(&[&member.name])).collect();
-    let (address, network) = (member.advertise_address, &member.network);
-    let listens = [address].into_iter().chain(network.peer_address).map(|at| at.to_string());
+    let network = &member.network;
+    let listens = [member.advertise_address].into_iter().chain(network.peer_address);
+    let listens = listens.map(|address| address.to_string());
     for host in listens.chain(network.dns_name.clone()) {
         findings.extend(about("cluster", addresses(&[(&member.name, &host)])));
     }
@@ -67,8 +68,10 @@ fn settings(member: &EtcdMember) -> Vec<Setting> {
     let flags = member.flags().into_iter();
     let flags = flags.map(|arg| Setting { name: arg.name, value: arg.value, source: Source::Flag });
     let variables = member.extra_envs.iter().filter_map(|(variable, value)| {
-        let is_flag = !OTHER_VARIABLES.contains(&variable.as_str());
-        let name = variable.strip_prefix("ETCD_").filter(|_| is_flag)?;
+        if OTHER_VARIABLES.contains(&variable.as_str()) {
+            return None;
+        }
+        let name = variable.strip_prefix("ETCD_")?;
         let name = name.to_ascii_lowercase().replace('_', "-");
         Some(Setting { name, value: value.clone(), source: Source::Environment })
     });

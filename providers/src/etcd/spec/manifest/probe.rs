@@ -17,11 +17,10 @@ const PORT: &str = "probe-port";
 
 /// Returns the container's `ports`, or null for versions without a named probe port.
 pub(super) fn ports(member: &EtcdMember) -> Value {
-    let port = Endpoint::of(member).port;
-    match member.version.has(&NAMED_PORT) {
-        true => json!([{ "containerPort": port, "name": PORT, "protocol": "TCP" }]),
-        false => Value::Null,
+    if !member.version.has(&NAMED_PORT) {
+        return Value::Null;
     }
+    json!([{ "containerPort": Endpoint::of(member).port, "name": PORT, "protocol": "TCP" }])
 }
 
 /// Returns the liveness, readiness and startup probes. The caller strips null fields.
