@@ -46,24 +46,26 @@ pub fn issue(
     lifetime: Duration,
     env: &dyn Env,
 ) -> Result<ClientCertificate, Refusal> {
-    let mut warnings = Vec::from_iter(check_peer_port(cluster, name)?);
-    let all = |kind: &str| -> Vec<(&InstanceAddr, Value)> {
+    let mut warnings: Vec<Diagnostic> = check_peer_port(cluster, name)?.into_iter().collect();
+    let objects_of = |kind: &str| -> Vec<(&InstanceAddr, Value)> {
         let objects = state.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
         objects.filter_map(|(addr, stored)| Some((addr, stored.value(addr, registry)?))).collect()
     };
-    let cas = all("pki_ca");
-    let (at, ca) = issuer(cluster, &all("pki_certificate"), &cas).ok_or_else(|| {
-        let detail =
-            format!("The state contains no CA that signed the members of {}.", cluster.name);
-        let help = "Run `quorate apply` first, or issue the certificate with your own CA.";
-        Diagnostic::error("Cannot issue certificate", detail).help(help)
-    })?;
+    let cas = objects_of("pki_ca");
+    let (issuer_addr, ca) =
+        issuer(cluster, &objects_of("pki_certificate"), &cas).ok_or_else(|| {
+            let detail =
+                format!("The state contains no CA that signed the members of {}.", cluster.name);
+            let help = "Run `quorate apply` first, or issue the certificate with your own CA.";
+            Diagnostic::error("Cannot issue certificate", detail).help(help)
+        })?;
     let names =
         cluster.members.iter().flat_map(|member| attrs::texts(&member.object, "trusted_cas"));
     let names: Vec<String> = names.collect();
     let is_trusted =
         |ca: &Value| names.iter().any(|name| attrs::text(ca, "common_name") == Some(name));
-    let others = cas.iter().filter(|(addr, _)| addr.module == at.module && addr != at);
+    let others =
+        cas.iter().filter(|(addr, _)| addr.module == issuer_addr.module && addr != issuer_addr);
     let others: Vec<&Value> = others.map(|(_, ca)| ca).filter(|ca| is_trusted(ca)).collect();
     if !others.is_empty() {
         let name = attrs::text(ca, "common_name").unwrap_or_default();
@@ -88,23 +90,31 @@ pub fn issue(
 /// Returns a function that describes the certificate with a serial number. A member rejects it once
 /// its host has the list, and it has restarted.
 pub fn certificate_status(state: &State, registry: &Registry) -> impl Fn(&str) -> String + use<> {
-    let [installed, lists] = ["pki_certificate", "pki_crl"].map(|of| state.values_of(of, registry));
+    let installed = state.values_of("pki_certificate", registry);
+    let lists = state.values_of("pki_crl", registry);
     let members = state.cluster_objects(registry);
     move |serial| {
-        let has =
-            |of: &Value| Serial::parse(serial).is_some_and(|own| pki::revoked(of).contains(&own));
-        let (rejecting, mut others): (Vec<_>, Vec<_>) = members.iter().partition(|of| {
-            has(&of.attrs)
-                && lists.iter().any(|list| has(list) && attrs::same(list, &of.attrs, &["host"]))
-        });
-        others.retain(|other| rejecting.iter().any(|of| of.addr.module == other.addr.module));
-        let names = |all: Vec<&ClusterObject>| {
-            Vec::from_iter(all.iter().filter_map(|of| attrs::text(&of.attrs, "name"))).join(", ")
+        let parsed = Serial::parse(serial);
+        let revokes = |object: &Value| {
+            parsed.as_ref().is_some_and(|serial| pki::revoked(object).contains(serial))
         };
-        let is_installed = installed.iter().any(|of| attrs::text(of, "serial") == Some(serial));
+        let rejects = |member: &&ClusterObject| {
+            let is_on_host = |list: &Value| attrs::same(list, &member.attrs, &["host"]);
+            revokes(&member.attrs) && lists.iter().any(|list| revokes(list) && is_on_host(list))
+        };
+        let (rejecting, mut others): (Vec<_>, Vec<_>) = members.iter().partition(rejects);
+        others
+            .retain(|other| rejecting.iter().any(|member| member.addr.module == other.addr.module));
+        let names = |members: Vec<&ClusterObject>| {
+            let names = members.iter().filter_map(|member| attrs::text(&member.attrs, "name"));
+            names.collect::<Vec<_>>().join(", ")
+        };
+        let is_installed =
+            installed.iter().any(|certificate| attrs::text(certificate, "serial") == Some(serial));
         match (&*names(rejecting), &*names(others)) {
-            ("", _) => if is_installed { "installed" } else { "not revoked" }.to_owned(),
-            (all, "") => format!("revoked on {all}"),
+            ("", _) if is_installed => "installed".to_owned(),
+            ("", _) => "not revoked".to_owned(),
+            (rejecting, "") => format!("revoked on {rejecting}"),
             (_, others) => format!("still accepted by {others}"),
         }
     }
@@ -142,8 +152,8 @@ fn check_peer_port(cluster: &Cluster, name: &str) -> Result<Option<Diagnostic>, 
     });
     let allowed: Vec<String> = allowed.collect();
     // With authentication, a member's name is a user with the role root.
-    let own = cluster.members.iter().map(|member| &*member.name).chain([PEER_NAME]);
-    let mut peers = allowed.iter().flat_map(|list| list.split(',')).chain(own);
+    let member_names = cluster.members.iter().map(|member| &*member.name).chain([PEER_NAME]);
+    let mut peers = allowed.iter().flat_map(|list| list.split(',')).chain(member_names);
     if peers.any(|peer| peer.trim().eq_ignore_ascii_case(name)) {
         let detail = format!("The name {name} identifies an etcd member.");
         let diagnostic = Diagnostic::error("Reserved certificate name", detail);

@@ -27,7 +27,7 @@ pub fn etcdctl_script(
     // etcdctl exits if a setting is both a flag and a variable (etcd: `pkg/flags/flag.go`).
     let flags = || args.iter().take_while(|arg| *arg != "--").flat_map(|arg| arg.split('=').next());
     let is_unset = |name: &str| flags().all(|arg| arg != format!("--{name}"));
-    let login = login.filter(|_| is_unset("user") && is_unset("password"));
+    let login = if is_unset("user") && is_unset("password") { login } else { None };
     let defaults = defaults.into_iter().chain(login.map(|login| ("user", login.user.clone())));
     let defaults = defaults.filter(|(name, _)| is_unset(name));
     // The values come from the state, and etcdctl prints them unescaped.
@@ -35,7 +35,8 @@ pub fn etcdctl_script(
         format!("ETCDCTL_{}={}", name.to_uppercase(), value.replace(char::is_control, "?"))
     });
     let wrapper = login.iter().flat_map(|_| ["/bin/sh", "-c", READ_PASSWORD].map(str::to_owned));
-    let (environment, args) = (sh::join(variables.chain(wrapper)), sh::join(args));
+    let environment = sh::join(variables.chain(wrapper));
+    let args = sh::join(args);
     let run = format!("run() {{ exec env -i {environment} \"$1\" {args}; }}");
     let script = Tools::of(&member.object).script("etcdctl", &run);
     let line = |login: &Login| login.password.replace('\\', r"\\").replace('\n', r"\n") + "\n";
