@@ -23,8 +23,10 @@ const MIN_BACKLOG: u64 = 100;
 /// (etcd: server/etcdserver/api/snap/db.go, `SaveDBFrom`). A killed process leaves that file
 /// behind, so it counts only while it is open.
 pub(super) fn usage(data_dir: &str) -> Query {
-    let (path, open) = (format!("{data_dir}/member/snap/db"), "*/member/snap/tmp*".to_owned());
-    Query::Usage { path, open }
+    Query::Usage {
+        path: format!("{data_dir}/member/snap/db"),
+        open: "*/member/snap/tmp*".to_owned(),
+    }
 }
 
 /// Returns the queries for [`of`]. `peers` query the status of the other members.

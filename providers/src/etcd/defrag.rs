@@ -22,7 +22,8 @@ pub async fn steps(
     cluster: &ClusterStatus,
     threshold: u8,
 ) -> Result<Vec<Step>, Box<Diagnostic>> {
-    let is_unhealthy = |of: &&MemberStatus| !of.is_healthy || of.alarms.contains(&Alarm::Corrupt);
+    let is_unhealthy =
+        |member: &&MemberStatus| !member.is_healthy || member.alarms.contains(&Alarm::Corrupt);
     if let Some(MemberStatus { name, .. }) = cluster.members.iter().find(is_unhealthy) {
         let why = format!("{name} is not healthy");
         return Err(refused(&why, "Fix that first. Run `quorate status` to check all members."));
@@ -31,10 +32,14 @@ pub async fn steps(
     for member in due(cluster, threshold) {
         check_free_space(look, vantages, member).await?;
     }
-    let all = vantages.iter().find_map(|vantage| endpoints(vantage, cluster));
-    let Some(all) = all.filter(|_| due(cluster, threshold).count() > 0) else { return Ok(vec![]) };
-    let steps = changes(cluster, quota, threshold).map(|change| all.step(change));
-    Ok(steps.chain([all.wait_for_leader()]).collect())
+    if due(cluster, threshold).count() == 0 {
+        return Ok(vec![]);
+    }
+    let Some(members) = vantages.iter().find_map(|vantage| endpoints(vantage, cluster)) else {
+        return Ok(vec![]);
+    };
+    let steps = changes(cluster, quota, threshold).map(|change| members.step(change));
+    Ok(steps.chain([members.wait_for_leader()]).collect())
 }
 
 /// Returns the members that are worth defragmenting. A learner rejects the request.
@@ -50,11 +55,19 @@ fn due(cluster: &ClusterStatus, threshold: u8) -> impl Iterator<Item = &MemberSt
 fn changes(cluster: &ClusterStatus, quota: u64, threshold: u8) -> impl Iterator<Item = Change> {
     let is_full = cluster.alarms().contains(&Alarm::NoSpace);
     let defragment = |member: &MemberStatus| Change::Defragment { member: member.name.clone() };
-    let of = |leads: bool| due(cluster, threshold).filter(move |member| member.is_leader == leads);
-    let moved = of(true).map(|leader| Change::MoveLeader { member: leader.name.clone() });
-    let before = is_full.then_some(Change::Compact).into_iter();
-    let all = before.chain(of(false).map(defragment)).chain(moved).chain(of(true).map(defragment));
-    all.chain(is_full.then_some(Change::ClearNoSpace { quota }))
+    let followers = due(cluster, threshold).filter(|member| !member.is_leader);
+    let leaders = || due(cluster, threshold).filter(|member| member.is_leader);
+    let mut changes = Vec::new();
+    if is_full {
+        changes.push(Change::Compact);
+    }
+    changes.extend(followers.map(defragment));
+    changes.extend(leaders().map(|leader| Change::MoveLeader { member: leader.name.clone() }));
+    changes.extend(leaders().map(defragment));
+    if is_full {
+        changes.push(Change::ClearNoSpace { quota });
+    }
+    changes.into_iter()
 }
 
 /// The bytes to keep free for etcd's WAL, which grows in 64 MB files.
@@ -77,7 +90,8 @@ async fn check_free_space(
     let free = if let Reply::Listing { free, .. } = reply { free } else { 0 };
     let needed = member.db_size_in_use + MARGIN;
     if free < needed {
-        let (free, needed) = (free / 1_000_000, needed / 1_000_000);
+        let free = free / 1_000_000;
+        let needed = needed / 1_000_000;
         let why = format!("the disk of {name} has {free} MB free, but {needed} MB is needed");
         return Err(refused(&why, "Each member needs disk space for a copy of its data in use."));
     }
@@ -85,7 +99,10 @@ async fn check_free_space(
 }
 
 fn endpoints(vantage: &MemberHost, cluster: &ClusterStatus) -> Option<Endpoints> {
-    cluster.members.iter().any(|member| vantage.is_of(member)).then(|| Endpoints {
+    if !cluster.members.iter().any(|member| vantage.is_of(member)) {
+        return None;
+    }
+    Some(Endpoints {
         host: vantage.host.clone(),
         credentials: vantage.credentials.clone(),
         urls: cluster.members.iter().map(|member| member.client_url.clone()).collect(),
