@@ -81,12 +81,16 @@ pub(super) fn set_etcd(host: &Host, etcd: Option<ExternalEtcd>) -> Step {
 impl ApiServerCall {
     /// Runs the query from [`readiness`], [`access`] or [`keys`].
     pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
-        let reads_keys = matches!(self.api_server, Call::Keys);
-        let client = match Client::of(caller).await? {
-            Ok(client) if reads_keys => {
-                return NodeReply::read(caller, client.settings().await).await;
-            }
-            Err(_) if reads_keys => return NodeReply::read(caller, None).await,
+        let client = Client::of(caller).await?;
+        if matches!(self.api_server, Call::Keys) {
+            // A host without a usable API server may still have keys.
+            let settings = match &client {
+                Ok(client) => client.settings().await,
+                Err(_) => None,
+            };
+            return NodeReply::read(caller, settings).await;
+        }
+        let client = match client {
             Ok(client) => client,
             Err(why) => return Ok(Reply::Value(why.into())),
         };
@@ -130,10 +134,13 @@ impl Client<'_> {
     /// Reads the host's files. The inner error is a problem with those files.
     async fn of(caller: &Caller) -> Result<Result<Client<'_>, String>, WorldError> {
         let files = caller.read(&[MANIFEST, ADMIN_CONF]).await?;
-        let text = |at: usize| str::from_utf8(files.get(at)?.as_deref()?).ok();
-        let url = text(0).and_then(url_in);
-        let url = url.ok_or_else(|| format!("{MANIFEST} has no valid --advertise-address"));
-        Ok(url.and_then(|url| Ok(Client { caller, url, tls: credentials(text(1))? })))
+        let mut texts = files.iter().map(|file| str::from_utf8(file.as_deref()?).ok());
+        let manifest = texts.next().flatten();
+        let kubeconfig = texts.next().flatten();
+        let Some(url) = manifest.and_then(url_in) else {
+            return Ok(Err(format!("{MANIFEST} has no valid --advertise-address")));
+        };
+        Ok(credentials(kubeconfig).map(|tls| Client { caller, url, tls }))
     }
 
     async fn get(&self, path: &str) -> Result<Reply, WorldError> {
@@ -185,8 +192,8 @@ impl Client<'_> {
 /// Returns the external etcd endpoints in a reply to [`access`], joined by commas.
 pub(super) fn recorded_endpoints(reply: &Reply) -> Option<String> {
     let cluster = Json::from(document_in(reply, "ClusterConfiguration")?);
-    let all = cluster["etcd"]["external"]["endpoints"].as_array().into_iter().flatten();
-    Some(Vec::from_iter(all.filter_map(Json::as_str)).join(","))
+    let endpoints = cluster["etcd"]["external"]["endpoints"].as_array().into_iter().flatten();
+    Some(endpoints.filter_map(Json::as_str).collect::<Vec<_>>().join(","))
 }
 
 /// Parses an entry of a ConfigMap.
@@ -250,48 +257,53 @@ fn with_etcd(mut config: Json, external: Option<&ExternalEtcd>) -> Result<Option
     if !cluster.is_object() {
         return Err("the ConfigMap has no ClusterConfiguration".to_owned());
     }
-    let (known, annotations) = (cluster["etcd"].take(), &mut config["metadata"]["annotations"]);
-    let is_external = known["external"].is_object();
+    let current = cluster["etcd"].take();
+    let is_external = current["external"].is_object();
+    let annotations = &mut config["metadata"]["annotations"];
     let next = match external {
+        Some(external) if is_external => with_endpoints(&current, &external.endpoints),
         Some(external) => {
-            // Keep the TLS file paths that the API servers already use.
-            let mut next =
-                if is_external { known.clone() } else { json!({ "external": external }) };
-            // Since 1.35, kubeadm's preflight checks use this list, which defaults to `endpoints`.
-            let follows = |field| next["external"].get(field) == known["external"].get("endpoints");
-            if is_external && follows("httpEndpoints") {
-                next["external"]["httpEndpoints"] = json!(external.endpoints);
-            }
-            next["external"]["endpoints"] = json!(external.endpoints);
-            if !is_external {
-                annotations[PREVIOUS_ETCD] =
-                    json!([cluster["apiVersion"], known]).to_string().into();
-            }
-            next
+            // The stacked settings exist nowhere else, and a rollback needs them.
+            annotations[PREVIOUS_ETCD] = json!([cluster["apiVersion"], current]).to_string().into();
+            json!({ "external": external })
         }
-        None if !is_external => known.clone(),
-        None => {
-            let previous: Option<(Json, Json)> = annotations[PREVIOUS_ETCD]
-                .as_str()
-                .and_then(|text| serde_json::from_str(text).ok());
-            match previous {
-                Some((version, etcd)) if cluster["apiVersion"] == version => etcd,
-                _ => {
-                    return Err(
-                        "the ConfigMap has no record of the stacked etcd settings for its \
-                                 current API version"
-                            .to_owned(),
-                    );
-                }
-            }
-        }
+        None if is_external => stacked_settings(annotations, &cluster["apiVersion"])?,
+        None => return Ok(None),
     };
-    if next == known {
+    if next == current {
         return Ok(None);
     }
     cluster["etcd"] = next;
     config["data"]["ClusterConfiguration"] = yaml::document(&cluster).into();
     Ok(Some(config))
+}
+
+/// Returns external `etcd` settings with other endpoints. The TLS file paths that the API servers
+/// already use stay.
+fn with_endpoints(etcd: &Json, endpoints: &[String]) -> Json {
+    let mut next = etcd.clone();
+    // Since 1.35, kubeadm's preflight checks use this list, which defaults to `endpoints`.
+    let is_defaulted = etcd["external"].get("httpEndpoints") == etcd["external"].get("endpoints");
+    if is_defaulted {
+        next["external"]["httpEndpoints"] = json!(endpoints);
+    }
+    next["external"]["endpoints"] = json!(endpoints);
+    next
+}
+
+/// Returns the stacked etcd settings that the switch to external etcd saved in `annotations`.
+fn stacked_settings(annotations: &Json, api_version: &Json) -> Result<Json, String> {
+    let saved: Option<(Json, Json)> =
+        annotations[PREVIOUS_ETCD].as_str().and_then(|text| serde_json::from_str(text).ok());
+    // Their format depends on the API version: `extraArgs` became a list in v1beta4.
+    if let Some((saved_version, etcd)) = saved
+        && saved_version == *api_version
+    {
+        return Ok(etcd);
+    }
+    let why =
+        "the ConfigMap has no record of the stacked etcd settings for its current API version";
+    Err(why.to_owned())
 }
 
 #[cfg(test)]

@@ -49,6 +49,7 @@ impl ApiServer {
     }
 
     fn moved(&self, from: &str, to: &str) -> Vec<Step> {
+        // The copy is written first, so that an interrupted run never loses the manifest.
         let content = Content::Plain(self.manifest.clone());
         vec![node::write(&self.host, to, content), files::remove(&self.host, from)]
     }
@@ -78,20 +79,22 @@ impl ApiServer {
 /// Finds the API servers that use any of `members`, plus any that an earlier run stopped, whose
 /// members may have been removed since. Skips unreachable hosts.
 pub async fn find(look: &dyn Look, hosts: &[Host], members: &[(Host, String)]) -> Vec<ApiServer> {
-    let found = join_all(hosts.iter().map(|host| manifest(look, host))).await;
-    let servers = hosts.iter().zip(found).filter_map(|(host, found)| {
-        let (is_stopped, manifest) = found?;
-        Some(ApiServer { host: host.clone(), is_stopped, manifest })
-    });
+    let servers = join_all(hosts.iter().map(|host| api_server_on(look, host))).await;
+    let servers = servers.into_iter().flatten();
     servers.filter(|server| server.is_stopped || server.uses(members)).collect()
 }
 
-/// Returns whether the API server's manifest was moved aside, and its content.
-async fn manifest(look: &dyn Look, host: &Host) -> Option<(bool, Arc<[u8]>)> {
+/// Returns `None` if the host has no API server, or is unreachable.
+async fn api_server_on(look: &dyn Look, host: &Host) -> Option<ApiServer> {
     let file = |path: &str| Query::File { path: path.to_owned(), content: WantContent::Always };
     let replies = look.ask(host, vec![file(MANIFEST), file(STOPPED)]).await.ok()?;
-    replies.into_iter().zip([false, true]).find_map(|(reply, is_stopped)| match reply {
-        Reply::File(file) => Some((is_stopped, file.content?)),
+    let mut contents = replies.into_iter().map(|reply| match reply {
+        Reply::File(file) => file.content,
         _ => None,
-    })
+    });
+    let active = contents.next().flatten();
+    let moved_aside = contents.next().flatten();
+    // After an interrupted move both files exist, and the kubelet runs the API server.
+    let is_stopped = active.is_none();
+    Some(ApiServer { host: host.clone(), is_stopped, manifest: active.or(moved_aside)? })
 }

@@ -15,6 +15,7 @@ use super::external_etcd::UsedEtcd;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::host::files::{self, WantedFile};
 use crate::host::steps;
+use crate::pki::Ca;
 use crate::tls::{Certificate, PrivateKey};
 use crate::transport::path::parent;
 use crate::{attrs, pki};
@@ -56,36 +57,59 @@ pub(super) fn fingerprint(reply: &Reply) -> Option<String> {
 
 /// Returns the digest of the public key of each certificate.
 pub(super) fn fingerprints(bundle: Option<String>) -> Vec<String> {
-    let all = Certificate::bundle(&bundle.unwrap_or_default()).unwrap_or_default();
-    all.iter().filter_map(|one| Some(one.info().ok()?.key_fingerprint)).collect()
+    let certificates = Certificate::bundle(&bundle.unwrap_or_default()).unwrap_or_default();
+    let infos = certificates.iter().filter_map(|certificate| certificate.info().ok());
+    infos.map(|info| info.key_fingerprint).collect()
 }
 
 /// Plans the writes of the issuing CA's key.
 pub(super) fn plan(request: &PlanRequest<'_>, wanted: &UsedEtcd) -> Planned {
     let prior = request.prior.unwrap_or(&Value::NULL);
-    let found = CaKeys::of(prior).ca_keys().unwrap_or_default();
-    let trusted = fingerprints(UsedEtcd::of(prior).etcd_ca_certificate_pem());
+    let held_keys = CaKeys::of(prior).ca_keys().unwrap_or_default();
+    let after = attrs::with(request.proposed, [CaKeys::ca_keys(held_keys.clone())]);
+    let mut planned = Planned::new(after, Vec::new());
+    let Some(sealed_key) = sealed_key_for_kubeadm(request.proposed) else { return planned };
+    let trusted_keys = fingerprints(UsedEtcd::of(prior).etcd_ca_certificate_pem());
     // A CA that this run creates is unknown, and differs from every existing one.
-    let ca = request.proposed.attr(Names::<CaKeys>::ca).unwrap_or(&Value::NULL);
-    let issuer = fingerprints(CaKeys::of(request.proposed).ca().and_then(|ca| ca.certificate_pem));
-    let key = if ca.is_unknown() { Some(ca) } else { ca.attr("sealed_key") };
-    // kubeadm cannot sign with an intermediate CA whose root is in `ca.crt`.
-    let key = key.filter(|key| !key.is_null() && attrs::text(ca, "chain_pem").is_none());
-    let is_replaced = |name: &String| {
-        found.get(name).is_some_and(|held| trusted.contains(held) && !issuer.contains(held))
-    };
-    let nodes = wanted.real_nodes().filter(|(_, node)| wanted.has_member_on(node));
-    let nodes = nodes.filter(|(name, _)| key.is_some() && is_replaced(name));
-    let (path, mut notes, mut steps) = (path(wanted), Vec::new(), Vec::new());
-    for (name, node) in nodes {
-        notes.push(format!("the new CA key replaces kubeadm's copy of the old one on {name}"));
+    let issuer = CaKeys::of(request.proposed).ca();
+    let issuer_keys = fingerprints(issuer.and_then(|issuer| issuer.certificate_pem));
+    for (name, node) in wanted.real_nodes() {
+        // kubeadm signs etcd certificates only where a member runs.
+        if !wanted.has_member_on(node) {
+            continue;
+        }
+        // The operator keeps the CA key away from this node.
+        let Some(held_key) = held_keys.get(name) else { continue };
+        // Otherwise a host could obtain the CA key by creating a key file of its own.
+        if !trusted_keys.contains(held_key) {
+            continue;
+        }
+        // The node is up to date.
+        if issuer_keys.contains(held_key) {
+            continue;
+        }
+        let note = format!("the new CA key replaces kubeadm's copy of the old one on {name}");
+        planned.notes.push(note);
         // The operator may have deleted the old key since the plan, to keep the new one away.
-        let file = WantedFile::new(&path, 0o600, Content::Unknown);
-        steps.push(Step::on(&node.host, files::write(&file, Expect::Present)));
+        let file = WantedFile::new(&path(wanted), 0o600, Content::Unknown);
+        planned.steps.push(Step::on(&node.host, files::write(&file, Expect::Present)));
+        planned.unseals = Some(sealed_key.clone());
     }
-    let unseals = key.filter(|_| !steps.is_empty()).cloned();
-    let after = attrs::with(request.proposed, [CaKeys::ca_keys(found)]);
-    Planned { notes, unseals, ..Planned::new(after, steps) }
+    planned
+}
+
+/// Returns the issuing CA's sealed key, which may be unknown, or `None` if kubeadm cannot get it.
+fn sealed_key_for_kubeadm(object: &Value) -> Option<&Value> {
+    // Raw values, because the typed accessors do not tell unknown from null.
+    let ca = object.attr(Names::<CaKeys>::ca)?;
+    if ca.is_unknown() {
+        return Some(ca);
+    }
+    // kubeadm cannot sign with an intermediate CA whose root is in `ca.crt`.
+    if Ca::of(ca).chain_pem().is_some() {
+        return None;
+    }
+    ca.attr(Names::<Ca>::sealed_key).filter(|key| !key.is_null())
 }
 
 /// Fills in the key that the planned steps write.

@@ -143,16 +143,23 @@ impl Resource for KubeadmCluster {
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
         let prior = request.prior.unwrap_or(Value::NULL);
-        let (cluster, socket) = (Cluster::read(&after)?, Options::of(&after).cri_socket());
-        let first = cluster.nodes.iter().find(|(_, of)| Some(&of.host) == cluster.via.as_ref());
-        let writes = steps.iter().any(|step| matches!(step.op, Op::WriteFile { .. }));
-        if let Some((name, ControlPlane { address, .. })) = first.filter(|_| writes) {
+        let cluster = Cluster::read(&after)?;
+        // Only a plan that runs `kubeadm init` writes files. It records that node as `via`.
+        let initializes = steps.iter().any(|step| matches!(step.op, Op::WriteFile { .. }));
+        let via = cluster.nodes.iter().find(|(_, node)| Some(&node.host) == cluster.via.as_ref());
+        if initializes && let Some((name, first_node)) = via {
+            // With captured keys, the existing nodes, kubeconfigs and tokens stay valid. Without
+            // them, kubeadm generates new ones.
             let (mut files, settings) = match unseal(&prior, env)?.map(Capture::for_recovery) {
                 Some(capture) => (capture.keys.files(), capture.settings),
                 None => (BTreeMap::new(), plan::initial_settings(&request.config, name)?),
             };
-            let (advertise_address, cri_socket) = (address.as_deref(), socket.as_deref());
-            let node = NodeSettings { name: Some(name), advertise_address, cri_socket };
+            let cri_socket = Options::of(&after).cri_socket();
+            let node = NodeSettings {
+                name: Some(name),
+                advertise_address: first_node.address.as_deref(),
+                cri_socket: cri_socket.as_deref(),
+            };
             let config = settings.init_config(&node, &ExternalEtcd::new(cluster.endpoints));
             files.insert(node::INIT_CONFIG.into(), config.into());
             node::fill(&mut steps, &files)?;
@@ -171,6 +178,8 @@ impl Resource for KubeadmCluster {
         let Some(nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
             return node::awaited(replies);
         };
+        // The nodes must agree before their replies are sealed. Compared with no earlier capture,
+        // nodes that agree are `Pending`, and `Captured` means that there is nothing to capture.
         match Verdict::of(&nodes, None) {
             Verdict::Pending(..) => WaitStatus::Met,
             Verdict::Blocked(why) => WaitStatus::Pending(why),
@@ -185,16 +194,19 @@ impl Resource for KubeadmCluster {
         env: &dyn Env,
     ) -> Result<Value, Diagnostic> {
         let mut nodes = replies.iter().flatten().filter_map(NodeReply::of);
-        let read = nodes.find_map(|of| Some((of.observed().summary, of.keys, of.settings?)));
+        // The wait has checked that the nodes agree, so any node with settings stands for all.
+        let read =
+            nodes.find_map(|node| Some((node.observed().summary, node.keys, node.settings?)));
         let Some((summary, keys, settings)) = read else { return Ok(after) };
         let capture = Capture::after(unseal(&after, env)?, keys, settings);
-        let (sealed, keys) = (capture.seal(env)?, capture.for_recovery().keys);
+        let sealed = capture.seal(env)?;
+        let keys = capture.for_recovery().keys;
+        let key_names: Vec<String> =
+            keys.encryption.iter().flat_map(|encryption| encryption.key_names()).collect();
         let captured = [
             Captured::ca_certificate_pem(keys.pki.get(CA).cloned()),
-            Captured::encryption_keys(Vec::from_iter(
-                keys.encryption.iter().flat_map(|of| of.key_names()),
-            )),
-            Captured::encryption_file(keys.encryption.map(|of| of.path)),
+            Captured::encryption_keys(key_names),
+            Captured::encryption_file(keys.encryption.map(|encryption| encryption.path)),
             Captured::sealed_keys(sealed),
             Captured::summary(summary),
         ];
@@ -213,7 +225,7 @@ fn observe(
     names: impl Iterator<Item = String>,
     replies: &[Reply],
 ) -> Option<BTreeMap<String, ObservedNode>> {
-    names.zip(replies).map(|(name, of)| Some((name, NodeReply::of(of)?.observed()))).collect()
+    names.zip(replies).map(|(name, reply)| Some((name, NodeReply::of(reply)?.observed()))).collect()
 }
 
 /// Decrypts the capture of an object, if it has one.

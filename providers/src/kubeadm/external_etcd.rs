@@ -94,7 +94,8 @@ struct Observed<'r> {
 
 impl<'r> Observed<'r> {
     fn of(etcd: &'r UsedEtcd, replies: &'r [Reply]) -> Vec<Observed<'r>> {
-        let nodes = etcd.real_nodes().zip(replies.as_chunks::<QUERIES_PER_NODE>().0);
+        let (per_node, _) = replies.as_chunks::<QUERIES_PER_NODE>();
+        let nodes = etcd.real_nodes().zip(per_node);
         let nodes = nodes.map(|((name, _), [manifest, stopped, process, access, ca_key])| {
             Observed { name, manifest, stopped, process, access, ca_key }
         });
@@ -110,7 +111,9 @@ impl<'r> Observed<'r> {
 
     /// Returns why `admin.conf` cannot be used.
     fn denial(&self) -> Option<String> {
-        let (Reply::File(_), Reply::Value(why)) = (self.manifest, self.access) else { return None };
+        // A node without an API server has nothing to deny.
+        let Reply::File(_) = self.manifest else { return None };
+        let Reply::Value(why) = self.access else { return None };
         why.as_str().map(str::to_owned)
     }
 }
@@ -147,9 +150,9 @@ impl Resource for KubeadmExternalEtcd {
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(etcd) = UsedEtcd::read(attrs) else { return Vec::new() };
         let queries = |(_, ControlPlane { host, .. }): (_, &ControlPlane)| {
-            let (path, content) = (node::MANIFEST.to_owned(), WantContent::Always);
+            let path = node::MANIFEST.to_owned();
             [
-                steps::ask(host, Query::File { path, content }),
+                steps::ask(host, Query::File { path, content: WantContent::Always }),
                 files::ask_secret(host, node::STOPPED),
                 node::process_since(host, &[node::API_SERVER], Some(node::MANIFEST)),
                 api_client::access(host),
@@ -165,7 +168,7 @@ impl Resource for KubeadmExternalEtcd {
         let by_name = |value: fn(&Observed<'_>) -> Option<String>| -> BTreeMap<String, String> {
             nodes.iter().filter_map(|node| Some((node.name.clone(), value(node)?))).collect()
         };
-        let unready = nodes.iter().filter(|of| !restart::is_ready(of.process, of.access));
+        let unready = nodes.iter().filter(|node| !restart::is_ready(node.process, node.access));
         let seen = [
             UsedEtcd::etcd_servers(by_name(|node| node.etcd_servers())),
             UsedEtcd::unready(unready.map(|node| node.name.clone()).collect::<Vec<_>>()),
@@ -186,65 +189,60 @@ impl Resource for KubeadmExternalEtcd {
             _ => Some((node.name.clone(), node.denial()?)),
         };
         let failures: BTreeMap<String, String> = nodes.iter().filter_map(failure).collect();
-        let warning = Diagnostic::warning("Cannot access API servers", list(&failures));
-        let warning = (!failures.is_empty()).then(|| warning.help(ACCESS_HELP));
-        warning.into_iter().chain(stopped_warning(&nodes)).collect()
+        let mut warnings = Vec::new();
+        if !failures.is_empty() {
+            let warning = Diagnostic::warning("Cannot access API servers", list(&failures));
+            warnings.push(warning.help(ACCESS_HELP));
+        }
+        warnings.extend(stopped_warning(&nodes));
+        warnings
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        let wanted = UsedEtcd::read(request.proposed)?;
-        let prior = request.prior.map(UsedEtcd::read).transpose()?;
-        let seen = request.prior.or(request.found).unwrap_or(&Value::NULL);
-        let found = wanted.found_servers(seen);
-        let unready = UsedEtcd::of(seen).unready().unwrap_or_default();
-        let mut denied = UsedEtcd::of(seen).denied().unwrap_or_default();
-        denied.retain(|name, _| wanted.control_planes.contains_key(name));
-        let mut nodes: Vec<_> =
-            wanted.real_nodes().filter(|(name, _)| found.contains_key(*name)).collect();
-        // An interrupted run may have left an API server restarting. It must be back first.
-        nodes.sort_by_key(|(name, _)| !unready.contains(name));
-        let old_cas = prior.as_ref().and_then(|prior| prior.replaced_cas(&wanted));
-        let restarts = |(name, node): &&(&String, &ControlPlane)| {
-            let is_stale = !is_same_list(&found[*name], &wanted.servers(node));
-            old_cas.is_some() || is_stale || (request.in_flight && unready.contains(name))
-        };
-        let restarted: Vec<_> = nodes.iter().filter(restarts).collect();
-        let digest = sha256_hex(format!("{old_cas:?} {}", request.now).as_bytes());
-        let hosts: Vec<&Host> = nodes.iter().map(|(_, node)| &*node.host).collect();
-        let mut planned = ca_key::plan(request, &wanted);
-        // A later plan relies on this record if it cannot refresh, because a node is lost.
-        let is_new = |host| prior.as_ref().is_none_or(|old| !old.has_node_on(host));
-        let new = wanted.real_nodes().filter(|(_, node)| is_new(&node.host));
-        let mut servers = found.clone();
-        servers.extend(new.map(|(name, node)| (name.clone(), wanted.servers(node))));
-        let mut recorded = UsedEtcd::of(seen).kubeadm_endpoints();
-        let is_outdated =
-            |old: &String| !wanted.stacked && !is_same_list(old, &wanted.endpoints.join(","));
-        let must_record = request.in_flight || recorded.as_ref().is_some_and(is_outdated);
-        for (name, node) in &restarted {
-            let new = wanted.servers(node);
-            planned.steps.extend(restart::steps(&node.host, &hosts, &new, &digest[..12]));
-            servers.insert((*name).clone(), new);
+        let case = Case::of(request)?;
+        let mut planned = ca_key::plan(request, &case.wanted);
+        let mut etcd_servers = case.servers_before_restarts();
+        let mut kubeadm_endpoints = case.kubeadm_endpoints.clone();
+
+        let api_servers = case.in_restart_order();
+        let hosts: Vec<&Host> = api_servers.iter().map(|(_, node)| &*node.host).collect();
+        let mark = case.restart_mark();
+        let mut restarted = Vec::new();
+        for &(name, node) in &api_servers {
+            if case.must_restart(name, node) {
+                let servers = case.wanted.servers(node);
+                planned.steps.extend(restart::steps(&node.host, &hosts, &servers, &mark));
+                etcd_servers.insert(name.clone(), servers);
+                restarted.push(name.as_str());
+            }
         }
-        if let Some(host) = hosts.last().filter(|_| !restarted.is_empty() || must_record) {
-            recorded = None;
-            check_access(&denied)?;
-            planned.steps.push(wanted.update_kubeadm_config(host));
+        if !restarted.is_empty() {
+            let note = "API servers restart one at a time, before any member is removed";
+            planned.notes.push(format!("{note}: {}", restarted.join(", ")));
         }
-        let names: Vec<&str> = restarted.iter().map(|(name, _)| name.as_str()).collect();
-        let note = "API servers restart one at a time, before any member is removed";
-        planned.notes.extend((!names.is_empty()).then(|| format!("{note}: {}", names.join(", "))));
-        let warnings = prior.iter().flat_map(|prior| {
-            [wanted.rollback_warning(prior), wanted.stale_api_servers(prior, &found)]
-        });
-        let seen = [
-            UsedEtcd::etcd_servers(servers),
-            UsedEtcd::kubeadm_endpoints(recorded),
-            UsedEtcd::unready(unready),
-            UsedEtcd::denied(denied),
+
+        // kubeadm writes manifests from its ConfigMap, so an outdated one would bring the old
+        // endpoints back with the next join or upgrade.
+        let updates_config_map = !restarted.is_empty() || case.config_map_may_be_outdated();
+        if updates_config_map && let Some(host) = hosts.last() {
+            check_access(&case.denied)?;
+            planned.steps.push(case.wanted.update_kubeadm_config(host));
+            // The next refresh reads the new value.
+            kubeadm_endpoints = None;
+        }
+
+        if let Some(prior) = &case.prior {
+            planned.warnings.extend(case.wanted.rollback_warning(prior));
+            planned.warnings.extend(case.wanted.stale_api_servers(prior, &case.etcd_servers));
+        }
+        let computed = [
+            UsedEtcd::etcd_servers(etcd_servers),
+            UsedEtcd::kubeadm_endpoints(kubeadm_endpoints),
+            UsedEtcd::unready(case.unready),
+            UsedEtcd::denied(case.denied),
         ];
-        let after = attrs::with(&planned.after, seen);
-        Ok(Planned { after, warnings: warnings.flatten().collect(), ..planned })
+        planned.after = attrs::with(&planned.after, computed);
+        Ok(planned)
     }
 
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
@@ -260,6 +258,113 @@ impl Resource for KubeadmExternalEtcd {
     }
 }
 
+/// The inputs of a plan, parsed.
+struct Case {
+    wanted: UsedEtcd,
+    prior: Option<UsedEtcd>,
+    /// The current `--etcd-servers` of each node that has an API server, by name.
+    etcd_servers: BTreeMap<String, String>,
+    /// The external endpoints in kubeadm's ConfigMap, or `None` if it could not be read.
+    kubeadm_endpoints: Option<String>,
+    /// The nodes whose API server is not ready, or is older than its manifest.
+    unready: Vec<String>,
+    /// For each configured node that cannot update kubeadm's ConfigMap, the reason.
+    denied: BTreeMap<String, String>,
+    /// True if an earlier run left this change unfinished.
+    is_resumed: bool,
+    /// The time of the plan, in Unix seconds.
+    now: i64,
+}
+
+impl Case {
+    fn of(request: &PlanRequest<'_>) -> Result<Case, Refusal> {
+        let wanted = UsedEtcd::read(request.proposed)?;
+        let seen = request.prior.or(request.found).unwrap_or(&Value::NULL);
+        let mut denied = UsedEtcd::of(seen).denied().unwrap_or_default();
+        // A broken node must not block the plan that removes it.
+        denied.retain(|name, _| wanted.control_planes.contains_key(name));
+        Ok(Case {
+            prior: request.prior.map(UsedEtcd::read).transpose()?,
+            etcd_servers: wanted.found_servers(seen),
+            kubeadm_endpoints: UsedEtcd::of(seen).kubeadm_endpoints(),
+            unready: UsedEtcd::of(seen).unready().unwrap_or_default(),
+            denied,
+            is_resumed: request.in_flight,
+            now: request.now,
+            wanted,
+        })
+    }
+
+    /// Returns the configured nodes that have an API server.
+    fn in_restart_order(&self) -> Vec<(&String, &ControlPlane)> {
+        let mut nodes: Vec<_> = self.wanted.real_nodes().collect();
+        nodes.retain(|(name, _)| self.etcd_servers.contains_key(*name));
+        // An interrupted run may have left an API server restarting. It must be back first.
+        nodes.sort_by_key(|(name, _)| !self.unready.contains(name));
+        nodes
+    }
+
+    /// Returns true if the API server of a node may be running with outdated etcd settings.
+    fn must_restart(&self, name: &String, node: &ControlPlane) -> bool {
+        // It reads the CA file only at startup, and would reject the members' next certificates.
+        if self.replaced_cas().is_some() {
+            return true;
+        }
+        // It would lose etcd when the members that it knows are removed.
+        let wanted = self.wanted.servers(node);
+        if self.etcd_servers.get(name).is_some_and(|current| !is_same_list(current, &wanted)) {
+            return true;
+        }
+        // The interrupted run may have edited the manifest without seeing the new process serve.
+        self.is_resumed && self.unready.contains(name)
+    }
+
+    /// Returns the recorded CAs if they differ from the wanted ones, or if those are unknown.
+    fn replaced_cas(&self) -> Option<&String> {
+        let recorded = &self.prior.as_ref()?.etcd_ca_certificate_pem.known;
+        if *recorded == self.wanted.etcd_ca_certificate_pem.known {
+            return None;
+        }
+        recorded.as_ref()?.as_ref()
+    }
+
+    /// Returns an annotation value that differs from that of every earlier restart. The kubelet
+    /// restarts a pod only if its manifest changes.
+    fn restart_mark(&self) -> String {
+        let digest = sha256_hex(format!("{:?} {}", self.replaced_cas(), self.now).as_bytes());
+        digest[..12].to_owned()
+    }
+
+    /// Returns the current `--etcd-servers` of each node, and what kubeadm gives the new nodes. A
+    /// later plan relies on this record if it cannot refresh, because a node is lost.
+    fn servers_before_restarts(&self) -> BTreeMap<String, String> {
+        let mut servers = self.etcd_servers.clone();
+        for (name, node) in self.wanted.real_nodes() {
+            let is_known = self.prior.as_ref().is_some_and(|prior| prior.has_node_on(&node.host));
+            if !is_known {
+                servers.insert(name.clone(), self.wanted.servers(node));
+            }
+        }
+        servers
+    }
+
+    /// Returns true if kubeadm's ConfigMap needs an update even if no API server restarts.
+    fn config_map_may_be_outdated(&self) -> bool {
+        // The update is the last step, so the interrupted run may not have reached it.
+        if self.is_resumed {
+            return true;
+        }
+        // The ConfigMap lists no endpoints for stacked etcd.
+        if self.wanted.stacked {
+            return false;
+        }
+        // A ConfigMap that could not be read is not known to be outdated.
+        let Some(recorded) = &self.kubeadm_endpoints else { return false };
+        // The ConfigMap is stored in etcd, so a restore can roll it back.
+        !is_same_list(recorded, &self.wanted.endpoints.join(","))
+    }
+}
+
 const ACCESS_HELP: &str = "To change the etcd members or CA, Quorate needs /etc/kubernetes/admin.conf \
                            on each control plane node. If kubeadm's certificates have expired, run \
                            `kubeadm certs renew all` there and restart the API server.";
@@ -271,9 +376,12 @@ fn list(reasons: &BTreeMap<String, String>) -> String {
 
 /// Refuses a change that would stop halfway, because an API server denies access.
 fn check_access(denied: &BTreeMap<String, String>) -> Result<(), Refusal> {
+    if denied.is_empty() {
+        return Ok(());
+    }
     let detail = format!("{}\nNothing was changed.", list(denied));
     let error = Diagnostic::external("Cannot reconfigure the API servers", detail);
-    if denied.is_empty() { Ok(()) } else { Err(error.help(ACCESS_HELP).into()) }
+    Err(error.help(ACCESS_HELP).into())
 }
 
 /// Compares two comma-separated lists, ignoring their order.
@@ -286,20 +394,24 @@ fn stopped_warning(nodes: &[Observed<'_>]) -> Option<Diagnostic> {
     let stopped = nodes.iter().filter(|node| node.manifest == &Reply::Absent);
     let stopped = stopped.filter(|node| matches!(node.stopped, Reply::File(_)));
     let names: Vec<&str> = stopped.map(|node| node.name.as_str()).collect();
+    if names.is_empty() {
+        return None;
+    }
     let detail = format!(
         "A restore stopped these API servers and did not restart them: {}.",
         names.join(", ")
     );
     let warning = Diagnostic::warning("API servers are stopped", detail)
         .help("Run `quorate restore` to resume. It asks for confirmation first.");
-    (!names.is_empty()).then(|| warning.next(NextStep::Restore))
+    Some(warning.next(NextStep::Restore))
 }
 
 impl ControlPlane {
     /// Returns true if a client URL points to this node.
     pub(super) fn serves(&self, url: &str) -> bool {
-        let prefixes = |at| [format!("https://{at}:"), format!("https://[{at}]:")];
-        self.address.iter().flat_map(prefixes).any(|prefix| url.starts_with(&prefix))
+        let Some(address) = &self.address else { return false };
+        url.starts_with(&format!("https://{address}:"))
+            || url.starts_with(&format!("https://[{address}]:"))
     }
 }
 
@@ -311,45 +423,54 @@ impl UsedEtcd {
 
     /// Returns the `--etcd-servers` values in `seen`, with renamed nodes under their new names.
     fn found_servers(&self, seen: &Value) -> BTreeMap<String, String> {
-        let known = UsedEtcd::of(seen).control_planes().unwrap_or_default();
-        let servers = UsedEtcd::of(seen).etcd_servers().unwrap_or_default();
-        let found = self.control_planes.iter().filter_map(|(name, node)| {
-            let (old, _) = known.iter().find(|(_, old)| old.host.is_same_machine(&node.host))?;
-            Some((name.clone(), servers.get(old)?.clone()))
-        });
-        let removed = servers.iter().filter(|(name, _)| {
-            known.get(*name).is_none_or(|old| !self.has_node_on(&old.host))
-                && !self.control_planes.contains_key(*name)
-        });
-        found.chain(removed.map(|(name, list)| (name.clone(), list.clone()))).collect()
+        let seen_nodes = UsedEtcd::of(seen).control_planes().unwrap_or_default();
+        let seen_servers = UsedEtcd::of(seen).etcd_servers().unwrap_or_default();
+        let mut found = BTreeMap::new();
+        // A manifest belongs to its machine, whatever the node is called now.
+        for (name, node) in &self.control_planes {
+            let same_machine =
+                seen_nodes.iter().find(|(_, old)| old.host.is_same_machine(&node.host));
+            let Some((old_name, _)) = same_machine else { continue };
+            if let Some(servers) = seen_servers.get(old_name) {
+                found.insert(name.clone(), servers.clone());
+            }
+        }
+        // A removed node keeps its entry, unless another machine has taken its name.
+        for (name, servers) in seen_servers {
+            let machine_stays =
+                seen_nodes.get(&name).is_some_and(|old| self.has_node_on(&old.host));
+            if !machine_stays && !self.control_planes.contains_key(&name) {
+                found.insert(name, servers);
+            }
+        }
+        found
     }
 
     fn has_node_on(&self, host: &ManagedHost) -> bool {
         self.control_planes.values().any(|node| node.host.is_same_machine(host))
     }
 
-    /// Returns the recorded CAs if they differ from the `wanted` ones, or if those are unknown.
-    fn replaced_cas(&self, wanted: &UsedEtcd) -> Option<&String> {
-        let old = &self.etcd_ca_certificate_pem.known;
-        old.as_ref()?.as_ref().filter(|_| *old != wanted.etcd_ca_certificate_pem.known)
-    }
-
     /// Returns the desired `--etcd-servers` value for an API server.
     fn servers(&self, node: &ControlPlane) -> String {
-        match node.address.as_ref().is_some_and(|address| address.contains(':')) {
-            _ if !self.stacked => self.endpoints.join(","),
-            is_v6 => LOOPBACK_CLIENT_URLS[usize::from(is_v6)].to_owned(),
+        if !self.stacked {
+            return self.endpoints.join(",");
         }
+        let [ipv4_loopback, ipv6_loopback] = LOOPBACK_CLIENT_URLS;
+        let is_ipv6 = node.address.as_ref().is_some_and(|address| address.contains(':'));
+        if is_ipv6 { ipv6_loopback.to_owned() } else { ipv4_loopback.to_owned() }
     }
 
     fn update_kubeadm_config(&self, host: &Host) -> Step {
-        let external = (!self.stacked).then(|| ExternalEtcd {
+        if self.stacked {
+            return api_client::set_etcd(host, None);
+        }
+        let external = ExternalEtcd {
             endpoints: self.endpoints.clone(),
             ca_file: self.ca_file.clone(),
             cert_file: self.cert_file.clone(),
             key_file: self.key_file.clone(),
-        });
-        api_client::set_etcd(host, external)
+        };
+        api_client::set_etcd(host, Some(external))
     }
 
     /// Warns about API servers that miss a membership change because they are not `running`.
@@ -358,19 +479,29 @@ impl UsedEtcd {
         prior: &UsedEtcd,
         running: &BTreeMap<String, String>,
     ) -> Option<Diagnostic> {
-        let stale = self.real_nodes().filter(|(name, node)| {
-            prior.has_node_on(&node.host)
-                && !running.contains_key(*name)
-                && self.servers(node) != prior.servers(node)
-        });
-        let names: Vec<&str> = stale.map(|(name, _)| name.as_str()).collect();
+        let mut names = Vec::new();
+        for (name, node) in self.real_nodes() {
+            // A new node joins with the new endpoints.
+            if !prior.has_node_on(&node.host) {
+                continue;
+            }
+            // This plan updates it.
+            if running.contains_key(name) {
+                continue;
+            }
+            if self.servers(node) != prior.servers(node) {
+                names.push(name.as_str());
+            }
+        }
+        if names.is_empty() {
+            return None;
+        }
         let detail = format!(
             "These API servers are not running during the membership change: {}.",
             names.join(", ")
         );
         let warning = Diagnostic::warning("API servers keep their previous etcd endpoints", detail);
-        (!names.is_empty())
-            .then(|| warning.help("Run `quorate apply` as soon as they are running again."))
+        Some(warning.help("Run `quorate apply` as soon as they are running again."))
     }
 
     /// Returns true if any member runs on a control plane node.
@@ -385,25 +516,25 @@ impl UsedEtcd {
 
     /// Warns about the point after which a rollback to stacked etcd is no longer possible.
     fn rollback_warning(&self, prior: &UsedEtcd) -> Option<Diagnostic> {
-        let (summary, detail, help) = match (self.has_members(), prior.has_members()) {
-            (true, _) if self.stacked || !prior.stacked => return None,
-            (true, _) => (
-                "Kubernetes switches to external etcd",
-                "After this plan, the API servers and kubeadm use all members. You can roll back \
-                 until the last member is removed from the control plane nodes.",
-                "To roll back, remove the new members from `members` and apply.",
-            ),
-            (false, true) => (
-                "Rollback to stacked etcd will no longer be possible",
-                "This plan removes the last member from the control plane nodes. kubeadm creates \
-                 a stacked member only for a new control plane node, and never when external etcd \
-                 is configured.",
-                "To keep a rollback possible for now, leave one of these members in `members` and \
-                 apply that first.",
-            ),
-            (false, false) => return None,
-        };
-        Some(Diagnostic::warning(summary, detail).help(help))
+        let removes_last_stacked_member = prior.has_members() && !self.has_members();
+        if removes_last_stacked_member {
+            let summary = "Rollback to stacked etcd will no longer be possible";
+            let detail = "This plan removes the last member from the control plane nodes. kubeadm \
+                          creates a stacked member only for a new control plane node, and never \
+                          when external etcd is configured.";
+            let help = "To keep a rollback possible for now, leave one of these members in \
+                        `members` and apply that first.";
+            return Some(Diagnostic::warning(summary, detail).help(help));
+        }
+        let switches_to_external = prior.stacked && !self.stacked;
+        if switches_to_external && self.has_members() {
+            let summary = "Kubernetes switches to external etcd";
+            let detail = "After this plan, the API servers and kubeadm use all members. You can \
+                          roll back until the last member is removed from the control plane nodes.";
+            let help = "To roll back, remove the new members from `members` and apply.";
+            return Some(Diagnostic::warning(summary, detail).help(help));
+        }
+        None
     }
 }
 

@@ -66,76 +66,98 @@ impl Resource for KubeadmJoin {
 
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
         let name = Node::read(config)?.node_name;
+        if id == name {
+            return Ok(config.clone());
+        }
         let detail = format!("The configured node name is {name}, not {id}.");
         let help = "Use the node name shown by `kubectl get nodes` as the import ID.";
-        if id == name { Ok(config.clone()) } else { Err(import_id::refused(detail, help)) }
+        Err(import_id::refused(detail, help))
     }
 
     /// The file may embed the node's private key, so it is not read.
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        Vec::from_iter(Node::of(attrs).host().map(|host| files::ask_secret(&host, KUBELET_CONF)))
+        let Some(host) = Node::of(attrs).host() else { return Vec::new() };
+        vec![files::ask_secret(&host, KUBELET_CONF)]
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
-        match matches!(replies, [Reply::File(_)]) || files::is_simulated(attrs) {
-            true => Seen::Present(SCHEMA.without_write_only(attrs.clone())),
-            false => Seen::Absent,
+        let has_kubeconfig = matches!(replies, [Reply::File(_)]);
+        if has_kubeconfig || files::is_simulated(attrs) {
+            Seen::Present(SCHEMA.without_write_only(attrs.clone()))
+        } else {
+            Seen::Absent
         }
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        let (node, object) = (Node::read(request.proposed)?, cluster_of(request.config));
-        let Cluster { nodes, via, .. } = Cluster::read(object)?;
-        let is_control_plane = nodes.contains_key(&node.node_name);
-        let leaves_via = Node::via(via.clone().filter(|_| !is_control_plane));
-        let after =
-            attrs::with(request.proposed, [leaves_via, Node::control_plane(is_control_plane)]);
-        let mut planned = Planned::new(after, Vec::new());
-        if let Some(prior) = request.prior.map(Node::read).transpose()? {
-            let is_same = prior.host.is_same_machine(&node.host)
-                && prior.node_name == node.node_name
-                && prior.control_plane.is_none_or(|was| was == is_control_plane);
-            planned.replace = (!is_same).then(|| "its host, role or node name changes".to_owned());
+        let node = Node::read(request.proposed)?;
+        let cluster_object = cluster_of(request.config);
+        let cluster = Cluster::read(cluster_object)?;
+        let is_control_plane = cluster.nodes.contains_key(&node.node_name);
+        // The `kubeadm_cluster` drains and deletes control plane nodes itself.
+        let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
+        let computed = [Node::via(leaves_via), Node::control_plane(is_control_plane)];
+        let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
+
+        // A node that has joined is never changed in place.
+        if let Some(prior) = request.prior {
+            if node.must_rejoin(&Node::read(prior)?, is_control_plane) {
+                planned.replace = Some("its host, role or node name changes".to_owned());
+            }
             return Ok(planned);
         }
+        // Nothing runs on a simulated host.
         if node.host.is_dir() {
             return Ok(planned);
         }
-        let via = via.ok_or_else(|| node.cannot_join("no node is known to have an API server"))?;
-        let is_there =
-            |old: &Value| Node::of(old).host().is_some_and(|of| of.is_same_machine(&via));
-        if request.replaced.is_some_and(is_there) {
+        // The bootstrap token is created through a running API server.
+        let Some(via) = cluster.via else {
+            return Err(node.cannot_join("no node is known to have an API server"));
+        };
+        // A replacement first removes the old node, and with it the API server on `via`.
+        let replaced_host = request.replaced.and_then(|replaced| Node::of(replaced).host());
+        if replaced_host.is_some_and(|host| host.is_same_machine(&via)) {
             return Err(node.cannot_join("it would have to join through itself"));
         }
         // `kubeadm init` sets up that node.
-        if via.is_same_machine(&node.host) && is_control_plane {
+        if is_control_plane && via.is_same_machine(&node.host) {
             return Ok(planned);
         }
+        // The host may belong to another cluster, whose keys and kubeconfig a join would overwrite.
+        // After an interrupted join, the files on it are from that join.
         if request.found.is_some() && !request.in_flight {
             return Err(unknown_node(&node.host));
         }
         let keys = if is_control_plane { node.key_files(request.config)? } else { Vec::new() };
         planned.steps = node.join(request, &via, &keys)?;
-        planned.unseals = object.attr(Names::<Captured>::sealed_keys).cloned();
+        // The raw value, because it is unknown if the same run captures the keys.
+        planned.unseals = cluster_object.attr(Names::<Captured>::sealed_keys).cloned();
         Ok(planned)
     }
 
     /// The `kubeadm_cluster` drains and deletes the control plane nodes that it no longer lists.
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
-        let Some(node) = Node::read(request.prior).ok().filter(|of| !of.host.is_dir()) else {
+        let Ok(node) = Node::read(request.prior) else { return Vec::new() };
+        // Nothing runs on a simulated host.
+        if node.host.is_dir() {
             return Vec::new();
-        };
-        let leave = node.via.iter().flat_map(|via| {
-            let token = files::remove(via, &node.token_file());
-            node::drain_and_delete(via, &node.node_name).into_iter().chain([token])
-        });
-        let files = match node.control_plane {
-            Some(true) => node::remove_control_plane(&node.host),
-            _ => node::remove_node(&node.host),
-        };
-        let rest = [CA, JOIN_CONFIG].map(|path| files::remove(&node.host, path));
-        let pki = Step::on(&node.host, Op::RemoveDir { path: format!("{}/pki", node::DIR) });
-        leave.chain(files).chain(rest).chain([pki]).collect()
+        }
+        let mut steps = Vec::new();
+        // Only a worker has `via`. It is drained first, because only its kubelet can stop its pods.
+        if let Some(via) = &node.via {
+            steps.extend(node::drain_and_delete(via, &node.node_name));
+            // An interrupted join may have left its bootstrap token there.
+            steps.push(files::remove(via, &node.token_file()));
+        }
+        if node.control_plane == Some(true) {
+            steps.extend(node::remove_control_plane(&node.host));
+        } else {
+            steps.extend(node::remove_node(&node.host));
+        }
+        steps.push(files::remove(&node.host, CA));
+        steps.push(files::remove(&node.host, JOIN_CONFIG));
+        steps.push(Step::on(&node.host, Op::RemoveDir { path: format!("{}/pki", node::DIR) }));
+        steps
     }
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
@@ -151,27 +173,29 @@ impl Resource for KubeadmJoin {
         if steps.is_empty() {
             return Ok(Realized { after, steps });
         }
-        let (node, object) = (Node::read(&after)?, cluster_of(&request.config));
-        let capture = cluster::unseal(object, env)?;
-        let capture = capture.ok_or_else(|| node.cannot_join("the keys are not captured"))?;
+        let node = Node::read(&after)?;
+        let cluster_object = cluster_of(&request.config);
+        let Some(capture) = cluster::unseal(cluster_object, env)? else {
+            return Err(node.cannot_join("the keys are not captured"));
+        };
         let random = |bytes| random_hex(bytes).map_err(|why| node.cannot_join(&why.to_string()));
         let token = Zeroizing::new(format!("{}.{}", &*random(3)?, &*random(8)?));
-        let (Cluster { nodes, endpoints, .. }, socket) =
-            (Cluster::read(object)?, Options::of(object).cri_socket());
-        let own = NodeSettings {
+        let Cluster { nodes, endpoints, .. } = Cluster::read(cluster_object)?;
+        let socket = Options::of(cluster_object).cri_socket();
+        let control_plane = nodes.get(&node.node_name);
+        let settings = NodeSettings {
             name: Some(&node.node_name),
-            advertise_address: nodes
-                .get(&node.node_name)
-                .map(|of| of.address.as_deref().unwrap_or("")),
+            // Any address, even an empty one, makes the node join as a control plane node.
+            advertise_address: control_plane.map(|listed| listed.address.as_deref().unwrap_or("")),
             cri_socket: socket.as_deref(),
         };
-        let hashes = ca_key::fingerprints(Captured::of(object).ca_certificate_pem());
+        // The node trusts only an API server with this CA.
+        let ca_hashes = ca_key::fingerprints(Captured::of(cluster_object).ca_certificate_pem());
         let mut files = capture.keys.files();
-        files.insert(
-            node.token_file(),
-            capture.settings.token_config(&token, &ExternalEtcd::new(endpoints)),
-        );
-        files.insert(JOIN_CONFIG.into(), capture.settings.join_config(&own, &token, &hashes));
+        let token_config = capture.settings.token_config(&token, &ExternalEtcd::new(endpoints));
+        files.insert(node.token_file(), token_config);
+        let join_config = capture.settings.join_config(&settings, &token, &ca_hashes);
+        files.insert(JOIN_CONFIG.into(), join_config);
         node::fill(&mut steps, &files)?;
         Ok(Realized { after, steps })
     }
@@ -182,11 +206,28 @@ fn cluster_of(config: &Value) -> &Value {
 }
 
 impl Node {
+    /// Returns true if the node differs from `prior` in what kubeadm cannot change after a join.
+    fn must_rejoin(&self, prior: &Node, is_control_plane: bool) -> bool {
+        let changes_host = !prior.host.is_same_machine(&self.host);
+        let changes_name = prior.node_name != self.node_name;
+        // An imported node has no recorded role.
+        let changes_role = prior.control_plane.is_some_and(|was| was != is_control_plane);
+        changes_host || changes_name || changes_role
+    }
+
     /// Returns the files that a control plane node needs before it joins.
+    ///
+    /// # Errors
+    /// Fails if the node could get other keys or another version than the running nodes have.
     fn key_files(&self, config: &Value) -> Result<Vec<String>, Refusal> {
-        let joining = Cluster::of(cluster_of(config)).joining();
-        let joining = joining.ok_or_else(|| self.cannot_join("the other nodes were not read"))?;
-        joining.obstacle.map_or(Ok(()), |why| Err(self.cannot_join(&why)))?;
+        let Some(joining) = Cluster::of(cluster_of(config)).joining() else {
+            return Err(self.cannot_join("the other nodes were not read"));
+        };
+        // The keys in the state may be outdated. An API server that has other keys than the rest
+        // rejects their tokens, and cannot decrypt their data.
+        if let Some(why) = &joining.obstacle {
+            return Err(self.cannot_join(why));
+        }
         cluster::check_kubeadm(&self.host, Facts::about(config), joining.version.as_deref())?;
         Ok(PKI.map(str::to_owned).into_iter().chain(joining.encryption_file).collect())
     }
@@ -196,30 +237,48 @@ impl Node {
         format!("{}/kubeadm-token-{}.yaml", node::DIR, self.node_name.replace('/', ""))
     }
 
+    /// Returns the steps that join the node with a new bootstrap token from the control plane node
+    /// `via`. `keys` are the [`Node::key_files`], and are empty for a worker.
     fn join(
         &self,
         request: &PlanRequest<'_>,
         via: &Host,
         keys: &[String],
     ) -> Result<Vec<Step>, Refusal> {
-        let (host, token, is_retry) = (&self.host, &*self.token_file(), request.in_flight);
-        let mut steps = vec![restart::until_ready(via)];
-        steps.push(node::gate(host, "join", is_retry));
-        // kubeadm rejects the name of a Node that still counts as ready.
-        let was_node = is_retry || request.lost.or(request.replaced).is_some();
-        steps.extend(was_node.then(|| node::delete(via, &self.node_name)));
-        steps.push(node::write(via, token, Content::Unknown));
-        steps.push(node::command(via, &["kubeadm", "token", "create", "--config", token]));
-        // The ConfigMap may lack the version or the encryption that the API servers have.
-        let upload = ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config", token];
-        steps.extend((!keys.is_empty()).then(|| node::command(via, &upload)));
-        steps.push(files::remove(via, token));
-        let writes = keys.iter().map(String::as_str).chain([JOIN_CONFIG]);
-        steps.extend(writes.map(|path| node::write(host, path, Content::Unknown)));
+        let host = &self.host;
+        let token_file = &*self.token_file();
+        let is_retry = request.in_flight;
+        let is_control_plane = !keys.is_empty();
         let options = Options::read(cluster_of(request.config))?;
+
+        let mut steps = vec![restart::until_ready(via), node::gate(host, "join", is_retry)];
+        // kubeadm rejects the name of a Node that still counts as ready.
+        let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
+        if was_node {
+            steps.push(node::delete(via, &self.node_name));
+        }
+
+        // The token is passed in a file, because every user of the host can read a command line.
+        steps.push(node::write(via, token_file, Content::Unknown));
+        steps.push(node::command(via, &["kubeadm", "token", "create", "--config", token_file]));
+        if is_control_plane {
+            // The ConfigMap may lack the version or the encryption that the API servers have.
+            let upload =
+                ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config", token_file];
+            steps.push(node::command(via, &upload));
+        }
+        steps.push(files::remove(via, token_file));
+
+        for path in keys {
+            steps.push(node::write(host, path, Content::Unknown));
+        }
+        steps.push(node::write(host, JOIN_CONFIG, Content::Unknown));
         steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &[], is_retry));
+        // That file contains the token too.
         steps.push(files::remove(host, JOIN_CONFIG));
-        steps.extend((!keys.is_empty()).then(|| restart::until_ready(host)));
+        if is_control_plane {
+            steps.push(restart::until_ready(host));
+        }
         Ok(steps)
     }
 

@@ -37,10 +37,14 @@ pub(super) struct Keys {
 impl Keys {
     /// Returns the content of each file, by path.
     pub fn files(&self) -> BTreeMap<String, Zeroizing<String>> {
-        let encryption = self.encryption.iter().filter(|of| of.config.is_object());
-        let encryption = encryption.map(|of| (of.path.clone(), yaml::document(&of.config)));
-        let all = self.pki.clone().into_iter().chain(encryption);
-        all.map(|(path, text)| (path, text.into())).collect()
+        let mut files = self.pki.clone();
+        // An encryption configuration that is missing or invalid is null, and counts as no file.
+        if let Some(encryption) = &self.encryption
+            && encryption.config.is_object()
+        {
+            files.insert(encryption.path.clone(), yaml::document(&encryption.config));
+        }
+        files.into_iter().map(|(path, text)| (path, text.into())).collect()
     }
 
     /// Returns the SHA-256 of each file, by path.
@@ -61,8 +65,13 @@ pub(super) struct Capture {
 impl Capture {
     /// Returns a capture that also keeps every key of the `previous` one.
     pub fn after(previous: Option<Capture>, keys: Keys, settings: Settings) -> Capture {
-        let earlier = previous.into_iter().flat_map(|of| [of.keys].into_iter().chain(of.earlier));
-        let earlier = earlier.filter(|of| of.digests() != keys.digests()).collect();
+        let mut earlier = Vec::new();
+        // Older snapshots can only be read with the keys of their time.
+        if let Some(previous) = previous {
+            earlier.push(previous.keys);
+            earlier.extend(previous.earlier);
+        }
+        earlier.retain(|earlier_keys| earlier_keys.digests() != keys.digests());
         Capture { keys, settings, earlier }
     }
 
@@ -82,16 +91,21 @@ impl Capture {
 
     /// Returns what a recovered control plane gets: it can also decrypt with the earlier keys.
     pub fn for_recovery(mut self) -> Capture {
-        let last = self.earlier.iter().find_map(|of| of.encryption.as_ref());
-        self.keys.encryption = self.keys.encryption.or(last.map(Encryption::turned_off));
-        if let Some(current) = &mut self.keys.encryption {
-            self.earlier
-                .iter()
-                .flat_map(|of| &of.encryption)
-                .for_each(|of| current.decrypt_with(of));
-            if !self.settings.encrypts() {
-                self.settings.encrypt_with(&current.path);
-            }
+        let earlier: Vec<&Encryption> =
+            self.earlier.iter().filter_map(|keys| keys.encryption.as_ref()).collect();
+        // Encryption was turned off, but a snapshot from before then still has encrypted data.
+        if self.keys.encryption.is_none()
+            && let Some(newest) = earlier.first()
+        {
+            self.keys.encryption = Some(newest.turned_off());
+        }
+        let Some(current) = &mut self.keys.encryption else { return self };
+        for encryption in earlier {
+            current.decrypt_with(encryption);
+        }
+        // Without the flag, the API server would not read the file.
+        if !self.settings.encrypts() {
+            self.settings.encrypt_with(&current.path);
         }
         self
     }

@@ -84,19 +84,27 @@ impl Options {
         skipped: &[&str],
         is_retry: bool,
     ) -> Step {
-        let ignored = self.ignore_preflight_errors.join(",");
+        // The files and ports of the interrupted run would fail the preflight checks.
         let ignored =
-            format!("--ignore-preflight-errors={}", if is_retry { "all" } else { &ignored });
+            if is_retry { "all".to_owned() } else { self.ignore_preflight_errors.join(",") };
+        let ignored = format!("--ignore-preflight-errors={ignored}");
         let skipped = format!("--skip-phases={}", skipped.join(","));
-        let options = [&*ignored, &*skipped].into_iter().filter(|word| !word.ends_with('='));
-        let words: Vec<&str> =
-            ["kubeadm", verb, "--config", config].into_iter().chain(options).collect();
+        let mut words = vec!["kubeadm", verb, "--config", config];
+        for flag in [&ignored, &skipped] {
+            let has_value = !flag.ends_with('=');
+            if has_value {
+                words.push(flag);
+            }
+        }
         command(host, &words)
     }
 }
 
 /// Warns that a running node ignores changed `settings`, which only `kubeadm VERB` reads.
 pub(super) fn ignored_settings(host: &Host, verb: &str, settings: &[&str]) -> Option<Diagnostic> {
+    if settings.is_empty() {
+        return None;
+    }
     let detail = format!(
         "These settings apply only to `kubeadm {verb}`, which has already run on {host}: {}. \
          Quorate records the new values, but does not change the node.",
@@ -104,8 +112,7 @@ pub(super) fn ignored_settings(host: &Host, verb: &str, settings: &[&str]) -> Op
     );
     let help = "To change the version, run `kubeadm upgrade`. For other settings, follow \
                 \"Reconfiguring a kubeadm cluster\" in the Kubernetes documentation.";
-    let warning = Diagnostic::warning("Settings do not affect a running node", detail).help(help);
-    (!settings.is_empty()).then_some(warning)
+    Some(Diagnostic::warning("Settings do not affect a running node", detail).help(help))
 }
 
 /// Deletes a Node object through the control plane node `via`.
@@ -132,22 +139,22 @@ pub(super) fn fill(
 ) -> Result<(), Diagnostic> {
     for step in steps {
         let Op::WriteFile { path, content, .. } = &mut step.op else { continue };
-        let detail = format!("The control plane no longer uses {path}. The node was not changed.");
-        let stale =
-            Diagnostic::external("Plan is stale", detail).help("Run `quorate apply` again.");
-        *content =
-            Content::Secret(Arc::new(files.get(path).ok_or(stale)?.as_bytes().to_vec().into()));
+        // The capture of this apply can differ from what the plan saw, such as in its encryption.
+        let Some(text) = files.get(path) else {
+            let detail =
+                format!("The control plane no longer uses {path}. The node was not changed.");
+            let stale = Diagnostic::external("Plan is stale", detail);
+            return Err(stale.help("Run `quorate apply` again."));
+        };
+        *content = Content::Secret(Arc::new(text.as_bytes().to_vec().into()));
     }
     Ok(())
 }
 
 /// Writes a root-only file. It overwrites any existing one, except for another cluster's CA.
 pub(super) fn write(host: &Host, path: &str, content: Content) -> Step {
-    let file = WantedFile::new(path, 0o600, content);
-    Step::on(
-        host,
-        files::write(&file, if path == CA { Expect::AbsentOrSame } else { Expect::Anything }),
-    )
+    let expect = if path == CA { Expect::AbsentOrSame } else { Expect::Anything };
+    Step::on(host, files::write(&WantedFile::new(path, 0o600, content), expect))
 }
 
 /// Runs a command.
@@ -177,8 +184,12 @@ fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration)
 /// Returns the step that precedes `kubeadm VERB` and its files. The kubeadm process of an
 /// interrupted run keeps running on the host, so a retry waits for it.
 pub(super) fn gate(host: &Host, verb: &str, is_retry: bool) -> Step {
-    let what = format!("no earlier `kubeadm {verb}` is running");
-    if is_retry { wait_for_exit(host, &["kubeadm", verb], what, LIMIT) } else { still_empty(host) }
+    if is_retry {
+        let what = format!("no earlier `kubeadm {verb}` is running");
+        wait_for_exit(host, &["kubeadm", verb], what, LIMIT)
+    } else {
+        still_empty(host)
+    }
 }
 
 /// Fails if kubeadm has set up the host since the plan. The next steps would overwrite its keys.
@@ -192,6 +203,7 @@ pub(super) fn remove_control_plane(host: &Host) -> Vec<Step> {
     let remove = |file: &&str| files::remove(host, &format!("{DIR}/{file}"));
     let what = "the API server has exited".to_owned();
     let mut steps: Vec<Step> = PODS.iter().map(remove).collect();
+    // Only the kubelet stops the pods, so it must keep running until the API server has exited.
     steps.push(wait_for_exit(host, &[API_SERVER], what, Duration::from_secs(90)));
     steps.extend(remove_node(host));
     steps.extend(CONTROL_PLANE_FILES.iter().map(remove));
@@ -200,7 +212,8 @@ pub(super) fn remove_control_plane(host: &Host) -> Vec<Step> {
 
 /// Removes the kubelet's state and certificates, which the next cluster would not accept.
 pub(super) fn remove_node(host: &Host) -> Vec<Step> {
-    let (path, what) = ("/var/lib/kubelet/pki".to_owned(), "kubelet's certificates".to_owned());
+    let path = "/var/lib/kubelet/pki".to_owned();
+    let what = "kubelet's certificates".to_owned();
     let stop = unit::unit(host, KUBELET, UnitVerb::Stop);
     let files = NODE_FILES.iter().map(|file| files::remove(host, file));
     let certificates = Step::on(host, Op::RemoveTree { path, what });
@@ -216,6 +229,7 @@ pub(super) fn runs(reply: &Reply) -> bool {
 pub(super) fn awaited(replies: &[Reply]) -> WaitStatus {
     let is_node = "it has become a Kubernetes node since the plan. Nothing was changed on it";
     match replies {
+        // From `still_empty`: the host has a kubelet.conf, and no interrupted `kubeadm init`.
         [Reply::File(_), Reply::Absent] => WaitStatus::Failed(is_node.to_owned()),
         _ if replies.iter().any(runs) => WaitStatus::Pending("it is still running".to_owned()),
         _ => WaitStatus::Met,

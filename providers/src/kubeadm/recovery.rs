@@ -35,8 +35,9 @@ impl ObservedControlPlane {
 
     /// Returns the hosts of the nodes in the state whose keys could not be read.
     pub fn unread(&self) -> impl Iterator<Item = Host> {
-        let all = real_nodes(&self.object).into_iter();
-        all.filter(|(name, _)| !self.nodes.contains_key(name)).map(|(_, of)| of.host.into_host())
+        let stored = real_nodes(&self.object).into_iter();
+        let unread = stored.filter(|(name, _)| !self.nodes.contains_key(name));
+        unread.map(|(_, node)| node.host.into_host())
     }
 
     /// Warns if the state lacks keys that the nodes have.
@@ -53,7 +54,7 @@ impl ObservedControlPlane {
     }
 
     fn api_servers(&self) -> impl Iterator<Item = (&String, &ObservedNode)> {
-        self.nodes.iter().filter(|(_, node)| node.etcd_servers.is_some())
+        self.nodes.iter().filter(|(_, node)| node.has_api_server())
     }
 
     /// Returns true if no reachable node has an API server.
@@ -63,30 +64,41 @@ impl ObservedControlPlane {
 
     /// Returns true if the state has an encryption key.
     pub fn encrypts(&self) -> bool {
-        Captured::of(&self.object).encryption_keys().is_some_and(|all| !all.is_empty())
+        Captured::of(&self.object).encryption_keys().is_some_and(|keys| !keys.is_empty())
     }
 
     /// Fails unless the API servers will be able to read restored data that `needs` these keys.
     pub fn check_restore(&self, needs: &BTreeSet<String>) -> Result<(), Diagnostic> {
+        // The API servers that exist start again with the keys that they have.
+        if !self.is_lost() {
+            return self.check_api_servers_decrypt(needs);
+        }
+        // The control plane will be rebuilt, with keys from the state or from a node. With new
+        // keys, none of the restored nodes and tokens would work.
+        let state_has_keys = Captured::of(&self.object).sealed_keys().is_some();
+        let node_has_keys = self.nodes.values().any(|node| node.summary.missing().is_none());
+        if !state_has_keys && !node_has_keys {
+            return Err(no_keys());
+        }
+        check_kept(std::slice::from_ref(&self.object), needs)
+    }
+
+    /// Fails if an API server lacks an encryption key that the restored data `needs`.
+    fn check_api_servers_decrypt(&self, needs: &BTreeSet<String>) -> Result<(), Diagnostic> {
         for (name, node) in self.api_servers() {
-            // A running API server may have a KMS plugin.
-            let mut needs = needs.iter().filter(|key| !key.starts_with("kms:"));
-            let Some(key) = needs.find(|key| !node.summary.encryption_keys.contains(key)) else {
+            // A running API server may have a KMS plugin, whose keys Quorate cannot see.
+            let mut checkable = needs.iter().filter(|key| !key.starts_with("kms:"));
+            let Some(key) = checkable.find(|key| !node.summary.encryption_keys.contains(key))
+            else {
                 continue;
             };
             let detail = format!("The snapshot needs the key {key}, which {name} does not have.");
             let help = "Restore a newer snapshot, or add the key to the encryption configuration of \
                         each node. `quorate kubernetes export-keys DIR` writes all captured keys.";
-            return Err(
-                Diagnostic::error("API server cannot decrypt the snapshot", detail).help(help)
-            );
+            let error = Diagnostic::error("API server cannot decrypt the snapshot", detail);
+            return Err(error.help(help));
         }
-        let is_provided = self.nodes.values().any(|node| node.summary.missing().is_none());
-        match Captured::of(&self.object).sealed_keys() {
-            _ if !self.is_lost() => Ok(()),
-            None if !is_provided => Err(no_keys()),
-            _ => check_kept(std::slice::from_ref(&self.object), needs),
-        }
+        Ok(())
     }
 }
 
@@ -100,19 +112,18 @@ pub(crate) fn is_managed(object: &Value) -> bool {
 /// # Errors
 /// Names the first key that none of them has.
 pub fn check_kept(objects: &[Value], needs: &BTreeSet<String>) -> Result<(), Diagnostic> {
-    let kept = objects.iter().filter_map(|of| Captured::of(of).encryption_keys()).flatten();
-    let kept = BTreeSet::from_iter(kept);
+    let kept = objects.iter().filter_map(|object| Captured::of(object).encryption_keys());
+    let kept: BTreeSet<String> = kept.flatten().collect();
     let Some(key) = needs.difference(&kept).next() else { return Ok(()) };
     let detail = format!(
         "The snapshot has data that is encrypted with the key {key}, which the state does not \
          have. A rebuilt control plane could not read that data."
     );
-    let help = match key.starts_with("kms:") {
-        true => "KMS providers are unsupported. Back up and recover the control plane yourself.",
-        false => {
-            "If a node still has the key, capture it with `quorate apply`. Otherwise use a \
-                  newer copy of the state, or a snapshot from before the key was added."
-        }
+    let help = if key.starts_with("kms:") {
+        "KMS providers are unsupported. Back up and recover the control plane yourself."
+    } else {
+        "If a node still has the key, capture it with `quorate apply`. Otherwise use a newer copy \
+         of the state, or a snapshot from before the key was added."
     };
     Err(Diagnostic::error("Encryption key is not in the state", detail).help(help))
 }
@@ -137,18 +148,17 @@ pub fn export(
     let etcd = ExternalEtcd::new(Cluster::of(object).endpoints().unwrap_or_default());
     let config = capture.settings.init_config(&NodeSettings::default(), &etcd);
     let mut files = vec![("kubeadm.yaml".to_owned(), config)];
-    let encryption = capture.keys.encryption.iter();
-    files.extend(encryption.map(|of| ("encryption.yaml".into(), yaml::document(&of.config))));
+    if let Some(encryption) = &capture.keys.encryption {
+        files.push(("encryption.yaml".into(), yaml::document(&encryption.config)));
+    }
     let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
     files.extend(capture.keys.pki.iter().map(|(path, text)| (name(path), text.clone())));
     for (age, keys) in (1..).zip(&capture.earlier) {
-        let changed = keys
-            .files()
-            .into_iter()
-            .filter(|(path, text)| capture.keys.pki.get(path) != Some(text));
-        files.extend(
-            changed.map(|(path, text)| (format!("{}.{age}", name(&path)), text.to_string())),
-        );
+        for (path, text) in keys.files() {
+            if capture.keys.pki.get(&path) != Some(&*text) {
+                files.push((format!("{}.{age}", name(&path)), text.to_string()));
+            }
+        }
     }
     Ok(files.into_iter().map(|(name, text)| (name, text.into())).collect())
 }
@@ -176,8 +186,8 @@ pub async fn kubeconfig(look: &dyn Look, object: &Value) -> Result<Zeroizing<Str
 /// Drops everything that could make kubectl run a command or read a local file.
 fn only_credentials(kubeconfig: &[u8]) -> Option<Json> {
     let config: Json = serde_saphyr::from_str(str::from_utf8(kubeconfig).ok()?).ok()?;
-    let pick = |of: &Json, fields: [&str; 2]| -> Option<Json> {
-        fields.into_iter().map(|field| Some((field, of[field].as_str()?))).collect()
+    let pick = |section: &Json, fields: [&str; 2]| -> Option<Json> {
+        fields.into_iter().map(|field| Some((field, section[field].as_str()?))).collect()
     };
     let cluster =
         pick(&config["clusters"][0]["cluster"], ["server", "certificate-authority-data"])?;

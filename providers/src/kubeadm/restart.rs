@@ -19,30 +19,36 @@ const ANOTHER_SERVES: &str = "another serves";
 /// The condition of the wait after a restart.
 const READY: &str = "ready";
 
-/// Returns the steps that set `--etcd-servers` on `host`, one of `all` control plane nodes, and
+/// Returns the steps that set `--etcd-servers` on `host`, one of the control plane `nodes`, and
 /// wait for the new process. `mark` must differ from that of the previous restart.
-pub(super) fn steps(host: &Host, all: &[&Host], servers: &str, mark: &str) -> Vec<Step> {
+pub(super) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> Vec<Step> {
     let flag = format!("--etcd-servers={servers}");
     let edit = format!(
         "\\#{ANNOTATION}:#d; s#^  annotations:#&\\n    {ANNOTATION}: r{mark}#; \
          s#--etcd-servers=[^ \"']*#{flag}#"
     );
+    // The old process is still ready for a while, so only one newer than the manifest counts.
     let process = node::process_since(host, &[API_SERVER, &flag], Some(MANIFEST));
+    // The kubelet would run a copy in its own directory as a second pod, so the edit is elsewhere.
     let restart = [
         node::command(host, &["cp", "--preserve", MANIFEST, TEMP_MANIFEST]),
         node::command(host, &["sed", "--in-place", &edit, TEMP_MANIFEST]),
         node::command(host, &["mv", TEMP_MANIFEST, MANIFEST]),
         wait(host, READY, "the new API server is ready", vec![process, readiness(host)]),
     ];
-    until_another_is_ready(host, all).into_iter().chain(restart).collect()
+    until_another_is_ready(host, nodes).into_iter().chain(restart).collect()
 }
 
-/// Waits until the API server on `host` is not the only ready one. Returns `None` if `all` has no
+/// Waits until the API server on `host` is not the only ready one. Returns `None` if `nodes` has no
 /// other control plane node.
-pub(crate) fn until_another_is_ready(host: &Host, all: &[&Host]) -> Option<Step> {
-    let others = all.iter().copied().filter(|other| *other != host);
+pub(crate) fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Step> {
+    // The wait could never end, so a single API server restarts with an outage.
+    if nodes.len() <= 1 {
+        return None;
+    }
+    let others = nodes.iter().copied().filter(|other| *other != host);
     let asks = [host].into_iter().chain(others).map(readiness).collect();
-    (all.len() > 1).then(|| wait(host, ANOTHER_SERVES, "another API server is ready", asks))
+    Some(wait(host, ANOTHER_SERVES, "another API server is ready", asks))
 }
 
 /// Waits until the API server on `host` is ready.
@@ -52,7 +58,8 @@ pub(crate) fn until_ready(host: &Host) -> Step {
 }
 
 fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
-    let (condition, what) = (condition.into(), what.to_owned());
+    let condition = condition.into();
+    let what = what.to_owned();
     Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT })
 }
 
@@ -74,12 +81,28 @@ pub(super) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
 /// Evaluates one of the waits in [`steps`].
 pub(crate) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let is_gate = matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES);
+    match replies {
+        [restarting, others @ ..] if is_gate => may_restart(restarting, others),
+        _ => has_started(replies),
+    }
+}
+
+/// Keeps the last ready API server running, because without it the Kubernetes API is unavailable.
+/// The arguments are responses to `/readyz`.
+fn may_restart(restarting: &Reply, others: &[Reply]) -> WaitStatus {
+    // Restarting an API server that does not serve takes nothing away, and may repair it.
+    if !serves(restarting) {
+        return WaitStatus::Met;
+    }
+    if others.iter().any(serves) {
+        return WaitStatus::Met;
+    }
+    WaitStatus::Pending("this is the only API server that is ready".to_owned())
+}
+
+/// Evaluates the replies about an API server's process and its `/readyz`.
+fn has_started(replies: &[Reply]) -> WaitStatus {
     let why = match replies {
-        // Restarting an API server that does not serve takes nothing away.
-        [own, others @ ..] if is_gate => match serves(own) && !others.iter().any(serves) {
-            true => "this is the only API server that is ready".to_owned(),
-            false => return WaitStatus::Met,
-        },
         [process, readiness] if is_ready(process, readiness) => return WaitStatus::Met,
         [process, _] if !node::runs(process) => "the kubelet has not started it".to_owned(),
         [_, Reply::Http { status, .. }] => format!("/readyz returns status {status}"),

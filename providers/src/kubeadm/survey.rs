@@ -7,7 +7,7 @@ use quorate_engine::world::{Reply, WorldError};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::keys::{Keys, PKI};
+use super::keys::{CA, Keys, PKI};
 use super::node::{INIT_CONFIG, KUBELET_CONF, MANIFEST, STOPPED};
 use crate::attrs::typed::record;
 use crate::kube::encryption::{self, Encryption};
@@ -74,8 +74,9 @@ impl NodeReply {
         let version = format!("v{}", reply.version());
         if let Some(settings) = &mut reply.settings {
             settings.cluster.remove("etcd");
-            if let Some(encryption) =
-                reply.keys.encryption.as_ref().filter(|_| !settings.encrypts())
+            // The operator may have enabled encryption in the manifest alone.
+            if let Some(encryption) = &reply.keys.encryption
+                && !settings.encrypts()
             {
                 settings.encrypt_with(&encryption.path);
             }
@@ -98,15 +99,18 @@ impl NodeReply {
         let digest = |settings| sha256_hex(yaml::document(&json!(settings)).as_bytes());
         let summary = Summary {
             files: self.keys.digests(),
-            encryption_file: encryption.map(|of| of.path.clone()),
+            encryption_file: encryption.map(|encryption| encryption.path.clone()),
             encryption_keys: encryption.into_iter().flat_map(Encryption::key_names).collect(),
             version: self.version(),
             settings: self.settings.as_ref().map(digest),
         };
-        let manifest = self.manifest.as_deref().filter(|_| !self.is_initializing);
+        if self.is_initializing {
+            return ObservedNode { summary, etcd_servers: None, is_node: false };
+        }
+        let manifest = self.manifest.as_deref();
         let etcd_servers =
-            manifest.map(|of| flag_in(of, "etcd-servers").unwrap_or_default().into());
-        let is_node = etcd_servers.is_some() || self.is_node && !self.is_initializing;
+            manifest.map(|manifest| flag_in(manifest, "etcd-servers").unwrap_or_default().into());
+        let is_node = self.is_node || manifest.is_some();
         ObservedNode { summary, etcd_servers, is_node }
     }
 }
@@ -118,6 +122,18 @@ async fn texts(caller: &Caller, paths: &[&str]) -> Result<BTreeMap<String, Strin
     Ok(files.filter_map(|(path, file)| Some(((*path).to_owned(), text(&file?)))).collect())
 }
 
+impl ObservedNode {
+    /// Returns true if the host has an API server's manifest. The process may not be running.
+    pub fn has_api_server(&self) -> bool {
+        self.etcd_servers.is_some()
+    }
+
+    /// Returns true if the host has the certificate of a Kubernetes CA.
+    pub fn has_ca(&self) -> bool {
+        self.summary.files.contains_key(CA)
+    }
+}
+
 impl Summary {
     /// Returns the first file that a control plane needs, and this one lacks.
     pub fn missing(&self) -> Option<&str> {
@@ -127,14 +143,25 @@ impl Summary {
 
     /// Lists what is known to differ from `other`.
     pub fn differences(&self, other: &Summary) -> Option<String> {
-        let mut parts = BTreeSet::from_iter(self.files.keys().chain(other.files.keys()).cloned());
-        parts.retain(|path| self.files.get(path) != other.files.get(path));
-        if self.version != other.version {
-            parts.insert("the Kubernetes version".into());
-        } else if self.settings.as_ref().zip(other.settings.as_ref()).is_some_and(|(a, b)| a != b) {
-            parts.insert("kubeadm's configuration".into());
+        let mut parts = BTreeSet::new();
+        for path in self.files.keys().chain(other.files.keys()) {
+            if self.files.get(path) != other.files.get(path) {
+                parts.insert(path.as_str());
+            }
         }
-        (!parts.is_empty()).then(|| Vec::from_iter(parts).join(", "))
+        // The settings include the version. Those that could not be read are not known to differ.
+        if self.version != other.version {
+            parts.insert("the Kubernetes version");
+        } else if let Some(settings) = &self.settings
+            && let Some(other_settings) = &other.settings
+            && settings != other_settings
+        {
+            parts.insert("kubeadm's configuration");
+        }
+        if parts.is_empty() {
+            return None;
+        }
+        Some(parts.into_iter().collect::<Vec<_>>().join(", "))
     }
 }
 
@@ -149,24 +176,37 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
+    /// Decides whether the keys and settings of `nodes` may replace the `captured` ones.
     pub fn of(nodes: &BTreeMap<String, ObservedNode>, captured: Option<&Summary>) -> Verdict {
-        let all = nodes.iter().filter(|(_, node)| node.etcd_servers.is_some());
-        let all = Vec::from_iter(all.map(|(name, node)| (name, &node.summary)));
-        let Some(&(first, agreed)) = all.iter().min_by_key(|(_, of)| of.settings.is_none()) else {
+        let api_servers = || nodes.iter().filter(|(_, node)| node.has_api_server());
+        // The others are compared with a node that returned its settings, if there is one.
+        let with_settings = api_servers().find(|(_, node)| node.summary.settings.is_some());
+        let Some((reference_name, reference)) = with_settings.or(api_servers().next()) else {
             return Verdict::Captured;
         };
-        let lacks =
-            |(name, of): &(_, &Summary)| Some(format!("{name} has no valid {}", of.missing()?));
-        let differs = |(name, of): &(_, &Summary)| {
-            Some(format!("{first} and {name} differ in {}", agreed.differences(of)?))
+        let reference = &reference.summary;
+        // A control plane cannot be rebuilt from an incomplete set of keys.
+        for (name, node) in api_servers() {
+            if let Some(path) = node.summary.missing() {
+                return Verdict::Blocked(format!("{name} has no valid {path}"));
+            }
+        }
+        // During an upgrade or a key rotation, Quorate cannot tell which node is right. This also
+        // keeps one compromised node among several from replacing the keys in the state.
+        for (name, node) in api_servers() {
+            if let Some(what) = reference.differences(&node.summary) {
+                return Verdict::Blocked(format!("{reference_name} and {name} differ in {what}"));
+            }
+        }
+        let uncaptured = match captured {
+            Some(captured) => reference.differences(captured),
+            None => Some("all keys and settings".to_owned()),
         };
-        if let Some(why) = all.iter().find_map(lacks).or_else(|| all.iter().find_map(differs)) {
-            return Verdict::Blocked(why);
+        let Some(uncaptured) = uncaptured else { return Verdict::Captured };
+        // Keys and settings are sealed together, because a rebuild needs both.
+        if reference.settings.is_none() {
+            return Verdict::Blocked("no API server returns kubeadm's configuration".into());
         }
-        match captured.map_or(Some("all keys and settings".into()), |of| agreed.differences(of)) {
-            None => Verdict::Captured,
-            Some(what) if agreed.settings.is_some() => Verdict::Pending(what, agreed.clone()),
-            Some(_) => Verdict::Blocked("no API server returns kubeadm's configuration".into()),
-        }
+        Verdict::Pending(uncaptured, reference.clone())
     }
 }

@@ -10,6 +10,7 @@ use quorate_engine::world::{Content, Host, Step};
 
 use super::{Captured, Cluster, Joining, SCHEMA, unused_etcd};
 use crate::attrs;
+use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::Names;
 use crate::host::facts::Facts;
 use crate::host::{files, steps};
@@ -37,35 +38,42 @@ const CAPTURE_TIMEOUT: Duration = Duration::from_secs(120);
 struct Case<'a> {
     request: &'a PlanRequest<'a>,
     wanted: Cluster,
+    /// The object in the state, or null.
     prior: &'a Value,
+    /// Describes the keys and settings in the state, if it has any.
     captured: Option<Summary>,
+    /// What the refresh found on the configured nodes, by name. Empty if they were not queried.
     nodes: BTreeMap<String, ObservedNode>,
 }
 
 pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-    let (prior, wanted) = (request.prior.unwrap_or(&Value::NULL), Cluster::read(request.proposed)?);
-    let nodes = request.prior.or(request.found).and_then(|of| Cluster::of(of).observed());
-    let captured = Captured::of(prior).summary();
-    let case = Case { request, wanted, prior, captured, nodes: nodes.unwrap_or_default() };
+    let prior = request.prior.unwrap_or(&Value::NULL);
+    let refreshed = request.prior.or(request.found);
+    let case = Case {
+        request,
+        wanted: Cluster::read(request.proposed)?,
+        prior,
+        captured: Captured::of(prior).summary(),
+        nodes: refreshed.and_then(|object| Cluster::of(object).observed()).unwrap_or_default(),
+    };
     let mut planned = Planned::new(case.unchanged(), Vec::new());
-    let creates = case.wanted.control_plane_endpoint.is_some();
-    let is_empty = case.nodes.values().all(|node| !node.is_node);
-    // An interrupted `kubeadm init` continues where it has generated keys.
-    let first = case.nodes.iter().min_by_key(|(_, node)| !node.summary.files.contains_key(CA));
-    match (case.foreign_node(), first) {
-        (Some(error), _) if creates => return Err(Refusal::of(Names::<Cluster>::nodes, error)),
-        (Some(error), _) => planned.warnings.push(error.as_warning()),
-        (None, Some((name, _))) if creates && is_empty => case.initialize(name, &mut planned)?,
-        (None, Some(_)) => case.follow(&mut planned),
-        (None, None) => {}
+    if let Some(error) = case.foreign_node() {
+        // Its keys must not be captured, and no node must join through it.
+        if case.runs_kubeadm() {
+            return Err(Refusal::of(Names::<Cluster>::nodes, error));
+        }
+        // Quorate only captures keys here, which is no reason to block changes to etcd.
+        planned.warnings.push(error.as_warning());
+    } else if let Some(name) = case.node_to_initialize() {
+        case.initialize(name, &mut planned)?;
+    } else if !case.nodes.is_empty() {
+        case.follow(&mut planned);
     }
-    if let Some(via) = Cluster::of(&planned.after).via().filter(|_| creates) {
-        let removed = Cluster::of(prior).nodes().unwrap_or_default().into_keys();
-        let removed = removed.filter(|name| !case.wanted.nodes.contains_key(name));
-        planned.steps.extend(removed.flat_map(|name| node::drain_and_delete(&via, &name)));
-        let changed = INITIAL.into_iter().filter(|of| !attrs::same(prior, request.proposed, &[of]));
-        let changed = Vec::from_iter(changed.filter(|_| case.captured.is_some()));
-        planned.warnings.extend(node::ignored_settings(&via, "init", &changed));
+    if case.runs_kubeadm()
+        && let Some(via) = Cluster::of(&planned.after).via()
+    {
+        planned.steps.extend(case.delete_removed_nodes(&via));
+        planned.warnings.extend(node::ignored_settings(&via, "init", &case.ignored_changes()));
     }
     if planned.after != *prior || !planned.steps.is_empty() {
         // A later plan must not act on these observations again.
@@ -75,36 +83,26 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
 }
 
 impl Case<'_> {
+    /// Returns true if Quorate creates the control plane, and does not only capture its keys.
+    fn runs_kubeadm(&self) -> bool {
+        self.wanted.control_plane_endpoint.is_some()
+    }
+
     /// Returns the object with the computed attributes that it has, even if they are null.
     fn unchanged(&self) -> Value {
-        let kept =
-            SCHEMA.attrs.iter().filter(|of| of.is_internal || Captured::NAMES.contains(&of.name));
-        let kept = kept.map(|of| {
-            (of.name, self.prior.attr(of.name).cloned().unwrap_or(Value::Null(of.ty.clone())))
-        });
+        let mut kept = Vec::new();
+        for attr in SCHEMA.attrs.iter() {
+            if attr.is_internal || Captured::NAMES.contains(&attr.name) {
+                let stored = self.prior.attr(attr.name).cloned();
+                kept.push((attr.name, stored.unwrap_or(Value::Null(attr.ty.clone()))));
+            }
+        }
         attrs::with(self.request.proposed, kept)
     }
 
-    /// Finds a host that has another CA, unless its API server uses this etcd cluster, as it does
-    /// after a rotation of the Kubernetes CA.
+    /// Returns an error for the first node that belongs to another Kubernetes cluster.
     fn foreign_node(&self) -> Option<Diagnostic> {
-        let earlier = Cluster::of(self.prior).endpoints().unwrap_or_default();
-        let urls = Vec::from_iter(self.wanted.endpoints.iter().chain(&earlier));
-        let own_ca = self.captured.as_ref().and_then(|of| of.files.get(CA));
-        let (name, _) = self.nodes.iter().find(|(name, node)| {
-            let is_stacked = self
-                .wanted
-                .nodes
-                .get(*name)
-                .is_some_and(|of| urls.iter().any(|url| of.serves(url)));
-            let is_own = |url: &str| {
-                urls.iter().any(|own| *own == url)
-                    || is_stacked && LOOPBACK_CLIENT_URLS.contains(&url)
-            };
-            let has_other_ca = node.summary.files.get(CA).zip(own_ca).map(|(a, b)| a != b);
-            has_other_ca.unwrap_or(node.is_node)
-                && !node.etcd_servers.iter().flat_map(|list| list.split(',')).any(is_own)
-        })?;
+        let (name, _) = self.nodes.iter().find(|(name, node)| self.is_foreign(name, node))?;
         let detail = format!(
             "{name} is set up for a Kubernetes cluster with another CA and another etcd. Nothing \
              was changed on it, and no key was captured."
@@ -113,35 +111,116 @@ impl Case<'_> {
         Some(Diagnostic::error("Node belongs to another cluster", detail).help(help))
     }
 
-    /// Plans `kubeadm init` on the node `name`.
+    /// Returns true if a host is set up for another cluster, as after a typo in its address.
+    fn is_foreign(&self, name: &str, node: &ObservedNode) -> bool {
+        // Its CA may differ all the same, after a rotation of the Kubernetes CA.
+        if self.uses_this_etcd(name, node) {
+            return false;
+        }
+        let captured_ca = self.captured.as_ref().and_then(|captured| captured.files.get(CA));
+        match (node.summary.files.get(CA), captured_ca) {
+            (Some(node_ca), Some(captured_ca)) => node_ca != captured_ca,
+            // Nothing ties the host to this cluster, so only one that is no node yet is accepted.
+            _ => node.is_node,
+        }
+    }
+
+    /// Returns true if the API server of a node uses a member of this etcd cluster.
+    fn uses_this_etcd(&self, name: &str, node: &ObservedNode) -> bool {
+        let Some(etcd_servers) = &node.etcd_servers else { return false };
+        // While the members change, an API server may still use the previous ones.
+        let mut endpoints = Cluster::of(self.prior).endpoints().unwrap_or_default();
+        endpoints.extend(self.wanted.endpoints.iter().cloned());
+        // Every stacked cluster uses the same loopback URL. It counts only on a member's host.
+        let runs_member = match self.wanted.nodes.get(name) {
+            Some(configured) => endpoints.iter().any(|endpoint| configured.serves(endpoint)),
+            None => false,
+        };
+        if runs_member {
+            endpoints.extend(LOOPBACK_CLIENT_URLS.map(str::to_owned));
+        }
+        etcd_servers.split(',').any(|url| endpoints.iter().any(|endpoint| endpoint == url))
+    }
+
+    /// Returns the name of the node on which `kubeadm init` must run, if any.
+    fn node_to_initialize(&self) -> Option<&str> {
+        if !self.runs_kubeadm() {
+            return None;
+        }
+        // While any node is left, the others join. A second `kubeadm init` could give the same
+        // etcd data two control planes with different keys.
+        if self.nodes.values().any(|node| node.is_node) {
+            return None;
+        }
+        // An interrupted `kubeadm init` continues where it has generated keys.
+        let with_keys = self.nodes.iter().find(|(_, node)| node.has_ca());
+        let (name, _) = with_keys.or(self.nodes.first_key_value())?;
+        Some(name)
+    }
+
+    /// Drains and deletes the control plane nodes that the configuration no longer lists.
+    fn delete_removed_nodes(&self, via: &Host) -> Vec<Step> {
+        let stored = Cluster::of(self.prior).nodes().unwrap_or_default();
+        let removed = stored.keys().filter(|name| !self.wanted.nodes.contains_key(*name));
+        removed.flat_map(|name| node::drain_and_delete(via, name)).collect()
+    }
+
+    /// Returns the changed attributes that have no effect, because the cluster already exists.
+    fn ignored_changes(&self) -> Vec<&'static str> {
+        if self.captured.is_none() {
+            return Vec::new();
+        }
+        let has_changed = |name: &&str| !attrs::same(self.prior, self.request.proposed, &[name]);
+        INITIAL.into_iter().filter(has_changed).collect()
+    }
+
+    /// Plans `kubeadm init` on the node `name`. It rebuilds the control plane if the state has its
+    /// keys, and otherwise creates a new one.
     fn initialize(&self, name: &str, planned: &mut Planned) -> Result<(), Refusal> {
         let Some(host) = self.wanted.nodes.get(name).map(|node| &node.host) else { return Ok(()) };
-        let (captured, is_retry) = (self.captured.as_ref(), self.request.in_flight);
+        let is_rebuild = self.captured.is_some();
+        let is_retry = self.request.in_flight;
         let facts = facts(self.request.config, name);
-        let version = (captured.map(|of| of.version.clone()))
-            .or(self.wanted.kubernetes_version.clone())
-            .or_else(|| facts.as_ref()?.kubeadm_version.clone());
+        let version = match (&self.captured, &self.wanted.kubernetes_version) {
+            // That version wrote the data in etcd. The configured one predates any upgrade.
+            (Some(captured), _) => Some(captured.version.clone()),
+            (None, Some(configured)) => Some(configured.clone()),
+            (None, None) => facts.as_ref().and_then(|facts| facts.kubeadm_version.clone()),
+        };
         check_kubeadm(host, facts, version.as_deref())?;
-        captured.is_none().then(|| initial_settings(self.request.config, name)).transpose()?;
-        let mut skipped = Vec::from_iter(self.wanted.skip_phases.iter().map(String::as_str));
-        skipped.extend(captured.iter().flat_map(|_| KEPT_IN_ETCD));
+        if !is_rebuild {
+            // Invalid settings must fail the plan, and not only the apply.
+            initial_settings(self.request.config, name)?;
+        }
+        let options = Options::read(self.request.proposed)?;
+
+        let mut skipped: Vec<&str> = self.wanted.skip_phases.iter().map(String::as_str).collect();
+        let mut written = vec![INIT_CONFIG];
+        if is_rebuild {
+            skipped.extend(KEPT_IN_ETCD);
+            // kubeadm generates only the keys that it does not find.
+            written.extend(PKI);
+        }
         skipped.dedup();
         let encryption_file = Captured::of(self.prior).encryption_file();
-        let keys = captured.iter().flat_map(|_| PKI).chain(encryption_file.as_deref());
-        let writes = [INIT_CONFIG].into_iter().chain(keys);
-        let options = Options::read(self.request.proposed)?;
+        written.extend(encryption_file.as_deref());
+
         planned.steps.push(node::gate(host, "init", is_retry));
-        if captured.is_none() && self.nodes.values().all(|of| !of.summary.files.contains_key(CA)) {
+        // With new keys, no node, kubeconfig or token of a cluster that is in etcd would work.
+        let generates_keys = !is_rebuild && !self.nodes.values().any(ObservedNode::has_ca);
+        if generates_keys {
             planned.steps.push(unused_etcd::gate(host, &self.wanted.endpoints));
         }
-        planned.steps.extend(writes.map(|path| node::write(host, path, Content::Unknown)));
+        for path in written {
+            planned.steps.push(node::write(host, path, Content::Unknown));
+        }
         planned.steps.push(options.kubeadm(host, ["init", INIT_CONFIG], &skipped, is_retry));
+        // While this file exists, the next plan takes `kubeadm init` to be interrupted.
         planned.steps.push(files::remove(host, INIT_CONFIG));
-        planned.notes.push(match captured {
-            Some(_) => {
-                format!("the control plane is rebuilt on {name}, from the keys in the state")
-            }
-            None => format!("the control plane is created on {name}"),
+        planned.notes.push(if is_rebuild {
+            format!("the control plane is rebuilt on {name}, from the keys in the state")
+        } else {
+            format!("the control plane is created on {name}")
         });
         let joining = Cluster::joining(Joining { version, encryption_file, obstacle: None });
         planned.after = attrs::with(&planned.after, [Cluster::via(host.clone()), joining]);
@@ -149,54 +228,77 @@ impl Case<'_> {
         Ok(())
     }
 
-    /// Plans for a control plane that exists.
+    /// Plans for a control plane that exists: captures its keys if they have changed, and records
+    /// how other nodes join it.
     fn follow(&self, planned: &mut Planned) {
-        let running = self.nodes.iter().filter(|(_, node)| node.etcd_servers.is_some());
-        let running =
-            running.filter_map(|(name, of)| Some((&self.wanted.nodes.get(name)?.host, of)));
-        let hosts = Vec::from_iter(running.clone().map(|(host, _)| &**host));
-        let is_complete = self.nodes.values().all(|node| node.is_node);
-        let creates = self.wanted.control_plane_endpoint.is_some();
-        let (current, obstacle) = match Verdict::of(&self.nodes, self.captured.as_ref()) {
+        let hosts: Vec<&Host> = self.api_servers().map(|(host, _)| &**host).collect();
+        let all_have_joined = self.nodes.values().all(|node| node.is_node);
+        let joining = match Verdict::of(&self.nodes, self.captured.as_ref()) {
             Verdict::Captured => {
                 // A joining node needs the keys and settings as they are at the time of the apply.
-                if creates && !is_complete && !hosts.is_empty() {
+                if self.runs_kubeadm() && !all_have_joined && !hosts.is_empty() {
                     self.capture(&hosts, planned);
                 }
-                (self.captured.clone(), None)
+                Joining {
+                    version: self.captured.as_ref().map(|captured| captured.version.clone()),
+                    encryption_file: self
+                        .captured
+                        .clone()
+                        .and_then(|captured| captured.encryption_file),
+                    obstacle: None,
+                }
             }
             Verdict::Blocked(why) => {
                 planned.warnings.push(blocked(&why));
-                (None, Some(why))
+                Joining { version: None, encryption_file: None, obstacle: Some(why) }
             }
-            Verdict::Pending(what, agreed) => {
+            Verdict::Pending(what, Summary { version, encryption_file, .. }) => {
                 planned.notes.push(format!("capture {what} in the state"));
                 self.capture(&hosts, planned);
-                (Some(agreed), None)
+                Joining { version: Some(version), encryption_file, obstacle: None }
             }
         };
-        let known = Cluster::of(self.prior).via();
-        let is_same = attrs::same(self.prior, self.request.proposed, &[Names::<Cluster>::nodes]);
-        // Otherwise an API server that restarts would make the plan differ from the state.
-        if is_same && is_complete && known.is_some() && planned.steps.is_empty() {
+        // The operator joins the nodes.
+        if !self.runs_kubeadm() {
             return;
         }
-        let via = running.min_by_key(|(host, of)| {
-            (of.summary.settings.is_none(), Some(*host) != known.as_ref())
-        });
-        let (version, file) = current.map(|of| (of.version, of.encryption_file)).unzip();
-        let joining = Joining { version, encryption_file: file.flatten(), obstacle };
-        let changes = [Cluster::via(via.map(|(host, _)| host.clone())), Cluster::joining(joining)];
-        planned.after = attrs::with(&planned.after, changes.into_iter().filter(|_| creates));
+        let stored_via = Cluster::of(self.prior).via();
+        let has_same_nodes =
+            attrs::same(self.prior, self.request.proposed, &[Names::<Cluster>::nodes]);
+        let is_settled = has_same_nodes && all_have_joined && planned.steps.is_empty();
+        // Otherwise an API server that restarts would make the plan differ from the state.
+        if is_settled && stored_via.is_some() {
+            return;
+        }
+        let via = Cluster::via(self.choose_via(stored_via.as_ref()));
+        planned.after = attrs::with(&planned.after, [via, Cluster::joining(joining)]);
+    }
+
+    /// Returns the configured nodes that have an API server, with their hosts.
+    fn api_servers(&self) -> impl Iterator<Item = (&ManagedHost, &ObservedNode)> {
+        let nodes = self.nodes.iter().filter(|(_, node)| node.has_api_server());
+        nodes.filter_map(|(name, node)| Some((&self.wanted.nodes.get(name)?.host, node)))
+    }
+
+    /// Chooses the node through which others join and leave. It prefers an API server that
+    /// responded, and among those the `stored` one, so that the state does not change needlessly.
+    fn choose_via(&self, stored: Option<&ManagedHost>) -> Option<ManagedHost> {
+        let (host, _) = self.api_servers().min_by_key(|(host, node)| {
+            let is_unresponsive = node.summary.settings.is_none();
+            let is_new_choice = Some(*host) != stored;
+            (is_unresponsive, is_new_choice)
+        })?;
+        Some(host.clone())
     }
 
     /// Adds the step whose replies are sealed in the state.
     fn capture(&self, hosts: &[&Host], planned: &mut Planned) {
-        let asks = hosts.iter().map(|host| api_client::keys(host)).collect();
-        let what = "the nodes return the same keys and settings";
-        let step: Option<Step> =
-            hosts.first().map(|on| steps::wait(on, what, asks, CAPTURE_TIMEOUT));
-        planned.steps.extend(step);
+        if let Some(first) = hosts.first() {
+            let asks = hosts.iter().map(|host| api_client::keys(host)).collect();
+            let what = "the nodes return the same keys and settings";
+            planned.steps.push(steps::wait(first, what, asks, CAPTURE_TIMEOUT));
+        }
+        // The new capture includes the earlier keys, so the apply must be able to decrypt them.
         planned.unseals = Captured::of(self.prior).sealed_keys().map(Value::from);
         planned.after = attrs::with_unknown(&planned.after, &SCHEMA, &Captured::NAMES);
     }
@@ -209,13 +311,18 @@ pub(in crate::kubeadm) fn blocked(why: &str) -> Diagnostic {
     Diagnostic::warning("Kubernetes keys are not captured", detail).help(help)
 }
 
-/// Fails unless a host has the kubeadm of the cluster's minor `version`.
+/// Fails unless a host has the kubeadm of the cluster's minor `version`. Another kubeadm could fail
+/// after the keys are written, or generate manifests for the wrong version.
 pub(in crate::kubeadm) fn check_kubeadm(
     host: &Host,
     facts: Option<Facts>,
     version: Option<&str>,
 ) -> Result<(), Diagnostic> {
-    let Some(facts) = facts.filter(|facts| !facts.are_unread()) else { return Ok(()) };
+    let Some(facts) = facts else { return Ok(()) };
+    // The host cannot be checked before the apply.
+    if facts.are_unread() {
+        return Ok(());
+    }
     let minor = |text: &str| text.split('.').nth(1).map(str::to_owned);
     let detail = match (facts.kubeadm_version, version) {
         (None, _) => format!("kubeadm is not installed on {host}."),
@@ -238,29 +345,48 @@ fn facts(config: &Value, node: &str) -> Option<Facts> {
 
 /// Checks the settings of a new cluster, as far as they are known.
 pub(super) fn check(config: &Value) -> Result<(), Refusal> {
-    let is_set = |name: &&str| !attrs::is_empty(config, name);
-    let unused = INITIAL[1..4].iter().copied().find(is_set).filter(|_| !is_set(&INITIAL[0]));
-    if let Some(name) = unused {
-        return Err(attrs::invalid(name, format!("`{name}` requires `control_plane_endpoint`.")));
+    // By name, because a value that is still unknown is set too.
+    let is_set = |name: &str| !attrs::is_empty(config, name);
+    // Without an endpoint `kubeadm init` never runs, so its settings would be ignored.
+    if !is_set(Names::<Cluster>::control_plane_endpoint) {
+        let settings = [
+            Names::<Cluster>::kubernetes_version,
+            Names::<Cluster>::cluster_configuration,
+            Names::<Cluster>::kubelet_configuration,
+        ];
+        if let Some(name) = settings.into_iter().find(|name| is_set(name)) {
+            let detail = format!("`{name}` requires `control_plane_endpoint`.");
+            return Err(attrs::invalid(name, detail));
+        }
     }
     initial_settings(config, "").map(drop)
 }
 
 /// Returns the settings of a new cluster whose first node is `node`.
 pub(super) fn initial_settings(config: &Value, node: &str) -> Result<Settings, Refusal> {
-    let fields = |attr: &'static str| {
-        serde_saphyr::from_str(attrs::text(config, attr).unwrap_or("{}"))
+    let wanted = Cluster::of(config);
+    let facts = facts(config, node);
+    let parse = |attr: &'static str, yaml: Option<String>| {
+        serde_saphyr::from_str(yaml.as_deref().unwrap_or("{}"))
             .map_err(|error| attrs::invalid(attr, format!("This is not a YAML map: {error}.")))
     };
-    let [.., cluster, kubelet, _] = INITIAL;
-    let mut settings = Settings { cluster: fields(cluster)?, kubelet: fields(kubelet)? };
-    let (wanted, facts) = (Cluster::of(config), facts(config, node));
-    let version = wanted.kubernetes_version().or_else(|| facts.as_ref()?.kubeadm_version.clone());
-    let version = version.map_or(Ok(KubernetesVersion::OLDEST), |text| text.parse());
-    let version = version.map_err(|error| attrs::unusable("kubernetes_version", &error))?;
+    let mut settings = Settings {
+        cluster: parse(Names::<Cluster>::cluster_configuration, wanted.cluster_configuration())?,
+        kubelet: parse(Names::<Cluster>::kubelet_configuration, wanted.kubelet_configuration())?,
+    };
+    let installed = facts.as_ref().and_then(|facts| facts.kubeadm_version.clone());
+    let version = match wanted.kubernetes_version().or(installed) {
+        Some(text) => text
+            .parse::<KubernetesVersion>()
+            .map_err(|error| attrs::unusable(Names::<Cluster>::kubernetes_version, &error))?,
+        None => KubernetesVersion::OLDEST,
+    };
+    // Pods are unstable if the kubelet and the container runtime use different cgroup drivers.
     if let Some(driver) = facts.and_then(|facts| facts.container_runtime?.cgroup_driver) {
         settings.kubelet.entry("cgroupDriver").or_insert_with(|| driver.into());
     }
     let endpoint = wanted.control_plane_endpoint().unwrap_or_default();
-    settings.of_new_cluster(version, &endpoint).map_err(|error| attrs::unusable(cluster, &error))
+    settings
+        .of_new_cluster(version, &endpoint)
+        .map_err(|error| attrs::unusable(Names::<Cluster>::cluster_configuration, &error))
 }

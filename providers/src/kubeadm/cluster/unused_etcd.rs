@@ -19,7 +19,8 @@ pub(super) fn gate(host: &Host, endpoints: &[String]) -> Step {
     let ExternalEtcd { ca_file, cert_file, key_file, .. } = ExternalEtcd::new(Vec::new());
     let client = Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false };
     let asks = endpoints.iter().map(|url| client.ask(host, Call::KubeadmConfig, url)).collect();
-    let (condition, what) = (CONDITION.into(), "etcd reports no Kubernetes cluster".to_owned());
+    let condition = CONDITION.into();
+    let what = "etcd reports no Kubernetes cluster".to_owned();
     let limit = Duration::from_secs(60);
     Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })
 }
@@ -27,7 +28,9 @@ pub(super) fn gate(host: &Host, endpoints: &[String]) -> Step {
 /// Evaluates the [`gate`]. The read is linearizable, so one response is enough.
 pub(super) fn status(replies: &[Reply]) -> WaitStatus {
     let responses = replies.iter().map(|reply| etcd_api::has_key(Some(reply)));
-    match responses.reduce(Result::or).unwrap_or_else(|| etcd_api::has_key(None)) {
+    // The first member that responded decides. A failed query does not show that etcd is unused.
+    let has_cluster = responses.reduce(Result::or).unwrap_or_else(|| etcd_api::has_key(None));
+    match has_cluster {
         Ok(false) => WaitStatus::Met,
         Ok(true) => WaitStatus::Failed(IN_USE.to_owned()),
         Err(why) => WaitStatus::Pending(format!("etcd {why}")),
