@@ -105,10 +105,7 @@ pub fn runner_for(hosts: &[Value]) -> Runner {
         version.is_some_and(|text| text.parse::<KubernetesVersion>().is_ok())
             && is_node.and_then(Value::as_bool) != Some(true)
     };
-    match hosts.iter().all(has_kubelet) {
-        true => Runner::Kubelet,
-        false => Runner::Systemd,
-    }
+    if hosts.iter().all(has_kubelet) { Runner::Kubelet } else { Runner::Systemd }
 }
 
 #[cfg(test)]

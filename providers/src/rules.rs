@@ -51,8 +51,10 @@ pub fn is_unit_word(word: &str) -> bool {
 /// Validates a timeout in seconds.
 pub fn no_timeout(value: &Value) -> Option<String> {
     let Value::Number(seconds) = value.bare() else { return None };
-    let is_valid = seconds.as_i64().is_some_and(|seconds| (10..=86_400).contains(&seconds));
-    (!is_valid).then(|| "the timeout must be a whole number of seconds from 10 to 86400".to_owned())
+    if seconds.as_i64().is_some_and(|seconds| (10..=86_400).contains(&seconds)) {
+        return None;
+    }
+    Some("the timeout must be a whole number of seconds from 10 to 86400".to_owned())
 }
 
 /// Validates a file mode.

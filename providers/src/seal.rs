@@ -90,7 +90,7 @@ impl Sealer {
     /// # Errors
     /// Fails if the age library fails.
     pub fn seal(&self, secret: &[u8]) -> Result<String, SealError> {
-        let recipients = self.0.iter().map(|one| one as &dyn age::Recipient);
+        let recipients = self.0.iter().map(|recipient| recipient as &dyn age::Recipient);
         let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
         let armored = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
         let mut writer = encryptor.wrap_output(armored)?;
@@ -131,7 +131,7 @@ impl Unsealer {
 
     /// Returns the public keys (`age1…`) of the identities.
     pub fn recipients(&self) -> Vec<String> {
-        self.0.iter().map(|one| one.to_public().to_string()).collect()
+        self.0.iter().map(|identity| identity.to_public().to_string()).collect()
     }
 
     /// Decrypts a sealed text. The secret is zeroized on drop.
@@ -152,7 +152,7 @@ impl Unsealer {
     }
 
     fn open<R: io::Read>(&self, sealed: Decryptor<R>) -> Result<StreamReader<R>, UnsealError> {
-        let identities = self.0.iter().map(|one| one as &dyn age::Identity);
+        let identities = self.0.iter().map(|identity| identity as &dyn age::Identity);
         sealed.decrypt(identities).map_err(|error| match error {
             DecryptError::NoMatchingKeys | DecryptError::DecryptionFailed => {
                 UnsealError::WrongIdentity
@@ -174,8 +174,10 @@ const ARMOR: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 
 fn decryptor(sealed: &str) -> Result<Decryptor<Armored<'_>>, UnsealError> {
     let sealed = sealed.trim();
-    let found = Decryptor::new_buffered(ArmoredReader::new(sealed.as_bytes()));
-    found.ok().filter(|_| sealed.starts_with(ARMOR)).ok_or(UnsealError::Corrupt)
+    if !sealed.starts_with(ARMOR) {
+        return Err(UnsealError::Corrupt);
+    }
+    Decryptor::new_buffered(ArmoredReader::new(sealed.as_bytes())).map_err(|_| UnsealError::Corrupt)
 }
 
 /// Generates an identity and its file contents, in `age-keygen`'s format.

@@ -31,11 +31,13 @@ impl ManagedHost {
 
     /// True if both are the same machine, regardless of name, user and SSH options.
     pub fn is_same_machine(&self, other: &ManagedHost) -> bool {
-        let [mine, others] = [self, other].map(|host| {
-            let part = |name| host.value.attr(name).map(Value::bare).filter(|part| !part.is_null());
-            ["transport", "address", "port", "root"].map(part)
-        });
-        mine == others
+        let parts = ["transport", "address", "port", "root"];
+        parts.into_iter().all(|name| self.part(name) == other.part(name))
+    }
+
+    /// Returns a connection setting, or `None` if it is not set.
+    fn part(&self, name: &str) -> Option<&Value> {
+        self.value.attr(name).map(Value::bare).filter(|part| !part.is_null())
     }
 }
 
