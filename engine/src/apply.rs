@@ -127,7 +127,7 @@ pub async fn apply(
     Revalidated { planning, schedule }: Revalidated,
     state: &mut LockedState,
 ) -> Outcome {
-    let Planning { plan, tables, sources, clusters, assumed, .. } = planning;
+    let Planning { plan, tables, sources, clusters, assumed, lost_hosts, .. } = planning;
     state.note_plan(&plan);
     let evaluator = Evaluator::resume(run.inputs, run.config_graph, tables);
     let waits = schedule.graph.dependency_counts();
@@ -161,7 +161,7 @@ pub async fn apply(
         return Outcome { is_blocked: true, ..coordinator.outcome };
     }
     coordinator.move_objects();
-    coordinator.add_tombstones();
+    coordinator.record_lost_hosts(lost_hosts);
     coordinator.drive().await;
     coordinator.check_health().await;
     coordinator.finish();

@@ -38,8 +38,14 @@ pub struct Proposed<'a> {
 /// Finds problems of running clusters.
 #[async_trait::async_trait]
 pub trait Checks: Send + Sync {
-    /// Returns an error for each requirement of a plan that a host does not meet.
-    async fn preflight(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic>;
+    /// Returns an error for each requirement of a plan that a host does not meet. `removals`
+    /// has the steps of the objects that the plan destroys.
+    async fn preflight(
+        &self,
+        look: &dyn Look,
+        objects: &[Proposed<'_>],
+        removals: &[&Step],
+    ) -> Vec<Diagnostic>;
 
     /// Queries the objects' hosts, except those that have `failed`, at the Unix time `now`. Returns
     /// each finding with a member of the cluster that it concerns.
@@ -47,7 +53,7 @@ pub trait Checks: Send + Sync {
         &self,
         look: &dyn Look,
         objects: &[ClusterObject],
-        tombstones: &[(InstanceAddr, Value)],
+        former_members: &[ClusterObject],
         failed: &BTreeMap<Host, WorldError>,
         now: i64,
     ) -> Vec<(InstanceAddr, Diagnostic)>;

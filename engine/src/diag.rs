@@ -90,7 +90,7 @@ pub enum NextStep {
     PlanAgain,
     /// Wipe a host before reusing it.
     Wipe {
-        /// The name of the host.
+        /// The address of the host. Its name may have passed to its replacement.
         host: String,
     },
 }

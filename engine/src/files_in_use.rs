@@ -3,27 +3,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::event::IgnoreEvents;
 use crate::observe::{join_all, query_host};
 use crate::plan::{Change, Plan, PlannedObject};
 use crate::resource::Registry;
-use crate::value::Value;
 use crate::world::{Host, Look, Op, Query, Reply};
 
 /// Reports an error for each host on which the plan deletes a file that a running member is
-/// configured to read, and for each host where this query fails. Skips the hosts of `tombstones`.
+/// configured to read, and for each host where this query fails.
 pub(crate) async fn check(
     plan: &Plan,
     registry: &Registry,
-    tombstones: &[(InstanceAddr, Value)],
     look: &dyn Look,
     diagnostics: &mut Diagnostics,
 ) {
-    let host = |tombstone: &Value| Host::from_value(tombstone.attr("member")?.attr("host")?);
-    let mut deleted = deleted_files(plan, registry);
-    deleted.retain(|own, _| tombstones.iter().all(|(_, of)| host(of).as_ref() != Some(own)));
+    let deleted = deleted_files(plan, registry);
     let checks = registry.executables().into_iter().flat_map(|executable| {
         deleted.iter().map(move |(host, paths)| check_host(host, executable, paths, look))
     });
@@ -34,7 +29,7 @@ pub(crate) async fn check(
 /// because that member stops using its files before they are deleted.
 fn deleted_files<'p>(plan: &'p Plan, registry: &Registry) -> BTreeMap<&'p Host, Vec<&'p str>> {
     let steps = |object: &'p PlannedObject| object.change.steps();
-    let members = plan.objects.iter().filter(|object| registry.membership(&object.addr).is_some());
+    let members = plan.objects.iter().filter(|object| registry.has_member_type(&object.addr));
     let changed = BTreeSet::from_iter(members.flat_map(steps).filter_map(|of| of.host.as_ref()));
     let deleted =
         plan.objects.iter().filter(|object| matches!(object.change, Change::Delete { .. }));
@@ -78,10 +73,9 @@ fn refusal(host: &Host, executable: &str, rows: &str) -> Diagnostic {
         "This plan would delete files that {executable} on {host} was started with, and leave it \
          running:{rows}\nNothing was changed."
     );
-    let help = "If this host was lost, first apply with `-target` for its tombstone, which \
-                `quorate state list` shows. If another state manages this member, restore that \
-                state. Otherwise add it back to the configuration with an `import` block. To keep \
-                it running without Quorate, remove these files' objects with `quorate state rm`.";
+    let help = "If another state manages this member, restore that state. Otherwise add it back to \
+                the configuration with an `import` block. To keep it running without Quorate, \
+                remove these files' objects with `quorate state rm`.";
     Diagnostic::error("Cannot delete files that are in use", detail)
         .help(help)
         .next(NextStep::RestoreState)

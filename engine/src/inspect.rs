@@ -1,17 +1,13 @@
 //! Runs a provider's checks on the objects in the state, for a plan and after an apply.
 
-use futures_util::future::join_all;
-
 use crate::addr::InstanceAddr;
 use crate::checks::Proposed;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::{Goal, Plan, PlanOptions};
-use crate::resource::Seen;
+use crate::plan::{Action, Goal, Plan};
 use crate::state::State;
-use crate::tombstone::{has_returned, is_retired};
-use crate::world::{Host, Look};
+use crate::world::{Host, Look, Step};
 
 /// Checks the objects that a plan has refreshed, or could not because their hosts are unreachable.
 /// No other host is contacted. Returns each finding with the object that it concerns.
@@ -29,9 +25,11 @@ pub(crate) async fn inspect(
         }
         None => true,
     });
-    let mut tombstones = state.tombstones(registry);
-    tombstones.retain(|(addr, _)| observed.objects.contains_key(addr));
-    checks.run(look, &objects, &tombstones, &observed.failed, *now).await
+    let mut former_members = state.former_members(registry);
+    former_members.retain(|member| {
+        observed.returned.values().any(|host| host.members.contains_key(&member.addr))
+    });
+    checks.run(look, &objects, &former_members, &observed.failed, *now).await
 }
 
 /// Checks that the hosts can run a plan's steps. A restore needs only one host of its plan, and a
@@ -48,34 +46,7 @@ pub(crate) async fn preflight(inputs: &Inputs, plan: &Plan, look: &dyn Look) -> 
         let steps = change.planned().map_or(&[][..], |planned| &planned.steps);
         proposed.push(Proposed { addr: &object.addr, before: change.before(), after, steps });
     }
-    checks.preflight(look, &proposed).await
-}
-
-/// Observes the tombstones whose hosts have returned. An unreachable host is not an error.
-pub(crate) async fn probe_tombstones(
-    Inputs { registry, .. }: &Inputs,
-    state: &State,
-    options: &PlanOptions,
-    observed: &Observed,
-    look: &dyn Look,
-) -> Vec<(InstanceAddr, Seen)> {
-    if options.goal != Goal::Converge {
-        return Vec::new();
-    }
-    let probes = state.tombstones(registry).into_iter().map(|(addr, attrs)| async move {
-        let resource = registry.find_resource(&addr.block.kind)?;
-        let asks = resource.look(&attrs);
-        let host = asks.first()?.host.clone();
-        let address = attrs.attr("member")?.attr("host")?.attr("address");
-        let is_configured = observed.data.values().any(|(_, data)| data.attr("address") == address);
-        if is_retired(&attrs) && !is_configured {
-            return None;
-        }
-        if !has_returned(look, &host).await {
-            return None;
-        }
-        let replies = look.ask(&host, asks.into_iter().map(|ask| ask.query).collect()).await;
-        Some((addr, resource.seen(&attrs, &replies.ok()?)))
-    });
-    join_all(probes).await.into_iter().flatten().collect()
+    let removed = plan.objects.iter().filter(|object| object.change.action() == Action::Delete);
+    let removals: Vec<&Step> = removed.flat_map(|object| object.change.steps()).collect();
+    checks.preflight(look, &proposed, &removals).await
 }

@@ -16,13 +16,14 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
-use crate::inspect::{inspect, probe_tombstones};
+use crate::inspect::inspect;
+use crate::lost_host::observe_returned;
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, reinstated, renamed};
-use crate::resource::{Env, Seen, is_tombstone};
+use crate::resource::{Env, Seen};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
 use crate::state::{State, Status, Stored, reconnected};
@@ -127,7 +128,9 @@ pub async fn observe(
         observed.members = Some(listed.await.0);
     } else if options.goal != Goal::Destroy {
         let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
-        observed.objects.extend(probe_tombstones(inputs, &state, options, &observed, look).await);
+        if options.goal == Goal::Converge {
+            observed.returned = observe_returned(&state, &inputs.registry, &observed, look).await;
+        }
         let findings = inspect(inputs, &state, &observed, look).await;
         observed.remarks.extend(findings);
     }
@@ -378,7 +381,8 @@ fn refuse_without_hosts(
 /// Returns true if any configured or stored object exists outside the state. If none does, there is
 /// nothing to query and the configuration need not be evaluated.
 fn has_external_objects(inputs: &Inputs, state: &State) -> bool {
-    if inputs.config.modules.values().any(|m| !m.imports.is_empty()) {
+    if inputs.config.modules.values().any(|m| !m.imports.is_empty()) || !state.lost_hosts.is_empty()
+    {
         return true;
     }
     let configured = inputs.config.modules.values().flat_map(|module| module.blocks.keys());
@@ -404,9 +408,10 @@ fn lookups(
         let (attrs, asks) = (config.typed.clone(), source.look(&config.typed));
         lookups.push(Lookup { addr: addr.clone(), attrs, data: Some(config.clone()), asks });
     }
-    let stored = state.objects.keys().filter(|addr| {
-        !desired.objects.contains_key(*addr) && !is_tombstone(addr) && targeting.covers_stored(addr)
-    });
+    let stored = state
+        .objects
+        .keys()
+        .filter(|addr| !desired.objects.contains_key(*addr) && targeting.covers_stored(addr));
     for addr in stored.chain(desired.objects.keys()) {
         if observed.objects.contains_key(addr) || addr.block.mode == Mode::Data {
             continue;

@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 use crate::addr::InstanceAddr;
 use crate::clock_skew::ClockSkew;
 use crate::diag::Diagnostic;
+use crate::lost_host::ReturnedHost;
 use crate::quorum::ObservedMember;
 use crate::resource::{Registry, Seen};
 use crate::state::Machine;
-use crate::value::Value;
+use crate::value::{Text, Value};
 use crate::world::{Host, WorldError};
 
 /// The observations of hosts and objects.
@@ -24,6 +25,9 @@ pub struct Observed {
     pub renamed: BTreeMap<InstanceAddr, InstanceAddr>,
     /// The members of the clusters that the plan affects, or `None` if they have not been probed.
     pub members: Option<BTreeMap<InstanceAddr, ObservedMember>>,
+    /// The lost hosts that have responded, by their keys in the state.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub returned: BTreeMap<Text, ReturnedHost>,
     /// Warnings and findings, each with the object it refers to.
     #[serde(skip)]
     pub remarks: Vec<(InstanceAddr, Diagnostic)>,

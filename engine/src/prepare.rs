@@ -48,9 +48,7 @@ pub async fn prepare(
     }
     let planning = planning?;
     let (plan, registry, look) = (&planning.plan, &inputs.registry, context.look);
-    // A restore may have to stop former members. The plan that deletes their files is checked.
-    let former = if options.restore.is_empty() { vec![] } else { state.tombstones(registry) };
-    let in_use = files_in_use::check(plan, registry, &former, look, diagnostics);
+    let in_use = files_in_use::check(plan, registry, look, diagnostics);
     let ((), unmet) = tokio::join!(in_use, preflight(inputs, plan, look));
     unmet.into_iter().for_each(|error| diagnostics.push(error));
     diagnostics.reported().map(|()| (planning, observed))

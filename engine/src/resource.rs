@@ -407,14 +407,6 @@ pub trait DataSource: Send + Sync {
     ) -> Result<Value, Refusal>;
 }
 
-/// The resource type of [tombstones](crate::tombstone), which no configuration can declare.
-pub(crate) const TOMBSTONE: &str = "tombstone";
-
-/// Returns true if an object is a [tombstone](crate::tombstone).
-pub fn is_tombstone(addr: &InstanceAddr) -> bool {
-    *addr.block.kind == *TOMBSTONE
-}
-
 /// All types that configurations can use.
 #[derive(Clone, Default)]
 pub struct Registry {
@@ -454,9 +446,18 @@ impl Registry {
         self.resources.get(kind)
     }
 
-    /// Returns the [`Membership`] of an object's type, if it has one.
+    /// Returns the [`Membership`] of an object's type, if it has one. An object in the record of a
+    /// lost host belongs to no cluster.
     pub fn membership(&self, addr: &InstanceAddr) -> Option<&dyn Membership> {
+        if addr.is_on_lost_host() {
+            return None;
+        }
         self.find_resource(&addr.block.kind)?.membership()
+    }
+
+    /// Returns true if an object is a member of a cluster, or was one until its host was lost.
+    pub(crate) fn has_member_type(&self, addr: &InstanceAddr) -> bool {
+        self.find_resource(&addr.block.kind).is_some_and(|kind| kind.membership().is_some())
     }
 
     /// Returns the server executables of all member types.
@@ -464,9 +465,9 @@ impl Registry {
         self.resources.values().filter_map(|kind| Some(kind.membership()?.executable())).collect()
     }
 
-    /// Returns the queries that observe an object with these attributes. A tombstone owns nothing.
+    /// Returns the queries that observe an object with these attributes.
     pub(crate) fn look(&self, addr: &InstanceAddr, attrs: &Value) -> Vec<Ask> {
-        let resource = self.find_resource(&addr.block.kind).filter(|_| !is_tombstone(addr));
+        let resource = self.find_resource(&addr.block.kind);
         resource.map_or_else(Vec::new, |resource| resource.look(attrs))
     }
 
@@ -494,7 +495,7 @@ impl Registry {
 
     /// The names of all resource types, sorted.
     pub fn resource_kinds(&self) -> impl Iterator<Item = &'static str> {
-        self.resources.keys().copied().filter(|kind| *kind != TOMBSTONE)
+        self.resources.keys().copied()
     }
 
     /// The names of all data source types, sorted.

@@ -18,12 +18,15 @@ use crate::value::{Text, Value};
 
 pub use content::{Content, LocalFile};
 
+/// The port of a connection that names none.
+const SSH_PORT: i64 = 22;
+
 /// A machine that objects are deployed to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Host {
     /// The display name.
     pub name: Text,
-    /// The connection as canonical JSON of the `host` value. The engine does not interpret it.
+    /// The connection as canonical JSON of the `host` value.
     pub connection: Text,
 }
 
@@ -34,6 +37,28 @@ impl Host {
         let parts = value.entries()?.iter().map(|(key, part)| Some((key.to_string(), json(part)?)));
         let connection = Json::Object(parts.collect::<Option<_>>()?);
         Some(Host { name, connection: connection.to_string().into() })
+    }
+
+    /// Returns the host in an object's attribute `host`, if it has one and it is known.
+    pub fn of_object(attrs: &Value) -> Option<Host> {
+        Host::from_value(attrs.attr("host")?)
+    }
+
+    /// Returns where the machine is, which unlike its name does not pass to a replacement:
+    /// `10.0.0.6`, or `10.0.0.6:2222` with a configured port. Without an address, this is the name.
+    pub fn address(&self) -> Text {
+        let connection: Json = serde_json::from_str(&self.connection).unwrap_or_default();
+        match (connection["address"].as_str(), connection["port"].as_i64()) {
+            (Some(address), None | Some(SSH_PORT)) => address.into(),
+            (Some(address), Some(port)) => format!("{address}:{port}").into(),
+            (None, _) => self.name.clone(),
+        }
+    }
+
+    /// Identifies the machine in a message: `infra0 (10.0.0.6)`.
+    pub fn with_address(&self) -> String {
+        let address = self.address();
+        if address == self.name { address.to_string() } else { format!("{self} ({address})") }
     }
 }
 

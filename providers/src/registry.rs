@@ -7,7 +7,7 @@ use quorate_engine::resource::Registry;
 use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::spec::lint;
-use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, Tombstone, safeguards, verify};
+use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards, verify};
 use crate::host;
 use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin};
 use crate::kubelet::KubeletDropin;
@@ -32,7 +32,6 @@ pub fn registry() -> Registry {
         .resource(Arc::new(EtcdStaticPod::default()))
         .resource(Arc::new(EtcdService::default()))
         .resource(Arc::new(EtcdCluster::default()))
-        .resource(Arc::new(Tombstone(quorate_engine::tombstone::schema())))
         .resource(Arc::new(KubeadmExternalEtcd))
         .resource(Arc::new(KubeadmCluster))
         .resource(Arc::new(KubeadmJoin))

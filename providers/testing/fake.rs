@@ -49,8 +49,11 @@ impl Hosts {
         Hosts { fakes, ..Hosts::default() }
     }
 
+    /// Opens the fake with a host's name. One that is called `NAME@ADDRESS` takes precedence, so
+    /// that two machines can have the same name.
     pub(super) fn open_fake(&self, host: &Host) -> Result<Arc<dyn Machine>, WorldError> {
-        self.fakes.machine(&host.name)
+        let qualified = self.fakes.machine(&format!("{host}@{}", host.address()));
+        qualified.or_else(|_| self.fakes.machine(&host.name))
     }
 }
 

@@ -139,7 +139,7 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
 
 fn list(context: &mut Context, addresses: &[String], id: Option<&str>) -> Result<Exit, Stop> {
     let state = peek(context)?;
-    let objects = objects(&state);
+    let objects = all_objects(&state);
     let names: Vec<String> =
         objects.iter().map(|object| object.addr.instance().to_string()).collect();
     for address in addresses {
@@ -173,7 +173,7 @@ fn show(context: &mut Context, address: &str, json: bool) -> Result<Exit, Stop> 
         diagnostic.help("Run \"quorate state list\" to see all addresses.")
     })?;
     let state = peek(context)?;
-    let objects = objects(&state);
+    let objects = all_objects(&state);
     let Some(object) = objects.iter().find(|object| object.addr == addr) else {
         return Err(not_found(&state, address).into());
     };
@@ -186,17 +186,24 @@ fn show(context: &mut Context, address: &str, json: bool) -> Result<Exit, Stop> 
     Ok(Exit::Success)
 }
 
-/// Returns the objects of a state.
+/// Returns the current objects of a state.
 pub fn objects(state: &State) -> Vec<StateObject> {
+    let mut objects = all_objects(state);
+    objects.retain(|object| !object.addr.is_on_lost_host());
+    objects
+}
+
+/// Returns the current objects of a state, and then those of its lost hosts.
+fn all_objects(state: &State) -> Vec<StateObject> {
     let registry = registry();
-    let shown = |(addr, stored): (&InstanceAddr, &Stored)| StateObject {
-        addr: addr.clone(),
+    let shown = |(addr, stored): (InstanceAddr, &Stored)| StateObject {
         status: stored.status,
         schema_version: stored.schema_version,
         depends_on: stored.depends_on.clone(),
-        value: stored.value_or_text(addr, &registry),
+        value: stored.value_or_text(&addr, &registry),
+        addr,
     };
-    state.objects.iter().map(shown).collect()
+    state.all_objects().map(shown).collect()
 }
 
 /// Returns the outputs of a state, with sensitive values marked.

@@ -68,7 +68,7 @@ fn moves(state: &State, args: &MoveArgs) -> Result<Vec<(InstanceAddr, InstanceAd
         let detail = format!("The source and the destination are both {source}.");
         return Err(Diagnostic::error("Nothing to move", detail));
     }
-    let found = contained(state, source)?;
+    let found = matching(state, source, Target::contains)?;
     let mut moves = Vec::new();
     for from in found {
         let Some(to) = source.moved_address(destination, &from) else {
@@ -78,6 +78,13 @@ fn moves(state: &State, args: &MoveArgs) -> Result<Vec<(InstanceAddr, InstanceAd
             );
             return Err(Diagnostic::error("Invalid target address", detail));
         };
+        if from.is_on_lost_host() || to.is_on_lost_host() {
+            let detail = format!(
+                "Cannot move {source} to {destination}: the objects of a lost host cannot be moved."
+            );
+            let help = "To use the host again, add it to the configuration and apply.";
+            return Err(Diagnostic::error("Invalid target address", detail).help(help));
+        }
         if state.objects.contains_key(&to) {
             let detail = format!(
                 "Cannot move {from} to {to}: there is already an object at that address in the \
@@ -99,7 +106,7 @@ pub fn rm(context: &mut Context, args: &RemoveArgs) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "state rm", args.lock.lock_timeout)?;
     let mut found = Vec::new();
     for target in &args.addresses {
-        found.extend(contained(locked.state(), target)?);
+        found.extend(matching(locked.state(), target, Target::contains_with_lost)?);
     }
     found.sort();
     found.dedup();
@@ -122,8 +129,13 @@ pub fn rm(context: &mut Context, args: &RemoveArgs) -> Result<Exit, Stop> {
 }
 
 /// Returns the objects at or under an address. Fails if there are none.
-fn contained(state: &State, target: &Target) -> Result<Vec<InstanceAddr>, Diagnostic> {
-    let found: Vec<_> = state.objects.keys().filter(|a| target.contains(a)).cloned().collect();
+fn matching(
+    state: &State,
+    target: &Target,
+    contains: fn(&Target, &InstanceAddr) -> bool,
+) -> Result<Vec<InstanceAddr>, Diagnostic> {
+    let addrs = state.all_objects().map(|(addr, _)| addr);
+    let found: Vec<_> = addrs.filter(|addr| contains(target, addr)).collect();
     if found.is_empty() {
         return Err(not_found(state, &target.to_string()));
     }
@@ -132,7 +144,8 @@ fn contained(state: &State, target: &Target) -> Result<Vec<InstanceAddr>, Diagno
 
 /// Returns the error for an address that is not in the state.
 pub fn not_found(state: &State, address: &str) -> Diagnostic {
-    let names: Vec<String> = state.objects.keys().map(|addr| addr.instance().to_string()).collect();
+    let names: Vec<String> =
+        state.all_objects().map(|(addr, _)| addr.instance().to_string()).collect();
     let detail = format!("The state has no object with the address {address}.");
     Diagnostic::error("Object not found", detail).maybe_help(did_you_mean(address, &names))
 }

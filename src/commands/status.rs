@@ -70,9 +70,17 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let recorded = recorded_clusters(&state);
     let control_planes = state.values_of(quorate_providers::kubeadm::CLUSTER, &registry());
     let certificates = state.values_of("pki_certificate", &registry());
-    let tombstones = state.tombstones(&registry());
-    let request =
-        Request { hosts, recorded, certificates, control_planes, tombstones, period, hashkv, now };
+    let former_members = state.former_members(&registry());
+    let request = Request {
+        hosts,
+        recorded,
+        certificates,
+        control_planes,
+        former_members,
+        period,
+        hashkv,
+        now,
+    };
     let Report { clusters: found, failed, findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     failed.iter().for_each(|error| {

@@ -99,6 +99,7 @@ fn delete_reason(addr: &InstanceAddr, reason: DeleteReason) -> Option<String> {
             Some(Key::Index(_)) => "resource does not use count".to_owned(),
             Some(Key::Name(_)) => "resource does not use for_each".to_owned(),
         },
+        (DeleteReason::HostReturned, _) => "its lost host has returned".to_owned(),
         (DeleteReason::Deposed, _) => {
             let left = "(left over from a partially-failed replacement of this instance)";
             return Some(left.to_owned());

@@ -161,7 +161,7 @@ fn condition(members: &[&PlannedObject], probed: Option<&ClusterCondition>) -> (
 }
 
 fn is_kubernetes(object: &PlannedObject) -> bool {
-    object.addr.block.kind.starts_with("kubeadm_")
+    object.addr.block.kind.starts_with("kubeadm_") && !object.addr.is_on_lost_host()
 }
 
 /// Describes what a plan does to the control planes and nodes of Kubernetes.
@@ -182,11 +182,29 @@ pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     notes.chain(nodes).map(|line| format!("Kubernetes: {line}")).collect()
 }
 
+/// Describes what happens to each lost host.
+fn lost_host_changes(plan: &Plan) -> Vec<String> {
+    let objects = plan.objects.iter().filter_map(|object| {
+        let (address, _) = object.addr.split_lost_host()?;
+        Some((address, object))
+    });
+    let mut lines = Vec::new();
+    for (address, objects) in grouped(objects) {
+        lines.push(match objects.iter().any(|object| !object.change.steps().is_empty()) {
+            true => format!("Clean up the lost host {address}, which has returned"),
+            false => format!("Stop watching for the lost host {address}"),
+        });
+    }
+    lines
+}
+
 /// Describes the changes to Kubernetes, and counts the others that are outside the clusters.
 fn other_changes(plan: &Plan, clusters: &BTreeSet<&ModuleInstance>) -> Vec<String> {
     let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
     let mut rest = Vec::from_iter(changed.filter(|object| !is_kubernetes(object)));
     let mut lines = kubernetes_changes(plan);
+    lines.extend(lost_host_changes(plan));
+    rest.retain(|object| !object.addr.is_on_lost_host());
     rest.retain(|object| !clusters.iter().any(|module| is_in(object, module)));
     if !rest.is_empty() && !clusters.is_empty() {
         let resources = count(rest.len(), "resource");

@@ -275,6 +275,11 @@ async fn a_host_replaces_a_dead_one() {
     let replaced = services.replace("infra1 = \"10.0.0.7\"", "infra3 = \"10.0.0.9\"");
     let plan = cluster.plan(&replaced, Goal::Converge, NOW).await;
     golden("running-host-replaced", &plan);
+
+    let made = cluster.run(&replaced, Goal::Converge, NOW, true).await;
+    assert!(made.outcome.is_some_and(|outcome| outcome.is_complete()));
+    cluster.fakes[1].world().fault = None;
+    golden("running-host-returned", &cluster.plan(&replaced, Goal::Converge, NOW).await);
 }
 
 #[tokio::test]

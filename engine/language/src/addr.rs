@@ -26,7 +26,17 @@ pub struct ModulePath(pub Vec<Text>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ModuleInstance(pub Vec<(Text, Option<Key>)>);
 
+/// The first step of the address of an object on a lost host. No module call can have this name.
+const LOST_HOST_STEP: &str = "lost host";
+/// How that step is written, in place of `module.NAME`.
+const LOST_HOST: &str = "lost_host";
+
 impl ModuleInstance {
+    /// Returns the address that contains the objects of a lost host: `lost_host["10.0.0.8"]`.
+    pub fn lost_host(address: &Text) -> ModuleInstance {
+        ModuleInstance(vec![(LOST_HOST_STEP.into(), Some(Key::Name(address.clone())))])
+    }
+
     /// Returns the static address, without instance keys.
     pub fn path(&self) -> ModulePath {
         ModulePath(self.0.iter().map(|(name, _)| name.clone()).collect())
@@ -112,6 +122,30 @@ impl InstanceAddr {
     pub fn with_deposed(&self, key: DeposedKey) -> InstanceAddr {
         InstanceAddr { deposed: Some(key), ..self.clone() }
     }
+
+    /// Returns the address that this object has in the record of a lost host.
+    pub fn on_lost_host(&self, address: &Text) -> InstanceAddr {
+        let mut module = ModuleInstance::lost_host(address);
+        module.0.extend(self.module.0.iter().cloned());
+        InstanceAddr { module, ..self.clone() }
+    }
+
+    /// Returns true if the object is in the record of a lost host.
+    pub fn is_on_lost_host(&self) -> bool {
+        self.module.0.first().is_some_and(|(name, _)| &**name == LOST_HOST_STEP)
+    }
+
+    /// Returns the address of the object's lost host and the object's original address, if it is in
+    /// the record of a lost host.
+    pub fn split_lost_host(&self) -> Option<(&Text, InstanceAddr)> {
+        match self.module.0.split_first()? {
+            ((name, Some(Key::Name(address))), calls) if &**name == LOST_HOST_STEP => {
+                let module = ModuleInstance(calls.to_vec());
+                Some((address, InstanceAddr { module, ..self.clone() }))
+            }
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for Key {
@@ -123,11 +157,19 @@ impl fmt::Display for Key {
     }
 }
 
+/// Writes one step of a module address, without its key.
+fn write_step(f: &mut fmt::Formatter<'_>, index: usize, name: &str) -> fmt::Result {
+    match index {
+        0 if name == LOST_HOST_STEP => f.write_str(LOST_HOST),
+        0 => write!(f, "module.{name}"),
+        _ => write!(f, ".module.{name}"),
+    }
+}
+
 impl fmt::Display for ModulePath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, name) in self.0.iter().enumerate() {
-            let dot = if index == 0 { "" } else { "." };
-            write!(f, "{dot}module.{name}")?;
+            write_step(f, index, name)?;
         }
         Ok(())
     }
@@ -136,8 +178,7 @@ impl fmt::Display for ModulePath {
 impl fmt::Display for ModuleInstance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (name, key)) in self.0.iter().enumerate() {
-            let dot = if index == 0 { "" } else { "." };
-            write!(f, "{dot}module.{name}")?;
+            write_step(f, index, name)?;
             if let Some(key) = key {
                 key.fmt(f)?;
             }
@@ -267,7 +308,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn modules(&mut self) -> Result<ModuleInstance, AddrError> {
-        let mut module = ModuleInstance::default();
+        let mut module = self.lost_host()?;
         while self.eat("module.") {
             let name = self.name()?;
             module = module.child(name, self.key()?);
@@ -277,6 +318,20 @@ impl Parser<'_> {
             self.expect(".", "expected a dot followed by a name")?;
         }
         Ok(module)
+    }
+
+    /// Parses the prefix of a lost host, if there is one. A resource type is never followed by `[`.
+    fn lost_host(&mut self) -> Result<ModuleInstance, AddrError> {
+        let rest = self.rest.strip_prefix(LOST_HOST).filter(|rest| rest.starts_with('['));
+        let Some(rest) = rest else { return Ok(ModuleInstance::default()) };
+        self.rest = rest;
+        let Some(Key::Name(address)) = self.key()? else {
+            return Err(self.error("the address of a lost host must be in quotes"));
+        };
+        if !self.rest.is_empty() {
+            self.expect(".", "expected a dot followed by a name")?;
+        }
+        Ok(ModuleInstance::lost_host(&address))
     }
 
     fn object(mut self, module: ModuleInstance) -> Result<InstanceAddr, AddrError> {
@@ -368,6 +423,8 @@ mod tests {
             "host_file.x[\"$$\"]",
             "host_file.x[\"\\u202e\"]",
             "host_file.x[0] (deposed object 00c0ffee)",
+            "lost_host[\"10.0.0.8\"].host_file.x",
+            "lost_host[\"10.0.0.8\"].module.lost_host[\"a\"].lost_host.x",
         ] {
             let addr: InstanceAddr = text.parse().unwrap();
             assert_eq!(addr.to_string(), text);
@@ -386,6 +443,8 @@ mod tests {
             "a.b.c",
             "module.x",
             "a.b[0]x",
+            "lost_host[0].a.b",
+            "lost_host[\"a\"]",
             "a.b (deposed object 1)",
         ] {
             assert!(text.parse::<InstanceAddr>().is_err(), "{text}");

@@ -98,7 +98,7 @@ impl Coordinator<'_> {
             Part::Create(ReplaceOrder::CreateThenDestroy) => (None, Some(self.new_key(&addr))),
             Part::Create(ReplaceOrder::DestroyThenCreate) => (None, None),
             Part::Whole | Part::Remove(_) => {
-                let stored = || self.state.state().objects.get(&addr).cloned();
+                let stored = || self.state.state().object(&addr).cloned();
                 (imported.clone().or_else(stored), None)
             }
         };

@@ -8,7 +8,6 @@ use crate::addr::ModulePath;
 use crate::config_graph::Node;
 use crate::plan::{Action, Goal, Job};
 use crate::quorum::MemberChangeKind;
-use crate::resource::is_tombstone;
 use crate::state::{Entry, Record, Stored, StoredOutput};
 use crate::value::{Text, Type};
 
@@ -25,7 +24,6 @@ impl Coordinator<'_> {
         self.refresh_dependencies();
         self.record_machines();
         self.prune_unfinished_restores();
-        self.prune_tombstones();
         self.prune_checkpoints();
         // A renewal runs without the configuration, so it declares no outputs.
         if self.plan.options.goal != Goal::RenewOnly {
@@ -76,15 +74,6 @@ impl Coordinator<'_> {
         let entry =
             |(name, _): (&Text, _)| Entry::Maintenance { operation: name.clone(), work: None };
         self.entries.extend(ended.map(entry));
-    }
-
-    /// Removes the tombstones of hosts that have a member and all its files again.
-    fn prune_tombstones(&mut self) {
-        let is_done = self.outcome.is_complete() && self.plan.options.goal == Goal::Converge;
-        let planned = self.plan.objects.iter().map(|of| &of.addr).filter(|of| is_tombstone(of));
-        let (state, registry) = (self.state.state(), &self.run.inputs.registry);
-        let reused = planned.filter(|addr| is_done && state.has_member_at(addr, registry));
-        self.entries.extend(reused.map(|addr| Entry::Gone { addr: addr.clone() }));
     }
 
     /// Updates the recorded dependencies of unchanged objects, whose expressions may now refer to

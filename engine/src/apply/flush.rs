@@ -1,11 +1,13 @@
 //! Flushes results and intents to the journal.
 
+use std::collections::BTreeMap;
+
 use super::Coordinator;
 use super::replacement::Previous;
 use super::task::{Intent, Task};
 use crate::refactor::in_order;
-use crate::state::Entry;
-use crate::tombstone;
+use crate::state::{Entry, LostHost};
+use crate::value::Text;
 
 impl Coordinator<'_> {
     /// Records the new addresses of moved objects before any change starts.
@@ -19,13 +21,10 @@ impl Coordinator<'_> {
         self.flush();
     }
 
-    /// Adds the tombstones before any change can take their members out of the state.
-    pub(super) fn add_tombstones(&mut self) {
-        let lost = self.plan.objects.iter().zip(&self.sources).filter(|of| of.1.needs_tombstone);
-        self.entries.extend(lost.filter_map(|(object, _)| {
-            let stored = self.state.state().objects.get(&object.addr)?;
-            tombstone::entry(&object.addr, stored, &*self.run.env)
-        }));
+    /// Records the lost hosts before any change can take one of their objects out of the state.
+    pub(super) fn record_lost_hosts(&mut self, hosts: BTreeMap<Text, LostHost>) {
+        let entries = hosts.into_iter().map(|(address, host)| Entry::HostLost { address, host });
+        self.entries.extend(entries);
     }
 
     /// Writes pending entries to the journal and wakes the tasks waiting for them. Returns false if

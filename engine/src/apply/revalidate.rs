@@ -5,7 +5,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -14,9 +14,10 @@ use super::Run;
 use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep, Reported};
 use crate::event::IgnoreEvents;
+use crate::lost_host::machine_id_of;
 use crate::observe::{ObserveContext, probe_members, query_clocks};
 use crate::observed::Observed;
-use crate::plan::{Plan, Planning, Schedule, observed_clusters, refuse_actions};
+use crate::plan::{Plan, PlannedObject, Planning, Schedule, observed_clusters, refuse_actions};
 use crate::quorum::{ObservedMember, ProbeResult, change_since};
 use crate::resource::Registry;
 use crate::state::{LockedState, State};
@@ -88,7 +89,7 @@ pub async fn revalidate(
     let issuing = clock_skew::relevant_hosts(plan, registry, |_| false);
     let ((), (), assumptions) = tokio::join!(
         query_clocks(&issuing, context, &mut clock_readings),
-        files_in_use::check(plan, registry, &[], context.look, &mut errors),
+        files_in_use::check(plan, registry, context.look, &mut errors),
         check_assumptions(run, &planning, observed, state.state(), context),
     );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));
@@ -96,16 +97,66 @@ pub async fn revalidate(
     if let Some(first) = errors.next() {
         return Err(Rejection::Blocked(first.into(), errors.collect()));
     }
-    assumptions.map(|()| Revalidated { planning, schedule })
+    assumptions?;
+    check_returned_machines(plan, observed, context).await?;
+    Ok(Revalidated { planning, schedule })
+}
+
+/// Checks that each returned host is still the machine whose files the plan may delete.
+async fn check_returned_machines(
+    plan: &Plan,
+    observed: &Observed,
+    context: ObserveContext<'_>,
+) -> Result<(), Rejection> {
+    for (key, host) in returned_hosts(plan) {
+        let planned = observed.returned.get(key).and_then(|host| host.machine_id.as_ref());
+        let change = match machine_id_of(context.look, &host).await {
+            Ok(found) if found.as_ref() == planned => continue,
+            Ok(_) => "has become another machine",
+            Err(_) => "has become unreachable",
+        };
+        let host = host.with_address();
+        let detail = format!("{host} {change} since the plan was made. Nothing was changed.");
+        return Err(Rejection::Stale(stale_plan_error(detail).into()));
+    }
+    Ok(())
+}
+
+/// Returns the lost hosts that a plan changes, each with its key in the state.
+fn returned_hosts(plan: &Plan) -> BTreeSet<(&Text, Host)> {
+    let changed = plan.objects.iter().filter(|object| !object.change.steps().is_empty());
+    let hosts = changed.filter_map(|object| {
+        let (key, _) = object.addr.split_lost_host()?;
+        Some((key, host_of(object)?))
+    });
+    hosts.collect()
+}
+
+fn host_of(object: &PlannedObject) -> Option<Host> {
+    Host::from_value(object.host()?)
+}
+
+fn stale_plan_error(detail: String) -> Diagnostic {
+    Diagnostic::external("Plan is stale", detail)
+        .help("Make a new plan, and review it.")
+        .next(NextStep::PlanAgain)
 }
 
 /// Returns all hosts in the state or the plan, because a `-target` plan omits some hosts.
 fn hosts_to_lock(plan: &Plan, state: &State, registry: &Registry) -> Vec<Host> {
-    let planned = plan.objects.iter().filter_map(|object| Host::from_value(object.host()?));
+    let current = plan.objects.iter().filter(|object| !object.addr.is_on_lost_host());
+    let planned = current.filter_map(host_of);
     // Several connections to one machine have the same name. The newest one is used.
     let hosts: BTreeMap<Text, Host> =
         state.hosts(registry).chain(planned).map(|host| (host.name.clone(), host)).collect();
-    hosts.into_values().collect()
+    let mut hosts: Vec<Host> = hosts.into_values().collect();
+    // A lost host may have the name of its replacement.
+    for (_, returned) in returned_hosts(plan) {
+        if hosts.iter().all(|host| host.address() != returned.address()) {
+            hosts.push(returned);
+        }
+    }
+    hosts
 }
 
 async fn check_assumptions(
@@ -126,7 +177,9 @@ async fn check_assumptions(
     };
     let members = check_unchanged(assumed, probe).await.map_err(Rejection::Stale)?;
     // Data that has become unreadable is not a change of condition, but the table refuses it.
-    for cluster in observed_clusters(members, observed, &inputs.registry, options).values() {
+    let lost_hosts = state.decode_lost_hosts(&inputs.registry);
+    let clusters = observed_clusters(members, observed, &lost_hosts, &inputs.registry, options);
+    for cluster in clusters.values() {
         if let Some(refusal) = refuse_actions(cluster, &planning.member_actions) {
             return Err(Rejection::Stale(refusal.into()));
         }
@@ -169,7 +222,5 @@ fn stale(assumed: &Members, now: &Members) -> Option<Diagnostic> {
     let verb = if has_data(now) && !has_data(assumed) { "formed" } else { "changed" };
     let detail =
         format!("The cluster has {verb} since the plan was made:{changes}\nNothing was changed.");
-    let error = Diagnostic::external("Plan is stale", detail);
-    (!changes.is_empty())
-        .then(|| error.help("Make a new plan, and review it.").next(NextStep::PlanAgain))
+    (!changes.is_empty()).then(|| stale_plan_error(detail))
 }

@@ -9,7 +9,7 @@ use crate::addr::{BlockAddr, Mode};
 use crate::config::{Block, IgnoreChanges};
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::eval::evaluate;
-use crate::resource::{Refusal, Registry, TOMBSTONE};
+use crate::resource::{Refusal, Registry};
 use crate::schema::{Attr, Role, Schema};
 use crate::sensitive::Secrets;
 use crate::source::Span;
@@ -46,8 +46,7 @@ pub(super) fn configure(
     diagnostics: &mut Diagnostics,
 ) -> Result<Configured, Reported> {
     let BlockAddr { mode, kind, .. } = &block.addr;
-    let Some(schema) = registry.schema(*mode, kind).filter(|schema| schema.kind != TOMBSTONE)
-    else {
+    let Some(schema) = registry.schema(*mode, kind) else {
         let (what, known): (_, Vec<&str>) = match mode {
             Mode::Managed => ("resource type", registry.resource_kinds().collect()),
             Mode::Data => ("data source", registry.data_kinds().collect()),

@@ -23,7 +23,15 @@ pub fn objects(
         Some(review.attr(&addr.block.to_string())?.clone().sensitive_if(review.is_sensitive()))
     };
     (plan.objects.iter().zip(sources))
-        .filter(|(of, _)| !of.is_unchanged() && caller(config, &of.addr.module.path()).is_some())
+        .filter(|(of, _)| !of.is_unchanged() && is_builtin(config, &of.addr))
         .map(|(of, source)| (of.addr.clone(), entry(&of.addr, source).unwrap_or(Value::NULL)))
         .collect()
+}
+
+fn is_builtin(config: &Config, addr: &InstanceAddr) -> bool {
+    let module = match addr.split_lost_host() {
+        Some((_, original)) => original.module.path(),
+        None => addr.module.path(),
+    };
+    caller(config, &module).is_some()
 }

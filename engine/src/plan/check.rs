@@ -60,6 +60,10 @@ fn check_path_conflicts(plan: &Plan, registry: &Registry, diagnostics: &mut Diag
     // Deposed objects are already ordered before their successors.
     let current = plan.objects.iter().filter(|object| object.addr.deposed.is_none());
     for object in current.filter(|object| object.change.action() == Action::Delete) {
+        // So are former members.
+        if object.addr.is_on_lost_host() && registry.has_member_type(&object.addr) {
+            continue;
+        }
         for step in object.change.steps() {
             let taken = owners.iter().find(|((host, path), _)| removes_file(step, host, path));
             claims.extend(taken.map(|(place, owner)| (*owner, object, place.clone())));

@@ -158,6 +158,8 @@ pub enum DeleteReason {
     AlreadyGone,
     /// The object was replaced, but the run stopped before destroying it.
     Deposed,
+    /// The object was left on a lost host, which has returned.
+    HostReturned,
 }
 
 impl Change {

@@ -142,6 +142,16 @@ impl Target {
             })
     }
 
+    /// Like [`Target::contains`], but a module also includes what it has left on lost hosts. The
+    /// address of a block or an instance does not: it now belongs to their successors.
+    pub fn contains_with_lost(&self, addr: &InstanceAddr) -> bool {
+        if self.contains(addr) {
+            return true;
+        }
+        let Some((_, original)) = addr.split_lost_host() else { return false };
+        self.object.is_none() && self.contains(&original)
+    }
+
     /// Returns an object's new address when this target moves to `to`, or `None` if the targets are
     /// of different kinds.
     pub fn moved_address(&self, to: &Target, addr: &InstanceAddr) -> Option<InstanceAddr> {

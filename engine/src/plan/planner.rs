@@ -4,16 +4,18 @@ mod change;
 mod checks;
 mod deposed;
 mod existing_files;
+mod lost_hosts;
 mod machines;
 mod member_data;
 mod member_inputs;
 mod member_types;
 mod members;
 mod orphans;
+mod passed_names;
 mod renewal;
 mod request;
+mod returned_hosts;
 mod safety;
-mod tombstones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,12 +39,12 @@ use crate::evaluation::{
     Configured, EvalMode, Evaluator, Inputs, InstanceAt, InstanceHandler, InstanceRef, Tables,
     visible,
 };
+use crate::lost_host::DecodedHost;
 use crate::observed::Observed;
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::refactor::Prior;
-use crate::resource::is_tombstone;
-use crate::state::{State, Stored, StoredOutput, known, reconnected};
-use crate::value::{Type, Value};
+use crate::state::{LostHost, State, Stored, StoredOutput, known, reconnected};
+use crate::value::{Text, Type, Value};
 use crate::world::{Host, WorldError};
 use change::create_before_destroy;
 use members::{ClustersByMember, Turns};
@@ -68,6 +70,8 @@ pub struct Planning {
     pub assumed: BTreeMap<InstanceAddr, ObservedMember>,
     /// What the plan does with the members' data. Apply asks again whether that is allowed.
     pub member_actions: Vec<MemberAction>,
+    /// The hosts that the plan gives up, by address. Apply records them first.
+    pub lost_hosts: BTreeMap<Text, LostHost>,
 }
 
 /// The inputs needed to replan an object once more values are known.
@@ -83,8 +87,8 @@ pub struct Source {
     pub recorded: Option<Configured>,
     /// The existing member that reads what the change writes or removes.
     pub reader: Option<Reader>,
-    /// True for a member whose host is treated as permanently lost.
-    pub needs_tombstone: bool,
+    /// The indices of the changes that must succeed first, although no reference says so.
+    pub waits_for: Vec<usize>,
 }
 
 /// Creates a plan. The same inputs always produce the same plan.
@@ -128,8 +132,10 @@ pub fn make(
         ));
     }
     diagnostics.reported()?;
+    let lost_hosts = state.decode_lost_hosts(&inputs.registry);
     let planner = || {
-        let mut planner = Planner::new(inputs, config_graph, &state, observed, options, &targeting);
+        let mut planner =
+            Planner::new(inputs, config_graph, &state, &lost_hosts, observed, options, &targeting);
         planner.plan.machines = known(&prior.state, &machines);
         planner
     };
@@ -152,7 +158,10 @@ struct Planner<'a> {
     state: &'a State,
     /// An index of the objects in the state, for faster lookup.
     stored: HashMap<&'a InstanceAddr, &'a Stored>,
-    tombstones: Vec<&'a InstanceAddr>,
+    /// The hosts that earlier plans have given up.
+    lost_hosts: &'a [DecodedHost<'a>],
+    /// The hosts that this plan gives up, by address.
+    newly_lost: BTreeMap<Text, LostHost>,
     observed: &'a Observed,
     clusters: ClustersByMember,
     turns: Turns,
@@ -164,6 +173,8 @@ struct Planner<'a> {
     visited: HashSet<InstanceAddr>,
     /// The configuration of each object that changes.
     configured: HashMap<InstanceAddr, Value>,
+    /// The configuration of each object that the plan does not cover.
+    skipped: Vec<(InstanceAddr, Value)>,
     plan: Plan,
     sources: Vec<Source>,
     removed_before: Vec<(usize, usize)>,
@@ -174,6 +185,7 @@ impl<'a> Planner<'a> {
         inputs: &'a Inputs,
         config_graph: &'a ConfigGraph,
         state: &'a State,
+        lost_hosts: &'a [DecodedHost<'a>],
         observed: &'a Observed,
         options: &'a PlanOptions,
         targeting: &'a Targeting,
@@ -196,11 +208,13 @@ impl<'a> Planner<'a> {
             config_graph,
             state,
             stored: state.objects.iter().collect(),
-            tombstones: state.objects.keys().filter(|addr| is_tombstone(addr)).collect(),
+            lost_hosts,
+            newly_lost: BTreeMap::new(),
             observed,
             clusters: observed_clusters(
                 observed.members.clone().unwrap_or_default(),
                 observed,
+                lost_hosts,
                 &inputs.registry,
                 options,
             ),
@@ -211,6 +225,7 @@ impl<'a> Planner<'a> {
             references,
             visited: HashSet::default(),
             configured: HashMap::default(),
+            skipped: Vec::new(),
             plan,
             sources: Vec::new(),
             removed_before: Vec::new(),
@@ -233,12 +248,13 @@ impl<'a> Planner<'a> {
         if self.options.goal != Goal::Destroy {
             self.check_peer_urls().map_or(Ok(()), |error| Err(diagnostics.error(error)))?;
             evaluator.run(self, diagnostics);
-            existing_files::explain_obstacles(diagnostics);
+            self.explain_existing_files(diagnostics);
             diagnostics.reported()?;
         }
         self.orphans(diagnostics);
         self.record_new_connections(&prior.state, reconnected);
-        self.abandon_lost_hosts();
+        self.record_lost_hosts();
+        self.plan_returned_hosts();
         self.outputs(&evaluator.tables);
         for object in &mut self.plan.objects {
             object.moved_from = prior.moved_from.get(&object.addr).cloned();
@@ -279,6 +295,7 @@ impl<'a> Planner<'a> {
         let (clusters, assumed) = self.affected_clusters();
         let member_actions = self.member_actions();
         let Planner { plan, sources, removed_before, inputs, config_graph, state, .. } = self;
+        let lost_hosts = self.newly_lost;
         let mut planning = Planning {
             plan,
             tables,
@@ -288,6 +305,7 @@ impl<'a> Planner<'a> {
             clusters,
             assumed,
             member_actions,
+            lost_hosts,
         };
         if is_final {
             let (visited, targeting) = (&self.visited, self.targeting);
@@ -297,6 +315,20 @@ impl<'a> Planner<'a> {
             findings.into_iter().for_each(|finding| diagnostics.push(finding));
         }
         diagnostics.reported().map(|()| planning)
+    }
+
+    /// Replaces the errors about files that already exist with one that gives their cause.
+    fn explain_existing_files(&self, diagnostics: &mut Diagnostics) {
+        if diagnostics.iter().all(|error| error.obstacle.is_none()) {
+            return;
+        }
+        match self.passed_name_error() {
+            Some(cause) => {
+                diagnostics.retain(|error| error.obstacle.is_none());
+                diagnostics.push(cause);
+            }
+            None => existing_files::explain_obstacles(diagnostics),
+        }
     }
 
     /// Adds what only a reviewer needs.
@@ -349,6 +381,7 @@ impl Planner<'_> {
             return Err(diagnostics.error(Diagnostic::bug("Unknown resource type", detail)));
         };
         if !self.targeting.covers(&at.addr) {
+            self.skipped.push((at.addr.clone(), configured.typed.clone()));
             return Ok((self.as_stored(&at.addr, configured, &*resource), false));
         }
         let (change, drift, request, importing) = self

@@ -51,6 +51,7 @@ pub fn schedule(
     scheduler.add_jobs();
     scheduler.add_reference_edges();
     scheduler.add_depends_on_edges();
+    scheduler.add_planned_edges();
     let moved = planning.plan.objects.iter();
     let moved = moved.filter_map(|object| Some((object.addr.clone(), object.moved_from.clone()?)));
     let prior = Prior::of(state).readdressed(&moved.collect());
@@ -140,6 +141,15 @@ impl Scheduler<'_> {
             }
             let (node, module) = of.place();
             self.wait(Some(job), self.call_of(node, module));
+        }
+    }
+
+    /// Makes each change wait for the changes that the planner has put before it.
+    fn add_planned_edges(&mut self) {
+        for (index, source) in self.planning.sources.iter().enumerate() {
+            for earlier in &source.waits_for {
+                self.graph.add_dependency(self.objects[index], self.objects[*earlier]);
+            }
         }
     }
 

@@ -9,10 +9,12 @@ use super::lineage::{ClusterRecord, is_split};
 use super::topology::{ListEntry, MemberIdentity, MembershipOf, match_members};
 use super::{Cluster, ClusterId, Member, MemberId, MemberIds};
 use crate::addr::InstanceAddr;
+use crate::checks::ClusterObject;
 use crate::diag::Diagnostic;
+use crate::lost_host::Remains;
 use crate::resource::{Planned, Seen, WaitStatus};
 use crate::value::{Text, Value};
-use crate::world::{Ask, Op, Reply, Step};
+use crate::world::{Ask, Op, Query, Reply, Step};
 
 /// Maps the objects of a resource type to cluster members.
 pub trait Membership: Send + Sync {
@@ -63,6 +65,22 @@ pub trait Membership: Send + Sync {
     /// Evaluates a wait that [`Membership::protect`] added. Returns `None` for other steps.
     fn check_status(&self, _step: &Step, _replies: &[Reply]) -> Option<WaitStatus> {
         None
+    }
+
+    /// Returns the queries that show what is left of a former member on its lost host.
+    fn look_for_remains(&self, _member: &ClusterObject) -> Vec<Query> {
+        Vec::new()
+    }
+
+    /// Interprets the replies to [`Membership::look_for_remains`].
+    fn remains(&self, _member: &ClusterObject, _replies: &[Reply]) -> Remains {
+        Remains::Unknown
+    }
+
+    /// Returns the steps that stop a former member for good, and set its data aside. They must fail
+    /// if it has gained quorum. Returns no steps if its location is unknown.
+    fn retire(&self, _attrs: &Value) -> Vec<Step> {
+        Vec::new()
     }
 
     /// Returns the command that removes the member with this ID manually, for use in messages.
@@ -204,9 +222,9 @@ pub struct ObservedMember {
     /// The object's entry in the member list. Set once the objects are grouped into clusters.
     #[serde(skip)]
     pub listed: Option<Member>,
-    /// True if the configured host still has the member of a [tombstone](crate::tombstone).
+    /// True if the configured host has a former member, which the plan retires first.
     #[serde(skip)]
-    pub is_returning: bool,
+    pub follows_former_member: bool,
 }
 
 impl ObservedMember {

@@ -8,10 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::addr::{InstanceAddr, Key, ModuleInstance};
-use crate::resource::{Registry, is_tombstone};
+use crate::footprint::{is_file, owned_by};
+use crate::resource::Registry;
 use crate::state::State;
 use crate::value::{Text, Value};
-use crate::world::{Ask, Host, Query};
+use crate::world::Host;
 
 /// The type of an object, and the connection and the path or name of each thing that it owns.
 type Footprint = (Text, BTreeSet<(String, String)>);
@@ -44,8 +45,7 @@ pub(crate) fn renamed(
     for from in state.objects.keys().filter(is_gone).filter(|addr| !has_files(addr)) {
         let Some(module) = modules.get(&from.module) else { continue };
         let to = InstanceAddr { module: module.clone(), ..from.clone() };
-        let is_free =
-            (wanted.contains_key(&to) || is_tombstone(&to)) && !state.objects.contains_key(&to);
+        let is_free = wanted.contains_key(&to) && !state.objects.contains_key(&to);
         if is_free && !found.values().any(|known| known == from) {
             found.entry(to).or_insert_with(|| from.clone());
         }
@@ -114,28 +114,9 @@ fn stored_footprint(state: &State, registry: &Registry, addr: &InstanceAddr) -> 
 }
 
 fn footprint(addr: &InstanceAddr, attrs: &Value, registry: &Registry) -> Option<Footprint> {
-    let asks = registry.look(addr, attrs);
-    let has_files = asks.iter().any(is_file);
-    let mut owned = BTreeSet::new();
-    for ask in asks {
-        // An object that has files is identified by them alone.
-        if has_files && !is_file(&ask) {
-            continue;
-        }
-        if let Query::File { path: name, .. }
-        | Query::Directory { path: name }
-        | Query::Package { name }
-        | Query::User { name }
-        | Query::Unit { name } = ask.query
-        {
-            owned.insert((connection_key(&ask.host), name));
-        }
-    }
+    let owned = owned_by(addr, attrs, registry).into_iter();
+    let owned: BTreeSet<_> = owned.map(|(host, name)| (connection_key(&host), name)).collect();
     if owned.is_empty() { None } else { Some((addr.block.kind.clone(), owned)) }
-}
-
-fn is_file(ask: &Ask) -> bool {
-    matches!(ask.query, Query::File { .. })
 }
 
 /// Returns the connection settings without the display name, which may have changed.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::atomic_file::Files;
 use super::disk::DiskFile;
 use super::file_format::VERSION;
-use super::{IssuedCertificate, Machine, RunRecord, StepProgress, Stored, StoredOutput};
+use super::{IssuedCertificate, LostHost, Machine, RunRecord, StepProgress, Stored, StoredOutput};
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::digest::hex;
 use crate::quorum::ClusterId;
@@ -73,6 +73,14 @@ pub enum Entry {
         from: InstanceAddr,
         /// The new address.
         to: InstanceAddr,
+    },
+    /// A host is given up. Its objects are recorded before any of them leaves the state.
+    #[serde(rename = "host_lost")]
+    HostLost {
+        /// The address of the host.
+        address: Text,
+        /// The machine and its objects.
+        host: LostHost,
     },
     /// The outputs of the root module.
     Outputs {

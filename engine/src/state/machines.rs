@@ -27,6 +27,12 @@ impl Machine {
         Machine { id, connection: serde_json::from_str(&host.connection).unwrap_or_default() }
     }
 
+    /// Returns the host that connects to the machine.
+    pub(crate) fn host(&self) -> Host {
+        let name = self.name().unwrap_or_default().into();
+        Host { name, connection: self.connection.to_string().into() }
+    }
+
     /// Returns the host name.
     pub(crate) fn name(&self) -> Option<&str> {
         self.connection["name"].as_str()
@@ -64,6 +70,12 @@ pub(crate) fn reconnected<'s>(
         if let Some(record) = stored.record.with_parts(&now) {
             stored.record = record;
             changed.insert(addr.clone());
+        }
+    }
+    // A lost machine may be configured again under another name or address.
+    for stored in next.lost_hosts.values_mut().flat_map(|host| host.objects.values_mut()) {
+        if let Some(record) = stored.record.with_parts(&now) {
+            stored.record = record;
         }
     }
     (Cow::Owned(next), changed)

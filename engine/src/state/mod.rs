@@ -19,6 +19,7 @@ mod in_progress;
 mod journal;
 mod load;
 mod locked;
+mod lost_hosts;
 mod machines;
 mod record;
 mod recovery;
@@ -43,6 +44,7 @@ pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc33
 pub use journal::Entry;
 pub use load::peek;
 pub use locked::{LockRequest, LockedState, Overwrite, Resumed};
+pub use lost_hosts::LostHost;
 pub(crate) use machines::reconnected;
 pub use machines::{Machine, known};
 pub use record::{Open, OpenError, Record, RecordError};
@@ -87,6 +89,9 @@ pub struct State {
     /// The record of each cluster that was bootstrapped, imported or restored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clusters: Vec<ClusterRecord>,
+    /// The machines that were unreachable when their members were removed, by [`Host::address`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lost_hosts: BTreeMap<Text, LostHost>,
     /// The commands that changed the state, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<RunRecord>,
@@ -210,6 +215,12 @@ impl Stored {
         }
     }
 
+    /// Returns the object with null for each secret. That is enough to find and to remove it.
+    pub(crate) fn without_secrets(&self) -> Stored {
+        let record = Record { attributes: self.record.attributes.clone(), secrets: Vec::new() };
+        Stored { record, target: BTreeMap::new(), ..self.clone() }
+    }
+
     /// Adds what `next` changes to the target. A revert thus keeps the target that it returns from.
     pub(crate) fn extend_target(&mut self, next: &Record) {
         for (name, value) in next.attributes().as_object().into_iter().flatten() {
@@ -305,7 +316,9 @@ impl State {
 
     /// Applies a journal entry. Used both when recording and when replaying.
     pub fn apply(&mut self, entry: &Entry) {
-        if let Entry::Began { addr, object, .. } | Entry::Became { addr, object } = entry {
+        if let Entry::Began { addr, object, .. } | Entry::Became { addr, object } = entry
+            && !addr.is_on_lost_host()
+        {
             self.certificates.extend(IssuedCertificate::of(addr, object));
         }
         match entry {
@@ -317,7 +330,7 @@ impl State {
             Entry::Began { addr, object, work, deposes } => {
                 let deposed = deposes.and_then(|key| Some((key, self.objects.remove(addr)?)));
                 self.objects.extend(deposed.map(|(key, object)| (addr.with_deposed(key), object)));
-                self.objects.insert(addr.clone(), (**object).clone());
+                self.insert_object(addr, object);
                 self.under_way.insert(addr.clone(), work.clone());
             }
             Entry::Step { addr, begun, done } => {
@@ -329,11 +342,11 @@ impl State {
                 if !object.status.is_in_flight() {
                     self.under_way.remove(addr);
                 }
-                self.objects.insert(addr.clone(), (**object).clone());
+                self.insert_object(addr, object);
             }
             Entry::Gone { addr } => {
                 self.under_way.remove(addr);
-                if self.objects.remove(addr).is_some_and(|stored| stored.cluster_id.is_some()) {
+                if self.remove_object(addr).is_some_and(|stored| stored.cluster_id.is_some()) {
                     self.remove_clusters_without_members();
                 }
             }
@@ -346,6 +359,7 @@ impl State {
                     self.objects.insert(to.clone(), object);
                 }
             }
+            Entry::HostLost { address, host } => self.add_lost_host(address, host),
             Entry::Outputs { outputs } => self.outputs = outputs.clone(),
             Entry::Machines { machines } => self.machines = machines.clone(),
             Entry::Maintenance { operation, work } => {

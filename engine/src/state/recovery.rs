@@ -45,6 +45,7 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
                 None => drop(last.remove(to)),
             },
             Entry::Step { .. }
+            | Entry::HostLost { .. }
             | Entry::Run(_)
             | Entry::Issued(_)
             | Entry::Outputs { .. }
@@ -54,8 +55,7 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::ClusterGone { .. } => {}
         }
     }
-    let agrees =
-        |(addr, object): (&InstanceAddr, &Option<&Stored>)| state.objects.get(addr) == *object;
+    let agrees = |(addr, object): (&InstanceAddr, &Option<&Stored>)| state.object(addr) == *object;
     let is_next = replay.serial + 1 == state.serial;
     replay.serial < state.serial
         && (replay.entries.is_empty() || is_next && last.iter().all(agrees))
@@ -113,6 +113,7 @@ fn affected_names(entries: &[Entry]) -> String {
         | Entry::Step { addr, .. }
         | Entry::Became { addr, .. }
         | Entry::Gone { addr } => Some(addr.to_string()),
+        Entry::HostLost { address, .. } => Some(address.to_string()),
         Entry::Moved { to, .. } => Some(to.to_string()),
         Entry::Cluster(record) => Some(format!("cluster {}", record.ids().next()?)),
         Entry::ClusterGone { id } => Some(format!("cluster {id}")),

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use quorate_engine::plan::PlanOptions;
+use quorate_engine::world::Host;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::etcd::simulation::Simulation;
 use quorate_providers::registry::registry;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fakes, HostFault};
 
-use crate::Bench;
-use crate::cluster::{healthy_host, simulated};
+use crate::cluster::{facts, healthy_host, simulated};
 use crate::members::{ALL, assert_converges, hcl};
+use crate::{Bench, text};
 
 pub(crate) async fn three_members() -> (Bench, Fakes, Arc<Simulation>) {
     let (fakes, simulation) = simulated();
@@ -49,6 +50,34 @@ async fn dead_host_is_replaced() {
         "each.key == \"infra2\" ? \"infra4\" : each.key\n        }",
     );
     assert_converges(&bench, &simulation, &on_another, &["infra0", "infra2", "infra3"]).await;
+}
+
+/// The host's name passes to a machine at another address, as after a restore onto new hosts.
+#[tokio::test(start_paused = true)]
+async fn lost_host_is_not_called_by_the_name_of_its_replacement() {
+    let by_address = |members: &[(&str, &str)]| {
+        hcl(members, "").replace("address   = each.key", "address   = each.value")
+    };
+    let (fakes, simulation) = simulated();
+    for (name, _) in ALL {
+        healthy_host(&fakes, name);
+    }
+    let bench = Bench::with(Hosts::with_fakes(fakes.clone()));
+    bench.apply(&by_address(&ALL[..3])).await;
+    kill_host(&fakes, &simulation, "infra2");
+    fakes.rename("infra2", "infra2@10.0.0.8");
+    healthy_host(&fakes, "infra2").world().facts = Some(facts("new"));
+    simulation.revive("infra2");
+
+    let moved = by_address(&[ALL[0], ALL[1], ("infra2", "10.0.0.10")]);
+    let warnings = text(&bench.apply(&moved).await.diagnostics);
+    assert!(warnings.contains("The previous host of infra2 (10.0.0.8) is unreach"), "{warnings}");
+    assert!(warnings.contains(r#"state rm 'lost_host["10.0.0.8"]'"#), "{warnings}");
+    assert!(!warnings.contains("wipe"), "{warnings}");
+    let former = bench.lock().state().former_members(&registry());
+    let names: Vec<_> =
+        former.iter().map(|member| Host::of_object(&member.attrs).unwrap().name).collect();
+    assert_eq!(names, ["10.0.0.8".into()]);
 }
 
 #[tokio::test(start_paused = true)]

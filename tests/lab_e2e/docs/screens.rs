@@ -111,7 +111,7 @@ impl Session {
         let apply = self.run("quorate apply");
         self.fits(&apply, 60, "Replace infra1");
         self.shows("scale-and-replace-members.md", "replace", summary(&apply));
-        self.reader.run(r#"quorate state rm 'module.etcd.tombstone.member["10.77.0.12"]'"#);
+        self.reader.run(r#"quorate state rm 'lost_host["10.77.0.12"]'"#);
 
         // The other kind of replacement: a new host at the same address.
         self.reader.reinstall(&["h3"]);

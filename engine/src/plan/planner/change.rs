@@ -73,11 +73,11 @@ impl Planner<'_> {
                 return self.replace_partial(at, configured, resource, partial, because);
             }
         }
-        // Overwrite the files of a former member as if resuming a change. Members are exempt: their
+        // Overwrite what a lost host has left as if resuming a change. Members are exempt: their
         // probe results decide whether their data is stale.
         let moves = prior.iter().any(|old| host_address(old) != host_address(&configured.typed));
-        let is_leftover = (found.is_some() || moves)
-            && self.has_leftovers(&at.addr, &configured.typed)?
+        let inherits = (found.is_some() || moves)
+            && self.inherits(&at.addr, &configured.typed)?
             && !self.clusters.contains_key(&at.addr);
         let mut request = Request {
             prior,
@@ -87,7 +87,7 @@ impl Planner<'_> {
                 _ => None,
             },
             in_flight: status.is_some_and(Status::is_in_flight)
-                || is_leftover
+                || inherits
                 || self.waits_for_member_recovery(at, resource),
             ..self.request(at)
         };

@@ -94,11 +94,11 @@ impl Planner<'_> {
             let error = Diagnostic::error("Target was renamed", detail);
             diagnostics.push(error.help("Use the new address in this option."));
         }
-        let stored: Vec<_> = self.state.objects.keys().collect();
+        let stored: Vec<_> = self.state.all_objects().map(|(addr, _)| addr).collect();
         for target in self.options.targets() {
             // Accept the old address of a moved object, because the move was already reported.
             let moved = prior.moved_from.values();
-            let seen = self.visited.iter().chain(stored.iter().copied()).chain(moved);
+            let seen = self.visited.iter().chain(&stored).chain(moved);
             let blocks = self.config_graph.nodes.iter().filter_map(Node::block);
             if !blocks.into_iter().any(|a| target.touches(&a))
                 && !seen.into_iter().any(|a| target.contains(a))

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use super::Planner;
 use crate::addr::{InstanceAddr, shell_quoted};
-use crate::diag::{Diagnostic, Diagnostics, NextStep};
+use crate::diag::{Diagnostic, Diagnostics};
 use crate::plan::check::removes_file;
 use crate::plan::{Change, Goal};
 use crate::resource::{DestroyRequest, Planned, Resource};
 use crate::state::{Machine, Origin, State};
-use crate::tombstone;
 use crate::world::{Host, Op, Step};
 
 /// Adapts a removal step so that it stops an imported member without deleting files. The file that
@@ -88,7 +87,8 @@ impl Planner<'_> {
             true => steps.into_iter().filter(|step| is_written(step, successor)).collect(),
             false => steps,
         };
-        let is_gone = |host: &Host| self.targeting.is_lost(host);
+        let is_gone =
+            |host: &Host| self.targeting.is_lost(host) || self.is_left_to_record(addr, host);
         steps.retain(|step| !step.host.as_ref().is_some_and(is_gone));
         Ok(steps)
     }
@@ -101,36 +101,6 @@ impl Planner<'_> {
         let is_requested =
             self.options.goal == Goal::Destroy || self.options.replace.contains(addr);
         is_imported && !is_requested
-    }
-
-    /// Gives the members on permanently lost hosts a tombstone, and warns about the files there.
-    pub(super) fn abandon_lost_hosts(&mut self) {
-        for host in self.observed.failed.keys().filter(|host| self.targeting.is_lost(host)) {
-            let mut help = format!("If {host} becomes available again, wipe it.");
-            for member in self.state.cluster_objects(&self.inputs.registry) {
-                let is_lost = member.attrs.attr("host").and_then(Host::from_value).as_ref()
-                    == Some(host)
-                    && self.options.goal == Goal::Converge;
-                let index = self.plan.objects.iter().position(|of| of.addr == member.addr);
-                let addr = tombstone::addr_of(&member.addr, &member.attrs).filter(|_| is_lost);
-                let Some((index, addr)) = index.zip(addr) else { continue };
-                self.sources[index].needs_tombstone = true;
-                help = format!(
-                    "`plan` and `status` keep watching for its member. If the machine is gone, run \
-                     this afterward:\n  quorate state rm {}",
-                    shell_quoted(addr)
-                );
-            }
-            let detail = format!(
-                "{host} is unreachable and no longer in the configuration. Its objects will be \
-                 removed from the state, but their files, including keys and data, stay there."
-            );
-            let next = NextStep::Wipe { host: host.name.to_string() };
-            let warning = Diagnostic::warning("Host treated as permanently lost", detail)
-                .help(help)
-                .next(next);
-            self.plan.warnings.push(warning);
-        }
     }
 }
 

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap as HashMap;
 
+use super::returned_hosts::follows_former_member;
 use super::{Planner, refuse_actions};
 use crate::addr::{InstanceAddr, shell_quoted};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
+use crate::lost_host::DecodedHost;
 use crate::observed::Observed;
 use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 use crate::quorum::{
@@ -16,7 +18,6 @@ use crate::quorum::{
     ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn, UnsafeChange, group_into_clusters,
 };
 use crate::resource::{Registry, Resource};
-use crate::tombstone;
 use crate::value::Text;
 
 /// The cluster of each probed member.
@@ -32,13 +33,24 @@ pub(super) type Turns = HashMap<(InstanceAddr, ChangePhase), Arc<Turn>>;
 pub(crate) fn observed_clusters(
     mut peers: BTreeMap<InstanceAddr, ObservedMember>,
     observed: &Observed,
+    lost_hosts: &[DecodedHost<'_>],
     registry: &Registry,
     options: &PlanOptions,
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
     for (addr, peer) in &mut peers {
-        peer.is_returning = is_returning(addr, peer, observed);
-        if peer.is_returning && peer.stored.is_none() {
+        let Some(desired) = &peer.desired else { continue };
+        if !follows_former_member(addr, desired, lost_hosts, observed, registry) {
+            continue;
+        }
+        // A member that moves there was probed on its previous host.
+        if peer.stored.is_some() {
+            peer.follows_former_member = true;
+            continue;
+        }
+        // The probe of a new member has found the former one, which may have gained quorum since.
+        if peer.probe.as_ref().is_some_and(|probe| !probe.has_leader()) {
+            peer.follows_former_member = true;
             peer.probe = Some(ProbeResult::NoData);
         }
     }
@@ -51,14 +63,6 @@ pub(crate) fn observed_clusters(
         all.extend(cluster.members.keys().map(|addr| (addr.clone(), cluster.clone())));
     }
     all
-}
-
-/// Returns true if a member is configured on a host that still has a former member without quorum.
-fn is_returning(addr: &InstanceAddr, own: &ObservedMember, observed: &Observed) -> bool {
-    let tombstone = own.desired.as_ref().and_then(|attrs| tombstone::addr_of(addr, attrs));
-    tombstone.and_then(|of| tombstone::is_serving(observed.objects.get(&of)?)) == Some(false)
-        // A member that moves there was probed on its previous host.
-        && (own.stored.is_some() || own.probe.as_ref().is_some_and(|probe| !probe.has_leader()))
 }
 
 impl Planner<'_> {

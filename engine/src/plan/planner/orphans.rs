@@ -9,7 +9,7 @@ use crate::diag::{Diagnostic, Diagnostics};
 use crate::plan::{Change, DeleteReason, Goal, PlannedObject};
 use crate::quorum::ChangePhase;
 use crate::quorum::{ObservedCluster, Turn};
-use crate::resource::{DestroyRequest, Seen, is_tombstone};
+use crate::resource::{DestroyRequest, Seen};
 use crate::state::{Status, Stored};
 use crate::value::Value;
 
@@ -24,29 +24,29 @@ impl Planner<'_> {
             .collect();
         for (addr, stored) in orphans {
             let orphan = match self.options.goal {
-                _ if is_tombstone(addr) => self.plan_tombstone(addr, stored).map(|()| None),
                 Goal::RenewOnly => {
                     self.renew(addr, stored).unwrap_or_else(|error| diagnostics.push(error));
                     continue;
                 }
-                Goal::Converge | Goal::Destroy => self.delete(addr, stored).map(Some),
+                Goal::Converge | Goal::Destroy => self.delete(addr, stored),
             };
             match orphan {
-                Ok(Some(object)) => {
+                Ok(object) => {
                     let depends_on = stored.depends_on.clone();
                     self.push(object, Source { depends_on, ..Source::default() });
                 }
-                Ok(None) => {}
                 Err(diagnostic) => diagnostics.push(diagnostic),
             }
         }
-        self.warn_about_forgotten();
+        let forgotten = |object: &&PlannedObject| matches!(object.change, Change::Forget { .. });
+        let forgotten = self.plan.objects.iter().filter(forgotten);
+        let imported: Vec<InstanceAddr> = forgotten.map(|object| object.addr.clone()).collect();
+        self.warn_about_imported(&imported);
     }
 
-    fn warn_about_forgotten(&mut self) {
-        let forgotten = |object: &&PlannedObject| matches!(object.change, Change::Forget { .. });
-        let forgotten = self.plan.objects.iter().filter(forgotten).map(|object| &object.addr);
-        let left = forgotten.map(|addr| format!(" - {addr}")).collect::<Vec<_>>().join("\n");
+    /// Warns that imported objects leave the state, but stay on their hosts.
+    pub(super) fn warn_about_imported(&mut self, objects: &[InstanceAddr]) {
+        let left = objects.iter().map(|addr| format!(" - {addr}")).collect::<Vec<_>>().join("\n");
         if !left.is_empty() {
             let detail = format!(
                 "These objects were imported and may still be in use. They will be removed from \

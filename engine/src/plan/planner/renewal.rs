@@ -54,7 +54,7 @@ impl Planner<'_> {
     }
 
     /// Plans an object with a configuration that comes from the state, if that takes any step.
-    pub(super) fn update_from_state(
+    fn update_from_state(
         &mut self,
         addr: &InstanceAddr,
         stored: &Stored,

@@ -52,6 +52,8 @@ impl Scope<'_> {
             skipped.filter_map(|(addr, stored)| Some((addr, stored.value(addr, registry)?)));
         let skipped: Vec<(&InstanceAddr, Value)> = skipped.collect();
         let planned = planning.plan.objects.iter().enumerate();
+        // The objects of a lost host belong to no cluster, although its name may have passed on.
+        let planned = planned.filter(|(_, object)| !object.addr.is_on_lost_host());
         let planned = planned.map(|(index, object)| ScheduledObject::planned(index, object));
         let unchanged =
             skipped.iter().map(|(addr, object)| ScheduledObject::unchanged(addr, object));

@@ -94,7 +94,7 @@ struct Base {
 
 impl Base {
     fn of(state: &State) -> Base {
-        let objects = state.objects.iter().map(|(addr, o)| (addr.to_string(), version(o)));
+        let objects = state.all_objects().map(|(addr, o)| (addr.to_string(), version(o)));
         let outputs = state.outputs.iter().map(|(name, o)| (format!("output {name}"), version(o)));
         let (lineage, versions) = (state.lineage.clone(), objects.chain(outputs).collect());
         Base { lineage, serial: state.serial, versions }

@@ -4,6 +4,7 @@
 //! [`Standing`], and [`permit`] decides from the standings what may happen to a member's data.
 //! Planning, revalidation, `restore` and the checks all ask it.
 
+mod former_member;
 mod record;
 mod table;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod tests;
 
 use std::borrow::Cow;
 
+pub use former_member::{DataOwner, owner_of_returned_data};
 pub use record::{ClusterRecord, FinishedRestore, RestoredMember, UnfinishedRestore};
 pub use table::{Consent, DataAction, Denial, Standing, permit};
 

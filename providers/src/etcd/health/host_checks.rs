@@ -1,7 +1,8 @@
 //! The checks of a member's own host: its disks, its data and its files.
 
-use quorate_engine::addr::shell_quoted;
+use quorate_engine::addr::{ModuleInstance, shell_quoted};
 use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::lost_host::Remains;
 use quorate_engine::world::{Disk, Reply};
 
 use super::problem::Problem;
@@ -9,7 +10,7 @@ use super::status::MemberHost;
 use super::view::View;
 use crate::advice::rebuild_command;
 use crate::etcd::plan::preflight::MIN_FREE_BYTES;
-use crate::etcd::topology::former_member::{Remains, Returned};
+use crate::etcd::topology::former_member::Returned;
 use crate::etcd::topology::observation::Observation;
 use crate::etcd::topology::probe;
 use crate::transport::path::below;
@@ -128,36 +129,42 @@ pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
         .then(|| Problem::new("No bootstrap guard", detail, help))
 }
 
-pub(super) fn former_member_serving((addr, own, remains): &Returned<'_>) -> Option<Problem> {
-    let (host, url) = (&own.at.host, own.at.endpoints.first()?);
+pub(super) fn former_member_serving(returned: &Returned<'_>) -> Option<Problem> {
+    if returned.remains != Remains::Serving {
+        return None;
+    }
+    let member = &returned.member;
+    let host = member.at.host.with_address();
+    let url = member.at.endpoints.first()?;
     let detail = format!("The member on {host} was removed, but serves a second cluster at {url}.");
     let found = Diagnostic::warning("Split brain detected", detail);
-    let found = match remains {
-        Remains::Serving => found.next(NextStep::Restore).help(
+    let found = if returned.accepts_ssh {
+        found.next(NextStep::Restore).help(
             "Run `quorate restore` while the configured members serve. It saves a snapshot of the \
              second cluster and, once you approve, stops it. Otherwise, power that host off.",
-        ),
-        Remains::ServingWithoutSsh => {
-            found.help("Power that host off, or repair SSH access to it and run `quorate restore`.")
-        }
-        _ => return None,
+        )
+    } else {
+        found.help("Power that host off, or repair SSH access to it and run `quorate restore`.")
     };
-    Some(Problem { witness: Some((*addr).clone()), ..found.into() })
+    Some(Problem { witness: Some(member.addr.clone()), ..found.into() })
 }
 
-pub(super) fn former_member_returned((addr, own, remains): &Returned<'_>) -> Option<Problem> {
-    let help = match remains {
+pub(super) fn former_member_returned(returned: &Returned<'_>) -> Option<Problem> {
+    let member = &returned.member;
+    let (key, _) = member.addr.split_lost_host()?;
+    let help = match returned.remains {
         Remains::Idle => "Run `quorate apply` to stop that member and rename its data.".to_owned(),
         Remains::Unknown => format!(
             "Quorate cannot confirm the identity and condition of its etcd, and leaves it alone. \
              Wipe the host unless it is in use. To forget it:\n  quorate state rm {}",
-            shell_quoted(addr)
+            shell_quoted(ModuleInstance::lost_host(key))
         ),
-        Remains::Nothing | Remains::Serving | Remains::ServingWithoutSsh => return None,
+        Remains::Nothing | Remains::Foreign | Remains::Serving => return None,
     };
-    let detail = format!("{} was unreachable when its member was removed.", own.at.host);
+    let host = member.at.host.with_address();
+    let detail = format!("{host} was unreachable when its member was removed.");
     let found = Problem::new("A lost host has returned", detail, help);
-    Some(Problem { witness: Some((*addr).clone()), ..found })
+    Some(Problem { witness: Some(member.addr.clone()), ..found })
 }
 
 pub(super) fn firewall_stopped(own: &Observation) -> Option<Problem> {

@@ -7,7 +7,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::Requirement::{self, Executable, Reachable, RootOnly, Tools, Writable};
-use quorate_engine::world::{Host, Look, Op, Query, Reply};
+use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb};
 
 use crate::attrs;
 use crate::etcd::resource::cluster::Cluster;
@@ -21,6 +21,9 @@ use crate::transport::path::parent;
 
 const FIREWALL: &str = "Open the peer port and the client port between the members, in the hosts' \
                         firewall (ufw, firewalld, nftables) and in any on the network.";
+
+/// How the modules end the name of the unit that loads the `clients` firewall.
+const FIREWALL_UNIT_SUFFIX: &str = "-firewall.service";
 
 /// Returns the requirements of a path, which an input can move.
 fn path<const N: usize>(all: [fn(String) -> Requirement; N], at: &str, input: &str) -> Vec<Need> {
@@ -42,7 +45,11 @@ pub async fn of_defaults(
 }
 
 /// Checks the hosts of a plan.
-pub(super) async fn of_plan(look: &dyn Look, all: &[Proposed<'_>]) -> Vec<Diagnostic> {
+pub(super) async fn of_plan(
+    look: &dyn Look,
+    all: &[Proposed<'_>],
+    removals: &[&Step],
+) -> Vec<Diagnostic> {
     let mut needs: BTreeMap<Host, Vec<Need>> = BTreeMap::new();
     let real = all.iter().filter(|of| !files::is_simulated(of.after));
     let hosted = Vec::from_iter(real.filter_map(|of| Some((attrs::host(of.after).ok()?, of))));
@@ -60,7 +67,10 @@ pub(super) async fn of_plan(look: &dyn Look, all: &[Proposed<'_>]) -> Vec<Diagno
                 && of.addr.module == to.addr.module
                 && (is_new(of) || is_new(to))
         });
-        if !sources.is_empty() && !has_own_firewall(look, host, to).await {
+        if !sources.is_empty()
+            && !stops_firewall(removals, host)
+            && !has_own_firewall(look, host, to).await
+        {
             let port = member::peer_socket(to.after).map(|at| (Reachable(at), FIREWALL.to_owned()));
             sources
                 .iter()
@@ -83,6 +93,15 @@ async fn has_own_firewall(look: &dyn Look, host: &Host, of: &Proposed<'_>) -> bo
     let unit = |object: &Value| Some(Lifecycle::of(object).firewall()?.unit);
     let Some(name) = unit(of.after).or(of.before.and_then(unit)) else { return false };
     !matches!(ask_one(look, host, Query::Unit { name }).await, Ok(Reply::Absent))
+}
+
+/// Returns true if the plan removes the `clients` firewall of a host. Until then, its rules may
+/// block a new member, as those from before the host was lost do.
+fn stops_firewall(removals: &[&Step], host: &Host) -> bool {
+    removals.iter().any(|step| {
+        let Op::Unit { name, verb: UnitVerb::Stop } = &step.op else { return false };
+        step.host.as_ref() == Some(host) && name.ends_with(FIREWALL_UNIT_SUFFIX)
+    })
 }
 
 /// Returns what a step needs, and names the input of a built-in module that sets its path.

@@ -8,7 +8,7 @@ use quorate_engine::checks::{Checks, ClusterObject, Proposed};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, WorldError};
+use quorate_engine::world::{Host, Look, Step, WorldError};
 
 use super::checks::{CHECKS, Finding, Severity};
 use super::deadline::WithDeadline;
@@ -33,8 +33,8 @@ pub struct Request {
     pub certificates: Vec<Value>,
     /// The `kubeadm_cluster` objects in the state.
     pub control_planes: Vec<Value>,
-    /// The tombstones in the state.
-    pub tombstones: Vec<(InstanceAddr, Value)>,
+    /// The members in the state's records of lost hosts.
+    pub former_members: Vec<ClusterObject>,
     /// The period to measure metrics over. By default, they cover each member's uptime.
     pub period: Option<Duration>,
     /// True to compare the hashes of the members' data.
@@ -62,7 +62,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let Request { recorded, now, .. } = &request;
     let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
     let ((mut clusters, observations, failed), returned) =
-        tokio::join!(survey(look, hosts.clone()), returned(look, &request.tombstones, hosts));
+        tokio::join!(survey(look, hosts.clone()), returned(look, &request.former_members, hosts));
     for object in recorded {
         let location = SnapshotLocation::of(object).filter(|of| of.cluster_id.is_some());
         if let Some(location) = location
@@ -122,15 +122,20 @@ pub struct PlanChecks;
 
 #[async_trait::async_trait]
 impl Checks for PlanChecks {
-    async fn preflight(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {
-        super::preflight::of_plan(look, objects).await
+    async fn preflight(
+        &self,
+        look: &dyn Look,
+        objects: &[Proposed<'_>],
+        removals: &[&Step],
+    ) -> Vec<Diagnostic> {
+        super::preflight::of_plan(look, objects, removals).await
     }
 
     async fn run(
         &self,
         look: &dyn Look,
         objects: &[ClusterObject],
-        tombstones: &[(InstanceAddr, Value)],
+        former_members: &[ClusterObject],
         failed: &BTreeMap<Host, WorldError>,
         now: i64,
     ) -> Vec<(InstanceAddr, Diagnostic)> {
@@ -141,7 +146,7 @@ impl Checks for PlanChecks {
         let reached = hosts.iter().filter(|of| !failed.contains_key(&of.host));
         let queries = Vec::from_iter(reached.map(|member| observe(look, member)));
         let observations = &Vec::from_iter(join_all(queries).await.into_iter().flatten());
-        let returned = returned(look, tombstones, &[]).await;
+        let returned = returned(look, former_members, &[]).await;
         let view = View { hosts, observations, recorded, returned, now, ..View::default() };
         let findings =
             CHECKS.iter().filter(|check| check.in_plan).flat_map(|of| of.findings(&view));

@@ -25,7 +25,7 @@ pub(super) struct View<'a> {
     pub observations: &'a [Observation],
     /// The `etcd_cluster` objects in the state.
     pub recorded: &'a [Value],
-    /// The tombstones whose hosts are reachable.
+    /// The former members on lost hosts that have been seen again.
     pub returned: Vec<Returned<'a>>,
     /// The current Unix time.
     pub now: i64,

@@ -134,7 +134,7 @@ pub(super) fn with_drop_in(
     };
     let mut left_behind = left_behind.chain(request.prior.filter(is_empty_learner));
     let is_stale = left_behind.any(bootstrap_guard::has_drop_in)
-        || request.member.is_some_and(|own| own.is_returning);
+        || request.member.is_some_and(|member| member.follows_former_member);
     let start = planned.steps.iter().position(|step| step.op == Op::DaemonReload);
     if let Some(start) = start.filter(|_| is_stale && planned.rollback.is_none()) {
         planned.steps.insert(start, remove.clone());

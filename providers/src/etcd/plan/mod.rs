@@ -292,7 +292,9 @@ impl MemberPlan<'_> {
         let lost = self.listed_before();
         match (self.facts_of_new().case(), unstarted) {
             (Case::Restore, _) => self.restore(),
-            (Case::Join, _) if self.request.member.is_some_and(|own| own.is_returning) => {
+            (Case::Join, _)
+                if self.request.member.is_some_and(|member| member.follows_former_member) =>
+            {
                 self.reuse_host()
             }
             (Case::Join, Some(found)) => self.rejoin(&Prior::read(found)?),

@@ -7,7 +7,6 @@ use quorate_engine::value::Value;
 use super::{MemberPlan, create_and_start, keep_existing_config, plain};
 use crate::etcd::plan::decision_table::Case;
 use crate::etcd::topology::probe;
-use crate::etcd::wait;
 use crate::etcd_api::Endpoints;
 use crate::etcd_api::membership::Change;
 use crate::host::files;
@@ -20,17 +19,14 @@ pub(super) fn previous_member<'r>(request: &PlanRequest<'r>) -> Option<&'r Value
 }
 
 impl MemberPlan<'_> {
-    /// Stops the former member, sets its data aside, and joins as a new member.
+    /// Joins as a new member on a host whose former member an earlier job has retired.
     pub(super) fn reuse_host(self) -> Result<Planned, Refusal> {
-        let stop = self.runner.stop(self.wanted, self.host)?;
+        // The new member may have other directories than the former one.
         let set_aside = self.set_aside_mounted_data();
-        let name = self.member.name.clone();
         let request = PlanRequest { found: None, in_flight: true, ..*self.request };
         let mut planned =
             MemberPlan { request: &request, ..self }.bootstrap_or_join(Case::Join, None)?;
-        let metrics = probe::ask_for_metrics(&planned.after);
-        let gate = Vec::from_iter(metrics.map(|ask| wait::only_without_quorum(&name, ask)));
-        planned.steps.splice(0..0, [gate, stop, set_aside].concat());
+        planned.steps.splice(0..0, set_aside);
         Ok(planned)
     }
 

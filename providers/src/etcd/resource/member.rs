@@ -3,7 +3,9 @@
 use crate::etcd::plan::inputs::Reader;
 use quorate_engine::activity::Activity;
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::lost_host::Remains;
 use quorate_engine::quorum::{MemberKey, Membership, ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
@@ -19,6 +21,7 @@ use crate::etcd::plan::{membership, preflight};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
+use crate::etcd::topology::former_member::FormerMember;
 use crate::etcd::topology::{exchange, probe, routes};
 use crate::etcd::{activity, plan, wait};
 use crate::host::files::{self, FILES};
@@ -70,6 +73,29 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
     }
     steps.extend(files::remove_created_dirs(prior, &host));
     wait::set_timeouts(prior, &mut steps);
+    Ok(steps)
+}
+
+/// Returns the steps that stop a former member for good, and set its data aside.
+///
+/// # Errors
+/// The member's host, name or data directory is unknown.
+fn retirement(runner: &dyn Runner, former: &Value) -> Result<Vec<Step>, Refusal> {
+    let host = attrs::host(former)?;
+    let name = member::name(former)?;
+    let mut steps = Vec::new();
+    // Other former members may have returned since the plan, and formed a quorum with this one.
+    if let Some(metrics) = probe::ask_for_metrics(former) {
+        steps.push(wait::only_without_quorum(&name, metrics));
+    }
+    steps.extend(runner.stop(former, &host)?);
+    let wal_dir = runner::wal_dir(runner, former);
+    steps.extend(data_dir::set_aside(
+        &host,
+        &member::data_dir(former)?,
+        wal_dir,
+        data_dir::PREVIOUS,
+    ));
     Ok(steps)
 }
 
@@ -266,6 +292,21 @@ impl<R: Runner> Membership for MemberType<R> {
 
     fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
         wait::accepted(step, replies)
+    }
+
+    fn look_for_remains(&self, member: &ClusterObject) -> Vec<Query> {
+        let Some(former) = FormerMember::of(member) else { return Vec::new() };
+        let asks = exchange::asks(&former.at.host, |ask| former.read(ask));
+        asks.into_iter().map(|ask| ask.query).collect()
+    }
+
+    fn remains(&self, member: &ClusterObject, replies: &[Reply]) -> Remains {
+        let Some(former) = FormerMember::of(member) else { return Remains::Unknown };
+        exchange::answer(replies, |ask| former.read(ask))
+    }
+
+    fn retire(&self, attrs: &Value) -> Vec<Step> {
+        retirement(&self.runner, attrs).unwrap_or_default()
     }
 
     fn remove_command(&self, id: &str) -> String {

@@ -3,4 +3,3 @@
 pub(super) mod cluster;
 mod import;
 pub(super) mod member;
-pub(super) mod tombstone;

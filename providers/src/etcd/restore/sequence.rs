@@ -21,7 +21,7 @@ use super::restored_data::{Build, RestoredData};
 use super::{Cluster, KnownMember, ObservedCluster, cluster_id, observe_members};
 use super::{preflight, settings};
 use crate::etcd::backup::snapshot_file::Snapshot;
-use crate::etcd::topology::former_member::{Remains, returned};
+use crate::etcd::topology::former_member::serving_beside;
 use crate::kubeadm::api_servers::{self, ApiServer};
 
 /// The amount added to the highest known revision, to cover writes that clients saw but no
@@ -143,13 +143,15 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Adds the former members that serve another cluster. Returns true if there are any.
     async fn add_former_members(&mut self) -> bool {
+        let former = self.state.state().former_members(&self.run.inputs.registry);
         let members = &mut self.cluster.members;
-        let mut tombstones = self.state.state().tombstones(&self.run.inputs.registry);
-        tombstones.retain(|(addr, _)| members.iter().any(|of| of.addr.module == addr.module));
-        let mut all = returned(&*self.run.world, &tombstones, &[]).await;
-        all.retain(|(.., remains)| *remains == Remains::Serving);
-        members.extend(all.iter().filter_map(|(addr, own, _)| KnownMember::of(addr, own.object)));
-        !all.is_empty()
+        let current: Vec<_> =
+            members.iter().map(|member| (&member.addr, &member.peer_url)).collect();
+        let serving = serving_beside(&*self.run.world, former, &current).await;
+        members.extend(
+            serving.iter().filter_map(|former| KnownMember::of(&former.addr, &former.attrs)),
+        );
+        !serving.is_empty()
     }
 
     async fn survey(&self) -> Survey {

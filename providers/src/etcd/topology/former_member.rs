@@ -1,47 +1,51 @@
-//! Finds out what is left of the member of a tombstone.
+//! Finds out what is left of a member that was removed while its host was unreachable.
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::checks::ClusterObject;
+use quorate_engine::lost_host::{Remains, has_returned};
 use quorate_engine::observe::join_all;
-use quorate_engine::quorum::ProbeResult::{Down, NoData, Responding};
-use quorate_engine::tombstone::{has_returned, is_retired};
-use quorate_engine::value::Value;
+use quorate_engine::quorum::lineage::{ClusterRecord, DataOwner, owner_of_returned_data};
+use quorate_engine::quorum::{MemberIds, ProbeResult};
+use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Look, Query, Reply, WantContent};
 
 use super::exchange::{Ask, in_one_round_trip};
 use super::member_host::MemberHost;
 use super::member_state::Location;
 use super::probe;
-use crate::attrs;
 use crate::etcd::spec::member::LoadedCas;
 use crate::etcd_api::{self, Call, Status};
 use crate::tls::bundle;
 
-/// What a former member's host has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Remains {
-    /// The host was reinstalled, or has a member of another cluster.
-    Nothing,
-    /// The member cannot be identified, or its condition is unknown.
-    Unknown,
-    /// The member's files, with its data or none. It has no leader.
-    Idle,
-    /// The member has a leader, so clients can write to it.
-    Serving,
-    /// The same as seen from a member's host, while its own host is unreachable.
-    ServingWithoutSsh,
+/// A member in the record of a lost host.
+pub(crate) struct FormerMember<'m> {
+    pub addr: &'m InstanceAddr,
+    pub attrs: &'m Value,
+    pub at: Location,
+    ids: Option<&'m MemberIds>,
+    cluster_record: Option<&'m ClusterRecord>,
 }
 
-/// The member of a tombstone.
-pub(crate) struct FormerMember<'t> {
-    tombstone: &'t Value,
-    pub object: &'t Value,
-    pub at: Location,
+/// How a host's CA file compares with the one that a former member had.
+#[derive(Clone, Copy)]
+enum CaFile {
+    Same,
+    Other,
+    Missing,
+    Unknown,
 }
 
 impl FormerMember<'_> {
-    pub fn of(tombstone: &Value) -> Option<FormerMember<'_>> {
-        let object = tombstone.attr("member")?;
-        Some(FormerMember { tombstone, object, at: probe::location(object)? })
+    /// Returns `None` if the member's location is unknown.
+    pub fn of(member: &ClusterObject) -> Option<FormerMember<'_>> {
+        let at = probe::location(&member.attrs)?;
+        Some(FormerMember {
+            addr: &member.addr,
+            attrs: &member.attrs,
+            at,
+            ids: member.id.as_ref(),
+            cluster_record: member.cluster_record.as_ref(),
+        })
     }
 
     /// Returns true if the member tells the host of `peer` that it has a leader.
@@ -51,51 +55,121 @@ impl FormerMember<'_> {
         let Ok(Status { header, leader, .. }) = etcd_api::status(reply.as_ref().ok()) else {
             return false;
         };
-        let recorded = ["cluster_id", "member_id"].map(|name| attrs::text(self.tombstone, name));
-        leader.is_some() && recorded == [Some(&*header.cluster_id), Some(&*header.member_id)]
+        let found = MemberIds { cluster_id: header.cluster_id, member_id: header.member_id };
+        leader.is_some() && self.owner_of(&found) == Some(DataOwner::FormerMember)
     }
 
+    fn owner_of(&self, found: &MemberIds) -> Option<DataOwner> {
+        owner_of_returned_data(self.ids, self.cluster_record, found)
+    }
+
+    /// Reads what is left of the member on its host.
     pub fn read(&self, ask: &mut Ask<'_>) -> Remains {
-        let (result, _) = probe::read(self.object, &self.at, None, ask);
+        let (probe, _) = probe::read(self.attrs, &self.at, None, ask);
+        let ca_file = self.read_ca_file(ask);
+        // A removed member exits before it can be asked, so its IDs are read from its WAL.
+        let owner = self.at.id_of_data(ask).and_then(|found| self.owner_of(&found));
+        remains(owner, ca_file, &probe)
+    }
+
+    fn read_ca_file(&self, ask: &mut Ask<'_>) -> CaFile {
         let path = self.at.credentials.ca_file.clone();
-        // A member without data or recorded IDs is recognized by its CAs.
-        let has_cas = match ask(Query::File { path, content: WantContent::Always }) {
-            Reply::File(file) => LoadedCas::text(self.object).map(|recorded| {
+        let reply = ask(Query::File { path, content: WantContent::Always });
+        match (reply, LoadedCas::text(self.attrs)) {
+            (Reply::File(file), Some(recorded)) => {
                 let found = String::from_utf8_lossy(file.content.as_deref().unwrap_or_default());
-                bundle::digest(&found) == bundle::digest(recorded)
-            }),
-            other => (other == Reply::Absent).then_some(false),
-        };
-        let recorded = |name, found: &str| Some(attrs::text(self.tombstone, name)? == found);
-        let is_same = self.at.id_of_data(ask).and_then(|id| {
-            recorded("cluster_id", &id.cluster_id).zip(recorded("member_id", &id.member_id))
-        });
-        match (&result, is_same.or(has_cas.zip(has_cas))) {
-            (_, Some((false, _))) => Remains::Nothing,
-            (_, Some((true, true))) if result.has_leader() => Remains::Serving,
-            (NoData | Down(_) | Responding(_), Some((true, true))) => Remains::Idle,
-            _ => Remains::Unknown,
+                let is_same = bundle::digest(&found) == bundle::digest(recorded);
+                if is_same { CaFile::Same } else { CaFile::Other }
+            }
+            (Reply::Absent, _) => CaFile::Missing,
+            _ => CaFile::Unknown,
         }
     }
 }
 
-/// A tombstone's address, its member, and what is left of that member.
-pub(crate) type Returned<'t> = (&'t InstanceAddr, FormerMember<'t>, Remains);
+/// Combines what a host reports. `owner` is `None` if no IDs show whose data it has.
+fn remains(owner: Option<DataOwner>, ca_file: CaFile, probe: &ProbeResult) -> Remains {
+    match (owner, ca_file) {
+        (Some(DataOwner::FormerMember), _) => {}
+        (Some(DataOwner::Unaccounted), _) => return Remains::Unknown,
+        (Some(DataOwner::OtherCluster), _) => return Remains::Foreign,
+        // A member without data or recorded IDs is recognized by its CAs.
+        (None, CaFile::Same) => {}
+        (None, CaFile::Missing) if *probe == ProbeResult::NoData => return Remains::Nothing,
+        (None, CaFile::Missing | CaFile::Other) => return Remains::Foreign,
+        (None, CaFile::Unknown) => return Remains::Unknown,
+    }
+    if probe.has_leader() {
+        return Remains::Serving;
+    }
+    match probe {
+        ProbeResult::NoData | ProbeResult::Down(_) | ProbeResult::Responding(_) => Remains::Idle,
+        _ => Remains::Unknown,
+    }
+}
 
-/// Queries the tombstones' hosts briefly, and their members from `peers`. Omits the silent ones.
-pub(crate) async fn returned<'t>(
+/// A former member that has been seen again.
+pub(crate) struct Returned<'m> {
+    pub member: FormerMember<'m>,
+    pub remains: Remains,
+    /// False if only the hosts of other members can reach it.
+    pub accepts_ssh: bool,
+}
+
+/// Queries the former members' hosts briefly, and the members from `peers`. Omits the silent ones.
+pub(crate) async fn returned<'m>(
     look: &dyn Look,
-    tombstones: &'t [(InstanceAddr, Value)],
+    members: &'m [ClusterObject],
     peers: &[MemberHost],
-) -> Vec<Returned<'t>> {
-    let probes = Vec::from_iter(tombstones.iter().map(|(addr, tombstone)| async move {
-        let own = FormerMember::of(tombstone).filter(|_| !is_retired(tombstone))?;
-        let serving = join_all(Vec::from_iter(peers.iter().map(|of| own.is_serving(look, of))));
-        if let (false, serving) = tokio::join!(has_returned(look, &own.at.host), serving) {
-            return serving.contains(&true).then_some((addr, own, Remains::ServingWithoutSsh));
-        }
-        let remains = in_one_round_trip(look, &own.at.host, |ask| own.read(ask)).await.ok()?;
-        Some((addr, own, remains))
-    }));
+) -> Vec<Returned<'m>> {
+    let members = members.iter().filter_map(FormerMember::of);
+    let probes: Vec<_> = members.map(|member| find(look, member, peers)).collect();
     join_all(probes).await.into_iter().flatten().collect()
+}
+
+/// Returns the former members of a cluster that serve a second one. `current` has the address and
+/// the peer URL of each member of the cluster.
+pub(crate) async fn serving_beside(
+    look: &dyn Look,
+    mut former: Vec<ClusterObject>,
+    current: &[(&InstanceAddr, &Text)],
+) -> Vec<ClusterObject> {
+    former.retain(|member| current.iter().any(|(addr, url)| was_peer_of(member, addr, url)));
+    let mut serving = Vec::new();
+    for found in returned(look, &former, &[]).await {
+        if found.remains == Remains::Serving {
+            serving.push(found.member.addr.clone());
+        }
+    }
+    former.retain(|member| serving.contains(&member.addr));
+    former
+}
+
+/// Returns true if a former member was in the cluster of a member. Since then, the module may have
+/// been renamed, or the cluster restored on other hosts.
+fn was_peer_of(former: &ClusterObject, member: &InstanceAddr, peer_url: &Text) -> bool {
+    let Some((_, original)) = former.addr.split_lost_host() else { return false };
+    if original.module == member.module {
+        return true;
+    }
+    let key = probe::member_key(&former.attrs);
+    key.is_some_and(|key| key.peers.values().any(|url| url == peer_url))
+}
+
+async fn find<'m>(
+    look: &dyn Look,
+    member: FormerMember<'m>,
+    peers: &[MemberHost],
+) -> Option<Returned<'m>> {
+    let from_peers: Vec<_> = peers.iter().map(|peer| member.is_serving(look, peer)).collect();
+    let (accepts_ssh, is_serving) =
+        tokio::join!(has_returned(look, &member.at.host), join_all(from_peers));
+    let remains = if accepts_ssh {
+        in_one_round_trip(look, &member.at.host, |ask| member.read(ask)).await.ok()?
+    } else if is_serving.contains(&true) {
+        Remains::Serving
+    } else {
+        return None;
+    };
+    Some(Returned { member, remains, accepts_ssh })
 }

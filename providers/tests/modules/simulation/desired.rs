@@ -60,6 +60,8 @@ pub(super) struct Desired {
     pub flag_of: Option<String>,
     /// Additional entries of `extra_args`.
     pub extra_args: &'static str,
+    /// Additional inputs of the module, such as `clients`.
+    pub inputs: &'static str,
     pub data_dir: usize,
     pub sans: usize,
     pub authorities: Vec<&'static str>,
@@ -155,7 +157,7 @@ impl Desired {
             "{}data \"host\" \"fake\" {{\n for_each = toset([{}])\n name = each.key\n transport = \"fake\"\n \
              address = each.key\n}}\nmodule \"etcd\" {{\n {runtime_inputs}\n members = {{ {} }}\n hosts = {{ {} }}\n \
              key_algorithm = \"ECDSA-P256\"\n extra_args = {{ snapshot-count = \"1000{}\", {} }}\n \
-             restrict_peers = false\n \
+             restrict_peers = false\n {}\n \
              member_extra_args = {{ {of_one} }}\n data_dir = {:?}\n sans = {sans:?}\n \
              certificate_authorities = {:?}\n {ca}keep_existing_config = {keep_existing_config:?}\n}}\n",
             self.blocks,
@@ -164,6 +166,7 @@ impl Desired {
             each(|(name, host)| format!("{name} = data.host.fake[\"h{host}\"],")),
             self.flag,
             self.extra_args,
+            self.inputs,
             DATA_DIRS[self.data_dir],
             self.authorities,
         )

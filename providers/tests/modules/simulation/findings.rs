@@ -35,9 +35,9 @@ impl Run {
     }
 
     pub async fn findings(&self) -> Vec<Finding> {
-        let tombstones = self.bench.lock().state().tombstones(&crate::registry());
+        let former_members = self.bench.lock().state().former_members(&crate::registry());
         let (hosts, now) = (member_hosts(&self.bench), self.bench.env.now);
-        report(&*self.bench.hosts, Request { hosts, tombstones, now, ..<_>::default() })
+        report(&*self.bench.hosts, Request { hosts, former_members, now, ..<_>::default() })
             .await
             .findings
     }

@@ -71,7 +71,7 @@ pub(super) struct Run {
     pub applied: Option<Desired>,
     /// Hosts that a plan dropped. As it advises, they are wiped before they are reused.
     pub abandoned: BTreeSet<usize>,
-    /// If false, a host that has a tombstone returns as it was.
+    /// If false, a host that the state records as lost returns as it was.
     pub wipes_lost_hosts: bool,
     /// The maximum number of clusters that may ever have had quorum.
     pub clusters: u32,

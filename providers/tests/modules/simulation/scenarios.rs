@@ -7,6 +7,7 @@ mod checks;
 mod identity;
 mod interrupted;
 mod lineage;
+mod lost_hosts;
 mod lying_member;
 mod member_inputs;
 mod member_types;
@@ -21,7 +22,6 @@ mod rolling;
 mod safeguards;
 mod stale_plans;
 mod time;
-mod tombstones;
 mod unfinished_restore;
 
 use std::pin::Pin;

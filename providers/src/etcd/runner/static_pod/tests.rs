@@ -83,7 +83,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
             addr,
             Known {
                 recorded: None,
-                is_returning: false,
+                follows_former_member: false,
                 target: None,
                 is_replaced: false,
                 id: None,
