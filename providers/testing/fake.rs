@@ -114,6 +114,8 @@ pub enum HostFault {
     Fail,
     /// The next step runs, but the connection drops before its result arrives.
     Drop,
+    /// The connection drops before the next step reaches the host.
+    DropEarly,
     /// The next write fails with a full disk. Other steps succeed.
     DiskFull,
     /// The host is unreachable.
@@ -391,6 +393,7 @@ impl Fake {
             Some(HostFault::Fail) => {
                 return Err(error::step_failed(&self.name, &op.to_string(), "injected failure"));
             }
+            Some(HostFault::DropEarly) => return Err(self.dropped()),
             Some(HostFault::DiskFull) => {
                 let text = "head: write error: No space left on device";
                 return Err(error::step_failed(&self.name, &op.to_string(), text));
@@ -425,10 +428,7 @@ impl Fake {
         }
         world.done.push(op.clone());
         match fault {
-            Some(HostFault::Drop) => {
-                let broken = Some("the connection was closed".to_owned());
-                Err(error::lost(&self.name, None, &Answer { broken, ..Answer::default() }))
-            }
+            Some(HostFault::Drop) => Err(self.dropped()),
             _ => Ok(reply),
         }
     }
@@ -448,6 +448,11 @@ impl Fake {
             Some((0, HostFault::Unreachable)) => Err(self.unreachable()),
             _ => Ok(()),
         }
+    }
+
+    fn dropped(&self) -> WorldError {
+        let broken = Some("the connection was closed".to_owned());
+        error::lost(&self.name, None, &Answer { broken, ..Answer::default() })
     }
 
     fn unreachable(&self) -> WorldError {

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::world::{FileReply, Query, Reply};
+use quorate_engine::world::{FileReply, Query, Reply, UnitReply};
 
 use super::simulation_files::pod;
 use super::{Inner, Process, Simulation, UNITS, flags_and_version};
-use crate::etcd::rolling::BOOT_ID;
+use crate::etcd::rolling::{BOOT_ID, BOOT_TARGET};
 use crate::transport::fake::World;
 
 /// The mount table of a host with one disk.
@@ -65,6 +65,16 @@ impl Inner {
             Query::Usage { path, .. } => {
                 let uses = |of: &&Process| *path == format!("{}/member/snap/db", of.data_dir);
                 own_processes.clone().map(|(_, of)| of).find(uses).map(|of| self.usage(of))
+            }
+            Query::Unit { name } if name == BOOT_TARGET => {
+                let is_shutting_down = self.shutting_down.contains_key(host);
+                Some(Reply::Unit(UnitReply {
+                    active: if is_shutting_down { "inactive" } else { "active" }.to_owned(),
+                    enabled: "static".to_owned(),
+                    needs_reload: false,
+                    files: Vec::new(),
+                    overrides: Vec::new(),
+                }))
             }
             Query::File { path, .. } if path == BOOT_ID => {
                 let boots = self.boots.get(host).copied().unwrap_or_default();

@@ -16,10 +16,10 @@ use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Registry;
 use quorate_engine::value::Text;
-use quorate_engine::world::{FailureEffect, Host, WorldError};
+use quorate_engine::world::{FailureEffect, Host, Step, WorldError};
 
 pub use plan::{Plan, plan};
-pub use turn::{BOOT_ID, Turn, WAITS};
+pub use turn::{BOOT_ID, BOOT_TARGET, Turn, WAITS};
 
 use crate::etcd_api::hashkv::MISMATCH;
 use crate::transport::error;
@@ -93,17 +93,11 @@ impl Plan {
         let previous = previous.map_err(Halt::World)?;
         self.record.previous.insert(turn.member.clone(), previous.clone());
         runner.save(Some(self.record.clone()))?;
-        let [restart, proof] = turn.method.steps(&turn.host, &previous);
-        match runner.in_order(&[restart], Stop::Finish, &mut report).await {
-            // A reboot may close the connection before the result arrives.
-            Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {}
-            result => result?,
-        }
-        match runner.in_order(&[proof], Stop::Finish, &mut report).await {
-            Err(Halt::World(error)) if self.request.reboot.is_some() => {
-                return Err(Halt::World(WorldError { summary: "Host did not come back", ..error }));
-            }
-            result => result?,
+        let steps = turn.method.steps(&turn.host, &previous);
+        if self.request.reboot.is_some() {
+            reboot(turn, steps, &previous, runner, &mut report).await?;
+        } else {
+            runner.in_order(&steps, Stop::Finish, &mut report).await?;
         }
         runner.in_order(&turn.verify, Stop::Finish, report).await
     }
@@ -125,6 +119,33 @@ impl Plan {
         );
         Halt::World(WorldError { detail, help: Some(help), ..error })
     }
+}
+
+/// Sends the reboot command, and waits until the host no longer has the `previous` boot ID.
+async fn reboot(
+    turn: &Turn,
+    [command, mut proof]: [Step; 2],
+    previous: &Text,
+    runner: &mut StepRunner<'_>,
+    mut report: impl FnMut(Progress<'_>),
+) -> Result<(), Halt> {
+    match runner.in_order(&[command], Stop::Finish, &mut report).await {
+        // A reboot may close the connection before the result arrives. So does a failure of SSH,
+        // after which the host may never reboot.
+        Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {
+            turn::require_shutdown(&turn.host, &mut proof);
+        }
+        result => result?,
+    }
+    let error = match runner.in_order(&[proof], Stop::Finish, report).await {
+        Err(Halt::World(error)) => error,
+        result => return result,
+    };
+    let summary = match turn.method.incarnation(runner.world, &turn.host).await {
+        Ok(Some(boot_id)) if boot_id == *previous => "Host did not reboot",
+        _ => "Host did not come back",
+    };
+    Err(Halt::World(WorldError { summary, ..error }))
 }
 
 fn exited(turn: &Turn) -> WorldError {

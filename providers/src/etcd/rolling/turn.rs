@@ -30,6 +30,9 @@ use crate::kubeadm;
 
 /// The file with the ID that Linux generates at every boot. (random(4))
 pub const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The unit that is active from the end of a boot to the start of a shutdown. It is ordered after
+/// the services, so systemd stops it before them. (systemd.target(5), bootup(7))
+pub const BOOT_TARGET: &str = "multi-user.target";
 /// The key of the condition that a member no longer has an incarnation.
 const ENDED: &str = "ended";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -112,6 +115,18 @@ impl Method {
     }
 }
 
+/// Makes the wait for a reboot fail as soon as the host is found running as before.
+pub(super) fn require_shutdown(host: &Host, wait: &mut Step) {
+    if let Op::Await { asks, .. } = &mut wait.op {
+        asks.push(unit::ask(host, BOOT_TARGET));
+    }
+}
+
+/// Returns true if the query of [`require_shutdown`] shows that no shutdown has begun.
+fn is_staying_up(replies: &[Reply]) -> bool {
+    matches!(replies, [_boot_id, Reply::Unit(target)] if target.active == "active")
+}
+
 fn incarnation(replies: &[Reply]) -> Option<Text> {
     match replies.first()? {
         Reply::File(file) => Some(str::from_utf8(file.content.as_deref()?).ok()?.trim().into()),
@@ -129,6 +144,10 @@ fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
         (None, _) if kubeadm::restart::is_wait(step) => kubeadm::restart::awaited(step, replies),
         (None, _) => wait::awaited(step, replies),
         (Some(previous), Some(now)) if *now != *previous => WaitStatus::Met,
+        (Some(_), Some(_)) if is_staying_up(replies) => WaitStatus::Failed(
+            "the connection was lost while the command was sent, and the host is not shutting down"
+                .to_owned(),
+        ),
         (Some(_), Some(now)) => WaitStatus::Pending(format!("its ID is still {now}")),
         (Some(_), None) => WaitStatus::Pending("it has not started".to_owned()),
     }

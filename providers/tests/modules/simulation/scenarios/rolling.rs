@@ -6,6 +6,7 @@ use quorate_engine::plan::{Extent, Goal, PlanOptions};
 use quorate_engine::value::Value;
 use quorate_engine::world::Op;
 use quorate_providers::etcd::rolling::Request;
+use quorate_providers::transport::fake::HostFault;
 
 use super::super::desired::Desired;
 use super::super::outages::Outage;
@@ -73,6 +74,60 @@ async fn reboot_stops_at_a_host_that_does_not_return_and_resumes_after_it() {
             expect(run, request(), ApplyStatus::Complete, "").await?;
             assert_eq!(reboots(run), [2, 2, 2]);
             Ok(())
+        })
+    })
+    .await;
+}
+
+/// Injects a fault into the step that restarts the member on h1, which is the last one there.
+async fn fail_last_step(run: &mut Run, request: Request, fault: HostFault) -> Result<(), String> {
+    run.simulation.elect("h2");
+    let before = run.hosts[1].world().done.len();
+    expect(run, request, ApplyStatus::Complete, "").await?;
+    let steps = run.hosts[1].world().done.len() - before;
+    run.simulation.elect("h2");
+    run.hosts[1].fault(steps - 1, fault);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_stops_at_once_if_its_command_did_not_arrive() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            fail_last_step(run, reboot(None), HostFault::DropEarly).await?;
+            let result = run.restart(reboot(None), Duration::from_secs(300)).await?;
+            let printed = text(&result.diagnostics);
+            assert!(printed.contains("Host did not reboot"), "{printed}");
+            assert!(printed.contains("the host is not shutting down"), "{printed}");
+            assert_eq!(reboots(run), [2, 1, 1]);
+            expect(run, reboot(None), ApplyStatus::Complete, "").await?;
+            assert_eq!(reboots(run), [2, 2, 2]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_continues_if_the_shutdown_closes_the_connection() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            fail_last_step(run, reboot(None), HostFault::Drop).await?;
+            expect(run, reboot(None), ApplyStatus::Complete, "").await?;
+            assert_eq!(reboots(run), [2, 2, 2]);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_stops_at_once_if_its_command_did_not_arrive() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            fail_last_step(run, Request::default(), HostFault::DropEarly).await?;
+            expect(run, Request::default(), ApplyStatus::Partial, "connection was closed").await?;
+            expect(run, Request::default(), ApplyStatus::Complete, "").await
         })
     })
     .await;
