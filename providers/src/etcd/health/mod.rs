@@ -7,6 +7,7 @@ mod deadline;
 pub mod diagnosis;
 pub mod hashkv;
 mod host_checks;
+mod new_disks;
 pub mod preflight;
 mod problem;
 mod recommendations;

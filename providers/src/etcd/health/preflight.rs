@@ -9,6 +9,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Requirement::{self, Executable, Reachable, RootOnly, Tools, Writable};
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb};
 
+use super::new_disks;
 use crate::attrs;
 use crate::etcd::resource::cluster::Cluster;
 use crate::etcd::runner::systemd;
@@ -77,7 +78,11 @@ pub(super) async fn of_plan(
                 .for_each(|of| needs.entry(of.0.clone()).or_default().extend(port.clone()));
         }
     }
-    unmet(look, needs).await
+    let disks = members.iter().map(|(host, member)| new_disks::check(look, host, member));
+    let disks: Vec<_> = disks.collect();
+    let (mut errors, small_disks) = tokio::join!(unmet(look, needs), join_all(disks));
+    errors.extend(small_disks.into_iter().flatten());
+    errors
 }
 
 fn is_member(object: &Proposed<'_>) -> bool {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Query, Reply};
+use quorate_engine::world::{Ask, Disk, Host, Query, Reply};
 
 use crate::etcd::spec::flags::EtcdMember;
 use crate::etcd::spec::member::storage_dirs;
@@ -74,15 +74,30 @@ pub(crate) fn storage(object: &Value, data_dir: String) -> [String; 2] {
 /// default data directory.
 pub(crate) fn small_disk((Ask { host, query }, reply): (&Ask, &Reply)) -> Option<Diagnostic> {
     let (Query::Disk { path }, Reply::Disk(disk)) = (query, reply) else { return None };
+    if path == DATA_DIR {
+        return None;
+    }
+    lack_of_space(host, path, disk, MIN_FREE_BYTES)
+}
+
+/// Returns an error if the disk that a member would use for `path` has less than `needed` bytes.
+pub(crate) fn lack_of_space(
+    host: &Host,
+    path: &str,
+    disk: &Disk,
+    needed: u64,
+) -> Option<Diagnostic> {
+    if disk.free >= needed {
+        return None;
+    }
     let detail = format!(
-        "The file system of {path} on {host} has {} MB free, and a new member needs {} MB. Nothing \
+        "The file system of {path} on {host} has {} MB free, and the member needs {} MB. Nothing \
          was changed.",
         disk.free / 1_000_000,
-        MIN_FREE_BYTES / 1_000_000
+        needed.div_ceil(1_000_000)
     );
-    let error = Diagnostic::error("Not enough disk space", detail);
-    (disk.free < MIN_FREE_BYTES && path != DATA_DIR)
-        .then(|| error.help("Enlarge the disk, or free some space."))
+    let help = "Enlarge the disk, or free some space.";
+    Some(Diagnostic::error("Not enough disk space", detail).help(help))
 }
 
 /// Refuses to create a member if its new data does not fit next to the data being set aside.

@@ -88,6 +88,20 @@ async fn new_member_on_a_small_disk_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn move_to_a_small_disk_is_refused() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.desired.data_dir = 1;
+            run.hosts[1].world().disks = [("/data".to_owned(), disk(20, 9000))].into();
+            assert_refused(run, PlanOptions::default(), "/data/etcd on h1 has 20 MB free").await?;
+            run.hosts[1].world().disks = [("/data".to_owned(), disk(9000, 9000))].into();
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn owner_of_copied_data_is_named() {
     systemd(|run| {
         Box::pin(async move {
