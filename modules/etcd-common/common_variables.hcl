@@ -220,7 +220,7 @@ variable "override_flags" {
 variable "wait_timeout" {
   type        = number
   default     = null
-  description = "The timeout of every wait for a member, in seconds without progress. By default, it is 30 to 300, depending on the wait. For a static pod, more than 240 also extends the kubelet's startup probe, which restarts the members."
+  description = "The timeout of every wait for a member, in seconds without progress. By default, it is 30 to 300, depending on the wait."
 }
 
 ## Data and backups

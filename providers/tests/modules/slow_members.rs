@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::plan::PlanOptions;
+use quorate_engine::world::Op;
 use quorate_providers::etcd::simulation::{Simulation, Transfer};
 use tokio::time::{Instant, timeout};
 
@@ -108,11 +109,11 @@ async fn member_is_rolled_back_once_its_progress_stops() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wait_timeout_is_printed_and_restarts_only_pods_whose_probe_changes() {
+async fn wait_timeout_is_printed_and_restarts_no_member() {
     let (bench, _, _) = running(3).await;
-    assert_eq!(bench.plan(&hcl(&ALL[..3], "wait_timeout = 240")).await.steps, [""; 0]);
-    let steps = bench.plan(&hcl(&ALL[..3], "wait_timeout = 900")).await.steps;
-    let wait = "wait until infra0 is healthy again (at most 900 s without progress)";
+    assert_eq!(bench.plan(&hcl(&ALL[..3], "wait_timeout = 900")).await.steps, [""; 0]);
+    let steps = bench.plan(&hcl(&ALL[..3], &format!("wait_timeout = 900\n{FLAG}"))).await.steps;
+    let wait = "wait until infra1 is healthy again (at most 900 s without progress)";
     assert!(steps.iter().any(|step| step == wait), "{steps:#?}");
     let zero = hcl(&ALL[..3], "wait_timeout = 0");
     let refused = bench.attempt(&zero, PlanOptions::default(), false);
@@ -120,4 +121,36 @@ async fn wait_timeout_is_printed_and_restarts_only_pods_whose_probe_changes() {
 
     let (bench, _) = services().await;
     assert_eq!(bench.plan(&config(3, "wait_timeout = 900")).await.steps, [""; 0]);
+}
+
+const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+const ONE_DAY: &str = "failureThreshold: 8640\n";
+const FOUR_MINUTES: &str = "failureThreshold: 24\n";
+
+/// The first manifest of a learner is the one with which it receives its snapshot.
+#[tokio::test(start_paused = true)]
+async fn every_manifest_of_a_new_pod_gives_it_a_day_to_start() {
+    let (bench, hosts, simulation) = running(3).await;
+    assert_converges(&bench, &simulation, &hcl(&ALL[..4], ""), &NAMES[..4]).await;
+    let mut manifests = 0;
+    for op in &hosts[3].world().done {
+        if let Op::WriteFile { path, content, .. } = op
+            && path == MANIFEST
+        {
+            assert!(String::from_utf8_lossy(content.bytes().unwrap()).contains(ONE_DAY));
+            manifests += 1;
+        }
+    }
+    assert_eq!(manifests, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubeadms_startup_probe_is_extended_only_with_another_change() {
+    let (bench, hosts, simulation) = running(3).await;
+    let manifest = || hosts[1].world().text(MANIFEST).unwrap().to_owned();
+    assert!(manifest().contains(ONE_DAY));
+    hosts[1].put(MANIFEST, 0o600, manifest().replace(ONE_DAY, FOUR_MINUTES).as_bytes());
+    assert_eq!(bench.plan(&hcl(&ALL[..3], "")).await.steps, [""; 0]);
+    assert_converges(&bench, &simulation, &hcl(&ALL[..3], FLAG), &NAMES[..3]).await;
+    assert!(manifest().contains(ONE_DAY));
 }

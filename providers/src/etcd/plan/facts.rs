@@ -220,7 +220,7 @@ impl<'r> MemberPlan<'r> {
     }
 
     /// Returns true if the member's files are as configured, and its unit, if any, is running.
-    fn has_current_files(&self, prior: &Prior<'_>) -> bool {
+    pub(super) fn has_current_files(&self, prior: &Prior<'_>) -> bool {
         let Ok(texts) = self.runner.render(&self.member, self.wanted) else { return false };
         let mut both = self.parts.iter().zip(&texts);
         let files_match = both.all(|(part, text)| {

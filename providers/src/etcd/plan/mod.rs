@@ -20,6 +20,7 @@ pub(super) mod quota;
 mod restart;
 mod restore;
 mod rollback;
+mod startup_limit;
 pub(super) mod upgrade;
 
 use quorate_engine::diag::Diagnostic;
@@ -109,7 +110,8 @@ fn plan_known(
     warnings.extend(installed.as_ref().and_then(advisories).as_ref().map(lint::diagnostic));
     let parts = runner.startup_files(&wanted)?;
     let (parts, wanted) = (&*parts, &wanted);
-    let plan = MemberPlan { runner, request, host, member, wanted, inputs: &inputs, parts };
+    let mut plan = MemberPlan { runner, request, host, member, wanted, inputs: &inputs, parts };
+    plan.extend_startup_limit();
     plan.check_only_learner()?;
     let planned = match request.prior.or(unrecorded_member(runner, request)) {
         None => plan.create(),
@@ -238,6 +240,7 @@ impl MemberPlan<'_> {
         self.member.restarted_for = member::restarted_for(prior.object, self.wanted);
         let member = self.with_pod_guard(self.with_existing_initial_cluster(prior), prior);
         let mut stays = MemberPlan { member, ..self };
+        stays.keep_adopted_startup_limit(prior);
         if self.member.restarted_for != prior.lifecycle.restarted_for && stays.is_up_to_date(prior)
         {
             // The host already has this restart marker from another state file. Force a restart.

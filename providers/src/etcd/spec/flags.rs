@@ -44,8 +44,8 @@ pub struct EtcdMember {
     /// Whether the member also listens for clients on loopback. kubeadm does by default; the
     /// external etcd guide does not.
     pub listens_on_loopback: bool,
-    /// The time that the kubelet must at least give the member to start.
-    pub wait_timeout: Option<std::time::Duration>,
+    /// How long the kubelet lets the member start.
+    pub startup_limit: StartupLimit,
     /// `--listen-metrics-urls`, loopback by default. The probes use the first URL.
     pub metrics_urls: Vec<String>,
     /// An absolute path without a trailing slash.
@@ -64,6 +64,15 @@ pub struct EtcdMember {
     pub extra_args: Vec<Arg>,
     /// The container's environment. Requires Kubernetes 1.31 or later.
     pub extra_envs: BTreeMap<String, String>,
+}
+
+/// The time after which the kubelet kills a pod that is not ready, even if it makes progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StartupLimit {
+    /// Four minutes. A member that needs longer to load or receive its data never starts.
+    Kubeadm,
+    /// One day, which is also the highest `wait_timeout`.
+    Extended,
 }
 
 /// The paths of a member's TLS files.
@@ -157,7 +166,7 @@ impl EtcdMember {
             initial_cluster: vec![Peer::at(name, advertise_address, Ports::default().peer)],
             initial_cluster_state: None,
             listens_on_loopback: true,
-            wait_timeout: None,
+            startup_limit: StartupLimit::Kubeadm,
             metrics_urls: Vec::new(),
             data_dir: DATA_DIR.to_owned(),
             certificates_dir: CERTIFICATES_DIR.to_owned(),

@@ -73,8 +73,7 @@ attributes! {
         /// The flags in `extra_args` that are allowed to override other attributes.
         optional override_flags: Vec<String> [unordered()] = [],
         /// The timeout of every wait for the member, in seconds without progress. By default, it is
-        /// 30 to 300, depending on the wait. More than 240 also extends a static pod's startup
-        /// probe, which restarts the member.
+        /// 30 to 300, depending on the wait.
         optional wait_timeout: Option<i64> [validated_by(no_timeout)] = None,
     }
 }
@@ -238,7 +237,6 @@ pub(crate) fn of(
         network,
         is_learner,
         ports,
-        wait_timeout: wait_timeout(object),
         listens_on_loopback: inputs.listen_on_loopback,
         metrics_urls: inputs.metrics_urls,
         data_dir: inputs.data_dir,

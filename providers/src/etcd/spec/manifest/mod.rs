@@ -1,4 +1,5 @@
 //! Renders an etcd member's static pod manifest, byte for byte as the matching kubeadm does.
+//! On real hosts, the plan adds the bootstrap guard and extends the startup probe.
 //!
 //! See phases/etcd/local.go and util/staticpod/utils.go in cmd/kubeadm/app. Real kubeadm releases
 //! generated the golden files, and tests/kubeadm/run regenerates them.

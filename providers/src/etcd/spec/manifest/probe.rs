@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use crate::etcd::spec::flags::{EtcdMember, Ports};
+use crate::etcd::spec::flags::{EtcdMember, Ports, StartupLimit};
 use crate::kube::version::Since;
 
 /// `/livez` and `/readyz`, and a readiness probe (kubernetes/kubeadm issue 3039).
@@ -43,8 +43,11 @@ pub(super) fn probes(member: &EtcdMember) -> [Value; 3] {
         ("/health?exclude=NOSPACE&serializable=true", "/health?serializable=false")
     };
     let readiness = has(&LIVEZ).then(|| probe(startup, 3, None, 1));
-    // The kubelet gives etcd four minutes to start, and then kills it even if it makes progress.
-    let failures = member.wait_timeout.unwrap_or_default().as_secs().div_ceil(10).max(24);
+    // The startup probe runs every 10 seconds.
+    let failures = match member.startup_limit {
+        StartupLimit::Kubeadm => 24,
+        StartupLimit::Extended => 8640,
+    };
     [probe(liveness, 8, Some(10), 10), json!(readiness), probe(startup, failures, Some(10), 10)]
 }
 
