@@ -211,14 +211,11 @@ pub(crate) fn unit(host: &Host, name: &str, verb: UnitVerb) -> Step {
     Step::on(host, Op::Unit { name: name.to_owned(), verb })
 }
 
-/// How the description of a unit ends if its files changed after systemd loaded them.
-pub(crate) const NEEDS_RELOAD: &str = ", needs daemon-reload";
-
 /// Describes a unit's state, such as `active, enabled`.
 pub(crate) fn describe(reply: &Reply) -> String {
     match reply {
         Reply::Unit(UnitReply { active, enabled, needs_reload, .. }) => {
-            let reload = if *needs_reload { NEEDS_RELOAD } else { "" };
+            let reload = if *needs_reload { ", needs daemon-reload" } else { "" };
             format!("{active}, {enabled}{reload}")
         }
         _ => "there is no such unit".to_owned(),

@@ -22,7 +22,7 @@ use crate::attrs;
 use crate::attrs::typed::attributes;
 
 pub use checksums::LOCK_FILE;
-pub use store::{DownloadEvent, ReleaseStore};
+pub use store::{CHECKSUM_MISMATCH, DownloadEvent, ReleaseStore};
 
 /// The version that `quorate init` pins.
 pub const DEFAULT_VERSION: &str = "3.6.17";

@@ -17,6 +17,9 @@ use super::checksums::{Checksums, LOCK_FILE, Pinned};
 use super::{Contents, DEFAULT_VERSION, KIND, Release, archive, download, no_arch, no_mirror};
 use crate::attrs;
 
+/// The summary of the error for a file that does not have its expected checksum.
+pub const CHECKSUM_MISMATCH: &str = "Checksum mismatch";
+
 /// The progress of a download.
 #[derive(Clone, Copy, Debug)]
 pub enum DownloadEvent<'e> {
@@ -246,7 +249,7 @@ fn verify(what: &str, found: &str, expected: &str) -> Result<(), Diagnostic> {
          from the mirror's SHA256SUMS for a new version. Compare both with the official release. \
          For a custom build, see docs/etcd-releases.md."
     );
-    let mismatch = Diagnostic::external("Checksum mismatch", detail).help(help);
+    let mismatch = Diagnostic::external(CHECKSUM_MISMATCH, detail).help(help);
     if found == expected { Ok(()) } else { Err(mismatch) }
 }
 

@@ -109,6 +109,10 @@ attributes! {
         computed unit: Option<String>,
         /// The state of the unit. Null for simulated hosts.
         computed state: Option<String>,
+        /// True if the unit was observed to be missing or not active. Otherwise null.
+        computed is_inactive: Option<bool> [volatile()],
+        /// True if the unit's files have changed since systemd loaded them. Otherwise null.
+        computed needs_reload: Option<bool> [volatile()],
         /// The drop-ins that override what the unit runs. Null if there are none.
         computed drop_ins: Option<Vec<String>> [volatile()],
     }
@@ -149,7 +153,14 @@ impl Runner for Systemd {
 
     fn resolve(&self, _config: &Value, proposed: &Value) -> Result<Value, Refusal> {
         let guard = Guard::bootstrap_guard(Guard::of(proposed).bootstrap_guard());
-        Ok(attrs::with(proposed, [Running::drop_ins(Running::of(proposed).drop_ins()), guard]))
+        let running = Running::of(proposed);
+        let as_observed = [
+            Running::is_inactive(running.is_inactive()),
+            Running::needs_reload(running.needs_reload()),
+            Running::drop_ins(running.drop_ins()),
+            guard,
+        ];
+        Ok(attrs::with(proposed, as_observed))
     }
 
     /// Rejects overriding drop-ins: etcd exits if a setting is both a variable and a flag.
@@ -228,12 +239,20 @@ impl Runner for Systemd {
         let text = attrs::text(object, Names::<Running>::unit);
         let user = text.map(|text| text.lines().rev().find_map(|line| line.strip_prefix("User=")));
         let user = user.map(|user| Unit::user(user.unwrap_or("root").trim().to_owned()));
-        let overrides = match replies.first() {
-            Some(Reply::Unit(unit)) if !unit.overrides.is_empty() => Some(unit.overrides.clone()),
+        let found = match replies.first() {
+            Some(Reply::Unit(found)) => Some(found),
             _ => None,
         };
-        let unit =
-            [Running::state(replies.first().map(unit::describe)), Running::drop_ins(overrides)];
+        // A simulated host has no systemd, and is not asked about the unit.
+        let is_inactive = !replies.is_empty() && found.is_none_or(|unit| unit.active != "active");
+        let needs_reload = found.is_some_and(|unit| unit.needs_reload);
+        let overrides = found.map(|unit| unit.overrides.clone()).filter(|paths| !paths.is_empty());
+        let unit = [
+            Running::state(replies.first().map(unit::describe)),
+            Running::is_inactive(is_inactive.then_some(true)),
+            Running::needs_reload(needs_reload.then_some(true)),
+            Running::drop_ins(overrides),
+        ];
         user.into_iter().chain(unit).chain([bootstrap_guard::seen(replies.get(1))]).collect()
     }
 
@@ -243,7 +262,10 @@ impl Runner for Systemd {
 
     /// Refuses to replace a default member that the package started, because it may be in use.
     fn obstacle(&self, found: &Value, host: &Host) -> Option<Refusal> {
-        Running::of(found).state().filter(|state| state.starts_with("active"))?;
+        let running = Running::of(found);
+        if running.state().is_none() || running.is_inactive() == Some(true) {
+            return None;
+        }
         let name = Unit::of(found).unit_name()?;
         let detail = format!("{name} on {host} is active but is not in this state.");
         let help = format!(
@@ -355,8 +377,8 @@ pub(crate) fn has_unit(object: &Value) -> bool {
 /// Returns true if systemd has loaded an observed member's unit file. A change of user reloads the
 /// unit only after the previous process has stopped.
 pub(crate) fn has_loaded_unit(seen: &Value) -> bool {
-    let state = attrs::text(seen, Names::<Running>::state);
-    state.is_some_and(|s| !s.ends_with(unit::NEEDS_RELOAD))
+    let running = Running::of(seen);
+    running.state().is_some() && running.needs_reload() != Some(true)
 }
 
 /// The attribute with the version of a member's binary.
