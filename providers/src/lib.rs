@@ -6,6 +6,7 @@
 pub mod advice;
 mod attrs;
 pub mod backend;
+pub mod builtin_block;
 pub mod etcd;
 pub mod etcd_api;
 pub mod host;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind};
 use quorate_engine::value::Value;
+use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
 use quorate_providers::etcd::EtcdRelease;
 use quorate_providers::etcd::restore::KnownMember;
 use serde::Serialize;
@@ -170,15 +171,19 @@ fn of_member(member: &PlannedObject, objects: &[&PlannedObject]) -> Vec<Describe
 /// Describes the change to any other object that matters to an operator.
 fn of_object(object: &PlannedObject) -> Option<Described> {
     let (before, after) = (object.change.before(), object.change.after());
-    let (kind, text) = match (&*object.addr.block.kind, &*object.addr.block.name) {
+    let (kind, text) = match (&*object.addr.block.kind, BuiltinBlock::of(&object.addr)) {
         ("etcd_cluster", _) => return uploads(before, after?),
         _ if object.change.steps().is_empty() => return None,
         ("pki_certificate", _) if after.is_some() => (Certificates, "Issue new certificates"),
         ("pki_crl", _) => (Revocation, "Change the list of revoked certificates"),
-        ("host_file", "firewall") if after.is_none() => (Firewall, "Remove the firewall rules"),
-        ("host_file", "firewall") => (Firewall, "Load new firewall rules"),
-        _ if &*object.addr.module.0.last()?.0 != "snapshots" => return None,
-        (_, "timer") if after.is_none() => (Snapshots, "Stop taking scheduled snapshots"),
+        (_, Some(BuiltinBlock::FirewallRules)) if after.is_none() => {
+            (Firewall, "Remove the firewall rules")
+        }
+        (_, Some(BuiltinBlock::FirewallRules)) => (Firewall, "Load new firewall rules"),
+        _ if !is_in_snapshot_job(&object.addr) => return None,
+        (_, Some(BuiltinBlock::SnapshotTimer)) if after.is_none() => {
+            (Snapshots, "Stop taking scheduled snapshots")
+        }
         _ => after.map(|_| (Snapshots, "Update the snapshot job"))?,
     };
     Some((kind, text.to_owned()))

@@ -11,6 +11,7 @@ use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb};
 
 use super::new_disks;
 use crate::attrs;
+use crate::builtin_block::BuiltinBlock;
 use crate::etcd::resource::cluster::Cluster;
 use crate::etcd::runner::systemd;
 use crate::etcd::spec::member::{self, Lifecycle};
@@ -111,10 +112,11 @@ fn stops_firewall(removals: &[&Step], host: &Host) -> bool {
 
 /// Returns what a step needs, and names the input of a built-in module that sets its path.
 fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
-    let input = match &*object.addr.block.name {
+    let block = BuiltinBlock::of(object.addr);
+    let input = match block {
         _ if is_member(object) && matches!(op, Op::MakeDir { .. }) => "`data_dir`".to_owned(),
-        "release" => "`install_dir`".to_owned(),
-        "binary" => "`binaries_dir`".to_owned(),
+        Some(BuiltinBlock::Release) => "`install_dir`".to_owned(),
+        Some(BuiltinBlock::CustomBinary) => "`binaries_dir`".to_owned(),
         _ => format!("the settings of {}", object.addr.config()),
     };
     match op {
@@ -122,7 +124,7 @@ fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
         Op::MakeDir { path: directory, .. } => path([Writable], directory, &input),
         Op::Validate { path: file, .. } => path([Executable, RootOnly], parent(file), &input),
         Op::InstallPackages { packages } => {
-            let input = if &*object.addr.block.name == "s3" { "snapshots.s3." } else { "" };
+            let input = if block == Some(BuiltinBlock::S3Packages) { "snapshots.s3." } else { "" };
             let names = packages.join(" and ");
             let help = format!("Install {names} yourself, and set `{input}packages = []`.");
             vec![(Tools("apt-get".to_owned()), help)]
@@ -152,7 +154,7 @@ fn of_object(object: &Proposed<'_>, all: &[Proposed<'_>]) -> Vec<Need> {
     let needed_by = |input, names: &str| {
         vec![(Tools(names.to_owned()), format!("Install that on the host, or remove `{input}`."))]
     };
-    match (&*object.addr.block.kind, &*object.addr.block.name) {
+    match BuiltinBlock::of(object.addr) {
         _ if is_member(object) && is_new(object) => {
             let clusters = all.iter().filter(|of| {
                 of.addr.module == object.addr.module && &*of.addr.block.kind == "etcd_cluster"
@@ -162,8 +164,10 @@ fn of_object(object: &Proposed<'_>, all: &[Proposed<'_>]) -> Vec<Need> {
                 .flat_map(|of| path([Writable, RootOnly], &of.directory, "`snapshots.directory`"));
             paths.chain([tools(systemd::running_user(object.after) == "root")]).collect()
         }
-        ("host_file", "firewall_service") if !installs() => needed_by("clients", "nft"),
-        ("host_file", "rclone") if !installs() => needed_by("snapshots.s3", "age rclone gzip awk"),
+        Some(BuiltinBlock::FirewallUnit) if !installs() => needed_by("clients", "nft"),
+        Some(BuiltinBlock::S3Configuration) if !installs() => {
+            needed_by("snapshots.s3", "age rclone gzip awk")
+        }
         _ => Vec::new(),
     }
 }

@@ -1,0 +1,89 @@
+//! The blocks of the built-in modules that Rust code recognizes by name.
+//!
+//! A test checks every name against the modules, so renaming a block cannot silently disable a
+//! preflight check or a line of the plan's summary. The blocks that `adopt` imports into are not
+//! listed: an import into an undeclared block is an error, which the tests of `adopt` would show.
+
+use quorate_engine::addr::InstanceAddr;
+
+/// The name under which both etcd modules call `builtin:etcd-snapshots`.
+const SNAPSHOTS_CALL: &str = "snapshots";
+
+/// A resource block of a built-in module, or of a local copy of that module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BuiltinBlock {
+    /// The directory or a file of an official release, under `install_dir`.
+    Release,
+    /// A binary from `binaries_dir`.
+    CustomBinary,
+    /// The nftables rules for `clients`.
+    FirewallRules,
+    /// The unit file that loads those rules.
+    FirewallUnit,
+    /// The packages that upload snapshots to S3.
+    S3Packages,
+    /// The rclone configuration for those uploads.
+    S3Configuration,
+    /// The timer of the snapshot job, or its unit file.
+    SnapshotTimer,
+}
+
+/// A block, and the module, resource type and name that declare it.
+type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
+
+const DECLARATIONS: [Declaration; 9] = [
+    (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
+    (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
+    (BuiltinBlock::CustomBinary, "etcd-systemd", "host_file", "binary"),
+    (BuiltinBlock::FirewallRules, "etcd-systemd", "host_file", "firewall"),
+    (BuiltinBlock::FirewallUnit, "etcd-systemd", "host_file", "firewall_service"),
+    (BuiltinBlock::S3Packages, "etcd-snapshots", "host_package", "s3"),
+    (BuiltinBlock::S3Configuration, "etcd-snapshots", "host_file", "rclone"),
+    (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "host_file", "timer"),
+    (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "systemd_service", "timer"),
+];
+
+impl BuiltinBlock {
+    /// Returns the block that has the resource type and name of an object, if any.
+    pub fn of(addr: &InstanceAddr) -> Option<BuiltinBlock> {
+        let declaration = DECLARATIONS
+            .iter()
+            .find(|(_, _, kind, name)| *addr.block.kind == **kind && *addr.block.name == **name);
+        declaration.map(|(block, ..)| *block)
+    }
+}
+
+/// Returns true if an object belongs to the snapshot job of an etcd module.
+pub fn is_in_snapshot_job(addr: &InstanceAddr) -> bool {
+    addr.module.0.last().is_some_and(|(call, _)| **call == *SNAPSHOTS_CALL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::modules::builtin_modules;
+
+    fn text_of(module: &str) -> String {
+        builtin_modules()[module].iter().map(|(_, text)| *text).collect()
+    }
+
+    #[test]
+    fn every_block_is_declared_in_its_module() {
+        for (block, module, kind, name) in DECLARATIONS {
+            let header = format!("resource \"{kind}\" \"{name}\" {{");
+            assert!(text_of(module).contains(&header), "{module} lacks {header}");
+            let addr = format!("module.etcd.{kind}.{name}[\"infra0\"]").parse().unwrap();
+            assert_eq!(BuiltinBlock::of(&addr), Some(block));
+        }
+    }
+
+    #[test]
+    fn both_etcd_modules_call_the_snapshot_job_by_its_name() {
+        let call = format!("module \"{SNAPSHOTS_CALL}\" {{ source = \"builtin:etcd-snapshots\"");
+        for module in ["etcd-systemd", "etcd-static-pod"] {
+            let text = text_of(module);
+            let words: Vec<&str> = text.split_whitespace().collect();
+            assert!(words.join(" ").contains(&call), "{module} lacks {call}");
+        }
+    }
+}
