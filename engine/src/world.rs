@@ -418,7 +418,8 @@ pub struct ListedFile {
     pub size: u64,
     /// The modification time, in Unix seconds.
     pub modified: i64,
-    /// The first 64 bytes of a file named `db` or `*.db`. Empty for other files, which may be keys.
+    /// The first 64 bytes of a file named `db`, `*.db` or `*.wal`. Those of a write-ahead log hold
+    /// the IDs of its cluster and member. Empty for other files, which may be keys.
     pub head: Vec<u8>,
 }
 
