@@ -1,5 +1,7 @@
 //! Serializes the changes to the members of a cluster.
 
+use std::collections::BTreeSet;
+
 use super::{Job, Scheduler};
 use crate::diag::Diagnostic;
 use crate::graph::Cycle;
@@ -32,20 +34,44 @@ impl Scheduler<'_> {
     /// otherwise form a second cluster, or a quorum that the next removal would destroy.
     pub(super) fn stop_before_bootstrap(&mut self) {
         for cluster in self.planning.clusters.iter().filter(|cluster| cluster.is_new()) {
-            let objects = &self.planning.plan.objects;
-            let all =
-                (0..objects.len()).filter(|at| cluster.members.contains_key(&objects[*at].addr));
-            let members =
-                Vec::from_iter(all.clone().filter(|at| objects[*at].change.after().is_some()));
-            let dropped = all.filter(|at| self.leaves_bootstrap(*at)).map(|at| &self.objects[at]);
-            let recreated = members.iter().filter(|index| !self.creates_before_destroy(**index));
-            let removals = recreated.filter_map(|index| self.removals.get(index)).chain(dropped);
-            for removal in Vec::from_iter(removals.copied()) {
-                for index in &members {
-                    self.graph.add_dependency(self.objects[*index], removal);
+            let mut members = Vec::new();
+            let mut removals = Vec::new();
+            for (index, object) in self.planning.plan.objects.iter().enumerate() {
+                if !cluster.members.contains_key(&object.addr) {
+                    continue;
+                }
+                if self.leaves_bootstrap(index) {
+                    removals.push(self.objects[index]);
+                } else if object.change.after().is_some() {
+                    members.push(self.objects[index]);
+                    if !self.creates_before_destroy(index) {
+                        removals.extend(self.removals.get(&index).copied());
+                    }
                 }
             }
+            if removals.is_empty() {
+                continue;
+            }
+            // An interrupted run may have left a member's files on its host. That member starts as
+            // soon as it has what it lacked, such as a kubelet or a certificate.
+            let needed_by_removals = self.dependencies_of(&removals);
+            let mut starters = self.dependencies_of(&members);
+            starters.retain(|job| matches!(self.graph.get(*job), Job::Object(_)));
+            starters.retain(|job| !removals.contains(job) && !needed_by_removals.contains(job));
+            for job in starters.into_iter().chain(members) {
+                removals.iter().for_each(|removal| self.graph.add_dependency(job, *removal));
+            }
         }
+    }
+
+    /// Returns the jobs that any of `jobs` waits for, directly or through other jobs.
+    fn dependencies_of(&self, jobs: &[usize]) -> BTreeSet<usize> {
+        let mut found = BTreeSet::new();
+        let mut queue = jobs.to_vec();
+        while let Some(job) = queue.pop() {
+            queue.extend(self.graph.dependencies(job).filter(|earlier| found.insert(*earlier)));
+        }
+        found
     }
 
     /// Returns true if an object is removed from a cluster that waits for its initial members.

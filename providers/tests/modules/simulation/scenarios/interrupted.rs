@@ -455,6 +455,29 @@ async fn unstarted_initial_member_is_stopped_before_it_is_added_again() {
     .await;
 }
 
+/// The kubelet on h1 starts the manifest that is already there. If the previous m0 still ran at
+/// that time, the two would form a quorum, and recreating m0 would discard its writes.
+#[tokio::test(start_paused = true)]
+async fn leftover_manifest_starts_only_after_recreated_members_have_stopped() {
+    for seed in 0..3 {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(3, false, 0, trace.clone());
+        (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let manifest = run.hosts[1].world().text(MANIFEST).unwrap().to_owned();
+        for host in [1, 2] {
+            run.end_outage(host);
+            reinstall(&mut run, host);
+        }
+        run.hosts[1].put(MANIFEST, 0o600, manifest.as_bytes());
+        run.end_outage(0);
+        run.desired.flag_of = Some("m0".to_owned());
+        run.bench.latency.seed = Some(seed);
+        let status = run.apply(PlanOptions::default(), FOREVER).await.map(|result| result.status);
+        assert_eq!(status, Ok(ApplyStatus::Complete), "{}", trace.lock().unwrap().text);
+    }
+}
+
 /// A known issue and its workaround: each of the two refusals advises what the other one refuses.
 #[tokio::test(start_paused = true)]
 async fn failed_downgrade_beside_a_reinstalled_host_can_be_reverted() {
