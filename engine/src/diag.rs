@@ -65,11 +65,11 @@ pub enum NextStep {
         /// A member that has the value to return to.
         member: String,
     },
-    /// Apply the target of a member's unfinished change, then apply the intended change.
+    /// Finish or revert a member's unfinished change, then apply the intended change.
     FinishChange {
         /// The name of the member.
         member: String,
-        /// The target's value of each setting that is configured differently.
+        /// The value to apply for each setting that is configured differently.
         settings: BTreeMap<&'static str, String>,
     },
     /// Run `quorate restore` again with `-exclude-survivor`, if the members' data may be lost.

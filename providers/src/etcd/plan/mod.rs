@@ -532,6 +532,7 @@ impl MemberPlan<'_> {
     fn may_join(&self) -> Result<(), Refusal> {
         let release = attrs::text(self.wanted, self.runner.version_attr()).unwrap_or_default();
         upgrade::may_join(self.runner.kind(), release, &membership::peer_versions(self.request))
+            .map_err(|refusal| self.advise_end_of_open_change(release, refusal))
             .map_err(|refusal| keep_existing_config::explain_version(self.request, refusal))
             .map_err(|refusal| Refusal { attr: Some(self.runner.version_attr()), ..refusal })
     }

@@ -8,12 +8,15 @@ use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
 use super::decision_table::{Case, Cluster, Facts, Host};
-use super::{MemberPlan, Prior, upgrade};
+use super::{MemberPlan, Prior, membership, upgrade};
 use crate::advice::rebuild_command;
 use crate::attrs;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::{self, Inputs};
 use crate::host::files;
+
+/// The setting for the etcd release and how it is installed.
+const VERSION: &str = "version";
 
 /// Returns the known settings that cannot take a third value.
 fn settings(object: &Value) -> BTreeMap<&'static str, String> {
@@ -27,7 +30,7 @@ fn settings(object: &Value) -> BTreeMap<&'static str, String> {
     let list = |items: Vec<String>| Vec::from_iter(BTreeSet::from_iter(items)).join(", ");
     let hosts = member::network(object).map(|(ip, of)| vec![of.client_host(ip), of.peer_host(ip)]);
     let all = [
-        ("version", version),
+        (VERSION, version),
         ("user", systemd::user_of(object)),
         ("address", hosts.ok().map(list)),
         ("directories", Some(member::storage_dirs(object).join(", "))),
@@ -37,6 +40,38 @@ fn settings(object: &Value) -> BTreeMap<&'static str, String> {
 }
 
 impl MemberPlan<'_> {
+    /// Corrects the advice for a member that is too old to join, if another member's change of
+    /// version is unfinished. The running version alone may be a third value for that member, for
+    /// example from a package, so the advice names the end of that change that lets this one join.
+    pub(super) fn advise_end_of_open_change(&self, release: &str, refusal: Refusal) -> Refusal {
+        let Some(cluster) = self.request.cluster else { return refusal };
+        let peers = membership::peer_versions(self.request);
+        let lets_member_join = |end: &&Value| {
+            let other = attrs::text(end, self.runner.version_attr()).unwrap_or_default();
+            upgrade::minor_of(other) > upgrade::minor_of(release)
+                && upgrade::may_join(self.runner.kind(), other, &peers).is_ok()
+        };
+        for changing in cluster.members.values() {
+            let (Some(recorded), Some(target)) = (&changing.recorded, &changing.target) else {
+                continue;
+            };
+            if settings(recorded).get(VERSION) == settings(target).get(VERSION) {
+                continue;
+            }
+            let Some(end) = [recorded, target].into_iter().find(lets_member_join) else { continue };
+            let Some(version) = settings(end).remove(VERSION) else { continue };
+            let Ok(member) = member::name(end) else { continue };
+            let help = format!(
+                "An earlier apply did not finish changing the version of {member}. Configure etcd \
+                 {version} and apply, so that the new member joins with it. Then downgrade in a \
+                 separate plan."
+            );
+            let next = NextStep::FinishChange { member, settings: [(VERSION, version)].into() };
+            return refusal.diagnostic.help(help).next(next).into();
+        }
+        refusal
+    }
+
     /// Returns the member's case, or refuses a setting that no member has or is changing to.
     pub(super) fn case_during_open_change(
         &self,

@@ -478,26 +478,23 @@ async fn leftover_manifest_starts_only_after_recreated_members_have_stopped() {
     }
 }
 
-/// A known issue and its workaround: each of the two refusals advises what the other one refuses.
+/// The running version from a package would be a third value for m1, so the advice also names how
+/// etcd is installed. It works whichever of the two refusals comes first.
 #[tokio::test(start_paused = true)]
-async fn failed_downgrade_beside_a_reinstalled_host_can_be_reverted() {
-    let newest = |of: &mut Desired| (of.is_systemd, of.release) = (true, 2);
-    scenario_from(5, newest, |run| {
-        Box::pin(async move {
-            let previous = run.desired.clone();
-            reinstall(run, 2);
-            (run.desired.release, run.desired.layout) = (1, Layout::Package);
-            let failed = run.apply(target(&run.desired.addr_of("m1")), FOREVER).await?;
-            assert_eq!(failed.status, ApplyStatus::Partial, "{}", text(&failed.diagnostics));
-            assert_refused(run, PlanOptions::default(), "New member is older").await?;
-            run.desired.release = previous.release;
-            assert_refused(run, PlanOptions::default(), "Another change is unfinished").await?;
-            run.desired = previous;
-            let result = run.apply(PlanOptions::default(), FOREVER).await?;
-            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
-            assert_eq!(run.simulation.healthy().len(), 5);
-            Ok(())
-        })
-    })
-    .await;
+async fn advice_ends_a_failed_downgrade_beside_a_reinstalled_host() {
+    for (release, advice) in
+        [(1, "Configure etcd 3.7.4 without a package"), (2, "Another change is unfinished")]
+    {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(5, true, 2, trace.clone());
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        reinstall(&mut run, 2);
+        run.desired.release = 1;
+        run.desired.layout = Layout::Package;
+        let failed = run.apply(target(&run.desired.addr_of("m1")), FOREVER).await.unwrap();
+        assert_eq!(failed.status, ApplyStatus::Partial, "{}", text(&failed.diagnostics));
+        run.desired.release = release;
+        assert_refused(&mut run, PlanOptions::default(), advice).await.unwrap();
+        assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
+    }
 }
