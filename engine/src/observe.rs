@@ -94,7 +94,8 @@ pub async fn observe(
             // These objects were observed as new before the rename was detected. Discard those
             // results, so that the next wave refreshes the objects from their prior state.
             renamed.keys().chain(renamed.values()).for_each(|of| drop(observed.objects.remove(of)));
-            observed.renamed.extend(renamed);
+            // An object can move again in a later wave, so keep its address in the state.
+            observed.renamed.clone_from(&prior.moved_from);
             continue;
         }
         let failed = observed.failed.keys().cloned().collect();

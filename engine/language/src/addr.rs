@@ -42,6 +42,11 @@ impl ModuleInstance {
         ModulePath(self.0.iter().map(|(name, _)| name.clone()).collect())
     }
 
+    /// Returns true if an object is in this module instance, or in a module that it calls.
+    pub fn contains(&self, addr: &InstanceAddr) -> bool {
+        addr.module.0.starts_with(&self.0)
+    }
+
     /// Returns the address of an instance of a child module.
     pub fn child(&self, call: Text, key: Option<Key>) -> ModuleInstance {
         let mut calls = self.0.clone();

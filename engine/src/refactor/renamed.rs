@@ -3,7 +3,7 @@
 //! An old and a new object with the same type, host and files are the same object. Otherwise,
 //! destroying the old one would delete the files of the new one. The same holds for packages,
 //! users, directories and units. Objects without files, such as a CA, also move with the rest of
-//! their module.
+//! their module. If the old module is no longer configured, all of its objects move.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +55,40 @@ pub(crate) fn renamed(
             found.entry(to).or_insert(from);
         }
     }
+    for (old, new) in &modules {
+        found.extend(rest_of_module(state, wanted, &found, old, new));
+    }
     found
+}
+
+/// Returns the moves of the objects that a renamed module would leave behind, because the same edit
+/// changes or removes them. At their old addresses, they would look like a second cluster.
+fn rest_of_module(
+    state: &State,
+    wanted: &BTreeMap<InstanceAddr, Value>,
+    found: &BTreeMap<InstanceAddr, InstanceAddr>,
+    old: &ModuleInstance,
+    new: &ModuleInstance,
+) -> BTreeMap<InstanceAddr, InstanceAddr> {
+    let mut rest = BTreeMap::new();
+    // Only some objects have moved out of a module that is still configured.
+    if wanted.keys().any(|addr| old.contains(addr)) {
+        return rest;
+    }
+    let moved: BTreeSet<&InstanceAddr> = found.values().collect();
+    for from in state.objects.keys().filter(|addr| addr.deposed.is_none()) {
+        let Some(nested) = from.module.0.strip_prefix(old.0.as_slice()) else { continue };
+        let module = ModuleInstance([new.0.as_slice(), nested].concat());
+        let to = InstanceAddr { module, ..from.clone() };
+        // The other module has objects of its own, so it is not this module under a new name.
+        if state.objects.contains_key(&to) {
+            return BTreeMap::new();
+        }
+        if !moved.contains(from) && !found.contains_key(&to) {
+            rest.insert(to, from.clone());
+        }
+    }
+    rest
 }
 
 /// Pairs the only instance of a block with index 0, where `count` was added or removed.
