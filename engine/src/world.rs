@@ -110,6 +110,11 @@ pub enum Query {
         /// The absolute path.
         path: String,
     },
+    /// The names of a directory's entries of all kinds. [`Reply::Names`] or `Absent`.
+    Names {
+        /// The absolute path.
+        path: String,
+    },
     /// The file system that holds a path, or would hold it. [`Reply::Disk`], or `Absent` if the
     /// host cannot tell.
     Disk {
@@ -290,6 +295,8 @@ pub enum Reply {
         /// The number of free bytes on the disk.
         free: u64,
     },
+    /// The names of a directory's entries, in any order.
+    Names(Vec<String>),
     /// A file system.
     Disk(Disk),
     /// A systemd unit.

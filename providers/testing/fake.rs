@@ -315,6 +315,14 @@ impl Fake {
                 Ok(Reply::Listing { files: names.map(file).collect(), free: u64::MAX })
             }
             Query::Listing { path } => Ok(list_wal(&world, path).unwrap_or(Reply::Absent)),
+            Query::Names { path } => {
+                let prefix = format!("{path}/");
+                let paths = world.files.keys().chain(world.directories.keys());
+                let below = paths.filter_map(|entry| entry.strip_prefix(&prefix));
+                let names: std::collections::BTreeSet<&str> =
+                    below.filter_map(|rest| rest.split('/').next()).collect();
+                Ok(Reply::Names(names.into_iter().map(str::to_owned).collect()))
+            }
             Query::Disk { path } => {
                 let disk =
                     world.disks.iter().rfind(|(mount, _)| path::below(path, mount).is_some());

@@ -100,6 +100,7 @@ impl Directory {
         match query {
             Query::File { path, content } => self.file(path, content),
             Query::Directory { path } => self.directory(path),
+            Query::Names { path } => self.names(path),
             Query::Process { .. }
             | Query::Executable { .. }
             | Query::Readers { .. }
@@ -137,6 +138,19 @@ impl Directory {
         let mode = metadata.mode() & 0o7777;
         let content = wanted.then(|| Arc::from(bytes));
         Ok(Reply::File(FileReply { mode, owner, group, sha256, content }))
+    }
+
+    fn names(&self, path: &str) -> Result<Reply, WorldError> {
+        let Some((real, metadata)) = self.metadata(path)? else { return Ok(Reply::Absent) };
+        if !metadata.is_dir() {
+            return Ok(Reply::Absent);
+        }
+        let failed = |error: io::Error| self.failed(&format!("read {path}"), &error);
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&real).map_err(failed)? {
+            names.push(entry.map_err(failed)?.file_name().to_string_lossy().into_owned());
+        }
+        Ok(Reply::Names(names))
     }
 
     fn directory(&self, path: &str) -> Result<Reply, WorldError> {

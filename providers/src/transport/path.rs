@@ -60,6 +60,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     let (Query::File { path, .. }
     | Query::Directory { path }
     | Query::Listing { path }
+    | Query::Names { path }
     | Query::Readers { path, .. }
     | Query::Locked { path }
     | Query::Usage { path, .. }

@@ -157,6 +157,18 @@ async fn listing_reports_files_and_free_space() {
 }
 
 #[tokio::test]
+async fn names_include_subdirectories() {
+    let root = tempfile::tempdir().unwrap();
+    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    std::fs::create_dir_all(root.path().join("data/two words")).unwrap();
+    let queries = ["/none", "/data", "/data/two words"];
+    let queries = queries.map(|path| Query::Names { path: path.into() });
+    let replies = hosts.ask(&host, queries.into()).await.unwrap();
+    let names = vec!["two words".to_owned()];
+    assert_eq!(replies, [Reply::Absent, Reply::Names(names), Reply::Names(Vec::new())]);
+}
+
+#[tokio::test]
 async fn file_names_cannot_forge_replies() {
     use std::os::unix::ffi::OsStrExt as _;
     let root = tempfile::tempdir().unwrap();

@@ -51,6 +51,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             }
             Query::User { name } => commands.push(format!("user {index} {}", sh::quote(name))),
             Query::Listing { path } => commands.push(format!("listing {index} {}", word(path))),
+            Query::Names { path } => commands.push(format!("names {index} {}", word(path))),
             Query::MissingMount { path } => {
                 commands.push(format!("missing_mount {index} {}", word(path)));
             }
@@ -318,6 +319,13 @@ impl<'a> ScriptOutput<'a> {
         Some(())
     }
 
+    fn names(&self, index: usize) -> Reply {
+        let Some(encoded) = self.listed.get(&index) else { return Reply::Absent };
+        let bytes = decode(encoded).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        Reply::Names(text.split_terminator('\0').map(str::to_owned).collect())
+    }
+
     fn listing(&self, index: usize) -> Reply {
         let Some(&free) = self.free.get(&index) else { return Reply::Absent };
         let listed = self.listed.get(&index).and_then(|text| decode(text)).unwrap_or_default();
@@ -385,6 +393,7 @@ impl<'a> ScriptOutput<'a> {
                 .and_then(|text| usage(text))
                 .map_or(Reply::Absent, Reply::Usage)),
             Query::Listing { .. } => Ok(self.listing(index)),
+            Query::Names { .. } => Ok(self.names(index)),
             Query::Facts | Query::Http { .. } | Query::Api { .. } => {
                 Err(error::world("Unsupported query", format!("{host}: {query:?}"), ""))
             }

@@ -60,6 +60,13 @@ listing() {
         printf '\n'
     fi
 }
+names() {
+    if [ -d "$2" ]; then
+        printf 'e %s ' "$1"
+        find -H "$2" -mindepth 1 -maxdepth 1 -printf '%f\0' | base64 -w 0
+        printf '\n'
+    fi
+}
 # Prints the block size, the free and total blocks, and the free and total inodes for path $2.
 disk() {
     nearest "$2"
