@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::quorum::MemberIds;
@@ -35,6 +37,19 @@ pub struct Proposed<'a> {
     pub steps: &'a [Step],
 }
 
+/// What the host of a new cluster's member still has of an earlier cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EarlierData {
+    /// The new member.
+    pub member: InstanceAddr,
+    /// The name of its host.
+    pub host: String,
+    /// The paths of the data that was set aside, oldest first.
+    pub set_aside: Vec<String>,
+    /// The paths of the snapshots, oldest first.
+    pub snapshots: Vec<String>,
+}
+
 /// Finds problems of running clusters.
 #[async_trait::async_trait]
 pub trait Checks: Send + Sync {
@@ -46,6 +61,14 @@ pub trait Checks: Send + Sync {
         objects: &[Proposed<'_>],
         removals: &[&Step],
     ) -> Vec<Diagnostic>;
+
+    /// Searches the hosts of clusters whose members are all new. Returns a result for each host that
+    /// has earlier data, and for each one that could not be searched.
+    async fn earlier_data(
+        &self,
+        look: &dyn Look,
+        objects: &[Proposed<'_>],
+    ) -> Vec<Result<EarlierData, (InstanceAddr, WorldError)>>;
 
     /// Queries the objects' hosts, except those that have `failed`, at the Unix time `now`. Returns
     /// each finding with a member of the cluster that it concerns.

@@ -39,6 +39,36 @@ pub(crate) async fn preflight(inputs: &Inputs, plan: &Plan, look: &dyn Look) -> 
         return Vec::new();
     }
     let Some(checks) = &inputs.registry.checks else { return Vec::new() };
+    let removed = plan.objects.iter().filter(|object| object.change.action() == Action::Delete);
+    let removals: Vec<&Step> = removed.flat_map(|object| object.change.steps()).collect();
+    checks.preflight(look, &proposed(plan), &removals).await
+}
+
+/// Observes what earlier clusters have left on the hosts of the clusters that a plan may create.
+pub(crate) async fn find_earlier_data(
+    inputs: &Inputs,
+    plan: &Plan,
+    look: &dyn Look,
+    observed: &mut Observed,
+) {
+    let Some(checks) = &inputs.registry.checks else { return };
+    for result in checks.earlier_data(look, &proposed(plan)).await {
+        match result {
+            Ok(found) => observed.earlier_data.push(found),
+            Err((member, error)) => {
+                let detail = format!(
+                    "{}\nThe host may have the data or the snapshots of an earlier cluster.",
+                    error.detail
+                );
+                let warning = Diagnostic::warning("Cannot search for earlier data", detail);
+                observed.remarks.push((member.clone(), warning.about(member.to_string())));
+            }
+        }
+    }
+}
+
+/// Returns the objects that exist after a plan.
+fn proposed(plan: &Plan) -> Vec<Proposed<'_>> {
     let mut proposed = Vec::new();
     for object in &plan.objects {
         let change = &object.change;
@@ -46,7 +76,5 @@ pub(crate) async fn preflight(inputs: &Inputs, plan: &Plan, look: &dyn Look) -> 
         let steps = change.planned().map_or(&[][..], |planned| &planned.steps);
         proposed.push(Proposed { addr: &object.addr, before: change.before(), after, steps });
     }
-    let removed = plan.objects.iter().filter(|object| object.change.action() == Action::Delete);
-    let removals: Vec<&Step> = removed.flat_map(|object| object.change.steps()).collect();
-    checks.preflight(look, &proposed, &removals).await
+    proposed
 }

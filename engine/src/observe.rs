@@ -22,7 +22,7 @@ use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
-use crate::refactor::{Prior, reinstated, renamed};
+use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::resource::{Env, Seen};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
@@ -77,6 +77,7 @@ pub async fn observe(
     let ObserveContext { look, events, .. } = context;
     let mut observed = Observed::default();
     let mut declared = BTreeSet::new();
+    let removed = RemovedModules::of(&inputs.config);
     if !has_external_objects(inputs, state) {
         return Ok(observed);
     }
@@ -86,6 +87,8 @@ pub async fn observe(
         let state = &*reached;
         let mut desired = Desired::find(inputs, config_graph, state, &observed, options);
         let mut renamed = renamed(state, &desired.objects, &inputs.registry);
+        // A `removed` block says that the module has no successor.
+        renamed.retain(|_, from| !removed.contains(from));
         let reverted = reinstated(state, &desired.objects, &inputs.registry).into_iter();
         renamed.extend(reverted.filter(|(to, _)| !prior.moved_from.contains_key(to)));
         if !renamed.is_empty() {

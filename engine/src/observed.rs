@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::InstanceAddr;
+use crate::checks::EarlierData;
 use crate::clock_skew::ClockSkew;
 use crate::diag::Diagnostic;
 use crate::lost_host::ReturnedHost;
@@ -28,6 +29,8 @@ pub struct Observed {
     /// The lost hosts that have responded, by their keys in the state.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub returned: BTreeMap<Text, ReturnedHost>,
+    /// What earlier clusters have left on the hosts of clusters whose members are all new.
+    pub earlier_data: Vec<EarlierData>,
     /// Warnings and findings, each with the object it refers to.
     #[serde(skip)]
     pub remarks: Vec<(InstanceAddr, Diagnostic)>,

@@ -8,7 +8,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::files_in_use;
-use crate::inspect::preflight;
+use crate::inspect::{find_earlier_data, preflight};
 use crate::observe::{ObserveContext, observe, probe_members};
 use crate::observed::Observed;
 use crate::plan::{PlanOptions, Planning, make};
@@ -29,13 +29,14 @@ pub async fn prepare(
     let mut observed = observe(inputs, config_graph, state, options, context, diagnostics).await?;
     let before = diagnostics.clone();
     let mut planning = make(inputs, config_graph, state, &observed, options, diagnostics);
-    if let Ok(Planning { unprobed, .. }) = &planning
+    if let Ok(Planning { unprobed, plan, .. }) = &planning
         && !unprobed.is_empty()
     {
         let (members, remarks) =
             probe_members(inputs, config_graph, state, options, unprobed, context, &observed).await;
         observed.members = Some(members);
         observed.remarks.extend(remarks);
+        find_earlier_data(inputs, plan, context.look, &mut observed).await;
         // Discard the first plan's diagnostics: the second plan reports them more accurately.
         *diagnostics = before;
         planning = make(inputs, config_graph, state, &observed, options, diagnostics);

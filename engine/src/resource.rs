@@ -310,6 +310,12 @@ pub trait Resource: Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Names the keys in a stored object that only `quorate destroy` may delete, because data cannot
+    /// be recovered without them. The name completes a sentence: `the Kubernetes keys`.
+    fn irreplaceable_keys(&self, _object: &Value) -> Option<&'static str> {
+        None
+    }
+
     /// Returns true if an object waits for the members that it depends on to be healthy. If they
     /// are unhealthy, planning probes them and takes the results into account.
     fn waits_for_members(&self) -> bool {

@@ -38,7 +38,7 @@ async fn the_leader_comes_last() {
 async fn a_member_that_cannot_be_found_is_not_forgotten() {
     let bench = Bench::new();
     bench.apply(&members(&["h1"], "x").replace("each.key }", "sensitive(each.key) }")).await;
-    let refused = bench.plan("").await;
+    let refused = bench.run("", Goal::Destroy, false).await.unwrap_err();
     assert!(refused.contains("Cannot remove member: "), "{refused}");
 }
 

@@ -7,4 +7,6 @@ def stays: .change.actions | inside(["no-op", "update"]);
   "It removes or replaces \(length) members. Change one at a time."),
 ([.resource_changes[]? | select(.type == "pki_ca")] | group_by([.module_address, .name])[] |
   select(any(is_removed) and (any(stays) | not)) |
-  "It removes \(map(select(is_removed).address) | join(", ")), and no other CA stays that members and clients trust.")
+  "It removes \(map(select(is_removed).address) | join(", ")), and no other CA stays that members and clients trust."),
+(.summary.clusters[] | select(.earlier_data | length > 0) |
+  "It creates an empty \(.name), although \(.earlier_data | map(.host) | join(", ")) has data of an earlier cluster.")

@@ -8,7 +8,7 @@ variable "members" {
 
   validation {
     condition     = try(length(keys(var.members)), 0) > 0
-    error_message = "A cluster needs at least one member, in a map such as { infra0 = \"10.0.0.6\" }."
+    error_message = "A cluster needs at least one member, in a map such as { infra0 = \"10.0.0.6\" }. To delete a cluster, run `quorate destroy -target=module.NAME`. To stop managing it, replace the module with a `removed` block."
   }
   validation {
     condition     = alltrue([for member in var.members : can(cidrhost("${try(member.address, member)}/32", 0)) || can(cidrhost("${try(member.address, member)}/128", 0))])

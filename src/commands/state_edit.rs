@@ -10,7 +10,8 @@ use quorate_engine::suggest::did_you_mean;
 use crate::args::LockArgs;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
-use crate::session::lock_state;
+use crate::review::SealedKeys;
+use crate::session::{lock_state, registry};
 
 /// Arguments of `state mv`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -110,10 +111,15 @@ pub fn rm(context: &mut Context, args: &RemoveArgs) -> Result<Exit, Stop> {
     }
     found.sort();
     found.dedup();
+    if let Some(warning) = dropped_keys(&locked, &found, args.dry_run) {
+        context.diagnostics.push(warning);
+        context.report_warnings()?;
+    }
     let verb = if args.dry_run { "Would remove" } else { "Removed" };
     if !args.dry_run {
-        let entries = found.iter().map(|addr| Entry::Gone { addr: addr.clone() });
-        record(&mut locked, &entries.collect::<Vec<_>>())?;
+        let mut entries = abandoned_restores(locked.state(), &found);
+        entries.extend(found.iter().map(|addr| Entry::Gone { addr: addr.clone() }));
+        record(&mut locked, &entries)?;
     }
     // Deposed objects are removed with their instance, so list each instance once.
     found = found.iter().map(InstanceAddr::instance).collect();
@@ -126,6 +132,52 @@ pub fn rm(context: &mut Context, args: &RemoveArgs) -> Result<Exit, Stop> {
         context.ui.line(format_args!("Successfully removed {count} resource instance(s)."))?;
     }
     Ok(Exit::Success)
+}
+
+/// Returns the entries that drop the unfinished restores of the clusters whose members are all
+/// removed. The record of any other cluster leaves the state with its last member.
+fn abandoned_restores(state: &State, removed: &[InstanceAddr]) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    for record in &state.clusters {
+        let Some(restore) = record.unfinished_restore() else { continue };
+        let members = state.members_of(record, &registry());
+        if !members.is_empty() && members.iter().all(|member| removed.contains(member)) {
+            entries.push(Entry::ClusterGone { id: restore.cluster_id.clone() });
+        }
+    }
+    entries
+}
+
+/// Warns about the keys that leave the state with these objects, and says how to export them.
+fn dropped_keys(
+    locked: &LockedState,
+    removed: &[InstanceAddr],
+    is_dry_run: bool,
+) -> Option<Diagnostic> {
+    let registry = registry();
+    let keys_of = |addr: &InstanceAddr| {
+        let stored = locked.state().objects.get(addr)?;
+        SealedKeys::of(addr, &stored.value_or_text(addr, &registry))
+    };
+    let dropped: Vec<SealedKeys> = removed.iter().filter_map(keys_of).collect();
+    if dropped.is_empty() {
+        return None;
+    }
+    let mut detail = "The state may have the only copy of:".to_owned();
+    let mut help = if is_dry_run {
+        "To keep a copy, run this first:".to_owned()
+    } else {
+        format!(
+            "The previous state stays in {} only until the next change. To keep a copy of the \
+             keys, put it back now with `quorate state push -force FILE`, and run:",
+            locked.backup().display()
+        )
+    };
+    for keys in dropped {
+        detail.push_str(&format!("\n  - {}", keys.description));
+        help.push_str(&format!("\n  {}", keys.export_command));
+    }
+    Some(Diagnostic::warning("Keys leave the state", detail).help(help))
 }
 
 /// Returns the objects at or under an address. Fails if there are none.

@@ -21,6 +21,7 @@ use ChangeKind::*;
 pub enum ChangeKind {
     Create,
     Destroy,
+    StopManaging,
     Upgrade,
     Downgrade,
     ReplaceMember,
@@ -56,6 +57,7 @@ pub fn changes(
     is_complete: bool,
 ) -> Vec<Change> {
     let mut all = membership(members, probed, is_complete);
+    all.extend(stop_managing(members));
     let own = members
         .iter()
         .flat_map(|of| of_member(of, objects).into_iter().map(|it| (it, host_of(of))));
@@ -142,6 +144,17 @@ fn membership(
         (ReplaceMember, format!("Replace {}: it rejoins and copies the data", named(member)))
     });
     change.into_iter().chain(rebuilt).collect()
+}
+
+/// Describes the effect of a `removed` block on the cluster.
+fn stop_managing(members: &[&PlannedObject]) -> Option<Described> {
+    let is_forgotten = |member: &&PlannedObject| member.change.action() == Action::Forget;
+    if members.is_empty() || !members.iter().all(is_forgotten) {
+        return None;
+    }
+    let names = named(members);
+    let text = format!("Stop managing the cluster of {names}. Nothing changes on its hosts.");
+    Some((StopManaging, text))
 }
 
 /// Describes the changes to a member that stays.

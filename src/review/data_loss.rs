@@ -1,10 +1,9 @@
 //! Finds the data that a plan deletes irrecoverably, or takes out of use.
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
-use quorate_engine::schema::Attr;
 use quorate_engine::world::Op;
 
-use super::schemas::schema;
+use super::SealedKeys;
 use crate::text::some_of;
 
 /// Lists the directory trees and the keys that the plan permanently deletes.
@@ -32,17 +31,16 @@ fn on_hosts(plan: &Plan, describe: fn(&Op) -> Option<String>) -> Vec<String> {
 
 /// Describes the key that is lost with an object, if the state holds its only copy.
 fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<String> {
-    let is_destroyed = matches!(object.change.action(), Action::Delete | Action::Replace);
-    let before = object.change.before()?;
-    let is_there = |attr: &Attr| before.attr(attr.name).is_some_and(|value| !value.is_null());
-    let attrs = &schema(&object.addr.block.kind)?.attrs;
-    let mut sealed = attrs.iter().filter(|attr| attr.is_sealed);
-    let addr = (is_destroyed && sealed.any(is_there)).then_some(&object.addr)?;
+    if !matches!(object.change.action(), Action::Delete | Action::Replace) {
+        return None;
+    }
+    let addr = &object.addr;
+    let keys = SealedKeys::of(addr, object.change.before()?)?;
     let successor = plan.objects.iter().find(|new| {
         let is_similar =
             new.addr.block.kind == addr.block.kind && new.addr.config() != addr.config();
         is_similar && new.change.action() == Action::Create
     });
     let hint = successor.map_or("", |_| " (to rename it instead, first run `quorate state mv`)");
-    Some(format!("the private key of {addr}{hint}"))
+    Some(format!("{}{hint}", keys.description))
 }

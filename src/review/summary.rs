@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::ModuleInstance;
+use quorate_engine::checks::EarlierData;
 use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
 use quorate_engine::quorum::ClusterCondition;
 use serde::Serialize;
@@ -10,7 +11,7 @@ use serde::Serialize;
 use super::changes::{Change, ChangeKind, changes};
 use super::rollout::{self, Turn};
 use super::schemas::is_member;
-use super::{ca_rotation, data_loss, folded, grouped};
+use super::{SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped};
 use crate::text::{count, some_of};
 
 /// A label and its lines. Views omit a field without lines.
@@ -25,6 +26,7 @@ pub struct Summary {
     warnings: Vec<String>,
     set_aside: Vec<String>,
     deleted: Vec<String>,
+    forgotten_keys: Vec<SealedKeys>,
 }
 
 #[derive(Serialize)]
@@ -35,6 +37,7 @@ struct ClusterSummary {
     changes: Vec<Change>,
     order: Vec<Turn>,
     downtime: Option<String>,
+    earlier_data: Vec<EarlierData>,
 }
 
 impl Summary {
@@ -50,6 +53,7 @@ impl Summary {
             warnings: BTreeSet::from_iter(warnings).into_iter().map(str::to_owned).collect(),
             set_aside: data_loss::set_aside(plan),
             deleted: data_loss::deleted(plan),
+            forgotten_keys: SealedKeys::forgotten_by(plan),
         }
     }
 
@@ -59,9 +63,24 @@ impl Summary {
         let mut fields = Vec::from_iter(self.clusters.iter().flat_map(ClusterSummary::fields));
         let deleted = self.deleted.iter().map(|what| format!("Permanently deleted: {what}"));
         let mut losses = Vec::from_iter(deleted);
+        for keys in &self.forgotten_keys {
+            losses.push(format!(
+                "The state loses {}. Unless you have a copy, run this before you apply:",
+                keys.description
+            ));
+            losses.push(format!("  {}", keys.export_command));
+        }
+        let old_data: Vec<String> = (self.clusters.iter())
+            .flat_map(|cluster| earlier_data::lines(&cluster.earlier_data))
+            .collect();
         let has_changes = self.clusters.iter().any(|cluster| !cluster.changes.is_empty());
         if has_changes || !self.other_changes.is_empty() {
-            losses.extend(losses.is_empty().then(|| "None".to_owned()));
+            if !old_data.is_empty() {
+                losses.push("The old data is kept, but clients will not see it".to_owned());
+            }
+            if losses.is_empty() {
+                losses.push("None".to_owned());
+            }
             fields.push(("Other", self.other_changes.clone()));
             fields.push(("Safeguards", self.safeguards.clone()));
             fields.push((
@@ -69,7 +88,11 @@ impl Summary {
                 Vec::from_iter(self.warnings.first().map(|_| self.warnings.join("; "))),
             ));
         }
-        fields.extend([("Set aside", self.set_aside.clone()), ("Data loss", losses)]);
+        fields.extend([
+            ("Set aside", self.set_aside.clone()),
+            ("Old data", old_data),
+            ("Data loss", losses),
+        ]);
         fields.retain(|(_, lines)| !lines.is_empty());
         fields
     }
@@ -111,8 +134,11 @@ impl ClusterSummary {
         };
         let name = if module.0.is_empty() { "etcd".to_owned() } else { module.to_string() };
         let order = rollouts.flat_map(rollout::turns).collect();
-        (probed.is_some() || !changes.is_empty() || !in_progress.is_empty())
-            .then_some(ClusterSummary { name, condition, in_progress, changes, order, downtime })
+        let earlier_data = plan.earlier_data.iter().filter(|found| found.member.module == *module);
+        let earlier_data = earlier_data.cloned().collect();
+        (probed.is_some() || !changes.is_empty() || !in_progress.is_empty()).then_some(
+            ClusterSummary { name, condition, in_progress, changes, order, downtime, earlier_data },
+        )
     }
 
     fn fields(&self) -> [Field; 5] {
@@ -174,6 +200,7 @@ pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
             Action::Create => "add",
             Action::Replace => "replace",
             Action::Delete => "remove",
+            Action::Forget => "stop managing",
             _ => return None,
         };
         Some((verb, change.after().or(change.before())?.attr("node_name")?.as_str()?))

@@ -10,6 +10,7 @@ mod client_certificates;
 mod compatibility;
 mod completion;
 mod deposed;
+mod destruction;
 mod hardening;
 mod history;
 mod identity;

@@ -289,3 +289,36 @@ async fn change_from_static_pods_to_systemd_is_refused() {
     let systemd = systemd.replace("kubernetes_version = \"1.34.1\"", "");
     golden("running-other-type", &cluster.plan(&systemd, Goal::Converge, NOW).await);
 }
+
+#[tokio::test]
+async fn deleted_module_is_refused_and_removed_module_is_summarized() {
+    let cluster = Cluster::running().await;
+    golden("running-deleted", &cluster.plan("", Goal::Converge, NOW).await);
+    let removed = "removed {\n  from = module.etcd\n  lifecycle { destroy = false }\n}\n";
+    golden("running-removed", &cluster.plan(removed, Goal::Converge, NOW).await);
+}
+
+#[tokio::test]
+async fn member_is_removed_from_a_renamed_module() {
+    let cluster = Cluster::running().await;
+    let edited = hcl("")
+        .replace("module \"etcd\"", "module \"prod\"")
+        .replace(", infra2 = \"10.0.0.8\"", "");
+    golden("running-renamed-smaller", &cluster.plan(&edited, Goal::Converge, NOW).await);
+}
+
+#[tokio::test]
+async fn new_cluster_beside_earlier_data_names_restore() {
+    let cluster = Cluster::of(&MEMBERS);
+    for (host, path) in [
+        (0, "/var/lib/etcd/member-20251230T120000Z/snap/db"),
+        (0, "/var/backups/etcd/etcd-20251228T020000Z.db"),
+        (1, "/var/backups/etcd/etcd-20251229T020000Z.db"),
+        (1, "/var/backups/etcd/before-change-20251230T115900Z.db"),
+        (2, "/var/backups/etcd/.first-success"),
+    ] {
+        cluster.fakes[host].put(path, 0o600, b"");
+    }
+    let plan = cluster.plan(&hcl(""), Goal::Converge, NOW).await;
+    golden("earlier-data", &plan[plan.find("── Summary").unwrap()..]);
+}

@@ -56,6 +56,17 @@ impl ModuleInstance {
 }
 
 impl ModulePath {
+    /// Returns the path of a module that is given relative to this one.
+    pub fn join(&self, relative: &ModulePath) -> ModulePath {
+        ModulePath([self.0.as_slice(), relative.0.as_slice()].concat())
+    }
+
+    /// Returns true if an object is in any instance of this module, or in a module that it calls.
+    pub fn contains(&self, addr: &InstanceAddr) -> bool {
+        let calls = addr.module.0.iter().map(|(name, _)| name);
+        calls.take(self.0.len()).eq(&self.0)
+    }
+
     /// Returns the path of a child module.
     pub fn child(&self, call: Text) -> ModulePath {
         let mut calls = self.0.clone();

@@ -9,7 +9,7 @@ use crate::syntax::{Kind, Lexer};
 
 /// The block types allowed at the top level of a file.
 pub(crate) const TOP: &[&str] =
-    &["data", "import", "locals", "module", "output", "quorate", "resource", "variable"];
+    &["data", "import", "locals", "module", "output", "quorate", "removed", "resource", "variable"];
 
 /// Identifies one source text within [`Sources`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

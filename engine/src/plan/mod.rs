@@ -29,6 +29,7 @@ pub use schedule::{Job, Schedule, schedule};
 pub(crate) use targeting::Targeting;
 
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
+use crate::checks::EarlierData;
 use crate::diag::Diagnostic;
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::resource::{Planned, Registry, Rollback};
@@ -367,6 +368,8 @@ pub struct Plan {
     pub rollouts: Vec<Rollout>,
     /// The condition of each cluster that was probed, by its first member.
     pub conditions: BTreeMap<InstanceAddr, ClusterCondition>,
+    /// What earlier clusters have left on the hosts of the clusters that the plan bootstraps.
+    pub earlier_data: Vec<EarlierData>,
     /// The changed objects of built-in modules. Each has the values that its module wants reviewed
     /// instead of its attributes, or null.
     pub builtin: BTreeMap<InstanceAddr, Value>,

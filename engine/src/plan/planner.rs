@@ -3,6 +3,7 @@
 mod change;
 mod checks;
 mod deposed;
+mod destruction;
 mod existing_files;
 mod lost_hosts;
 mod machines;
@@ -12,6 +13,7 @@ mod member_types;
 mod members;
 mod orphans;
 mod passed_names;
+mod removed_modules;
 mod renewal;
 mod request;
 mod returned_hosts;
@@ -113,9 +115,10 @@ pub fn make(
     let has_restore = state.clusters.iter().any(|record| record.unfinished_restore().is_some());
     let desired = (is_partial || has_restore)
         .then(|| Desired::find(inputs, config_graph, &state, observed, options));
-    let targeting = desired.as_ref().map_or_else(Targeting::default, |desired| {
-        Targeting::of(options, inputs, config_graph, &state, desired, &failed)
-    });
+    let targeting = desired.as_ref().map_or_else(
+        || Targeting::everything(inputs),
+        |desired| Targeting::of(options, inputs, config_graph, &state, desired, &failed),
+    );
     if options.goal == Goal::Converge && member_types::are_mixed(inputs, &state) {
         let desired = Desired::find(inputs, config_graph, &state, observed, options);
         if let Some(error) = member_types::check(inputs, &state, &desired) {
@@ -132,7 +135,12 @@ pub fn make(
         ));
     }
     diagnostics.reported()?;
-    let lost_hosts = state.decode_lost_hosts(&inputs.registry);
+    let mut lost_hosts = state.decode_lost_hosts(&inputs.registry);
+    // What a removed module has left on a lost host is forgotten with it, and never cleaned up.
+    for lost in &mut lost_hosts {
+        lost.objects.retain(|object| !targeting.removed().contains(object.original));
+    }
+    lost_hosts.retain(|lost| !lost.objects.is_empty());
     let planner = || {
         let mut planner =
             Planner::new(inputs, config_graph, &state, &lost_hosts, observed, options, &targeting);
@@ -251,6 +259,10 @@ impl<'a> Planner<'a> {
             self.explain_existing_files(diagnostics);
             diagnostics.reported()?;
         }
+        if self.options.goal == Goal::Converge {
+            self.refuse_destruction(diagnostics);
+            diagnostics.reported()?;
+        }
         self.orphans(diagnostics);
         self.record_new_connections(&prior.state, reconnected);
         self.record_lost_hosts();
@@ -314,6 +326,8 @@ impl<'a> Planner<'a> {
             planning.plan.safeguards = safeguards;
             findings.into_iter().for_each(|finding| diagnostics.push(finding));
         }
+        // The objects of removed modules keep running, so the verifier has seen them as unchanged.
+        removed_modules::forget(&mut planning, state, inputs, self.targeting, diagnostics);
         diagnostics.reported().map(|()| planning)
     }
 
@@ -340,6 +354,10 @@ impl<'a> Planner<'a> {
         let first =
             self.clusters.iter().filter(|(addr, of)| of.members.keys().next() == Some(addr));
         plan.conditions = first.map(|(addr, of)| (addr.clone(), of.condition.clone())).collect();
+        // New members of a running cluster copy its data, so they do not start empty.
+        let bootstraps = |member| self.clusters.get(member).is_some_and(|cluster| cluster.is_new());
+        let earlier = self.observed.earlier_data.iter().filter(|found| bootstraps(&found.member));
+        plan.earlier_data = earlier.cloned().collect();
     }
 
     fn push(&mut self, object: PlannedObject, source: Source) {

@@ -11,6 +11,7 @@ use super::{Desired, Extent, Goal, PlanOptions, Target};
 use crate::addr::{ConfigAddr, InstanceAddr, Key};
 use crate::config_graph::ConfigGraph;
 use crate::evaluation::Inputs;
+use crate::refactor::RemovedModules;
 use crate::state::State;
 use crate::world::Host;
 use select::Selector;
@@ -18,7 +19,9 @@ use select::Selector;
 /// The scope of a plan. By default a plan covers everything.
 #[derive(Debug, Default)]
 pub struct Targeting {
-    /// True if the plan may skip objects. Otherwise the other fields are empty.
+    /// The modules whose objects no plan queries or changes.
+    removed: RemovedModules,
+    /// True if the plan may skip other objects. Otherwise the following fields are empty.
     is_partial: bool,
     extent: Extent,
     goal: Goal,
@@ -41,6 +44,11 @@ pub struct Targeting {
 }
 
 impl Targeting {
+    /// Returns the scope of a plan without `-target`, `-exclude` or unreachable hosts.
+    pub(crate) fn everything(inputs: &Inputs) -> Targeting {
+        Targeting { removed: RemovedModules::of(&inputs.config), ..Targeting::default() }
+    }
+
     /// Determines the scope of a plan. `failed` holds the unreachable hosts.
     pub(crate) fn of(
         options: &PlanOptions,
@@ -51,7 +59,7 @@ impl Targeting {
         failed: &BTreeSet<Host>,
     ) -> Targeting {
         match options.extent == Extent::All && failed.is_empty() {
-            true => Targeting::default(),
+            true => Targeting::everything(inputs),
             false => Selector::new(options, inputs, config_graph, state, desired, failed).select(),
         }
     }
@@ -76,7 +84,17 @@ impl Targeting {
                 matches_any(targets, addr) || (depends && self.goal == Goal::Destroy)
             }
         };
-        in_extent && !is_in(&self.kept, addr)
+        in_extent && !is_in(&self.kept, addr) && !self.removed.contains(addr)
+    }
+
+    /// Returns the instances of the configuration that the plan does not cover.
+    pub(crate) fn skipped(&self) -> impl Iterator<Item = &InstanceAddr> {
+        self.skipped.iter()
+    }
+
+    /// Returns the modules that the configuration has stopped managing.
+    pub(crate) fn removed(&self) -> &RemovedModules {
+        &self.removed
     }
 
     /// Returns true if all dependencies of a value are in scope.

@@ -1,11 +1,13 @@
 //! Moves the objects of the state to the addresses that the configuration has for them.
 
+mod removed;
 mod renamed;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(crate) use removed::RemovedModules;
 pub(crate) use renamed::{reinstated, renamed};
 
 use crate::addr::{ConfigAddr, DeposedKey, InstanceAddr};

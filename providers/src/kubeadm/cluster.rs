@@ -140,6 +140,11 @@ impl Resource for KubeadmCluster {
         Err(Diagnostic::error("Cannot replace the keys of the control plane", detail).into())
     }
 
+    /// The nodes have at most the current keys. Older snapshots need the earlier ones.
+    fn irreplaceable_keys(&self, object: &Value) -> Option<&'static str> {
+        Captured::of(object).sealed_keys().map(|_| "the Kubernetes keys")
+    }
+
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
         let prior = request.prior.unwrap_or(Value::NULL);

@@ -199,7 +199,7 @@ async fn members_keep_existing_config() {
     assert_eq!(bench.plan(&older).await.changes, [""; 0]);
     assert_eq!(bench.apply(&first).await.changes, [""; 0]);
     assert_eq!(simulation.started(), started);
-    let destroyed = bench.plan("").await;
+    let (destroyed, _) = bench.run("", quorate_engine::plan::Goal::Destroy, false).await;
     assert!(
         destroyed.warnings.contains("This plan destroys an adopted cluster"),
         "{}",

@@ -100,6 +100,8 @@ pub struct Module {
     pub calls: BTreeMap<Text, Arc<Call>>,
     /// `import` blocks.
     pub imports: Vec<Import>,
+    /// `removed` blocks.
+    pub removed: Vec<Removed>,
 }
 
 /// The `quorate` block.
@@ -293,6 +295,15 @@ impl Call {
     pub fn is_builtin(&self) -> bool {
         self.source.starts_with(load::BUILTIN)
     }
+}
+
+/// A `removed` block: the objects of a module leave the state, and stay on their hosts.
+#[derive(Debug)]
+pub struct Removed {
+    /// The module, relative to the one that contains the block. It stands for all its instances.
+    pub from: ModulePath,
+    /// The span of the `from` address.
+    pub span: Span,
 }
 
 /// An `import` block.

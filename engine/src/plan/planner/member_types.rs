@@ -10,6 +10,7 @@ use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::plan::Desired;
 use crate::quorum::{ObservedMember, group_into_clusters};
+use crate::refactor::RemovedModules;
 use crate::state::State;
 
 /// Returns true if the configuration and the state have more than one member type between them.
@@ -26,7 +27,9 @@ pub(super) fn are_mixed(inputs: &Inputs, state: &State) -> bool {
 /// of another type, because the two may have no name, address or host in common.
 pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option<Diagnostic> {
     let membership = |addr: &InstanceAddr| inputs.registry.membership(addr);
-    let addrs = state.objects.keys().chain(desired.objects.keys());
+    let unmanaged = RemovedModules::of(&inputs.config);
+    let stored = state.objects.keys().filter(|addr| !unmanaged.contains(addr));
+    let addrs = stored.chain(desired.objects.keys());
     let members = addrs.filter(|addr| membership(addr).is_some()).map(|addr| {
         let object = state.objects.get(addr);
         let stored = object.and_then(|stored| stored.value(addr, &inputs.registry));

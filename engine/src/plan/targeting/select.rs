@@ -64,7 +64,7 @@ impl<'a> Selector<'a> {
                 is_partial: true,
                 extent: options.extent.clone(),
                 goal: options.goal,
-                ..Targeting::default()
+                ..Targeting::everything(inputs)
             },
         };
         selector.scope.lost = selector.lost_hosts(failed);
@@ -273,7 +273,7 @@ impl<'a> Selector<'a> {
         let declared: HashSet<&InstanceAddr> = self.desired.places.values().collect();
         let mut stay = Vec::new();
         for addr in state.objects.keys() {
-            if declared.contains(addr) {
+            if declared.contains(addr) || self.scope.removed.contains(addr) {
                 continue;
             }
             if let Some(reason) = self.own_reason(addr) {

@@ -5,6 +5,7 @@ pub mod checks;
 mod cluster_checks;
 mod deadline;
 pub mod diagnosis;
+mod earlier_data;
 pub mod hashkv;
 mod host_checks;
 mod new_disks;

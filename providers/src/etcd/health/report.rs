@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::checks::{Checks, ClusterObject, Proposed};
+use quorate_engine::checks::{Checks, ClusterObject, EarlierData, Proposed};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
@@ -129,6 +129,14 @@ impl Checks for PlanChecks {
         removals: &[&Step],
     ) -> Vec<Diagnostic> {
         super::preflight::of_plan(look, objects, removals).await
+    }
+
+    async fn earlier_data(
+        &self,
+        look: &dyn Look,
+        objects: &[Proposed<'_>],
+    ) -> Vec<Result<EarlierData, (InstanceAddr, WorldError)>> {
+        super::earlier_data::find(look, objects).await
     }
 
     async fn run(

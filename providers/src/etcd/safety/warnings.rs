@@ -60,7 +60,7 @@ fn destroys_adopted_cluster(model: &Model<'_>) -> Option<Diagnostic> {
     let mut steps = adopted.flat_map(|member| member.object.steps());
     let consequence = match steps.any(|(_, step)| matches!(step.op, Op::RemoveTree { .. })) {
         true => "and deletes their data, certificates and settings",
-        false => "and sets aside the files that start them. Their data and certificates are kept",
+        false => "and deletes their certificates and settings. Their data is kept",
     };
     let (place, how) = match &*module {
         "" => ("this configuration", " with \"quorate state rm\".".to_owned()),

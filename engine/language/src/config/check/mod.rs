@@ -2,6 +2,7 @@
 
 mod import;
 mod names;
+mod removed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -153,6 +154,7 @@ impl Checker<'_> {
             self.call(call);
         }
         self.module.imports.iter().for_each(|import| self.import(import));
+        self.module.removed.iter().for_each(|removed| self.removed(removed));
     }
 
     fn variable(&mut self, name: &Text, variable: &Variable) {

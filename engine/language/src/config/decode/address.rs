@@ -1,5 +1,5 @@
 //! Decodes static references, which are read as addresses and never evaluated: the arguments of
-//! `depends_on` and `import`.
+//! `depends_on`, `import` and `removed`.
 
 use hcl::edit::Span as _;
 use hcl::edit::expr::{Expression, TraversalOperator};

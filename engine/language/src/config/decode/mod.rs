@@ -4,6 +4,7 @@ mod address;
 mod contents;
 mod import;
 mod quorate_block;
+mod removed;
 mod resource;
 mod unsupported;
 mod variable;
@@ -52,6 +53,7 @@ impl Decoder<'_> {
             "data" => self.resource(block, Mode::Data),
             "module" => self.call(block),
             "import" => self.import(block),
+            "removed" => self.removed(block),
             "quorate" => self.quorate(block),
             kind => self.unknown_block(&block, advice(kind, TOP)),
         }

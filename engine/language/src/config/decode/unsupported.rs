@@ -29,7 +29,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
         "Quorate does not support provisioners, because a plan cannot show their changes. Use \
          resources such as host_file and systemd_service instead.",
     ),
-    ("removed", "To stop managing an object, run \"quorate state rm ADDRESS\"."),
     ("replace_triggered_by", "To replace a resource, run \"quorate apply -replace=ADDRESS\"."),
     ("required_version", "Pin the version of Quorate where your pipeline installs it."),
     ("terraform", "Put the backend in a \"quorate\" block."),

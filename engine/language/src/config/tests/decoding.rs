@@ -230,11 +230,8 @@ fn refactoring_blocks() {
   A plan detects most renames. For the others, run \"quorate state mv FROM TO\".",
         ),
         (
-            "removed {\n  from = t.a[0]\n}\nimport {\n  to = data.t.a\n  id = \"x\"\n}\n",
-            "1:1: Unsupported block type
-  Blocks of type \"removed\" are not expected here.
-  To stop managing an object, run \"quorate state rm ADDRESS\".
-5:8: Invalid address
+            "import {\n  to = data.t.a\n  id = \"x\"\n}\n",
+            "2:8: Invalid address
   The import target must be the address of a managed resource, such as pki_ca.etcd or host_file.hosts[each.key].",
         ),
     ]);
@@ -256,4 +253,43 @@ fn settings() {
     let config = loaded(&[("main.hcl", "quorate {\n\n  backend \"local\" {}\n}\n")]).unwrap();
     assert!(load_errors("terraform {}\n").contains("\"quorate\" block"));
     assert_eq!(config.settings.backend.unwrap().label.as_deref(), Some("local"));
+}
+
+/// Returns a `removed` block with this address on line 2, and these lines after it.
+fn removed(from: &str, rest: &str) -> String {
+    format!("removed {{\n  from = {from}\n{rest}}}\n")
+}
+
+const KEEP: &str = "  lifecycle { destroy = false }\n";
+
+#[test]
+fn removed_block_names_a_module() {
+    let module = root(&removed("module.a.module.b", KEEP));
+    assert_eq!(module.removed[0].from.to_string(), "module.a.module.b");
+}
+
+#[test]
+fn misused_removed_block_is_reported_at_the_mistake() {
+    let declared = "module \"a\" {\n  source = \"builtin:etcd\"\n}\n";
+    let lifecycle = |body: &str| removed("module.a", &format!("  lifecycle {{ {body} }}\n"));
+    for (text, expected) in [
+        (removed("t.a", KEEP), "2:10: Only modules can be removed"),
+        (removed("module.a.t.a", KEEP), "2:10: Only modules can be removed"),
+        (removed("data.t.a", KEEP), "2:10: Only modules can be removed"),
+        (removed("module.a[0]", KEEP), "2:10: Module instance keys not allowed"),
+        (removed("\"module.a\"", KEEP), "2:10: Invalid address"),
+        (removed("module", KEEP), "2:10: Invalid address"),
+        (removed("module.a", KEEP) + declared, "2:10: Removed module still exists"),
+        (removed("module.a", ""), "1:1: A removed block cannot destroy"),
+        (removed("module.a", &KEEP.repeat(2)), "4:3: Duplicate block"),
+        (lifecycle("destroy = true"), "3:25: A removed block cannot destroy"),
+        (lifecycle("destroy = null"), "3:25: A removed block cannot destroy"),
+        (lifecycle("destroy = var.x"), "3:25: Variables not allowed"),
+        (lifecycle(""), "3:3: Missing required argument"),
+        (format!("removed {{\n{KEEP}}}\n"), "1:1: Missing required argument"),
+    ] {
+        let errors = super::load_errors(&text);
+        assert!(errors.starts_with(&format!("main.hcl:{expected}\n")), "{text}{errors}");
+        assert_eq!(errors.matches("main.hcl:").count(), 1 + errors.matches("is at").count());
+    }
 }

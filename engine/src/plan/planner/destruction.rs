@@ -1,0 +1,168 @@
+//! Only `quorate destroy` destroys a cluster, or deletes keys that its data is useless without.
+//!
+//! A deleted block, a bad merge and a wrong `count` all look the same to a plan, and a pipeline
+//! applies them without a prompt.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Planner;
+use crate::addr::{InstanceAddr, ModuleInstance, shell_quoted};
+use crate::diag::{Diagnostic, Diagnostics};
+use crate::quorum::{ObservedCluster, ObservedMember, block_of, group_into_clusters};
+
+impl Planner<'_> {
+    /// Refuses a plan that would destroy a cluster or delete irreplaceable keys. The declared
+    /// objects must have been planned.
+    pub(super) fn refuse_destruction(&self, diagnostics: &mut Diagnostics) {
+        let deleted: Vec<&InstanceAddr> =
+            self.state.objects.keys().filter(|addr| self.is_deleted(addr)).collect();
+        if deleted.is_empty() {
+            return;
+        }
+        let mut doomed_modules = BTreeSet::new();
+        for cluster in self.unconfigured_clusters() {
+            // With -target, or with an unreachable host, the plan deletes only a part of the
+            // cluster. That part can be its CA or its quorum.
+            if deleted.iter().any(|addr| is_part_of(addr, &cluster)) {
+                diagnostics.push(self.cluster_refusal(&cluster));
+                doomed_modules.extend(cluster.members.into_keys().map(|member| member.module));
+            }
+        }
+        // The keys of a cluster that was just reported need no error of their own.
+        for addr in deleted.into_iter().filter(|addr| !doomed_modules.contains(&addr.module)) {
+            if let Some(keys) = self.irreplaceable_keys(addr) {
+                diagnostics.push(self.keys_refusal(addr, keys));
+            }
+        }
+    }
+
+    fn declared(&self) -> impl Iterator<Item = &InstanceAddr> {
+        self.visited.iter().chain(self.targeting.skipped())
+    }
+
+    /// Returns true if the plan deletes an object because the configuration no longer has it.
+    fn is_deleted(&self, addr: &InstanceAddr) -> bool {
+        let is_declared = self.visited.contains(addr) || !self.targeting.covers(addr);
+        !is_declared && self.targeting.covers_stored(addr)
+    }
+
+    fn irreplaceable_keys(&self, addr: &InstanceAddr) -> Option<&'static str> {
+        let registry = &self.inputs.registry;
+        let object = self.state.objects.get(addr)?.value(addr, registry)?;
+        registry.find_resource(&addr.block.kind)?.irreplaceable_keys(&object)
+    }
+
+    /// Returns the clusters in the state of which the configuration has no member.
+    fn unconfigured_clusters(&self) -> Vec<ObservedCluster> {
+        let registry = &self.inputs.registry;
+        let is_member = |addr: &InstanceAddr| registry.membership(addr).is_some();
+        let mut members: BTreeMap<InstanceAddr, ObservedMember> = BTreeMap::new();
+        for (addr, stored) in &self.state.objects {
+            let Some(membership) = registry.membership(addr) else { continue };
+            if self.targeting.removed().contains(addr) {
+                continue;
+            }
+            let stored = stored.value(addr, registry);
+            let member = ObservedMember { stored, ..self.state.recorded_member(addr) };
+            let key = member.stored.as_ref().and_then(|attrs| membership.member_key(attrs));
+            // Without a peer URL or an ID, nothing says that the object is in a cluster.
+            if key.is_some() || member.id.is_some() {
+                members.insert(addr.clone(), member);
+            }
+        }
+        for object in self.plan.objects.iter().filter(|object| is_member(&object.addr)) {
+            let member = members.entry(object.addr.clone()).or_default();
+            member.desired = object.change.after().cloned();
+        }
+        // After all members were replaced or restored elsewhere, the old ones share no URL or ID
+        // with the new ones. Their block is what shows that the cluster goes on.
+        let configured_blocks: BTreeSet<_> =
+            self.declared().filter(|addr| is_member(addr)).map(block_of).collect();
+        let mut clusters = group_into_clusters(&members, &|addr| registry.membership(addr));
+        clusters.retain(|cluster| {
+            !cluster.members.keys().any(|addr| configured_blocks.contains(&block_of(addr)))
+        });
+        clusters
+    }
+
+    /// Returns an object's module, if the configuration has nothing of that module instance.
+    fn deleted_module<'o>(&self, addr: &'o InstanceAddr) -> Option<&'o ModuleInstance> {
+        let module = &addr.module;
+        if module.0.is_empty() || self.declared().any(|declared| module.contains(declared)) {
+            return None;
+        }
+        Some(module)
+    }
+
+    fn cluster_refusal(&self, cluster: &ObservedCluster) -> Diagnostic {
+        let members: Vec<&InstanceAddr> = cluster.members.keys().collect();
+        let addresses = self.addresses_of(&members);
+        let detail = format!(
+            "The configuration no longer has any member of the cluster in {}. Only `quorate \
+             destroy` destroys a cluster. Nothing was changed.",
+            addresses.join(", ")
+        );
+        let help = self.ways_out(&members, "To stop the members and delete their data");
+        Diagnostic::error("Plan would destroy a cluster", detail).help(help)
+    }
+
+    fn keys_refusal(&self, addr: &InstanceAddr, keys: &str) -> Diagnostic {
+        let detail = format!(
+            "The configuration no longer has {addr}, which holds {keys}. The state may have their \
+             only copy, and snapshots are useless without them. Nothing was changed."
+        );
+        let help = self.ways_out(&[addr], "To destroy it and delete the keys");
+        Diagnostic::error("Plan would delete irreplaceable keys", detail).help(help)
+    }
+
+    /// Returns the addresses by which a command names these objects: their module if all of it is
+    /// gone from the configuration, and otherwise their own.
+    fn addresses_of(&self, objects: &[&InstanceAddr]) -> Vec<String> {
+        let address = |addr: &&InstanceAddr| match self.deleted_module(addr) {
+            Some(module) => module.to_string(),
+            None => addr.instance().to_string(),
+        };
+        objects.iter().map(address).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Returns the advice for objects that a plan must not delete, the most harmless first.
+    fn ways_out(&self, objects: &[&InstanceAddr], to_destroy: &str) -> String {
+        let addresses: Vec<String> = self.addresses_of(objects).iter().map(shell_quoted).collect();
+        let targets: Vec<String> = addresses.iter().map(|addr| format!("-target={addr}")).collect();
+        format!(
+            "If this is a mistake, revert the change. After a rename, run `quorate state mv OLD \
+             NEW`.\n{}\n{to_destroy}, run:\n  quorate destroy {}",
+            self.how_to_stop_managing(objects, &addresses.join(" ")),
+            targets.join(" ")
+        )
+    }
+
+    fn how_to_stop_managing(&self, objects: &[&InstanceAddr], addresses: &str) -> String {
+        let paths: BTreeSet<_> = objects.iter().map(|addr| addr.module.path()).collect();
+        // A `removed` block takes every instance of a module, with everything in it.
+        let whole_module = paths.first().filter(|path| {
+            let is_used = self.declared().any(|declared| path.contains(declared));
+            paths.len() == 1 && !path.0.is_empty() && !is_used
+        });
+        match whole_module {
+            Some(path) => format!(
+                "To stop managing it and leave the hosts as they are, replace the module block \
+                 with:\n  removed {{\n    from = {path}\n    lifecycle {{ destroy = false }}\n  }}"
+            ),
+            None => format!(
+                "A `removed` block takes only a whole module. To stop managing just this and leave \
+                 the hosts as they are, run this, first with -dry-run:\n  quorate state rm \
+                 {addresses}"
+            ),
+        }
+    }
+}
+
+/// Returns true for an object in the module of a member, or in a module that it calls. The root
+/// module calls all modules, so only its own objects count.
+fn is_part_of(addr: &InstanceAddr, cluster: &ObservedCluster) -> bool {
+    cluster.members.keys().any(|member| {
+        let is_root = member.module.0.is_empty();
+        if is_root { addr.module.0.is_empty() } else { member.module.contains(addr) }
+    })
+}
