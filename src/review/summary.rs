@@ -44,6 +44,8 @@ impl Summary {
     /// Summarizes a plan with the titles of its warnings.
     pub fn of<'a>(plan: &Plan, warnings: impl IntoIterator<Item = &'a str>) -> Summary {
         let members = plan.objects.iter().map(|object| &object.addr).filter(|of| is_member(of));
+        // A former member on a lost host is no cluster that the plan could destroy.
+        let members = members.filter(|addr| !addr.is_on_lost_host());
         let modules =
             BTreeSet::from_iter(members.chain(plan.conditions.keys()).map(|of| &of.module));
         Summary {
