@@ -4,6 +4,7 @@ pub mod check;
 mod decode;
 mod files;
 mod load;
+mod required_version;
 #[cfg(test)]
 mod tests;
 mod variables;
@@ -15,6 +16,7 @@ pub use files::{DiskFiles, MAX_FILE_SIZE, MemoryFiles, Source};
 pub use load::{
     Builtins, decode_utf8, has_configuration, is_hcl_file, load, read_text, settings_of,
 };
+pub use required_version::RequiredVersion;
 pub use variables::{Missing, VarInputs, VarSource, root_values, values_of};
 
 pub use crate::context::FileSnapshot;
@@ -107,10 +109,22 @@ pub struct Module {
 /// The `quorate` block.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
+    /// `required_version`.
+    pub required_version: Option<RequiredVersion>,
     /// `backend "type" { ... }`: its type and attributes.
     pub backend: Option<SettingsBlock>,
     /// `seal { ... }`.
     pub seal: Option<Seal>,
+}
+
+impl Settings {
+    /// Checks `required_version`, for a command that ignores other errors in the configuration.
+    ///
+    /// # Errors
+    /// See [`RequiredVersion::check`].
+    pub fn check_required_version(&self) -> Result<(), Box<crate::diag::Diagnostic>> {
+        self.required_version.as_ref().map_or(Ok(()), RequiredVersion::check)
+    }
 }
 
 /// The `seal` block, which configures the encryption of secrets in the state.

@@ -4,14 +4,21 @@ use std::collections::BTreeMap;
 
 use super::Decoder;
 use super::contents::{Argument, BlockBody};
-use crate::config::{Seal, SettingsBlock, UnsealMethods};
+use crate::config::{RequiredVersion, Seal, SettingsBlock, UnsealMethods};
 use crate::source::Span;
 use crate::syntax::Expr;
 use crate::value::Value;
 
 impl Decoder<'_> {
     pub(super) fn quorate(&mut self, block: BlockBody) {
-        let (_, mut contents) = self.contents(block, [], &[], &["backend", "seal"]);
+        let (_, mut contents) =
+            self.contents(block, [], &["required_version"], &["backend", "seal"]);
+        if let Some(expr) = contents.take("required_version") {
+            let span = expr.span();
+            if let Some(constraints) = self.string(Some(expr)) {
+                self.required_version(RequiredVersion { constraints, span });
+            }
+        }
         for backend in contents.take_blocks("backend") {
             let label = self.labels(&backend, ["type"]);
             let first = self.settings.backend.as_ref().map(|first| first.span);
@@ -25,6 +32,19 @@ impl Decoder<'_> {
                 self.settings.seal = Some(self.seal(seal));
             }
         }
+    }
+
+    fn required_version(&mut self, required: RequiredVersion) {
+        if let Some(first) = &self.settings.required_version {
+            let place = self.sources.location(first.span);
+            let detail = format!("required_version was already set at {place}.");
+            self.error("Duplicate declaration", detail, required.span);
+            return;
+        }
+        if let Err(error) = required.check() {
+            self.diags.error(*error);
+        }
+        self.settings.required_version = Some(required);
     }
 
     fn check_unique_setting(&mut self, block: &BlockBody, first: Option<Span>) -> bool {

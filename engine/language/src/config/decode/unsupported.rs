@@ -30,7 +30,6 @@ const UNSUPPORTED: &[(&str, &str)] = &[
          resources such as host_file and systemd_service instead.",
     ),
     ("replace_triggered_by", "To replace a resource, run \"quorate apply -replace=ADDRESS\"."),
-    ("required_version", "Pin the version of Quorate where your pipeline installs it."),
-    ("terraform", "Put the backend in a \"quorate\" block."),
+    ("terraform", "Put the backend and required_version in a \"quorate\" block."),
     ("version", "Modules are not versioned. They are local directories or built into Quorate."),
 ];

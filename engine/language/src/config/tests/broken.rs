@@ -3,6 +3,7 @@
 use super::load_errors;
 
 const SAMPLE: &str = r#"quorate {
+  required_version = ">= 0"
   backend "http" { 
     url = "https://x" 
   }

@@ -240,7 +240,7 @@ fn refactoring_blocks() {
 #[test]
 fn settings() {
     check(&[(
-        "quorate {\n\n  backend {}\n  backend \"s3\" {\n    x {}\n  }\n  backend \"s3\" {}\n}\nquorate {\n\n  cloud {}\n}\n",
+        "quorate {\n  required_version = \">= 0\"\n  backend {}\n  backend \"s3\" {\n    x {}\n  }\n  backend \"s3\" {}\n}\nquorate {\n  required_version = \"2\"\n  cloud {}\n}\n",
         "3:3: Missing block label
   Blocks of type \"backend\" must have 1 label (type).
 5:5: Unsupported block type
@@ -248,11 +248,28 @@ fn settings() {
 7:3: Duplicate declaration
   A \"backend\" block was already declared at main.hcl:4.
 11:3: Unsupported block type
-  Blocks of type \"cloud\" are not expected here.",
+  Blocks of type \"cloud\" are not expected here.
+10:22: Duplicate declaration
+  required_version was already set at main.hcl:2.",
     )]);
-    let config = loaded(&[("main.hcl", "quorate {\n\n  backend \"local\" {}\n}\n")]).unwrap();
+    let config = loaded(&[(
+        "main.hcl",
+        "quorate {\n  required_version = \">= 0.1\"\n  backend \"local\" {}\n}\n",
+    )])
+    .unwrap();
+    assert_eq!(config.settings.required_version.unwrap().constraints, ">= 0.1");
     assert!(load_errors("terraform {}\n").contains("\"quorate\" block"));
     assert_eq!(config.settings.backend.unwrap().label.as_deref(), Some("local"));
+    for (version, expected) in [
+        (
+            ">= 99",
+            "2:22: Unsupported Quorate version\n  This module requires Quorate >= 99, but this is",
+        ),
+        ("newest", "2:22: Invalid version constraint\n  \"newest\" is not a valid version"),
+    ] {
+        let found = load_errors(&format!("quorate {{\n  required_version = \"{version}\"\n}}\n"));
+        assert!(found.starts_with(&format!("main.hcl:{expected}")), "{found}");
+    }
 }
 
 /// Returns a `removed` block with this address on line 2, and these lines after it.
