@@ -24,8 +24,9 @@ use crate::atomic_file;
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
 use crate::identity::{LocalIdentity, now};
+use crate::session::Access;
 use crate::text::{clean, rfc3339};
-use crate::{signing, terraform_names, trust};
+use crate::{signing, terraform_names, trust, versions};
 
 /// The backend settings saved by `init`.
 #[derive(Debug)]
@@ -224,7 +225,7 @@ pub fn lock(
     timeout: Duration,
 ) -> Result<LockedState, Stop> {
     let signing = signing::signer(context, &*backend, None)?;
-    lock_with(context, backend, signing, operation, timeout, Overwrite::IfNewer)
+    lock_with(context, backend, signing, operation, Access::Write, timeout, Overwrite::IfNewer)
 }
 
 /// Locks a state, and verifies it with `signing`. With `Overwrite::Forced`, it may be unreadable.
@@ -233,6 +234,7 @@ pub fn lock_with(
     backend: Arc<dyn Backend>,
     signing: Signing,
     operation: &str,
+    access: Access,
     timeout: Duration,
     overwrite: Overwrite,
 ) -> Result<LockedState, Stop> {
@@ -242,6 +244,7 @@ pub fn lock_with(
     let lineage = || random_id(&context.environment);
     let locked = LockedState::open(backend, signing, request, overwrite, lineage)?;
     warn_of_resumed(&locked, &mut context.diagnostics);
+    versions::check(context, &locked, access)?;
     Ok(locked)
 }
 
@@ -278,10 +281,13 @@ pub fn unlocked(
     backend: Arc<dyn Backend>,
     signing: Signing,
     operation: &str,
+    access: Access,
 ) -> Result<LockedState, Stop> {
     let holder = holder(&context.environment, operation);
     let lineage = || random_id(&context.environment);
-    Ok(LockedState::open_unlocked(backend, signing, &holder, lineage)?)
+    let unlocked = LockedState::open_unlocked(backend, signing, &holder, lineage)?;
+    versions::check(context, &unlocked, access)?;
+    Ok(unlocked)
 }
 
 fn print_waiting(by: Option<&Holder>) {

@@ -28,6 +28,7 @@ mod terraform_names;
 pub mod text;
 mod trust;
 mod ui;
+mod versions;
 pub mod view;
 
 // The binary sets the global allocator.

@@ -40,7 +40,7 @@ use crate::environment::Environment;
 use crate::identity::LocalIdentity;
 use crate::interrupt::{Interrupts, runtime};
 use crate::log::Logged;
-use crate::{audit, releases, signing, trust};
+use crate::{audit, releases, signing, trust, versions};
 
 /// The inputs and connections of one run.
 pub struct Session {
@@ -121,6 +121,7 @@ pub fn peek(context: &mut Context) -> Result<State, Stop> {
         None => warning,
     });
     context.diagnostics.extend_with(unfinished);
+    versions::warn(context, &state);
     Ok(state)
 }
 
@@ -313,10 +314,17 @@ impl Session {
             Access::Read => signing::verifier(&*backend)?,
         };
         let Some(timeout) = lock_timeout else {
-            return backend::unlocked(context, backend, signing, operation);
+            return backend::unlocked(context, backend, signing, operation, access);
         };
-        let locked =
-            backend::lock_with(context, backend, signing, operation, timeout, Overwrite::IfNewer)?;
+        let locked = backend::lock_with(
+            context,
+            backend,
+            signing,
+            operation,
+            access,
+            timeout,
+            Overwrite::IfNewer,
+        )?;
         context.diagnostics.extend_with(unfinished(locked.state()));
         // Print warnings about earlier runs now. They no longer hold once this run has finished.
         context.ui.report(&context.diagnostics.split_off(earlier), &context.sources);

@@ -20,6 +20,14 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
         ),
         StoreError::Newer { .. } => Diagnostic::error("Unsupported state version", detail)
             .help("Use the Quorate version that wrote the state, or a newer one."),
+        StoreError::NewerQuorate { version, .. } => {
+            let detail = format!(
+                "{detail} An older version could revert changes to the hosts, and drop parts of \
+                 the state. Nothing was changed."
+            );
+            let help = format!("Install Quorate {version} or later.");
+            Diagnostic::error("State is from a newer Quorate", detail).help(help)
+        }
         StoreError::Corrupt { backup, .. } => {
             Diagnostic::external("Invalid state", detail).help(corrupt_state_help(backup.as_ref()))
         }

@@ -13,7 +13,7 @@ use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::{self, Contents, PlanFileError, Saved, SavedInputs, StateChange};
 use quorate_engine::plan::{Plan, Planning, make};
 use quorate_engine::resource::Env as _;
-use quorate_engine::state::State;
+use quorate_engine::state::{QuorateVersion, State};
 use serde_json::json;
 
 use crate::args::{PlanOptionArgs, VariableArgs, WorkArgs};
@@ -141,6 +141,7 @@ pub fn reopen<'p>(
     args: &VariableArgs,
 ) -> Result<Replay<'p>, Stop> {
     let (plan, sha256) = read(path)?;
+    refuse_other_version(path, &plan)?;
     crate::trust::check_seal(&context.environment, &plan.opening)?;
     let identity = LocalIdentity::opening(&context.environment, &plan.opening);
     let opened = plan.sealed.as_deref().map(|sealed| identity.unseal(sealed)).transpose();
@@ -231,20 +232,26 @@ impl Replay<'_> {
                  changed.",
                 path.display()
             );
-            differs(&plan.quorate_version, detail)
+            Diagnostic::bug("Cannot reproduce the saved plan", detail)
         })?;
         Ok(planning)
     }
 }
 
-fn differs(made_by: &str, detail: String) -> Diagnostic {
-    let own = env!("CARGO_PKG_VERSION");
-    if made_by == own {
-        return Diagnostic::bug("Cannot reproduce the saved plan", detail);
+/// A plan contains the built-in modules of the version that created it. If another version applied
+/// it, the state would not say which modules the hosts have.
+fn refuse_other_version(path: &Path, plan: &Saved) -> Result<(), Diagnostic> {
+    let running = QuorateVersion::running();
+    if plan.quorate_version == running {
+        return Ok(());
     }
-    let detail = format!("{detail} The plan was created by Quorate {made_by}, but this is {own}.");
-    Diagnostic::error("Cannot reproduce the saved plan", detail)
-        .help("Apply the plan with the version that created it, or create a new plan.")
+    let detail = format!(
+        "{} was created by Quorate {}, but this is Quorate {running}. Nothing was changed.",
+        path.display(),
+        plan.quorate_version
+    );
+    Err(Diagnostic::error("Saved plan is from another Quorate", detail)
+        .help("Apply the plan with the version that created it, or create a new plan."))
 }
 
 #[cfg(test)]

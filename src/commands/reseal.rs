@@ -12,7 +12,7 @@ use crate::backend;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::{Keyring, LocalIdentity};
-use crate::session::registry;
+use crate::session::{Access, registry};
 use crate::signing::{self, KeyFile};
 use crate::text::count;
 use crate::ui::RESEAL;
@@ -44,9 +44,17 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
         true => signing::verifier(&*backend)?,
         false => signing::resume(context, &*backend)?,
     };
+    let access = if args.dry_run { Access::Read } else { Access::Write };
     let timeout = args.lock.lock_timeout;
-    let mut locked =
-        backend::lock_with(context, backend, key, audit::RESEAL, timeout, Overwrite::IfNewer)?;
+    let mut locked = backend::lock_with(
+        context,
+        backend,
+        key,
+        audit::RESEAL,
+        access,
+        timeout,
+        Overwrite::IfNewer,
+    )?;
     let ring = Keyring::gather(&context.environment, &config.settings, args.from.as_deref())?;
     let resealed = resealed(&ring, &locked)?;
     context.diagnostics.extend_with(unreadable_warning(resealed.unreadable));

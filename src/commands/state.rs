@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::state::{Overwrite, State, StoreError, Stored, parse, render};
+use quorate_engine::state::{Overwrite, State, StoreError, Stored, parse, render, stored_text};
 use quorate_engine::value::{Text, Type, Value};
 
 use super::reseal::{self, ResealArgs};
@@ -17,8 +17,9 @@ use crate::args::LockArgs;
 use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
-use crate::session::{peek, registry};
+use crate::session::{Access, peek, registry};
 use crate::store_errors::state_failed;
+use crate::versions;
 use crate::view::json::object_json;
 use crate::view::json::state::StateObject;
 use crate::view::state::write_object;
@@ -90,7 +91,14 @@ pub fn run(context: &mut Context, command: &StateCommand) -> Result<Exit, Stop> 
 
 fn pull(context: &mut Context) -> Result<Exit, Stop> {
     let backend = backend::of_dir(context)?;
-    let state = quorate_engine::state::peek(&*backend, &signing::verifier(&*backend)?)?;
+    let verifier = signing::verifier(&*backend)?;
+    let state = quorate_engine::state::peek(&*backend, &verifier)?;
+    versions::warn(context, &state);
+    // Rendering would drop the fields that this version does not know.
+    if state.written_by.is_newer() {
+        context.ui.out.write_all(&stored_text(&*backend, &verifier)?.unwrap_or_default())?;
+        return Ok(Exit::Success);
+    }
     // Print nothing if no state has been written yet.
     if state != State::default() {
         context.ui.out.write_all(&render(&state)?)?;
@@ -118,8 +126,15 @@ fn push(
     let backend = backend::of_dir(context)?;
     signing::create(context, &*backend, overwrite)?;
     let signing = signing::signer(context, &*backend, None)?;
-    let mut locked =
-        backend::lock_with(context, backend, signing, "state push", lock_timeout, overwrite)?;
+    let mut locked = backend::lock_with(
+        context,
+        backend,
+        signing,
+        "state push",
+        Access::Write,
+        lock_timeout,
+        overwrite,
+    )?;
     if let Some(aside) = locked.corrupt_copy() {
         let detail = format!("The rejected state was saved as {}.", aside.display());
         context.diagnostics.push(Diagnostic::warning("Damaged state backed up", detail));

@@ -34,6 +34,7 @@ pub enum ChangeKind {
     Snapshots,
     Firewall,
     Drift,
+    NewQuorate,
     Other,
 }
 

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::changes::{Change, ChangeKind, changes};
 use super::rollout::{self, Turn};
 use super::schemas::is_member;
-use super::{SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped};
+use super::{SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, new_quorate};
 use crate::text::{count, some_of};
 
 /// A label and its lines. Views omit a field without lines.
@@ -112,7 +112,8 @@ impl ClusterSummary {
             owners.any(|owner| owner.addr.module == *module)
         });
         let is_complete = plan.options.extent == Extent::All && plan.unreached.is_empty();
-        let changes = changes(&objects, &members, probed, is_complete);
+        let mut changes = changes(&objects, &members, probed, is_complete);
+        changes.extend(new_quorate::change(plan, &members));
         let has = |kind| changes.iter().any(|change| change.kind == kind);
         let resting = members.iter().find_map(|of| of.change.after().and(of.change.before()));
         let resting = resting.filter(|_| !has(ChangeKind::RotateCa));

@@ -23,6 +23,7 @@ mod snapshots;
 mod terraform_json;
 mod unreachable_hosts;
 mod untrusted_configuration;
+mod versions;
 
 use std::fmt::Write as _;
 use std::fs;

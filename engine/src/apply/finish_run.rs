@@ -6,7 +6,7 @@ use super::stored::output_store_error;
 use super::{Coordinator, Stop};
 use crate::addr::ModulePath;
 use crate::config_graph::Node;
-use crate::plan::{Action, Goal, Job};
+use crate::plan::{Action, Extent, Goal, Job, Plan};
 use crate::quorum::MemberChangeKind;
 use crate::state::{Entry, Record, Stored, StoredOutput};
 use crate::value::{Text, Type};
@@ -23,6 +23,7 @@ impl Coordinator<'_> {
         }
         self.refresh_dependencies();
         self.record_machines();
+        self.record_convergence();
         self.prune_unfinished_restores();
         self.prune_checkpoints();
         // A renewal runs without the configuration, so it declares no outputs.
@@ -36,6 +37,16 @@ impl Coordinator<'_> {
         };
         if let Err(error) = saved {
             self.outcome.store_error.get_or_insert(error);
+        }
+    }
+
+    /// Records that an upgrade of Quorate no longer explains any change.
+    fn record_convergence(&mut self) {
+        let Plan { options, unreached, upgraded_from, .. } = &self.plan;
+        let is_whole =
+            options.goal == Goal::Converge && options.extent == Extent::All && unreached.is_empty();
+        if upgraded_from.is_some() && is_whole && self.outcome.is_complete() {
+            self.entries.push(Entry::Converged);
         }
     }
 

@@ -33,7 +33,7 @@ use crate::checks::EarlierData;
 use crate::diag::Diagnostic;
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::resource::{Planned, Registry, Rollback};
-use crate::state::Machine;
+use crate::state::{Machine, QuorateVersion};
 use crate::value::{Text, Value};
 use crate::world::{Host, Step, WorldError};
 
@@ -377,6 +377,8 @@ pub struct Plan {
     pub safeguards: crate::verify::Safeguards,
     /// The causes of the changes that can be traced to configured attributes.
     pub causes: BTreeMap<InstanceAddr, Causes>,
+    /// The older version of Quorate that last applied the configuration, if this one has not.
+    pub upgraded_from: Option<QuorateVersion>,
     /// All known machines, with their connections.
     #[serde(skip)]
     pub machines: Vec<Machine>,

@@ -348,6 +348,7 @@ impl<'a> Planner<'a> {
     /// Adds what only a reviewer needs.
     fn annotate(&mut self, tables: &Tables) {
         let (plan, config) = (&mut self.plan, &*self.inputs.config);
+        plan.upgraded_from = self.state.upgraded_from().cloned();
         plan.causes = super::cause::of(config, plan, &self.configured);
         let config = (config, self.config_graph);
         plan.builtin = super::builtin_modules::objects(config, tables, plan, &self.sources);

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use super::QuorateVersion;
 use super::file_format::VERSION;
 use crate::holder::Holder;
 
@@ -78,7 +79,18 @@ pub enum StoreError {
         /// The journal.
         journal: PathBuf,
     },
-    /// A newer version of Quorate wrote the state or the journal.
+    /// A newer version of Quorate wrote the state, so this one must not.
+    #[error(
+        "the state {place} was written by Quorate {version}, but this is Quorate {}",
+        QuorateVersion::running()
+    )]
+    NewerQuorate {
+        /// The location of the state.
+        place: String,
+        /// The version that wrote it.
+        version: QuorateVersion,
+    },
+    /// The state or the journal has a newer format.
     #[error(
         "the state {path} has format version {version}, but this release supports version {}",
         VERSION

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{State, StoreError};
+use super::{QuorateVersion, State, StoreError};
 
 /// The version of the format of state files and journals.
 pub(super) const VERSION: u64 = 4;
@@ -10,7 +10,6 @@ pub(super) const VERSION: u64 = 4;
 #[derive(Serialize)]
 struct File<'s> {
     version: u64,
-    quorate_version: &'static str,
     #[serde(flatten)]
     state: &'s State,
 }
@@ -20,7 +19,7 @@ struct File<'s> {
 /// # Errors
 /// Fails if the state cannot be written as JSON.
 pub fn render(state: &State) -> std::io::Result<Vec<u8>> {
-    let file = File { version: VERSION, quorate_version: env!("CARGO_PKG_VERSION"), state };
+    let file = File { version: VERSION, state };
     let mut text = serde_json::to_vec_pretty(&file)?;
     text.push(b'\n');
     Ok(text)
@@ -34,6 +33,8 @@ pub fn parse(text: &[u8], location: &str) -> Result<State, StoreError> {
     #[derive(Deserialize)]
     struct Head {
         version: Option<u64>,
+        #[serde(default)]
+        quorate_version: QuorateVersion,
     }
     let corrupt = |reason| StoreError::Corrupt { path: location.into(), reason, backup: None };
     let malformed = |error: serde_json::Error| corrupt(error.to_string());
@@ -42,7 +43,11 @@ pub fn parse(text: &[u8], location: &str) -> Result<State, StoreError> {
     }
     let head: Head = serde_json::from_slice(text).map_err(malformed)?;
     match head.version {
-        Some(VERSION) => serde_json::from_slice(text).map_err(malformed),
+        Some(VERSION) => serde_json::from_slice(text).or_else(|error| {
+            // What a newer Quorate wrote is not corrupt, and must not be replaced by a backup.
+            head.quorate_version.check_not_newer(location)?;
+            Err(malformed(error))
+        }),
         Some(version) if version > VERSION => {
             Err(StoreError::Newer { path: location.into(), version })
         }
@@ -89,6 +94,7 @@ mod tests {
             (r#"{"version": 3}"#, "format version 3 was never released"),
             (r#"{"version": 9}"#, "s has format version 9, but this release supports version 4"),
             (r#"{"version": 4}"#, "missing field"),
+            (r#"{"version": 4, "quorate_version": "99.0.0"}"#, "was written by Quorate 99.0.0"),
         ] {
             let error = parse(text.as_bytes(), "s").unwrap_err().to_string();
             assert!(error.contains(reason), "{text}: {error}");

@@ -88,6 +88,8 @@ pub enum Entry {
         #[serde(with = "outputs")]
         outputs: BTreeMap<Text, StoredOutput>,
     },
+    /// The version of Quorate that writes the state has applied the whole configuration.
+    Converged,
     /// The machine IDs of the hosts that the objects connect to.
     Machines {
         /// All machines.

@@ -29,7 +29,15 @@ impl Loaded {
         let location = backend.journal();
         let path = location.path();
         let text = backend.files().read_if_exists(path)?;
-        let replay = text.map(|text| replay(&text, path)).transpose()?;
+        let replay = text.map(|text| replay(&text, path)).transpose().or_else(|error| {
+            // The journal of a newer Quorate may have unknown entries, which are not damage.
+            if let Some(found) = &snapshot
+                && let Ok(state) = parse(&found.text, "")
+            {
+                state.written_by.check_not_newer(&backend.location())?;
+            }
+            Err(error)
+        })?;
         let has_journal = replay.is_some();
         let is_local = !backend.is_remote();
         // A local journal is created after its state is durable, so a missing state was deleted.
@@ -55,7 +63,10 @@ impl Loaded {
         let State { lineage, serial, .. } = &self.state;
         let backup = signed_backup(backend, key).filter(|backup| backup.lineage == *lineage);
         let newer = backup.filter(|backup| backup.serial > *serial);
-        newer.map_or(Ok(()), |backup| Err(StoreError::Outdated(*serial, backup.serial)))
+        let Some(backup) = newer else { return Ok(()) };
+        // An outdated state can be replaced by force, but that of a newer Quorate cannot.
+        self.state.written_by.check_not_newer(&backend.location())?;
+        Err(StoreError::Outdated(*serial, backup.serial))
     }
 
     /// Returns the state with the unapplied journal entries replayed.
@@ -96,6 +107,19 @@ pub(super) fn signed_backup(backend: &dyn Backend, key: &Signing) -> Option<Stat
 /// Fails if the state or its journal cannot be used.
 pub fn peek(backend: &dyn Backend, signing: &Signing) -> Result<State, StoreError> {
     read_consistent(backend, signing, &String::new).map(Loaded::replayed)
+}
+
+/// Returns the verified text of the stored state, without the changes in a journal.
+///
+/// # Errors
+/// Fails if the state cannot be read or has no valid signature.
+pub fn stored_text(
+    backend: &dyn Backend,
+    signing: &Signing,
+) -> Result<Option<Vec<u8>>, StoreError> {
+    let Some(snapshot) = backend.read()? else { return Ok(None) };
+    signing.verify(&snapshot.text, &backend.location())?;
+    Ok(Some(snapshot.text))
 }
 
 /// Reads a state and its journal without a lock. The lock holder may replace both between the two

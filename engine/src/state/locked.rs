@@ -181,6 +181,11 @@ impl LockedState {
         found.check_serial(&*self.backend, &self.key)?;
         self.seen = found.seen.clone();
         self.before = found.text.take();
+        // The journal is left to the version that wrote it.
+        if found.state.written_by.is_newer() {
+            self.state = found.replayed();
+            return Ok(());
+        }
         if let Some(entries) = &found.unapplied {
             let run = found.state.runs.open.clone();
             self.resumed = Some(Resumed { entries: entries.len(), run });
@@ -206,6 +211,15 @@ impl LockedState {
     /// Returns the state.
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Checks that this version of Quorate may write the state. Every write checks that too, but a
+    /// command must call this before it changes a host.
+    ///
+    /// # Errors
+    /// Fails with [`StoreError::NewerQuorate`].
+    pub fn check_writable(&self) -> Result<(), StoreError> {
+        self.state.written_by.check_not_newer(&self.location())
     }
 
     /// Returns the identity of this run, which is also used for host locks.
@@ -281,6 +295,7 @@ impl LockedState {
         if entries.is_empty() {
             return Ok(());
         }
+        self.check_writable()?;
         let with_run = self.unrecorded_run().map(|run| [&[run], entries].concat());
         let entries = with_run.as_deref().unwrap_or(entries);
         if self.journal.is_none() {
@@ -315,6 +330,10 @@ impl LockedState {
                 // A journal refers to a stored state, so a new state must be written first.
                 if self.seen == Seen::Nothing {
                     self.write(self.state.clone())?;
+                }
+                // After a crash, the state must keep an older Quorate from replaying the journal.
+                if self.state.written_by.is_older() {
+                    self.write(self.next_state())?;
                 }
                 self.new_journal(&path, self.state.serial)
             }
@@ -368,6 +387,7 @@ impl LockedState {
     /// Unless forced, fails with [`StoreError::Refused`] for an older serial or a different
     /// lineage.
     pub fn push(&mut self, mut next: State, overwrite: Overwrite) -> Result<(), StoreError> {
+        next.written_by.check_not_newer("to be pushed")?;
         next.inherit_history(&self.state);
         let fresh = self.seen == Seen::Nothing;
         if self.corrupt_copy.is_none() {
@@ -410,6 +430,8 @@ impl LockedState {
     }
 
     fn write(&mut self, next: State) -> Result<(), StoreError> {
+        self.check_writable()?;
+        let next = next.with_running_version();
         let place = self.backend.location();
         let text = render(&next).map_err(failed("writing", Path::new(&place)))?;
         let text = self.key.sign(text, &place)?;

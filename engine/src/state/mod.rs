@@ -21,6 +21,7 @@ mod load;
 mod locked;
 mod lost_hosts;
 mod machines;
+mod quorate_version;
 mod record;
 mod recovery;
 mod replay;
@@ -42,11 +43,12 @@ pub use file_format::{parse, render};
 pub use history::{IssuedCertificate, RunRecord};
 pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
-pub use load::peek;
+pub use load::{peek, stored_text};
 pub use locked::{LockRequest, LockedState, Overwrite, Resumed};
 pub use lost_hosts::LostHost;
 pub(crate) use machines::reconnected;
 pub use machines::{Machine, known};
+pub use quorate_version::QuorateVersion;
 pub use record::{Open, OpenError, Record, RecordError};
 pub use reseal::{Reseal, Resealed, reseal, sealed_attributes, sealed_texts};
 pub use signing::Signing;
@@ -66,6 +68,12 @@ use crate::world::Host;
 /// The objects that Quorate manages, with outputs and records of unfinished work.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct State {
+    /// The version of Quorate that last wrote the state. No older version writes it.
+    #[serde(default, rename = "quorate_version")]
+    pub written_by: QuorateVersion,
+    /// The version that last applied the whole configuration, if that is older than `written_by`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied_by: Option<QuorateVersion>,
     /// A unique ID, assigned when the state is first written and shared by all its versions.
     pub lineage: String,
     /// The version number, incremented on every write.
@@ -361,6 +369,7 @@ impl State {
             }
             Entry::HostLost { address, host } => self.add_lost_host(address, host),
             Entry::Outputs { outputs } => self.outputs = outputs.clone(),
+            Entry::Converged => self.applied_by = None,
             Entry::Machines { machines } => self.machines = machines.clone(),
             Entry::Maintenance { operation, work } => {
                 self.maintenance.remove(operation);

@@ -47,6 +47,7 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             Entry::Step { .. }
             | Entry::HostLost { .. }
             | Entry::Run(_)
+            | Entry::Converged
             | Entry::Issued(_)
             | Entry::Outputs { .. }
             | Entry::Machines { .. }
@@ -118,7 +119,11 @@ fn affected_names(entries: &[Entry]) -> String {
         Entry::Cluster(record) => Some(format!("cluster {}", record.ids().next()?)),
         Entry::ClusterGone { id } => Some(format!("cluster {id}")),
         Entry::Maintenance { operation, .. } => Some(format!("quorate {operation}")),
-        Entry::Outputs { .. } | Entry::Machines { .. } | Entry::Run(_) | Entry::Issued(_) => None,
+        Entry::Converged
+        | Entry::Outputs { .. }
+        | Entry::Machines { .. }
+        | Entry::Run(_)
+        | Entry::Issued(_) => None,
     });
     let names: BTreeSet<String> = names.collect();
     let first = names.iter().take(MAX_NAMES).map(String::as_str).collect::<Vec<_>>().join(", ");

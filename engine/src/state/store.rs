@@ -222,6 +222,19 @@ mod tests {
     }
 
     #[test]
+    fn state_names_the_new_version_before_its_first_journal_entry() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = FileStore::new(dir.path().join("s.json"));
+        let written_by = serde_json::from_str("\"0.0.1\"").unwrap();
+        let old = State { written_by, lineage: "l".into(), serial: 1, ..State::default() };
+        std::fs::write(dir.path().join("s.json"), super::super::render(&old).unwrap()).unwrap();
+        lock(&store).record(&[became("a")]).unwrap();
+        let crashed = store.peek().unwrap();
+        assert!(!crashed.written_by.is_older());
+        assert_eq!((crashed.upgraded_from(), crashed.objects.len()), (Some(&old.written_by), 1));
+    }
+
+    #[test]
     fn journaled_entries_survive_without_a_fold() {
         let (_dir, store) = store();
         let mut locked = lock(&store);

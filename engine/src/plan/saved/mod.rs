@@ -23,7 +23,7 @@ use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
 use crate::plan::{Plan, PlanOptions};
-use crate::state::{State, version};
+use crate::state::{QuorateVersion, State, version};
 use crate::value::{Text, Value, with_plaintext_secrets, with_secrets};
 pub use file::PlanFileError;
 
@@ -51,7 +51,7 @@ pub type Seal<'a> = dyn Fn(&[u8]) -> Result<String, Box<Diagnostic>> + 'a;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Saved {
     /// The Quorate version that created the plan.
-    pub quorate_version: String,
+    pub quorate_version: QuorateVersion,
     /// The time of the plan, in Unix seconds.
     pub now: i64,
     state: Base,
@@ -121,7 +121,7 @@ pub fn write(contents: &Contents<'_>, seal: &Seal<'_>) -> Result<Vec<u8>, Box<Di
     let sealed = Sealed { secrets, texts: hidden };
     let opening = inputs.config.settings.seal.as_ref().map(|seal| seal.unseal.clone());
     let document = Saved {
-        quorate_version: env!("CARGO_PKG_VERSION").to_owned(),
+        quorate_version: QuorateVersion::running(),
         now: inputs.now,
         state: Base::of(state),
         texts,
