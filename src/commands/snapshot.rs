@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Subcommand, ValueHint};
-use quorate_engine::apply::Halt;
 use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::configured_values;
 use quorate_engine::resource::Env;
-use quorate_engine::state::{LockedState, State, sealed_attributes};
+use quorate_engine::state::{LockedState, RestoreProof, State, sealed_attributes};
 use quorate_engine::value::Value;
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::backup::list::SnapshotLocation;
@@ -225,10 +224,8 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     let is_undecided =
         matches!(result, Err(Stop::Interrupted) | Ok(Restored { unconfirmed: Some(_), .. }));
     if *of == SnapshotSource::Latest && !is_undecided {
-        let proven = result.is_ok().then(|| (now(), now() - begun));
-        if let Some(entry) = record(locked.state(), &registry(), &*identity, proven) {
-            locked.record(&[entry]).and_then(|()| locked.fold()).map_err(Halt::Store)?;
-        }
+        let proof = result.is_ok().then(|| RestoreProof { time: now(), seconds: now() - begun });
+        record(&mut locked, &registry(), proof)?;
     }
     let outcome = result.and_then(|restored| print_verdict(context, restored));
     audit::finish(context, &mut locked, outcome)

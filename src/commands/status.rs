@@ -68,6 +68,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let (now, rotations) = (now(), super::condition::rotations(&state));
     let (period, hashkv) = (args.between, args.hashkv);
     let recorded = recorded_clusters(&state);
+    let backup_tests = state.backup_tests();
     let control_planes = state.values_of(quorate_providers::kubeadm::CLUSTER, &registry());
     let certificates = state.values_of("pki_certificate", &registry());
     let former_members = state.former_members(&registry());
@@ -77,6 +78,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         certificates,
         control_planes,
         former_members,
+        backup_tests,
         period,
         hashkv,
         now,

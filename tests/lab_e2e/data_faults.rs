@@ -284,7 +284,9 @@ fn check_planted_objects(backup: &Backup, whole: &[u8]) {
     ["2020", "2099"]
         .iter()
         .for_each(|year| backup.forge(&format!("etcd-{year}{}{rest}", &time[9..])));
+    backup.workspace.run(&["plan", "-out=pending.plan"]).expect_exit(0);
     let run = backup.verify("latest").expect_exit(0);
+    backup.workspace.run(&["apply", "pending.plan"]).expect_exit(0);
     let genuine = format!("Read {PREFIX}{}", backup.name);
     for words in
         [&genuine, "was uploaded as", "claims to be from 2020", "claims to be from 2099", "Proven"]

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{State, Stored};
 use crate::addr::InstanceAddr;
+use crate::quorum::ClusterId;
 
 /// One command that changed the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +29,28 @@ pub struct RunRecord {
     pub recipients: Option<BTreeSet<String>>,
     /// The exit status. `None` if the command is running or was killed.
     pub exit_status: Option<u8>,
+    /// What `snapshot verify latest` found. It is not an attribute of the cluster's object, because
+    /// a change to an object makes every saved plan stale.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_test: Option<BackupTest>,
+}
+
+/// An attempt to restore the latest backup of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupTest {
+    /// The cluster's ID at that time.
+    pub cluster_id: ClusterId,
+    /// `None` if the attempt failed.
+    pub proof: Option<RestoreProof>,
+}
+
+/// A backup was restored, and had the keys that a majority of the members had confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreProof {
+    /// The Unix time at which the test ended.
+    pub time: i64,
+    /// How long it took, including the download.
+    pub seconds: i64,
 }
 
 /// A certificate that was issued or imported. The record outlives its object, as the key may.
@@ -52,6 +75,11 @@ impl IssuedCertificate {
 }
 
 impl State {
+    /// Returns the tests of the backups of all clusters, oldest first.
+    pub fn backup_tests(&self) -> Vec<BackupTest> {
+        self.history.iter().filter_map(|run| run.backup_test.clone()).collect()
+    }
+
     /// Keeps the audit trail of the state that this one replaces.
     pub(super) fn inherit_history(&mut self, previous: &State) {
         let known = BTreeSet::from_iter(previous.history.iter().map(|run| &run.id));

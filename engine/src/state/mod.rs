@@ -40,7 +40,7 @@ pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
-pub use history::{IssuedCertificate, RunRecord};
+pub use history::{BackupTest, IssuedCertificate, RestoreProof, RunRecord};
 pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
 pub use load::{peek, stored_text};

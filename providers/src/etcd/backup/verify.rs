@@ -5,8 +5,8 @@
 use std::time::{Duration, Instant};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{Env, Refusal, Registry};
-use quorate_engine::state::{Entry, Record, State, Stored};
+use quorate_engine::resource::{Refusal, Registry};
+use quorate_engine::state::{BackupTest, LockedState, RestoreProof, StoreError};
 use quorate_engine::timeout::scaled;
 use quorate_engine::value::Value;
 use quorate_engine::world::{
@@ -65,24 +65,22 @@ pub struct Restored {
     pub unconfirmed: Option<String>,
 }
 
-/// Returns the entry that records a test of the latest backup of the only cluster. A `proven` one
-/// has its Unix time and the seconds that it took.
+/// Adds a test of the latest backup of the only cluster to this run's record in the history, and
+/// saves the state. Without a `proof`, the test has failed.
+///
+/// # Errors
+/// Fails if the state cannot be written.
 pub fn record(
-    state: &State,
+    locked: &mut LockedState,
     registry: &Registry,
-    env: &dyn Env,
-    proven: Option<(i64, i64)>,
-) -> Option<Entry> {
-    let mut all = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
-    let (addr, stored) = all.next().filter(|_| all.next().is_none())?;
-    let object =
-        stored.value(addr, registry).filter(|of| Cluster::of(of).cluster_id().is_some())?;
-    let times =
-        proven.map(|(at, took)| [Cluster::restore_proven_at(at), Cluster::restore_seconds(took)]);
-    let new = times.into_iter().flatten().chain([Cluster::restore_failed(proven.is_none())]);
-    let ty = registry.find_resource(&addr.block.kind)?.schema().ty();
-    let record = Record::new(&attrs::with(&object, new), ty, env).ok()?;
-    Some(Entry::Became { addr: addr.clone(), object: Stored { record, ..stored.clone() }.into() })
+    proof: Option<RestoreProof>,
+) -> Result<(), StoreError> {
+    let clusters = locked.state().values_of("etcd_cluster", registry);
+    let [cluster] = &clusters[..] else { return Ok(()) };
+    let Some(cluster_id) = Cluster::of(cluster).cluster_id() else { return Ok(()) };
+    let Some(run) = &mut locked.run else { return Ok(()) };
+    run.backup_test = Some(BackupTest { cluster_id: cluster_id.into(), proof });
+    locked.save(&[])
 }
 
 impl Verification {

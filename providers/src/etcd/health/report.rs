@@ -7,6 +7,8 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::checks::{Checks, ClusterObject, EarlierData, Proposed};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
+use quorate_engine::quorum::lineage::Standing;
+use quorate_engine::state::BackupTest;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Step, WorldError};
 
@@ -35,6 +37,8 @@ pub struct Request {
     pub control_planes: Vec<Value>,
     /// The members in the state's records of lost hosts.
     pub former_members: Vec<ClusterObject>,
+    /// The tests of backups in the history of the state, oldest first.
+    pub backup_tests: Vec<BackupTest>,
     /// The period to measure metrics over. By default, they cover each member's uptime.
     pub period: Option<Duration>,
     /// True to compare the hashes of the members' data.
@@ -56,6 +60,14 @@ pub struct Report {
     pub recommendations: Vec<Finding>,
 }
 
+/// Returns true if a backup test was one of this `etcd_cluster`, possibly before a restore.
+fn is_test_of(test: &BackupTest, object: &Value, hosts: &[MemberHost]) -> bool {
+    let mut members = hosts.iter().filter(|host| has_member(object, host));
+    members.any(|member| {
+        matches!(member.standing(&test.cluster_id), Standing::Current | Standing::Superseded)
+    })
+}
+
 /// Queries the hosts and their members, and evaluates the responses.
 pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let look = &WithDeadline::new(patient);
@@ -70,9 +82,11 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
                 clusters.iter_mut().find(|cluster| cluster.is_described_by(object, hosts))
         {
             cluster.snapshots = location.look(look).await.into_iter().flatten().collect();
-            let own = Cluster::of(object);
-            cluster.proven_restore = own.restore_proven_at().zip(own.restore_seconds());
-            cluster.has_failed_restore = own.restore_failed() == Some(true);
+            let newest_first = request.backup_tests.iter().rev();
+            let mut tests = newest_first.filter(|test| is_test_of(test, object, hosts));
+            let proof = tests.clone().find_map(|test| test.proof);
+            cluster.proven_restore = proof.map(|proof| (proof.time, proof.seconds));
+            cluster.has_failed_restore = tests.next().is_some_and(|last| last.proof.is_none());
         }
     }
     // Hashing a large database takes minutes, and reading the keys takes several round trips.

@@ -92,12 +92,6 @@ attributes! {
         computed version: Option<String>,
         /// The highest revision that an apply or import has seen. A lower one means lost data.
         computed revision: Option<i64> [bookkeeping()],
-        /// The Unix time at which `quorate snapshot verify latest` last proved a restore.
-        computed restore_proven_at: Option<i64> [bookkeeping()],
-        /// How long that restore took, including the download.
-        computed restore_seconds: Option<i64> [bookkeeping()],
-        /// True if the last run of that command failed.
-        computed restore_failed: Option<bool> [bookkeeping()],
         /// The members that answer requests, even if they reject them.
         computed responding: Option<Vec<String>> [volatile()],
     }
@@ -184,13 +178,7 @@ impl Resource for EtcdCluster {
         let members = members(request.proposed);
         let queried: Vec<_> = members.iter().filter(|member| member.is_queryable()).collect();
         let own = Cluster::of(request.proposed);
-        let known = [
-            endpoints(&members),
-            Cluster::revision(own.revision()),
-            Cluster::restore_proven_at(own.restore_proven_at()),
-            Cluster::restore_seconds(own.restore_seconds()),
-            Cluster::restore_failed(own.restore_failed()),
-        ];
+        let known = [endpoints(&members), Cluster::revision(own.revision())];
         let after = attrs::with(request.proposed, known);
         let names =
             Cluster::responding(Vec::from_iter(queried.iter().map(|of| of.name.to_string())));
