@@ -216,6 +216,7 @@ resource "systemd_service" "timer" {
 }
 
 # A plan shows these values instead of the resources' attributes. See ../etcd-common/README.md.
+# Its summary compares `keep` and `keep_days` with their old values.
 locals {
   review = {
     "host_file.rclone"  = { for name in ["endpoint", "region"] : name => try(var.s3[name], null) }

@@ -1,18 +1,59 @@
 //! Finds the data that a plan deletes irrecoverably, or takes out of use.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::world::Op;
+use serde_json::Value as Json;
 
 use super::SealedKeys;
+use super::sections::host_of;
 use crate::text::some_of;
 
-/// Lists the directory trees and the keys that the plan permanently deletes.
+/// Lists the directory trees, the snapshots and the keys that the plan permanently deletes.
 pub fn deleted(plan: &Plan) -> Vec<String> {
     let trees = on_hosts(plan, |op| match op {
         Op::RemoveTree { path, what } => Some(format!("{path} ({what})")),
         _ => None,
     });
-    trees.into_iter().chain(plan.objects.iter().filter_map(|of| lost_key(plan, of))).collect()
+    let keys = plan.objects.iter().filter_map(|object| lost_key(plan, object));
+    trees.into_iter().chain(pruned_snapshots(plan)).chain(keys).collect()
+}
+
+/// Lists the snapshots that the job will prune only because the plan lowers a limit. The numbers
+/// follow from the limits, because a plan has no access to the bucket, and the job saves further
+/// snapshots before it prunes.
+fn pruned_snapshots(plan: &Plan) -> Vec<String> {
+    let mut on_hosts = Vec::new();
+    let mut in_buckets = BTreeSet::new();
+    for object in plan.objects.iter().filter(|object| object.change.after().is_some()) {
+        let Some(previous) = plan.previously_reviewed.get(&object.addr) else { continue };
+        let current = plan.reviewed_values(&object.addr);
+        let lowered = |limit: &str| {
+            let old = previous.get(limit)?.as_u64()?;
+            let new = current.get(limit)?.as_u64()?;
+            (new < old).then_some((old, new))
+        };
+        if let Some(limits) = lowered("keep") {
+            on_hosts.extend(host_of(object).map(|host| (limits, host)));
+        }
+        if let Some((old, new)) = lowered("keep_days") {
+            let text = |name: &str| current.get(name).and_then(Json::as_str).unwrap_or("…");
+            in_buckets.insert(format!(
+                "the snapshots in s3://{}/{} that are {new} to {old} days old, by the snapshot job",
+                text("bucket"),
+                text("prefix")
+            ));
+        }
+    }
+    let on_hosts = super::grouped(on_hosts).into_iter().map(|((old, new), hosts)| {
+        format!(
+            "the oldest {} of up to {old} snapshots per host on {}, by the snapshot job",
+            old - new,
+            some_of(hosts)
+        )
+    });
+    on_hosts.chain(in_buckets).collect()
 }
 
 /// Lists the data that the plan renames.

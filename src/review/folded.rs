@@ -134,7 +134,7 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
     let notes = notes.chain(certificate[certificate.len().saturating_sub(shown)..].to_vec());
     let mut parts: Vec<_> = notes.map(|note| vec![Row::remark(1, note)]).collect();
     if let Some(review) = plan.builtin.get(&object.addr).filter(|review| !review.is_null()) {
-        parts.push(review_rows(review));
+        parts.push(review_rows(plan, object, review));
         return parts;
     }
     for name in names([before, Some(after)]) {
@@ -160,11 +160,32 @@ fn has_visible_keys(value: &Value) -> bool {
     value.entries().is_some() && !value.is_sensitive()
 }
 
-/// Lists the values of a module's `local.review`, the short ones side by side.
-fn review_rows(review: &Value) -> Vec<Row> {
+/// Lists the values of a module's `local.review`: those that change with their old values, and then
+/// the others, the short ones side by side.
+fn review_rows(plan: &Plan, object: &PlannedObject, review: &Value) -> Vec<Row> {
+    let current = plan.reviewed_values(&object.addr);
+    let mut changed = Vec::new();
+    let mut shown = BTreeSet::new();
+    for (name, old) in plan.previously_reviewed.get(&object.addr).into_iter().flatten() {
+        if current.get(name) == Some(old) {
+            continue;
+        }
+        // Plain values are compared as JSON, which does not tell a list from a tuple.
+        let new = match current.get(name) {
+            Some(plain) => Some(Value::from(plain)),
+            None => review.attr(name).map(|new| new.clone().sensitive_if(review.is_sensitive())),
+        };
+        let old = Value::from(old);
+        let [old, new] = [Some(&old), new.as_ref()].map(|side| side.filter(|side| !side.is_null()));
+        changed.extend(flat_diff(1, name, old, new).concat());
+        shown.insert(name);
+    }
     let mut short = Vec::new();
     let mut long = Vec::new();
     for (name, value) in review.entries().into_iter().flatten() {
+        if shown.contains(name) {
+            continue;
+        }
         let value = value.clone().sensitive_if(review.is_sensitive());
         match one_line(&value) {
             Some(text) => short.push(format!("{name} = {text}")),
@@ -173,7 +194,8 @@ fn review_rows(review: &Value) -> Vec<Row> {
     }
     let short = listed("", &short).into_iter().filter(|line| !line.is_empty());
     let long = long.into_iter().map(|row| Row { mark: Mark::Same, ..row });
-    short.map(|line| Row::new(1, Mark::Same, line.trim_start())).chain(long).collect()
+    let short = short.map(|line| Row::new(1, Mark::Same, line.trim_start()));
+    changed.into_iter().chain(short).chain(long).collect()
 }
 
 /// Returns a diff without brackets or context: one part for each changed value, with its path.

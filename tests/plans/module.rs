@@ -179,3 +179,44 @@ fn status_of_simulated_hosts_points_to_the_demo() {
     let status = Directory::applied(&module("etcd", "")).quorate(&["status"]);
     assert!(status.contains("./demo") && !status.contains("unreachable"), "{status}");
 }
+
+/// Returns the output of a command as one line.
+fn unwrapped(dir: &Directory, args: &[&str]) -> String {
+    dir.quorate(args).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn snapshot_settings_show_their_old_values_and_what_a_lower_limit_prunes() {
+    let with = |keep: u32, keep_days: u32, copy: &str| {
+        let recipient = format!("age1{}", "q".repeat(58));
+        let bucket = format!(r#"bucket = "b", prefix = "p", recipients = ["{recipient}"]"#);
+        let s3 = format!("{{ {bucket}, keep_days = {keep_days} }}");
+        module("etcd", &format!("snapshots = {{ keep = {keep}, copy = {copy:?}, s3 = {s3} }}\n"))
+    };
+    let dir = Directory::applied(&with(7, 30, "cp - /old"));
+    dir.write("main.hcl", &with(2, 10, "cp - /new"));
+    let lowered = unwrapped(&dir, &["plan"]);
+    for expected in [
+        r#"~ copy = "cp - /old" -> "cp - /new" ~ keep = 7 -> 2 ~ keep_days = 30 -> 10"#,
+        "Permanently deleted: the oldest 5 of up to 7 snapshots per host on a, b, c",
+        "Permanently deleted: the snapshots in s3://b/p that are 10 to 30 days old",
+    ] {
+        assert!(lowered.contains(expected), "{lowered}");
+    }
+
+    dir.write("main.hcl", &with(9, 40, "cp - /old"));
+    let raised = unwrapped(&dir, &["plan"]);
+    assert!(raised.contains("keep = 7 -> 9") && raised.contains("Data loss None"), "{raised}");
+}
+
+#[test]
+fn sensitive_copy_command_is_not_kept_as_an_old_value() {
+    let example = include_str!("../../modules/etcd-snapshots/example.hcl");
+    let (settings, _) = example.split_once("  copy ").unwrap();
+    let with = |keep: u32| format!("{settings}keep = {keep}\ncopy = sensitive(\"hunter2\")\n}}\n");
+    let dir = Directory::applied(&with(7));
+    assert!(!fs::read_to_string(dir.path("quorate.state.json")).unwrap().contains("hunter2"));
+    dir.write("main.hcl", &with(6));
+    let plan = unwrapped(&dir, &["plan"]);
+    assert!(plan.contains("the oldest 1 of up to 7") && !plan.contains("hunter2"), "{plan}");
+}

@@ -72,8 +72,9 @@ impl Coordinator<'_> {
         let old = self.state.state().objects.get(&addr);
         let cluster_id = old.and_then(|old| old.cluster_id.clone());
         let member_id = old.and_then(|old| old.member_id.clone());
-        let object =
-            Box::new(Stored { origin: self.origin(index), cluster_id, member_id, ..stored });
+        let origin = self.origin(index);
+        let reviewed = self.plan.reviewed_values(&addr);
+        let object = Box::new(Stored { origin, cluster_id, member_id, reviewed, ..stored });
         Ok(Entry::Became { addr, object })
     }
 

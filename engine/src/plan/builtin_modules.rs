@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value as Json;
+
 use super::{Plan, Source};
 use crate::addr::InstanceAddr;
 use crate::config::Config;
 use crate::config_graph::{ConfigGraph, Node};
 use crate::evaluation::{Tables, caller};
-use crate::value::Value;
+use crate::state::State;
+use crate::value::{Text, Value};
 
 /// Returns the changed objects of built-in modules, each with its block's entry in the module's
 /// `local.review`, or null.
@@ -34,4 +37,28 @@ fn is_builtin(config: &Config, addr: &InstanceAddr) -> bool {
         None => addr.module.path(),
     };
     caller(config, &module).is_some()
+}
+
+/// Returns the values that were reviewed when the changed objects were last applied.
+pub fn previous_values(plan: &Plan, state: &State) -> BTreeMap<InstanceAddr, BTreeMap<Text, Json>> {
+    let mut previous = BTreeMap::new();
+    for addr in plan.builtin.keys() {
+        if let Some(stored) = state.objects.get(addr)
+            && !stored.reviewed.is_empty()
+        {
+            previous.insert(addr.clone(), stored.reviewed.clone());
+        }
+    }
+    previous
+}
+
+impl Plan {
+    /// Returns the values to review for an object of a built-in module, except those that are
+    /// sensitive or unknown.
+    pub fn reviewed_values(&self, addr: &InstanceAddr) -> BTreeMap<Text, Json> {
+        let review = self.builtin.get(addr).filter(|review| !review.is_sensitive());
+        let entries = review.and_then(Value::entries).into_iter().flatten();
+        let plain = entries.filter(|(_, value)| !value.has_sensitive());
+        plain.filter_map(|(name, value)| Some((name.clone(), value.to_json()?))).collect()
+    }
 }

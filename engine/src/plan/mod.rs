@@ -373,6 +373,8 @@ pub struct Plan {
     /// The changed objects of built-in modules. Each has the values that its module wants reviewed
     /// instead of its attributes, or null.
     pub builtin: BTreeMap<InstanceAddr, Value>,
+    /// The values that those objects had when they were last applied, without secrets.
+    pub previously_reviewed: BTreeMap<InstanceAddr, BTreeMap<Text, serde_json::Value>>,
     /// The steps around all changes.
     pub safeguards: crate::verify::Safeguards,
     /// The causes of the changes that can be traced to configured attributes.

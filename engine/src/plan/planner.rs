@@ -352,6 +352,7 @@ impl<'a> Planner<'a> {
         plan.causes = super::cause::of(config, plan, &self.configured);
         let config = (config, self.config_graph);
         plan.builtin = super::builtin_modules::objects(config, tables, plan, &self.sources);
+        plan.previously_reviewed = super::builtin_modules::previous_values(plan, self.state);
         let first =
             self.clusters.iter().filter(|(addr, of)| of.members.keys().next() == Some(addr));
         plan.conditions = first.map(|(addr, of)| (addr.clone(), of.condition.clone())).collect();

@@ -155,6 +155,10 @@ pub struct Stored {
     /// The attributes that an unfinished change of a member sets, without secrets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub target: BTreeMap<String, serde_json::Value>,
+    /// The values of a built-in module's `local.review` from which the object was last generated,
+    /// without secrets. A plan shows them as the old values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reviewed: BTreeMap<Text, serde_json::Value>,
 }
 
 /// The origin of an object.
@@ -220,6 +224,7 @@ impl Stored {
             cluster_id: None,
             member_id: None,
             target: BTreeMap::new(),
+            reviewed: BTreeMap::new(),
         }
     }
 
