@@ -218,7 +218,8 @@ async fn fetch(
     let members = cluster.members.iter().map(|member| member.object.clone()).collect();
     let earlier = context.diagnostics.len();
     let mut catalog = Catalog { context, hosts: &session.hosts, members, clusters, reconfigured };
-    let source = catalog.resolve(given, &session.identity, false).await?;
+    let record = cluster.record(state, &session.inputs.registry);
+    let source = catalog.resolve(given, record, &session.identity, false).await?;
     // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
     let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;
     ui.report(&diagnostics.split_off(earlier), sources);

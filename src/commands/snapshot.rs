@@ -203,9 +203,11 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
     let begun = now();
     let result = with_hosts(locked.lease(), async |hosts, interrupts| {
         let (state, clusters) = (locked.state(), recorded_clusters(locked.state()));
+        let cluster_id = clusters.first().and_then(|cluster| cluster.attr("cluster_id")?.as_str());
+        let cluster_record = cluster_id.and_then(|id| state.cluster(&id.into()));
         let mut catalog =
             Catalog { context, hosts, members: members(state), clusters, reconfigured: None };
-        let source = catalog.resolve(of, &identity, true).await?;
+        let source = catalog.resolve(of, cluster_record, &identity, true).await?;
         let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
         check_keys_decrypt(state, &*identity)?;

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket, Opened};
@@ -56,11 +57,12 @@ impl Catalog<'_> {
         bucket.list(&access_key(environment, &bucket)?).await
     }
 
-    /// Replaces `latest` with the snapshot that it stands for. With `is_off_host`, the hosts
-    /// count only if the cluster has no bucket.
+    /// Replaces `latest` with the snapshot that it stands for. `record` is the state's record of
+    /// the cluster. With `is_off_host`, the hosts count only if the cluster has no bucket.
     pub async fn resolve(
         &mut self,
         source: &SnapshotSource,
+        record: Option<&ClusterRecord>,
         identity: &LocalIdentity,
         is_off_host: bool,
     ) -> Result<SnapshotSource, Stop> {
@@ -81,8 +83,7 @@ impl Catalog<'_> {
         }
         let mut skipped = Vec::from_iter(all.iter().filter_map(CatalogEntry::misdating));
         all.retain(|entry| entry.misdating().is_none() && !entry.is_truncated);
-        let recorded = cluster.attr("cluster_id").and_then(Value::as_str);
-        while let Some(entry) = (Candidates { entries: &all, recorded }).newest().cloned()
+        while let Some(entry) = (Candidates { entries: &all, record }).newest().cloned()
             && let Some(why) = self.reason_to_skip(&entry, &all, identity).await?
         {
             skipped.push(why);
@@ -90,7 +91,7 @@ impl Catalog<'_> {
         }
         self.context.diagnostics.extend_with(skipped_warning(&skipped));
         let detail = "Found no snapshot that is complete and can be trusted.";
-        let candidates = Candidates { entries: &all, recorded };
+        let candidates = Candidates { entries: &all, record };
         let found = candidates.newest().ok_or_else(|| not_found(detail))?;
         candidates.check(found)?;
         if is_off_host {

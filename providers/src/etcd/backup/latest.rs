@@ -4,6 +4,7 @@
 //! object may make `latest` stop, but never displaces a snapshot of a cluster that the state knows.
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::state::rfc3339;
 
 use super::source::CatalogEntry;
@@ -13,8 +14,8 @@ use crate::etcd::restore::REVISION_MARGIN;
 pub struct Candidates<'a> {
     /// The snapshots on the hosts and in the bucket, without those that are truncated or skipped.
     pub entries: &'a [CatalogEntry],
-    /// The cluster ID in the state, if it has one.
-    pub recorded: Option<&'a str>,
+    /// The state's record of the cluster, if it has one.
+    pub record: Option<&'a ClusterRecord>,
 }
 
 /// What the state knows about the cluster that saved a snapshot.
@@ -24,7 +25,9 @@ enum Provenance {
     MemberHost,
     /// The cluster is the one that the state describes.
     Current,
-    /// The state has no record of the cluster.
+    /// A restore that the state records has replaced the cluster.
+    Superseded,
+    /// The state has no record of the cluster, or does not know that its restore has finished.
     Unknown,
 }
 
@@ -41,13 +44,17 @@ impl<'a> Candidates<'a> {
     /// Returns the newest snapshot, preferably of the cluster in the state. Of two copies, the one
     /// on a host wins, because it needs no identity.
     pub fn newest(&self) -> Option<&'a CatalogEntry> {
-        let is_known = |entry: &&CatalogEntry| self.provenance(entry) != Provenance::Unknown;
+        let has_current =
+            self.entries.iter().any(|entry| self.provenance(entry) == Provenance::Current);
+        let is_preferred = |entry: &&CatalogEntry| match self.provenance(entry) {
+            Provenance::MemberHost | Provenance::Current => true,
+            // The members that a restore left out may still upload their outdated data.
+            Provenance::Superseded => !has_current,
+            Provenance::Unknown => self.record.is_none(),
+        };
         let rank = |entry: &&CatalogEntry| (entry.saved, entry.upload.is_none(), entry.revision);
-        let newest = self.entries.iter().max_by_key(rank);
-        if self.recorded.is_none() {
-            return newest;
-        }
-        self.entries.iter().filter(is_known).max_by_key(rank).or(newest)
+        let preferred = self.entries.iter().filter(is_preferred).max_by_key(rank);
+        preferred.or_else(|| self.entries.iter().max_by_key(rank))
     }
 
     /// Checks that no other snapshot may have later data than the `chosen` one.
@@ -86,10 +93,11 @@ impl<'a> Candidates<'a> {
     }
 
     fn provenance(&self, entry: &CatalogEntry) -> Provenance {
-        match entry.cluster_id() {
-            None => Provenance::MemberHost,
-            Some(id) if Some(id) == self.recorded => Provenance::Current,
-            Some(_) => Provenance::Unknown,
+        let Some(id) = entry.cluster_id() else { return Provenance::MemberHost };
+        match self.record.map(|record| record.standing(&id.into())) {
+            Some(Standing::Current) => Provenance::Current,
+            Some(Standing::Superseded) => Provenance::Superseded,
+            _ => Provenance::Unknown,
         }
     }
 
@@ -101,7 +109,7 @@ impl<'a> Candidates<'a> {
                 let is_other_cluster = other.cluster_id() != chosen.cluster_id();
                 (is_other_cluster && lead > 0).then_some(Doubt::HigherRevision)
             }
-            (_, Provenance::Unknown) if self.recorded.is_some() => {
+            (_, Provenance::Unknown) if self.record.is_some() => {
                 if other.saved > chosen.saved {
                     return Some(Doubt::OutdatedState);
                 }
@@ -110,9 +118,11 @@ impl<'a> Candidates<'a> {
                 let is_successor = lead > 0 && self.follows_current_cluster(other);
                 is_successor.then_some(Doubt::OutdatedState)
             }
+            // A restore has discarded that data on purpose.
+            (Provenance::MemberHost, Provenance::Superseded) => None,
             // A file on a host names no cluster, but only a restore makes revisions differ this
-            // much. The host was then left out of that restore.
-            (Provenance::MemberHost, _) => {
+            // much. The chosen snapshot is then of a member that this restore left out.
+            (Provenance::MemberHost | Provenance::Superseded, _) => {
                 (lead > REVISION_MARGIN / 2).then_some(Doubt::HigherRevision)
             }
             _ => None,
@@ -169,10 +179,16 @@ mod tests {
         }
     }
 
+    /// Returns the record of a cluster that has had these IDs, separated by spaces, oldest first.
+    fn record(ids: &str) -> ClusterRecord {
+        ids.split(' ').fold(ClusterRecord::default(), |record, id| record.imported_as(id.into()))
+    }
+
     /// Asserts that `latest` is the last of the entries.
     #[track_caller]
     fn assert_takes_last(recorded: Option<&str>, entries: &[CatalogEntry]) {
-        let candidates = Candidates { entries, recorded };
+        let record = recorded.map(record);
+        let candidates = Candidates { entries, record: record.as_ref() };
         assert_eq!(candidates.newest(), entries.last());
         assert_eq!(candidates.check(entries.last().unwrap()), Ok(()));
     }
@@ -180,7 +196,8 @@ mod tests {
     /// Asserts that `latest` stops, and names the last two entries.
     #[track_caller]
     fn assert_stops(recorded: Option<&str>, entries: &[CatalogEntry], reason: &str) {
-        let candidates = Candidates { entries, recorded };
+        let record = recorded.map(record);
+        let candidates = Candidates { entries, record: record.as_ref() };
         let error = candidates.check(candidates.newest().unwrap()).unwrap_err();
         assert!(error.detail.contains(reason), "{}", error.detail);
         for entry in entries.iter().rev().take(2) {
@@ -193,8 +210,8 @@ mod tests {
         for recorded in [None, Some("a")] {
             assert_takes_last(recorded, &[object("a", 1, 5), object("a", 2, 6), file(2, 6)]);
             assert_takes_last(recorded, &[file(2, 6), object("a", 3, 7)]);
-            assert_eq!(Candidates { entries: &[], recorded }.newest(), None);
         }
+        assert_eq!(Candidates { entries: &[], record: None }.newest(), None);
     }
 
     #[test]
@@ -219,6 +236,21 @@ mod tests {
                 assert_stops(recorded, &[restored, file(3, 1940)], HIGHER);
             }
         }
+    }
+
+    #[test]
+    fn newer_snapshot_of_a_superseded_cluster_is_known_history() {
+        for restored in [object("b", 2, RESTORED), object("b", 2, 1)] {
+            assert_takes_last(Some("a b"), &[object("a", 3, 1940), restored]);
+        }
+        assert_takes_last(Some("a b"), &[object("a", 1, RESTORED), file(2, 1)]);
+    }
+
+    #[test]
+    fn superseded_cluster_counts_until_the_restored_one_has_uploaded() {
+        assert_takes_last(Some("a b"), &[file(1, 1937), object("a", 2, 1940)]);
+        assert_stops(Some("a b"), &[file(1, RESTORED), object("a", 2, 1940)], HIGHER);
+        assert_stops(Some("a b"), &[object("a", 1, 1937), object("c", 2, RESTORED)], OUTDATED);
     }
 
     #[test]
