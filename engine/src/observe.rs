@@ -213,8 +213,8 @@ pub(crate) async fn probe_members(
     let mut member_objects = member_objects(inputs, &state, &desired.objects, observed);
     let imported =
         member_objects.iter_mut().filter(|(addr, _)| desired.imports.contains_key(*addr));
-    for (addr, member) in imported.filter(|(_, member)| member.stored.is_none()) {
-        member.stored = imported_member(inputs, addr, observed);
+    for (addr, member) in imported.filter(|(_, member)| member.existing.is_none()) {
+        member.existing = imported_member(inputs, addr, observed);
     }
     // The members of a block may share no peer URL if all were replaced and the old ones have
     // not left yet. Only probing shows whether they form one cluster.
@@ -252,20 +252,20 @@ async fn probe_open_changes(
     is_skipped: impl Fn(&Host) -> bool,
 ) {
     let other_end = |(addr, own): (&InstanceAddr, &ObservedMember)| {
-        let target = own.target.as_ref().filter(|_| own.probe.is_some() && own.view().is_none())?;
+        let target = own.interrupted_change.as_ref().filter(|_| own.probe.is_some() && own.view().is_none())?;
         let (membership, probed) = inputs.registry.membership(addr).zip(own.attrs())?;
         let stored = [target].into_iter().chain(&own.recorded).find(|end| {
             let asks = membership.look(end);
             asks != membership.look(probed) && !asks.iter().any(|ask| is_skipped(&ask.host))
         });
-        Some((addr.clone(), ObservedMember { stored: Some(stored?.clone()), ..<_>::default() }))
+        Some((addr.clone(), ObservedMember { existing: Some(stored?.clone()), ..<_>::default() }))
     };
     let mut found = members.iter().filter_map(other_end).collect();
     probe_in_place(inputs, context, &mut found).await;
     found.retain(|_, end| end.view().is_some() || end.probe.iter().any(ProbeResult::has_leader));
     for (addr, end) in found {
         let own = members.entry(addr).or_default();
-        (own.stored, own.probe) = (own.stored.take().or(end.stored), end.probe);
+        (own.existing, own.probe) = (own.existing.take().or(end.existing), end.probe);
     }
 }
 
@@ -276,7 +276,7 @@ pub(crate) async fn probe_in_place(
     members: &mut BTreeMap<InstanceAddr, ObservedMember>,
 ) {
     let lookup = |(addr, member): (&InstanceAddr, &ObservedMember)| {
-        let attrs = member.stored.clone()?;
+        let attrs = member.existing.clone()?;
         let asks = inputs.registry.membership(addr)?.look(&attrs);
         Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
     };
@@ -353,7 +353,7 @@ fn member_objects(
         let stored = recorded.clone().filter(|_| object.filter(is_known).is_some());
         let target = object.and_then(|stored| stored.at_target(resource.schema()));
         let member =
-            ObservedMember { stored, desired, recorded, target, ..state.recorded_member(addr) };
+            ObservedMember { existing: stored, configured: desired, recorded, interrupted_change: target, ..state.recorded_member(addr) };
         member_objects.insert(addr.clone(), member);
     }
     member_objects

@@ -68,7 +68,7 @@ impl Status {
 
 impl MemberList {
     pub(crate) fn reply(self) -> Reply {
-        let encode = |member: ListedMember| pb::Member {
+        let encode = |member: ListedMember| pb::MemberMessage {
             id: numeric_id(&member.id),
             name: member.name,
             peer_ur_ls: member.peer_urls,

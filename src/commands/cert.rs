@@ -8,7 +8,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::state::{Entry, IssuedCertificate, LockedState};
 use quorate_providers::etcd::clients::{certificate_status, endpoints, issue};
-use quorate_providers::etcd::restore::find_cluster;
+use quorate_providers::etcd::find_cluster;
 use serde_json::json;
 
 use crate::args::{LockArgs, duration};

@@ -8,7 +8,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::world::{Look as _, Query};
 use quorate_providers::etcd::clients::etcdctl_script;
-use quorate_providers::etcd::restore::{KnownMember, find_cluster};
+use quorate_providers::etcd::{KnownMember, find_cluster};
 use quorate_providers::transport::Hosts;
 use zeroize::Zeroizing;
 

@@ -8,8 +8,8 @@ use clap::Args as ClapArgs;
 use quorate_engine::apply::{Progress, Stop as StopSignal};
 use quorate_engine::checks::Checks as _;
 use quorate_engine::plan::Target;
+use quorate_providers::etcd::find_cluster;
 use quorate_providers::etcd::health::report::PlanChecks;
-use quorate_providers::etcd::restore::find_cluster;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
 use super::condition;
@@ -139,7 +139,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
 
 fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Vec<Field> {
     let current = &plan.rollout.before;
-    let health = rollout::health(current.healthy(), current.voters());
+    let health = rollout::health(current.voters_up(), current.voters());
     let order = rollout::turns(&plan.rollout);
     let names = |is_done| {
         let turns = plan.turns.iter().filter(|turn| turn.is_done == is_done);

@@ -15,12 +15,13 @@ use quorate_engine::quorum::ClusterId;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, LocalFile};
+use quorate_providers::etcd::KnownMember;
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::backup::source::SnapshotSource;
 use quorate_providers::etcd::restore::{
-    Cluster, KnownMember, Operator, Proposal, Request, Restoring, Survey,
+    ClusterToRestore, Operator, Proposal, Request, Restoring, Survey,
 };
 use quorate_providers::transport::local::local_file;
 
@@ -109,7 +110,7 @@ struct Terminal<'a> {
     /// The given snapshot, with `latest` resolved.
     source: Option<SnapshotSource>,
     context: &'a mut Context,
-    cluster: &'a Cluster,
+    cluster: &'a ClusterToRestore,
     work: &'a Work<'a>,
     /// True once the restored cluster serves.
     is_restored: bool,
@@ -125,7 +126,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let state = &mut session.lock_for(context, Command::Restore.name(), &args.work())?;
     let Session { inputs, config_graph, .. } = session;
     let cluster =
-        &Cluster::to_restore(inputs, config_graph, state.state(), args.target.as_slice())?;
+        &ClusterToRestore::find(inputs, config_graph, state.state(), args.target.as_slice())?;
     let cas = new_ca::cas(state.state());
     let (runtime, interrupts) = runtime(state.lease(), session.hosts.clone())?;
     let work = &Work { session, command: Command::Apply, reporter, interrupts: &interrupts };
@@ -201,7 +202,7 @@ async fn fetch(
     context: &mut Context,
     session: &Session,
     state: &State,
-    cluster: &Cluster,
+    cluster: &ClusterToRestore,
     given: &SnapshotSource,
 ) -> Result<(SnapshotSource, Snapshot), Stop> {
     let stored = state.objects.iter().filter_map(|(addr, stored)| {

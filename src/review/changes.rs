@@ -7,7 +7,7 @@ use quorate_engine::quorum::{ClusterCondition, MemberChangeKind};
 use quorate_engine::value::Value;
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
 use quorate_providers::etcd::EtcdRelease;
-use quorate_providers::etcd::restore::KnownMember;
+use quorate_providers::etcd::KnownMember;
 use serde::Serialize;
 
 use super::sections::host_of;

@@ -25,7 +25,7 @@ pub fn turns(rollout: &Rollout) -> Vec<Turn> {
     let turns = rollout.stages.iter().zip(befores).map(|(stage, before)| {
         let Stage { change, after, .. } = stage;
         let stops = change.kind == MemberChangeKind::Restart
-            && before.find(&change.member).is_some_and(|of| of.is_voter && of.healthy);
+            && before.find(&change.member).is_some_and(|of| of.is_voter && of.has_leader);
         let during = before.failure_tolerance().saturating_sub(stops.into());
         Turn {
             member: change.member.to_string(),
@@ -55,11 +55,11 @@ fn describe_change(rollout: &Rollout, stage: &Stage) -> String {
         // A member that was removed earlier joins as a new member.
         _ if stage.change.kind == MemberChangeKind::Join => "",
         Some(member) if member.is_leader => ", the leader,",
-        Some(member) if !member.healthy => ", which is down,",
+        Some(member) if !member.has_leader => ", which is down,",
         _ => "",
     };
     let action = match (stage.change.kind, before) {
-        (MemberChangeKind::Restart, Some(member)) if !member.healthy => "starts".to_owned(),
+        (MemberChangeKind::Restart, Some(member)) if !member.has_leader => "starts".to_owned(),
         (kind, _) => kind.to_string(),
     };
     format!("{}{role} {action}", clean(&stage.change.member))
@@ -95,7 +95,7 @@ pub fn downtime(rollout: &Rollout) -> Option<String> {
     let paused = restarts.filter(|stage| stage.after.loses_quorum_without(&stage.change.member));
     let members = paused.filter_map(|stage| rollout.before.find(&stage.change.member));
     let names: Vec<&str> =
-        members.filter(|member| member.healthy).map(|member| &*member.name).collect();
+        members.filter(|member| member.has_leader).map(|member| &*member.name).collect();
     let voters = count(rollout.before.voters(), "voting member");
     (!names.is_empty()).then(|| {
         format!(

@@ -38,14 +38,14 @@ const ROWS: [(Option<&str>, By); 5] = [
 ];
 
 /// A cluster with authentication, and a client for its user root.
-struct Cluster {
+struct AuthenticatedCluster {
     workspace: Workspace,
     client: Client,
     by: By,
 }
 
-impl Cluster {
-    fn create(release: Option<&str>, by: By) -> Cluster {
+impl AuthenticatedCluster {
+    fn create(release: Option<&str>, by: By) -> AuthenticatedCluster {
         lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
         let workspace = release.map_or_else(Workspace::static_pods, Workspace::services);
         workspace.with_inputs("snapshots = {}");
@@ -55,7 +55,7 @@ impl Cluster {
             workspace.with_inputs(off);
         }
         workspace.run(&APPLY).expect_exit(0);
-        let cluster = Cluster { workspace, client: Client::new(), by };
+        let cluster = AuthenticatedCluster { workspace, client: Client::new(), by };
         cluster.as_root(&["user", "add", &format!("root:{PASSWORD}")]);
         for command in ["user grant-role root root", "put before x", "auth enable"] {
             cluster.as_root(&Vec::from_iter(command.split(' ')));
@@ -190,7 +190,7 @@ fn commands_work_with_authentication() {
         if !lab::is_wanted(&row, index == 0) {
             continue;
         }
-        let mut cluster = Cluster::create(release, by);
+        let mut cluster = AuthenticatedCluster::create(release, by);
         cluster.grant_access();
         cluster.check_maintenance();
         // These checks are slow, so they run once for each way to authenticate and each runner.

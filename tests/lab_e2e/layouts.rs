@@ -29,19 +29,20 @@ fn long_form(host: usize) -> String {
 }
 
 /// A cluster that was installed from the distribution's package.
-struct Cluster {
+struct LayoutCluster {
     workspace: Workspace,
     client: Client,
 }
 
-impl Cluster {
-    fn install(layout: &str) -> Cluster {
+impl LayoutCluster {
+    fn install(layout: &str) -> LayoutCluster {
         reset();
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab/layout");
         let output = Command::new(script).arg(layout).output().unwrap();
         assert!(output.status.success(), "{}", combined_output(&output));
         let files = ["ca", "member", "member-key"].map(|name| format!("/etc/etcd/{name}.pem"));
-        let cluster = Cluster { workspace: Workspace::empty(), client: Client::with("h1", files) };
+        let cluster =
+            LayoutCluster { workspace: Workspace::empty(), client: Client::with("h1", files) };
         // This machine cannot resolve the names that the members advertise.
         cluster.client.wait_for_endpoints("--endpoints=10.77.0.12:2379,10.77.0.13:2379");
         cluster
@@ -165,7 +166,7 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn adopted_cluster_is_replaced_upgraded_restored_and_rebooted() {
-        let cluster = Cluster::install("dns");
+        let cluster = LayoutCluster::install("dns");
         cluster.enable_authentication();
         cluster.under_load(&["10.77.0.11", "10.77.0.12", "10.77.0.13"], || cluster.adopt());
         cluster.under_load(&ADDRESSES[..2], || cluster.replace(&format!("{{ {} }}", long_form(4))));

@@ -80,13 +80,13 @@ fn etcd_reads_the_yaml_key_of_every_accepted_flag() {
 }
 
 /// A single member on the operator's loopback address, whose certificate is its own CA.
-struct Member {
+struct YamlMember {
     process: Child,
     dir: tempfile::TempDir,
 }
 
-impl Member {
-    fn start(binary: &Path, extra_flags: &[(&str, &str)]) -> Member {
+impl YamlMember {
+    fn start(binary: &Path, extra_flags: &[(&str, &str)]) -> YamlMember {
         let dir = tempfile::tempdir().unwrap();
         let request = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=member \
                        -addext subjectAltName=IP:127.0.0.1 -keyout tls.key -out tls.crt";
@@ -108,7 +108,7 @@ impl Member {
         let mut command = lab::operator(binary);
         command.arg("--config-file=etcd.yml").current_dir(&dir);
         let log = fs::File::create(dir.path().join("log")).unwrap();
-        let member = Member { process: command.stderr(log).spawn().unwrap(), dir };
+        let member = YamlMember { process: command.stderr(log).spawn().unwrap(), dir };
         let deadline = Instant::now() + Duration::from_secs(60);
         while !member.log().contains("serving client") {
             assert!(Instant::now() < deadline, "{}", member.log());
@@ -132,7 +132,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for YamlMember {
     fn drop(&mut self) {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
@@ -150,7 +150,7 @@ fn yaml_settings_take_effect() {
             ("auto-compaction-retention", "2"),
             ("initial-election-tick-advance", "F"),
         ];
-        let member = Member::start(&binary, &flags);
+        let member = YamlMember::start(&binary, &flags);
         assert!(member.accepts(2379, aes128) && member.accepts(2380, aes128), "{release}");
         assert!(!member.accepts(2379, aes256), "{release}");
         for setting in ["compaction-interval\":\"2h0m0s", "election-tick-advance\":false"] {
@@ -161,7 +161,7 @@ fn yaml_settings_take_effect() {
             [("peer-cert-allowed-cn", 2380, 2379), ("client-cert-allowed-hostname", 2379, 2380)]
         {
             if has_yaml_key(flag, Some(release)) {
-                let member = Member::start(&binary, &[(flag, "other,another")]);
+                let member = YamlMember::start(&binary, &[(flag, "other,another")]);
                 assert!(member.accepts(open, aes256), "{release} {flag}");
                 assert!(!member.accepts(restricted, aes256), "{release} {flag}");
             }

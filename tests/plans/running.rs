@@ -56,7 +56,7 @@ impl Env for Seal {
 }
 
 /// A running cluster and its state.
-struct Cluster {
+struct SimulatedCluster {
     dir: tempfile::TempDir,
     env: Arc<Seal>,
     hosts: Arc<Hosts>,
@@ -73,14 +73,14 @@ struct RunResult {
     outcome: Option<Outcome>,
 }
 
-impl Cluster {
-    fn of(members: &[(&str, &str)]) -> Cluster {
+impl SimulatedCluster {
+    fn of(members: &[(&str, &str)]) -> SimulatedCluster {
         let (all, simulation) = simulated();
         let fakes: Vec<_> = members.iter().map(|(name, _)| healthy_host(&all, name)).collect();
         let identity = generate_identity(time::OffsetDateTime::UNIX_EPOCH);
         let sealer = Sealer::for_recipients([&identity.recipient]).unwrap();
         let env = Seal(sealer, Unsealer::with_identities(&identity.text).unwrap(), NOW);
-        Cluster {
+        SimulatedCluster {
             dir: tempfile::tempdir().unwrap(),
             env: Arc::new(env),
             hosts: Arc::new(Hosts::with_fakes(all)),
@@ -90,8 +90,8 @@ impl Cluster {
     }
 
     /// Returns a running three-member cluster.
-    async fn running() -> Cluster {
-        let cluster = Cluster::of(&MEMBERS);
+    async fn running() -> SimulatedCluster {
+        let cluster = SimulatedCluster::of(&MEMBERS);
         let made = cluster.run(&hcl(""), Goal::Converge, NOW, true).await;
         assert!(made.outcome.is_some_and(|outcome| outcome.is_complete()));
         // The members bootstrap concurrently, so any of them may have won the election.
@@ -185,7 +185,7 @@ fn hcl(extra: &str) -> String {
 
 #[tokio::test]
 async fn members_restart_one_at_a_time() {
-    let cluster = Cluster::running().await;
+    let cluster = SimulatedCluster::running().await;
     let plan = async |name: &str, extra: &str| {
         golden(name, &cluster.plan(&hcl(extra), Goal::Converge, NOW).await);
     };
@@ -199,7 +199,7 @@ async fn members_restart_one_at_a_time() {
 
 #[tokio::test]
 async fn plan_reports_host_problems() {
-    let cluster = Cluster::running().await;
+    let cluster = SimulatedCluster::running().await;
     let plan = async |name: &str| {
         golden(name, &cluster.plan(&hcl(""), Goal::Converge, NOW).await);
     };
@@ -240,7 +240,7 @@ impl Write for Shared {
 /// Updating the second member fails. The third is untouched, and the summary reports each status.
 #[tokio::test]
 async fn a_rolling_change_stops_at_the_first_failure() {
-    let cluster = Cluster::running().await;
+    let cluster = SimulatedCluster::running().await;
     let debug = hcl("extra_args = { log-level = \"debug\" }");
     cluster.fakes[1].world().fault = Some((1, HostFault::DiskFull));
     let written = Shared::default();
@@ -263,7 +263,7 @@ async fn a_rolling_change_stops_at_the_first_failure() {
 
 #[tokio::test]
 async fn a_host_replaces_a_dead_one() {
-    let cluster = Cluster::of(&[MEMBERS.as_slice(), &[("infra3", "10.0.0.9")]].concat());
+    let cluster = SimulatedCluster::of(&[MEMBERS.as_slice(), &[("infra3", "10.0.0.9")]].concat());
     let services = hcl("")
         .replace("etcd-static-pod", "etcd-systemd")
         .replace("kubernetes_version = \"1.34.1\"", "");
@@ -284,7 +284,7 @@ async fn a_host_replaces_a_dead_one() {
 
 #[tokio::test]
 async fn change_from_static_pods_to_systemd_is_refused() {
-    let cluster = Cluster::running().await;
+    let cluster = SimulatedCluster::running().await;
     let systemd = hcl("").replace("etcd-static-pod", "etcd-systemd");
     let systemd = systemd.replace("kubernetes_version = \"1.34.1\"", "");
     golden("running-other-type", &cluster.plan(&systemd, Goal::Converge, NOW).await);
@@ -292,7 +292,7 @@ async fn change_from_static_pods_to_systemd_is_refused() {
 
 #[tokio::test]
 async fn deleted_module_is_refused_and_removed_module_is_summarized() {
-    let cluster = Cluster::running().await;
+    let cluster = SimulatedCluster::running().await;
     golden("running-deleted", &cluster.plan("", Goal::Converge, NOW).await);
     let removed = "removed {\n  from = module.etcd\n  lifecycle { destroy = false }\n}\n";
     golden("running-removed", &cluster.plan(removed, Goal::Converge, NOW).await);
@@ -300,7 +300,7 @@ async fn deleted_module_is_refused_and_removed_module_is_summarized() {
 
 #[tokio::test]
 async fn member_is_removed_from_a_renamed_module() {
-    let cluster = Cluster::running().await;
+    let cluster = SimulatedCluster::running().await;
     let edited = hcl("")
         .replace("module \"etcd\"", "module \"prod\"")
         .replace(", infra2 = \"10.0.0.8\"", "");
@@ -309,7 +309,7 @@ async fn member_is_removed_from_a_renamed_module() {
 
 #[tokio::test]
 async fn new_cluster_beside_earlier_data_names_restore() {
-    let cluster = Cluster::of(&MEMBERS);
+    let cluster = SimulatedCluster::of(&MEMBERS);
     for (host, path) in [
         (0, "/var/lib/etcd/member-20251230T120000Z/snap/db"),
         (0, "/var/backups/etcd/etcd-20251228T020000Z.db"),

@@ -66,7 +66,7 @@ impl Coordinator<'_> {
         let (registry, objects) = (&self.run.inputs.registry, &self.state.state().objects);
         let member = |(addr, before): (&InstanceAddr, &ObservedMember)| {
             // A member that the plan leaves out keeps its old address in the state.
-            let untouched = || before.stored.clone().filter(|_| !self.is_planned(addr));
+            let untouched = || before.existing.clone().filter(|_| !self.is_planned(addr));
             let attrs =
                 objects.get(addr).map_or_else(untouched, |now| now.value(addr, registry))?;
             let is_checked = (before.probe.is_some() || self.is_changed(addr))
@@ -141,7 +141,7 @@ impl Coordinator<'_> {
 
     fn as_recorded(&self, addr: &InstanceAddr, attrs: Value) -> ObservedMember {
         let recorded = self.state.state().recorded_member(addr);
-        ObservedMember { stored: Some(attrs.clone()), desired: Some(attrs), ..recorded }
+        ObservedMember { existing: Some(attrs.clone()), configured: Some(attrs), ..recorded }
     }
 
     async fn probe(

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ListedMember, MemberView, ProbeResult};
+use super::{MemberView, ProbeResult, ViewedMember};
 
 /// Describes how a member differs from the probe result that a plan was made from. Returns `None`
 /// if the plan's assumptions about the member still hold.
@@ -68,6 +68,6 @@ fn identity_change(before: &MemberView, after: &MemberView) -> Option<String> {
 }
 
 fn member_list(view: &MemberView) -> String {
-    let entries: BTreeSet<String> = view.members.iter().map(ListedMember::describe).collect();
+    let entries: BTreeSet<String> = view.members.iter().map(ViewedMember::describe).collect();
     format!("[{}]", Vec::from_iter(entries).join(", "))
 }

@@ -23,8 +23,8 @@ use crate::value::Text;
 pub(crate) use assumptions::change_since;
 pub use ids::{ClusterId, MemberId, MemberIds};
 pub use observed_cluster::{
-    ClusterCondition, ListedMember, MemberKey, MemberReport, MemberView, Membership,
-    ObservedCluster, ObservedMember, ProbeResult,
+    ClusterCondition, MemberKey, MemberReport, MemberView, Membership, ObservedCluster,
+    ObservedMember, ProbeResult, ViewedMember,
 };
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
 pub(crate) use topology::block_of;
@@ -68,7 +68,7 @@ impl Member {
     /// Returns true if clients can use the member. With an expired certificate, a member can be
     /// healthy and still reject all clients.
     pub fn is_serving(&self) -> bool {
-        self.healthy && self.is_responding
+        self.has_leader && self.is_responding
     }
 }
 
@@ -196,7 +196,7 @@ impl UnsafeChange {
     pub fn next_step(&self, cluster: &Cluster) -> Option<NextStep> {
         match self {
             UnsafeChange::NoQuorum { .. } | UnsafeChange::UnhealthyMembers { .. }
-                if cluster.healthy() < cluster.quorum() =>
+                if cluster.voters_up() < cluster.quorum() =>
             {
                 Some(NextStep::Restore)
             }
@@ -211,7 +211,7 @@ impl UnsafeChange {
         match self {
             // Without quorum, no configuration change can add or remove a member.
             UnsafeChange::NoQuorum { .. } | UnsafeChange::UnhealthyMembers { .. }
-                if cluster.healthy() < cluster.quorum() =>
+                if cluster.voters_up() < cluster.quorum() =>
             {
                 REGAIN_QUORUM
             }
@@ -266,12 +266,12 @@ impl Cluster {
 
     /// Returns the number of voting members that are healthy.
     pub fn healthy(&self) -> usize {
-        self.members.iter().filter(|member| member.is_voter && member.healthy).count()
+        self.members.iter().filter(|member| member.is_voter && member.has_leader).count()
     }
 
     /// Returns how many more voting members can fail before the cluster loses quorum.
     pub fn failure_tolerance(&self) -> usize {
-        self.healthy().saturating_sub(self.quorum())
+        self.voters_up().saturating_sub(self.quorum())
     }
 
     /// Finds a member by name.
@@ -282,8 +282,8 @@ impl Cluster {
     /// Returns true if the cluster loses quorum while a member is down. This is unavoidable with
     /// one or two voters.
     pub fn loses_quorum_without(&self, name: &str) -> bool {
-        let counts = self.find(name).is_some_and(|member| member.is_voter && member.healthy);
-        counts && self.healthy() - 1 < self.quorum()
+        let counts = self.find(name).is_some_and(|member| member.is_voter && member.has_leader);
+        counts && self.voters_up() - 1 < self.quorum()
     }
 
     /// Returns the cluster as it will be after a member change.
@@ -317,15 +317,15 @@ impl Cluster {
             let listed = self.members.iter().map(|member| member.name.clone()).collect();
             return Err(UnsafeChange::NotListed { member: change.member.clone(), listed });
         };
-        if member.is_responding && self.healthy() < self.quorum() && !change.is_recovery {
-            let up = if self.has_responding_quorum() { self.healthy() } else { self.responding() };
+        if member.is_responding && self.voters_up() < self.quorum() && !change.is_recovery {
+            let up = if self.has_responding_quorum() { self.voters_up() } else { self.responding() };
             let (voters, down) = (self.voters(), self.down_except(&change.member));
             return Err(UnsafeChange::QuorumLost { up, voters, down });
         }
         let unavoidable =
             self.voters() <= 2 && self.unhealthy_voters_except(&change.member).next().is_none();
-        if member.healthy && self.loses_quorum_without(&change.member) && !unavoidable {
-            return Err(self.no_quorum(&change.member, self.healthy() - 1, self.voters()));
+        if member.has_leader && self.loses_quorum_without(&change.member) && !unavoidable {
+            return Err(self.no_quorum(&change.member, self.voters_up() - 1, self.voters()));
         }
         Ok(self.with_healthy(change))
     }
@@ -341,8 +341,8 @@ impl Cluster {
             return Err(UnsafeChange::LastMember { member: change.member.clone() });
         }
         // The removal needs quorum to commit, and the remaining members need quorum afterwards.
-        if self.healthy() < self.quorum() || rest.healthy() < rest.quorum() {
-            return Err(self.no_quorum(&change.member, rest.healthy(), rest.voters()));
+        if self.voters_up() < self.quorum() || rest.voters_up() < rest.quorum() {
+            return Err(self.no_quorum(&change.member, rest.voters_up(), rest.voters()));
         }
         Ok(rest)
     }
@@ -353,7 +353,7 @@ impl Cluster {
     }
 
     fn unhealthy_voters_except(&self, name: &str) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(move |m| m.is_voter && !m.healthy && &*m.name != name)
+        self.members.iter().filter(move |m| m.is_voter && !m.has_leader && &*m.name != name)
     }
 
     /// Returns the voters, other than `name`, that must be started. Omits voters that respond but
@@ -381,7 +381,7 @@ impl Cluster {
             peer_url: change.peer_url.clone(),
             is_voter: known.is_voter || change.kind == MemberChangeKind::Join && !change.is_learner,
             is_responding: true,
-            healthy: true,
+            has_leader: true,
             // Leadership is transferred to another voter, if any, before a member stops.
             is_leader: known.is_leader && after.voters() == 0,
             is_abandoned: false,
@@ -390,7 +390,7 @@ impl Cluster {
         after.members.sort_by(|a, b| a.name.cmp(&b.name));
         if !self.has_responding_quorum() && after.has_responding_quorum() {
             // Members that were waiting for quorum now have a leader.
-            after.members.iter_mut().for_each(|member| member.healthy |= member.is_responding);
+            after.members.iter_mut().for_each(|member| member.has_leader |= member.is_responding);
         }
         after
     }

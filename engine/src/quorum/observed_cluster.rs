@@ -159,7 +159,7 @@ pub struct MemberView {
     /// True if the member has a leader and has served a linearizable read.
     pub is_healthy: bool,
     /// The member list.
-    pub members: Vec<ListedMember>,
+    pub members: Vec<ViewedMember>,
     /// The member's current revision, or 0 if unknown.
     pub revision: u64,
     /// The size of the member's database in bytes, or 0 if unknown.
@@ -168,7 +168,7 @@ pub struct MemberView {
 
 /// An entry in a member list.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ListedMember {
+pub struct ViewedMember {
     /// The member ID.
     pub id: MemberId,
     /// The member's name. Empty until it first starts.
@@ -181,17 +181,17 @@ pub struct ListedMember {
     pub is_voter: bool,
 }
 
-impl ListedMember {
+impl ViewedMember {
     /// Formats the entry for messages: `infra0 (8e9e05c52164694d at https://10.0.0.6:2380)`.
     pub(super) fn describe(&self) -> String {
-        let ListedMember { id, name, peer_url, .. } = self;
+        let ViewedMember { id, name, peer_url, .. } = self;
         let role = if self.is_voter { "" } else { ", learner" };
         format!("{name} ({id} at {peer_url}{role})").trim_start().to_owned()
     }
 
     /// Returns true if both entries describe the same member. A member publishes its name only
     /// after its first start, so an empty name matches any name.
-    fn agrees_with(&self, other: &ListedMember) -> bool {
+    fn agrees_with(&self, other: &ViewedMember) -> bool {
         (&self.id, &self.peer_url, self.is_voter) == (&other.id, &other.peer_url, other.is_voter)
             && (self.name == other.name || self.name.is_empty() || other.name.is_empty())
     }
@@ -235,7 +235,7 @@ impl ObservedMember {
 
     /// Returns the attributes that describe the member's current location.
     pub fn attrs(&self) -> Option<&Value> {
-        self.stored.as_ref().or(self.desired.as_ref())
+        self.existing.as_ref().or(self.configured.as_ref())
     }
 }
 
@@ -300,7 +300,7 @@ impl ObservedCluster {
         let mut identified: Vec<_> = identified.collect();
         // The cluster does not wait for a member that never started and is being removed.
         let awaited = identified.iter().filter(|(_, member)| {
-            member.desired.is_some() || member.probe != Some(ProbeResult::NoData)
+            member.configured.is_some() || member.probe != Some(ProbeResult::NoData)
         });
         let reports = awaited.map(|(identity, member)| MemberReport {
             identity: identity.clone(),
@@ -391,7 +391,7 @@ fn mark_dropped_initial_members(
             .iter()
             .filter_map(move |(addr, peer)| membership(addr)?.member_key(object(peer).as_ref()?))
     };
-    let (stored, desired) = (keys(|peer| &peer.stored), keys(|peer| &peer.desired));
+    let (stored, desired) = (keys(|peer| &peer.existing), keys(|peer| &peer.configured));
     let (stored, desired): (Vec<_>, Vec<_>) = (stored.collect(), desired.collect());
     let names = |keys: &[MemberKey], url: &Text| {
         keys.iter().any(|key| key.peer_url == *url || key.peers.values().any(|peer| peer == url))
@@ -400,7 +400,7 @@ fn mark_dropped_initial_members(
         |member: &Member| peers.values().any(|peer| peer.listed.as_ref() == Some(member));
     for member in cluster.members.iter_mut().filter(|member| member.client_url.is_empty()) {
         let is_dropped = names(&stored, &member.peer_url) && !names(&desired, &member.peer_url);
-        member.is_abandoned |= is_dropped && !member.healthy && !is_object(member);
+        member.is_abandoned |= is_dropped && !member.has_leader && !is_object(member);
     }
 }
 
@@ -465,7 +465,7 @@ fn from_views(
     let is_unclear = |(at, report): &(usize, &MemberReport)| {
         !owners.contains(&Some(*at))
             || !report.probe.as_ref().is_some_and(ProbeResult::has_leader)
-                && cluster.healthy() < cluster.quorum()
+                && cluster.voters_up() < cluster.quorum()
     };
     let unclear = reports.iter().enumerate().filter(is_unclear).find_map(|of| query_failure(of.1));
     Some(unclear.unwrap_or(ClusterCondition::Running(cluster)))
@@ -473,7 +473,7 @@ fn from_views(
 
 /// Joins an entry of `list` with the report of its object and with the member's `own` response.
 fn member(
-    listed: &ListedMember,
+    listed: &ViewedMember,
     list: &MemberView,
     report: Option<&MemberReport>,
     own: Option<&MemberView>,
@@ -495,7 +495,7 @@ fn member(
         client_url: listed.client_url.clone(),
         is_voter: listed.is_voter,
         is_responding: own.is_some(),
-        healthy: own.map_or(is_following, |own| own.leader.is_some()),
+        has_leader: own.map_or(is_following, |own| own.leader.is_some()),
         is_leader: list.leader.as_ref() == Some(&listed.id),
     }
 }
@@ -508,7 +508,7 @@ fn simulated(reports: &[MemberReport]) -> Option<ClusterCondition> {
         peer_url: identity.stored_url.clone().or(identity.desired_url.clone()).unwrap_or_default(),
         is_voter: true,
         is_responding: true,
-        healthy: true,
+        has_leader: true,
         ..Member::default()
     });
     let members: Vec<Member> = members.collect();

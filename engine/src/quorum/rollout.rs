@@ -194,7 +194,7 @@ fn rank(
 ) -> Rank {
     // A learner that leaves or is being replaced serves no purpose and blocks all other joins.
     let leaves = is_replaced || change.kind == MemberChangeKind::Leave;
-    let healthy = known.is_some_and(|member| member.healthy && (member.is_voter || !leaves));
+    let healthy = known.is_some_and(|member| member.has_leader && (member.is_voter || !leaves));
     let is_responding = known.is_some_and(|member| member.is_responding);
     let changes_url = known.is_some_and(|member| member.peer_url != change.peer_url);
     let is_leader = known.is_some_and(|member| member.is_leader);

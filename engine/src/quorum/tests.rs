@@ -17,7 +17,7 @@ fn cluster(text: &str) -> Cluster {
         client_url: "".into(),
         is_voter: !word.ends_with('?'),
         is_responding: !word.ends_with(['-', '!']),
-        healthy: !word.ends_with(['-', '~', '!']),
+        has_leader: !word.ends_with(['-', '~', '!']),
         is_leader: word.ends_with('*'),
         is_abandoned: word.ends_with('!'),
     };
@@ -152,7 +152,7 @@ fn reports_the_first_unsafe_change() {
 }
 
 fn view(own: &str, leader: &str, members: &str) -> Option<ProbeResult> {
-    let listed = |name: &str| ListedMember {
+    let listed = |name: &str| ViewedMember {
         id: name.into(),
         name: name.into(),
         peer_url: name.into(),
@@ -207,7 +207,7 @@ fn derives_cluster_condition_from_probe_results() {
         panic!("expected a running cluster")
     };
     let state: Vec<_> =
-        cluster.members.iter().map(|m| (&*m.name, m.healthy, m.is_leader)).collect();
+        cluster.members.iter().map(|m| (&*m.name, m.has_leader, m.is_leader)).collect();
     assert_eq!(state, [("a", true, false), ("b", true, true), ("c", false, false)]);
 
     let lists = [("a", view("a", "b", "a b")), ("b", view("b", "b", "a b c"))];
@@ -284,7 +284,7 @@ fn objects_with_a_common_peer_form_one_cluster() {
         let (stored, desired) = (attrs(name, stored), attrs(name, desired));
         (
             addr.parse::<InstanceAddr>().unwrap(),
-            ObservedMember { stored, desired, ..ObservedMember::default() },
+            ObservedMember { existing: stored, configured: desired, ..ObservedMember::default() },
         )
     };
     let groups = |peers: Vec<(InstanceAddr, ObservedMember)>| {
@@ -386,9 +386,9 @@ fn learner_is_promoted_before_another_member_joins() {
 fn removed_object_belongs_to_the_cluster_whose_member_list_has_it() {
     let attrs = |name: &str| Some(Value::object([("name", name.into()), ("all", name.into())]));
     for (listed, clusters) in [("a b", 1), ("b", 2)] {
-        let removed = ObservedMember { stored: attrs("a"), ..ObservedMember::default() };
+        let removed = ObservedMember { existing: attrs("a"), ..ObservedMember::default() };
         let (stored, desired, probe) = (attrs("b"), attrs("b"), view("b", "b", listed));
-        let stays = ObservedMember { stored, desired, probe, ..ObservedMember::default() };
+        let stays = ObservedMember { existing: stored, configured: desired, probe, ..ObservedMember::default() };
         let members = [("m.x[0]", removed), ("m.x[1]", stays)];
         let members = members.map(|(addr, member)| (addr.parse().unwrap(), member)).into();
         assert_eq!(group_into_clusters(&members, &|_| Some(&Names)).len(), clusters, "{listed}");
@@ -413,7 +413,7 @@ fn named_member_is_abandoned_only_if_the_configuration_dropped_it() {
     {
         let (stored, desired) = (attrs(before), attrs(after));
         let probe = Some(ProbeResult::Responding(list.clone()));
-        let own = ObservedMember { stored, desired, probe, ..ObservedMember::default() };
+        let own = ObservedMember { existing: stored, configured: desired, probe, ..ObservedMember::default() };
         let all = group_into_clusters(&[("m.a".parse().unwrap(), own)].into(), &|_| Some(&Names));
         let member = all[0].running().unwrap().find("x").unwrap();
         assert_eq!(member.is_abandoned, expected, "{before} to {after}");

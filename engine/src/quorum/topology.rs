@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ClusterId, ListedMember, Member, MemberId, MemberIds, Membership, ObservedCluster,
-    ObservedMember, ProbeResult,
+    ClusterId, Member, MemberId, MemberIds, Membership, ObservedCluster, ObservedMember,
+    ProbeResult, ViewedMember,
 };
 use crate::addr::{InstanceAddr, ModuleInstance};
 use crate::value::{Text, Value};
@@ -44,8 +44,8 @@ pub struct ListEntry<'a> {
     pub peer_url: &'a str,
 }
 
-impl<'a> From<&'a ListedMember> for ListEntry<'a> {
-    fn from(ListedMember { id, name, peer_url, .. }: &'a ListedMember) -> Self {
+impl<'a> From<&'a ViewedMember> for ListEntry<'a> {
+    fn from(ViewedMember { id, name, peer_url, .. }: &'a ViewedMember) -> Self {
         ListEntry { id, name, peer_url }
     }
 }
@@ -69,9 +69,9 @@ enum Evidence {
 impl MemberIdentity {
     /// Returns the identity of an object, or `None` if its name or address is not known yet.
     pub fn of(member: &ObservedMember, membership: &dyn Membership) -> Option<MemberIdentity> {
-        let [stored, desired] = [&member.stored, &member.desired]
+        let [stored, desired] = [&member.existing, &member.configured]
             .map(|attrs| attrs.as_ref().and_then(|attrs| membership.member_key(attrs)));
-        let name = if member.stored.is_some() { &stored } else { &desired }.as_ref()?.name.clone();
+        let name = if member.existing.is_some() { &stored } else { &desired }.as_ref()?.name.clone();
         let [stored_url, desired_url] = [stored, desired].map(|key| Some(key?.peer_url));
         Some(MemberIdentity { id: member.id.clone(), name, stored_url, desired_url })
     }
@@ -139,7 +139,7 @@ pub fn group_into_clusters(
         own.ids.extend(member.id.iter().map(|id| &id.cluster_id));
         // Members that a restore has left out have an earlier ID of the same record.
         own.ids.extend(member.cluster_record.iter().flat_map(|record| record.ids()));
-        let attrs = member.stored.iter().chain(&member.desired);
+        let attrs = member.existing.iter().chain(&member.configured);
         for key in attrs.filter_map(|attrs| membership(addr)?.member_key(attrs)) {
             own.names.insert(key.name);
             own.listed.extend(key.peers.keys().cloned());
@@ -197,7 +197,7 @@ impl Group<'_> {
     }
 
     fn stays(&self) -> bool {
-        self.members.iter().any(|(_, member)| member.desired.is_some())
+        self.members.iter().any(|(_, member)| member.configured.is_some())
     }
 
     /// Returns true if this group replaces a removed group in the same block and cluster.
@@ -206,7 +206,7 @@ impl Group<'_> {
             .map(|of| BTreeSet::from_iter(of.members.iter().map(|one| block_of(one.0))));
         // A member whose host was reinstalled also counts as new.
         let is_new = |(_, member): &(_, &ObservedMember)| {
-            member.stored.is_none() || member.probe == Some(ProbeResult::NoData)
+            member.existing.is_none() || member.probe == Some(ProbeResult::NoData)
         };
         !own.is_disjoint(&other)
             && self.stays()

@@ -18,7 +18,7 @@ use quorate_engine::observe::ObserveContext;
 use quorate_engine::plan::{Action, Goal, Plan, PlanOptions, schedule};
 use quorate_engine::prepare::prepare;
 use quorate_engine::quorum::{
-    ListedMember, MemberChange, MemberChangeKind, MemberKey, MemberView, Membership, ProbeResult,
+    MemberChange, MemberChangeKind, MemberKey, MemberView, Membership, ProbeResult, ViewedMember,
 };
 use quorate_engine::resource::{
     DestroyRequest, Env, PlanRequest, Planned, Refusal, Registry, Resource, Seen, WaitStatus,
@@ -223,7 +223,7 @@ impl Resource for Toy {
         let next = known.map(|(cluster, key)| {
             let kind = match cluster.find(&key.name) {
                 // A listed member that does not exist yet only needs to be started.
-                Some(member) if request.prior.is_some() || !member.healthy => {
+                Some(member) if request.prior.is_some() || !member.has_leader => {
                     MemberChangeKind::Restart
                 }
                 _ => MemberChangeKind::Join,
@@ -282,7 +282,7 @@ impl Membership for Toy {
         // Named members have different lists while a graph changes, so only the first reports one.
         let is_named = attrs.attr("member").is_some_and(|name| !name.is_null());
         let has_list = !is_named || key.peers.keys().next() == Some(&key.name);
-        let listed = |name: &Text| ListedMember {
+        let listed = |name: &Text| ViewedMember {
             id: (**name).into(),
             name: name.clone(),
             peer_url: name.clone(),

@@ -212,7 +212,7 @@ impl Probe {
         cluster: Option<&Cluster>,
     ) -> Option<Step> {
         let is_down =
-            !cluster.and_then(|all| all.find(&change.member)).is_some_and(|own| own.healthy);
+            !cluster.and_then(|all| all.find(&change.member)).is_some_and(|own| own.has_leader);
         let (change, cluster) = (change.clone(), cluster.map(|cluster| cluster.id.clone()));
         let mut step = all.wait(&Condition::QuorumWithout { change, cluster, is_down });
         // A member that rejects queries may still vote. Only its metrics show that.
@@ -458,7 +458,7 @@ fn has_quorum_without(
     match cluster_condition(poll, cluster) {
         ClusterCondition::Running(mut cluster) => {
             let own = cluster.members.iter_mut().filter(|member| member.name == change.member);
-            own.for_each(|member| member.healthy |= is_voting);
+            own.for_each(|member| member.has_leader |= is_voting);
             match cluster.after(change) {
                 Err(UnsafeChange::NotListed { .. }) if !is_voting => WaitStatus::Met,
                 Err(reason) => WaitStatus::Pending(reason.to_string()),

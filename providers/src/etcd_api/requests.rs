@@ -262,7 +262,7 @@ pub fn data_hash(reply: Option<&Reply>, revision: u64) -> Result<DataHash, Strin
 /// The request failed.
 pub fn members(reply: Option<&Reply>) -> Result<MemberList, String> {
     let list: pb::MemberListResponse = read(reply)?;
-    let listed = |member: pb::Member| ListedMember {
+    let listed = |member: pb::MemberMessage| ListedMember {
         id: hex(member.id).into(),
         name: member.name,
         peer_urls: member.peer_ur_ls,

@@ -1,6 +1,6 @@
 //! Parses a member's responses into its view of the cluster.
 
-use quorate_engine::quorum::{ListEntry, ListedMember, MemberView};
+use quorate_engine::quorum::{ListEntry, MemberView, ViewedMember};
 use quorate_engine::value::Text;
 use quorate_engine::world::Reply;
 
@@ -9,7 +9,7 @@ use super::requests::{self, MemberList, Status};
 /// Returns one member's view of the cluster. A learner returns no member list.
 pub(super) fn view(status: Status, list: Option<MemberList>, is_healthy: bool) -> MemberView {
     let members = list.map_or_else(Vec::new, |list| list.members);
-    let listed = members.into_iter().map(|member| ListedMember {
+    let listed = members.into_iter().map(|member| ViewedMember {
         peer_url: member.peer_url().into(),
         client_url: member.client_url().into(),
         id: member.id,

@@ -44,7 +44,7 @@ record! {
 
 attributes! {
     /// A control plane.
-    pub(super) struct Cluster {
+    pub(super) struct ControlPlaneAttrs {
         /// The control plane nodes by name. Each is an object with the node's `host` and the
         /// `address` of its API server.
         required nodes: BTreeMap<String, ControlPlane>,
@@ -95,7 +95,12 @@ pub struct KubeadmCluster;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let about = "The keys and settings of a Kubernetes control plane, and `kubeadm init`.";
-    Schema::new(KIND, 0, about, [Cluster::schema(), Options::schema(), Captured::schema()].concat())
+    Schema::new(
+        KIND,
+        0,
+        about,
+        [ControlPlaneAttrs::schema(), Options::schema(), Captured::schema()].concat(),
+    )
 });
 
 impl Resource for KubeadmCluster {
@@ -114,7 +119,7 @@ impl Resource for KubeadmCluster {
 
     /// A node that was replaced is usually unreachable, and its successor may not be empty.
     fn to_refresh(&self, stored: Value, config: &Value) -> Value {
-        attrs::with(&stored, [Cluster::queried(Cluster::of(config).nodes())])
+        attrs::with(&stored, [ControlPlaneAttrs::queried(ControlPlaneAttrs::of(config).nodes())])
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
@@ -123,7 +128,10 @@ impl Resource for KubeadmCluster {
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let observed = observe(real_nodes(attrs).into_keys(), replies);
-        Seen::Present(attrs::with(attrs, [Cluster::observed(observed), Cluster::queried(None)]))
+        Seen::Present(attrs::with(
+            attrs,
+            [ControlPlaneAttrs::observed(observed), ControlPlaneAttrs::queried(None)],
+        ))
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -148,7 +156,7 @@ impl Resource for KubeadmCluster {
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
         let prior = request.prior.unwrap_or(Value::NULL);
-        let cluster = Cluster::read(&after)?;
+        let cluster = ControlPlaneAttrs::read(&after)?;
         // Only a plan that runs `kubeadm init` writes files. It records that node as `via`.
         let initializes = steps.iter().any(|step| matches!(step.op, Op::WriteFile { .. }));
         let via = cluster.nodes.iter().find(|(_, node)| Some(&node.host) == cluster.via.as_ref());
@@ -221,7 +229,8 @@ impl Resource for KubeadmCluster {
 
 /// Returns the nodes to query, without simulated hosts.
 pub(super) fn real_nodes(object: &Value) -> BTreeMap<String, ControlPlane> {
-    let nodes = Cluster::of(object).queried().or_else(|| Cluster::of(object).nodes());
+    let nodes =
+        ControlPlaneAttrs::of(object).queried().or_else(|| ControlPlaneAttrs::of(object).nodes());
     nodes.into_iter().flatten().filter(|(_, node)| !node.host.is_dir()).collect()
 }
 

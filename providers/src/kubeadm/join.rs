@@ -17,7 +17,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
 use zeroize::Zeroizing;
 
-use super::cluster::{self, Captured, Cluster};
+use super::cluster::{self, Captured, ControlPlaneAttrs};
 use super::keys::{CA, PKI};
 use super::node::{self, KUBELET_CONF, Options};
 use super::{ca_key, restart};
@@ -92,7 +92,7 @@ impl Resource for KubeadmJoin {
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let node = Node::read(request.proposed)?;
         let cluster_object = cluster_of(request.config);
-        let cluster = Cluster::read(cluster_object)?;
+        let cluster = ControlPlaneAttrs::read(cluster_object)?;
         let is_control_plane = cluster.nodes.contains_key(&node.node_name);
         // The `kubeadm_cluster` drains and deletes control plane nodes itself.
         let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
@@ -180,7 +180,7 @@ impl Resource for KubeadmJoin {
         };
         let random = |bytes| random_hex(bytes).map_err(|why| node.cannot_join(&why.to_string()));
         let token = Zeroizing::new(format!("{}.{}", &*random(3)?, &*random(8)?));
-        let Cluster { nodes, endpoints, .. } = Cluster::read(cluster_object)?;
+        let ControlPlaneAttrs { nodes, endpoints, .. } = ControlPlaneAttrs::read(cluster_object)?;
         let socket = Options::of(cluster_object).cri_socket();
         let control_plane = nodes.get(&node.node_name);
         let settings = NodeSettings {
@@ -220,7 +220,7 @@ impl Node {
     /// # Errors
     /// Fails if the node could get other keys or another version than the running nodes have.
     fn key_files(&self, config: &Value) -> Result<Vec<String>, Refusal> {
-        let Some(joining) = Cluster::of(cluster_of(config)).joining() else {
+        let Some(joining) = ControlPlaneAttrs::of(cluster_of(config)).joining() else {
             return Err(self.cannot_join("the other nodes were not read"));
         };
         // The keys in the state may be outdated. An API server that has other keys than the rest

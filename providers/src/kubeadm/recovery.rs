@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
 use super::api_client;
-use super::cluster::{self, Captured, Cluster, real_nodes};
+use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
 use super::node::ADMIN_CONF;
 use super::survey::{NodeReply, ObservedNode, Verdict};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
@@ -104,7 +104,7 @@ impl ObservedControlPlane {
 
 /// Returns true if Quorate runs kubeadm for this control plane.
 pub(crate) fn is_managed(object: &Value) -> bool {
-    Cluster::of(object).control_plane_endpoint().is_some()
+    ControlPlaneAttrs::of(object).control_plane_endpoint().is_some()
 }
 
 /// Checks that the `kubeadm_cluster` objects keep the encryption keys that a snapshot `needs`.
@@ -145,7 +145,7 @@ pub fn export(
     env: &dyn Env,
 ) -> Result<Vec<(String, Zeroizing<String>)>, Diagnostic> {
     let capture = cluster::unseal(object, env)?.ok_or_else(no_keys)?.for_recovery();
-    let etcd = ExternalEtcd::new(Cluster::of(object).endpoints().unwrap_or_default());
+    let etcd = ExternalEtcd::new(ControlPlaneAttrs::of(object).endpoints().unwrap_or_default());
     let config = capture.settings.init_config(&NodeSettings::default(), &etcd);
     let mut files = vec![("kubeadm.yaml".to_owned(), config)];
     if let Some(encryption) = &capture.keys.encryption {

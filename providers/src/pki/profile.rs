@@ -12,7 +12,7 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::rules::{no_account, no_path};
-use crate::tls::{AltName, ExtendedUse, Member, Profile, Subject, Template};
+use crate::tls::{AltName, ExtendedUse, MemberNames, Profile, Subject, Template};
 
 record! {
     /// The part of a `pki_ca` that a certificate stores.
@@ -178,13 +178,13 @@ pub(super) fn alt_names(object: &Value) -> Option<BTreeSet<AltName>> {
 }
 
 impl Identity {
-    fn member(&self) -> Result<Member, Refusal> {
+    fn member(&self) -> Result<MemberNames, Refusal> {
         let address = self.address.as_ref().ok_or_else(|| required("address", "a member"))?;
         let address: IpAddr = address
             .parse()
             .map_err(|_| attrs::invalid("address", format!("`{address}` is not an IP address.")))?;
         let name = self.name.as_ref().ok_or_else(|| required("name", "a member"))?;
-        Member::new(name, address, self.additional_names()?)
+        MemberNames::new(name, address, self.additional_names()?)
             .map_err(|error| attrs::unusable("name", &error))
     }
 

@@ -120,7 +120,7 @@ impl fmt::Display for Subject {
 
 /// The identity of a cluster member in its certificates.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Member {
+pub struct MemberNames {
     name: String,
     address: IpAddr,
     extra: Vec<AltName>,
@@ -141,9 +141,9 @@ pub struct Template {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Profile {
     /// `etcd/server.crt`, which a member presents to clients.
-    Server(Member),
+    Server(MemberNames),
     /// `etcd/peer.crt`, which a member presents to its peers, both as client and as server.
-    Peer(Member),
+    Peer(MemberNames),
     /// `etcd/healthcheck-client.crt`, which health probes on the host present.
     HealthcheckClient,
     /// `apiserver-etcd-client.crt`, which the API server presents to etcd.
@@ -169,7 +169,7 @@ impl ExtendedUse {
     }
 }
 
-impl Member {
+impl MemberNames {
     /// Creates a member from a node name, its advertised address, and additional SANs.
     ///
     /// The additional SANs correspond to kubeadm's `serverCertSANs` or `peerCertSANs`.
@@ -241,7 +241,7 @@ fn client(common_name: &str) -> Template {
 mod tests {
     use super::*;
 
-    fn names(member: &Member) -> Vec<String> {
+    fn names(member: &MemberNames) -> Vec<String> {
         member.alt_names().iter().map(AltName::to_string).collect()
     }
 
@@ -271,7 +271,8 @@ mod tests {
     fn additional_names_are_ordered_like_kubeadm() {
         let extra = ["b.example.org", "a.example.org", "10.0.0.9", "127.0.0.1", "infra0"]
             .map(|text| text.parse().unwrap());
-        let member = Member::new("Infra0", "fd00::6".parse().unwrap(), extra.to_vec()).unwrap();
+        let member =
+            MemberNames::new("Infra0", "fd00::6".parse().unwrap(), extra.to_vec()).unwrap();
         let expected = [
             "DNS:a.example.org",
             "DNS:b.example.org",
@@ -287,13 +288,15 @@ mod tests {
 
     #[test]
     fn a_member_called_localhost_is_named_once() {
-        let member = Member::new("localhost", "127.0.0.1".parse().unwrap(), Vec::new()).unwrap();
+        let member =
+            MemberNames::new("localhost", "127.0.0.1".parse().unwrap(), Vec::new()).unwrap();
         assert_eq!(names(&member), ["DNS:localhost", "IP:127.0.0.1", "IP:::1"]);
     }
 
     #[test]
     fn only_the_group_of_old_kubeadm_clients_is_accepted() {
-        let server = Profile::Server(Member::new("a", [10, 0, 0, 6].into(), Vec::new()).unwrap());
+        let server =
+            Profile::Server(MemberNames::new("a", [10, 0, 0, 6].into(), Vec::new()).unwrap());
         for (profile, group, expected) in [
             (Profile::ApiserverEtcdClient, "system:masters", true),
             (Profile::HealthcheckClient, "system:masters", true),

@@ -7,7 +7,7 @@
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use quorate_providers::tls::{
 //!     Authority, CA_LIFETIME, CaRequest, KeyAlgorithm, LEAF_LIFETIME,
-//!     LeafRequest, Member, PrivateKey, Profile,
+//!     LeafRequest, MemberNames, PrivateKey, Profile,
 //! };
 //!
 //! let now = time::OffsetDateTime::from_unix_timestamp(1_800_000_000)?;
@@ -18,7 +18,7 @@
 //!     lifetime: CA_LIFETIME,
 //! };
 //! let ca = Authority::create(&request, PrivateKey::generate(KeyAlgorithm::EcdsaP256)?)?;
-//! let member = Member::new("infra0", "10.0.0.6".parse()?, Vec::new())?;
+//! let member = MemberNames::new("infra0", "10.0.0.6".parse()?, Vec::new())?;
 //! let request = LeafRequest {
 //!     profile: Profile::Server(member),
 //!     serial: 2,
@@ -46,6 +46,6 @@ pub(crate) use authority::{check_issuer, random_hex, random_serial};
 pub use certificate::{Certificate, CertificateInfo, ReadError};
 pub(crate) use certificate_profile::BACKDATE;
 pub use certificate_profile::{
-    CA_LIFETIME, ExtendedUse, LEAF_LIFETIME, Member, Profile, Subject, SubjectError, Template,
+    CA_LIFETIME, ExtendedUse, LEAF_LIFETIME, MemberNames, Profile, Subject, SubjectError, Template,
 };
 pub use key::{KeyAlgorithm, KeyError, PrivateKey};

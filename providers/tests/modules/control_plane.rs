@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::health::report::{self, report};
-use quorate_providers::etcd::restore::{Cluster, Request};
+use quorate_providers::etcd::restore::{ClusterToRestore, Request};
 use quorate_providers::etcd::simulation::API_SERVER;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 use quorate_providers::registry::registry;
@@ -191,7 +191,8 @@ async fn restore_rebuilds_everything_at_new_addresses_unless_a_key_is_missing() 
         let path = format!("src/etcd/backup/snapshot_file/testdata/{file}").into();
         let snapshot = Some(Snapshot { path, ..bench.snapshot(1) });
         let powered_off = ["infra0".to_owned()].into();
-        let request = |_: &Cluster| Request { snapshot, powered_off, ..Request::default() };
+        let request =
+            |_: &ClusterToRestore| Request { snapshot, powered_off, ..Request::default() };
         let mut session = Session::default();
         let is_complete = bench.run_restore(&moved, request, &mut session).await;
         let text = crate::text(&session.diagnostics);

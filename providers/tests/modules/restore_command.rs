@@ -14,9 +14,10 @@ use quorate_engine::prepare::prepare;
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::state::State;
 use quorate_engine::world::Host;
+use quorate_providers::etcd::KnownMember;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::restore::{
-    Cluster, KnownMember, Operator, Origin, Proposal, Request, Restoring, Survey,
+    ClusterToRestore, Operator, Origin, Proposal, Request, Restoring, Survey,
 };
 use quorate_providers::transport::fake::{Fake, HostFault};
 use tokio::sync::{Notify, watch};
@@ -160,7 +161,8 @@ impl Bench {
         hcl: &str,
         snapshot: Snapshot,
     ) -> Result<(), String> {
-        let request = |_: &Cluster| Request { snapshot: Some(snapshot), ..Request::default() };
+        let request =
+            |_: &ClusterToRestore| Request { snapshot: Some(snapshot), ..Request::default() };
         let mut session = Session::default();
         let is_complete = self.run_restore(hcl, request, &mut session).await;
         if is_complete { Ok(()) } else { Err(crate::text(&session.diagnostics)) }
@@ -170,12 +172,12 @@ impl Bench {
     pub(crate) async fn run_restore(
         &self,
         hcl: &str,
-        request: impl FnOnce(&Cluster) -> Request,
+        request: impl FnOnce(&ClusterToRestore) -> Request,
         session: &mut Session,
     ) -> bool {
         let (inputs, mut state) = (&self.inputs(hcl), self.lock());
         let config_graph = &build(&inputs.config, &mut Diagnostics::default()).unwrap();
-        let cluster = Cluster::to_restore(inputs, config_graph, state.state(), &[]);
+        let cluster = ClusterToRestore::find(inputs, config_graph, state.state(), &[]);
         let Ok(cluster) = cluster.map_err(|error| session.diagnostics.push(error)) else {
             return false;
         };

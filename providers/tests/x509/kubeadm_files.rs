@@ -2,7 +2,7 @@
 
 use quorate_providers::tls::{
     AltName, Authority, CA_LIFETIME, CaRequest, Certificate, CertificateInfo, LEAF_LIFETIME,
-    LeafRequest, Member, PrivateKey, Profile,
+    LeafRequest, MemberNames, PrivateKey, Profile,
 };
 
 const CA: &str = include_str!("fixtures/kubeadm-1.20.2/ca.crt");
@@ -13,9 +13,9 @@ const PEER: &str = include_str!("fixtures/kubeadm-1.20.2/peer.crt");
 const HEALTHCHECK: &str = include_str!("fixtures/kubeadm-1.20.2/healthcheck-client.crt");
 const APISERVER: &str = include_str!("fixtures/kubeadm-1.20.2/apiserver-etcd-client.crt");
 
-fn member(extra: &[&str]) -> Member {
+fn member(extra: &[&str]) -> MemberNames {
     let extra = extra.iter().map(|name| name.parse::<AltName>().unwrap()).collect();
-    Member::new("infra0", "10.0.0.6".parse().unwrap(), extra).unwrap()
+    MemberNames::new("infra0", "10.0.0.6".parse().unwrap(), extra).unwrap()
 }
 
 /// Returns the names, without the group that kubeadm no longer gives to clients, and the expiry.

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use quorate_providers::tls::{
     Authority, CA_LIFETIME, CaRequest, Certificate, KeyAlgorithm, LEAF_LIFETIME, LeafRequest,
-    Member, PrivateKey, Profile,
+    MemberNames, PrivateKey, Profile,
 };
 use tempfile::TempDir;
 use time::OffsetDateTime;
@@ -52,8 +52,8 @@ pub fn ca(algorithm: KeyAlgorithm, now: OffsetDateTime) -> Authority {
     Authority::create(&request, key(algorithm, Role::Ca)).unwrap()
 }
 
-pub fn member(name: &str, address: &str) -> Member {
-    Member::new(name, address.parse().unwrap(), Vec::new()).unwrap()
+pub fn member(name: &str, address: &str) -> MemberNames {
+    MemberNames::new(name, address.parse().unwrap(), Vec::new()).unwrap()
 }
 
 pub fn request(profile: Profile, now: OffsetDateTime) -> LeafRequest {

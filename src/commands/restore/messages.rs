@@ -6,9 +6,10 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::world::Host;
+use quorate_providers::etcd::KnownMember;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::restore::{KnownMember, Origin, Preview, Proposal, Survey};
+use quorate_providers::etcd::restore::{Origin, Preview, Proposal, Survey};
 use quorate_providers::kubeadm::api_servers::ApiServer;
 
 use super::Terminal;

@@ -63,8 +63,8 @@ impl Planner<'_> {
                 continue;
             }
             let stored = stored.value(addr, registry);
-            let member = ObservedMember { stored, ..self.state.recorded_member(addr) };
-            let key = member.stored.as_ref().and_then(|attrs| membership.member_key(attrs));
+            let member = ObservedMember { existing: stored, ..self.state.recorded_member(addr) };
+            let key = member.existing.as_ref().and_then(|attrs| membership.member_key(attrs));
             // Without a peer URL or an ID, nothing says that the object is in a cluster.
             if key.is_some() || member.id.is_some() {
                 members.insert(addr.clone(), member);
@@ -72,7 +72,7 @@ impl Planner<'_> {
         }
         for object in self.plan.objects.iter().filter(|object| is_member(&object.addr)) {
             let member = members.entry(object.addr.clone()).or_default();
-            member.desired = object.change.after().cloned();
+            member.configured = object.change.after().cloned();
         }
         // After all members were replaced or restored elsewhere, the old ones share no URL or ID
         // with the new ones. Their block is what shows that the cluster goes on.

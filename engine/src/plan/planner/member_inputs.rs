@@ -136,7 +136,7 @@ impl Planner<'_> {
     ) -> (Vec<Arc<ObservedCluster>>, BTreeMap<InstanceAddr, ObservedMember>) {
         let hosts = self.plan.changed_hosts();
         let is_affected = |member: &ObservedMember| {
-            let mut attrs = member.stored.iter().chain(&member.desired);
+            let mut attrs = member.existing.iter().chain(&member.configured);
             attrs.any(|attrs| host_of(attrs).is_some_and(|host| hosts.contains(&host)))
         };
         let (mut clusters, mut members) = (Vec::new(), BTreeMap::new());

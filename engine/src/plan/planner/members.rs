@@ -39,12 +39,12 @@ pub(crate) fn observed_clusters(
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
     for (addr, peer) in &mut peers {
-        let Some(desired) = &peer.desired else { continue };
+        let Some(desired) = &peer.configured else { continue };
         if !follows_former_member(addr, desired, lost_hosts, observed, registry) {
             continue;
         }
         // A member that moves there was probed on its previous host.
-        if peer.stored.is_some() {
+        if peer.existing.is_some() {
             peer.follows_former_member = true;
             continue;
         }
@@ -92,9 +92,9 @@ impl Planner<'_> {
 
     fn others_stay(&self, cluster: &ObservedCluster, addr: &InstanceAddr) -> bool {
         let stays = |(other, peer): (&InstanceAddr, &ObservedMember)| {
-            let declared = peer.desired.is_some() && self.options.goal != Goal::Destroy;
+            let declared = peer.configured.is_some() && self.options.goal != Goal::Destroy;
             let is_out_of_scope = !self.targeting.covers_stored(other);
-            other != addr && (declared || (peer.stored.is_some() && is_out_of_scope))
+            other != addr && (declared || (peer.existing.is_some() && is_out_of_scope))
         };
         cluster.members.iter().any(stays)
     }
@@ -123,7 +123,7 @@ impl Planner<'_> {
         let listed = cluster.members.get(addr).and_then(|member| member.listed.as_ref());
         match &cluster.condition {
             ClusterCondition::Down(_) | ClusterCondition::QueryFailed { .. } => true,
-            ClusterCondition::Running(_) => listed.is_some_and(|listed| !listed.healthy),
+            ClusterCondition::Running(_) => listed.is_some_and(|listed| !listed.has_leader),
             _ => false,
         }
     }
@@ -181,7 +181,7 @@ impl Planner<'_> {
         let mut owners = BTreeMap::new();
         self.observed.members.iter().flatten().find_map(|(addr, member)| {
             let (kind, attrs) =
-                self.inputs.registry.membership(addr).zip(member.desired.as_ref())?;
+                self.inputs.registry.membership(addr).zip(member.configured.as_ref())?;
             let url = kind.member_key(attrs).filter(|_| kind.has_api(attrs))?.peer_url;
             let other = owners.insert(url.clone(), addr).filter(|of| of.module != addr.module)?;
             let detail = format!("{other} and {addr} both have {url}. Nothing was changed.");
@@ -270,7 +270,7 @@ impl Planner<'_> {
             _ => matches!(member.probe, Some(ProbeResult::QueryFailed { .. })),
         };
         // A member with a leader proves quorum, even if too few members were probed to count it.
-        let has_quorum = next.is_none() || now.healthy() > 0;
+        let has_quorum = next.is_none() || now.voters_up() > 0;
         match down.find(|member| has_quorum && !cluster.is_managed(member)) {
             Some(Member { id, name, peer_url, .. }) => {
                 let membership = self.inputs.registry.membership(addr);
@@ -372,7 +372,7 @@ fn split_brain_error(clusters: &BTreeMap<Text, ClusterId>) -> Diagnostic {
 /// the `refused` member has to wait for an unreachable host.
 fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<String> {
     let (now, all) = (cluster.running()?, cluster.members.iter());
-    all.clone().find(|(_, of)| of.probe.is_none() && now.healthy() == 0)?;
+    all.clone().find(|(_, of)| of.probe.is_none() && now.voters_up() == 0)?;
     let voters = all.filter(|(_, of)| of.listed.as_ref().is_some_and(|own| own.is_voter));
     let running = voters.clone().filter(|(_, of)| of.view().is_some()).count();
     let stopped =

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::value::Value;
 
 use super::RunningMember;
-use crate::etcd::plan::upgrade;
 use crate::etcd::spec::flags::{EtcdImage, EtcdMember, Peer};
 use crate::etcd::spec::lint;
 use crate::etcd::spec::network::url;
+use crate::etcd::spec::version::release_in;
 use crate::kube::version::KubernetesVersion;
 
 /// Flags that are not carried over: they do not describe a running member.
@@ -106,7 +106,7 @@ fn default_member(member: &RunningMember, listens_on_loopback: bool) -> EtcdMemb
 /// Returns the member's flags that the module would not set by default.
 fn extra_flags(member: &RunningMember, on_loopback: bool) -> BTreeMap<String, String> {
     let defaults = default_member(member, on_loopback).flags();
-    let release = upgrade::release(&member.version);
+    let release = release_in(&member.version);
     let is_extra = |(name, value): &(&String, &String)| {
         let name = name.as_str();
         let is_default =

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 use super::snapshot_file::parse_timestamp;
 use super::source::{CatalogEntry, SnapshotSource, Upload};
 use crate::attrs::typed::Names;
-use crate::etcd::resource::cluster::{Cluster, S3};
+use crate::etcd::resource::cluster::{ClusterAttrs, S3};
 
 /// The operator's credentials for a bucket.
 pub struct AccessKey {
@@ -30,8 +30,8 @@ pub struct Bucket(S3);
 impl Bucket {
     /// Reads the location from an `etcd_cluster` object. Returns `None` if any part is unknown.
     pub fn of(object: &Value) -> Option<Bucket> {
-        object.attr(Names::<Cluster>::snapshots_s3).filter(|s3| s3.is_wholly_known())?;
-        Cluster::of(object).snapshots_s3().map(Bucket)
+        object.attr(Names::<ClusterAttrs>::snapshots_s3).filter(|s3| s3.is_wholly_known())?;
+        ClusterAttrs::of(object).snapshots_s3().map(Bucket)
     }
 
     /// Returns `s3://BUCKET/PREFIX/`.

@@ -9,7 +9,7 @@ use quorate_engine::world::{Host, ListedFile, Look, Query, Reply, WantContent, W
 use super::snapshot_file::{is_complete, remote, timestamp_in_name};
 use super::source::{CatalogEntry, SnapshotSource};
 use crate::attrs;
-use crate::etcd::resource::cluster::{Cluster, Snapshots};
+use crate::etcd::resource::cluster::{ClusterAttrs, Snapshots};
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::etcd_api::DataHash;
 use crate::host::files::is_simulated;
@@ -51,7 +51,7 @@ pub struct HostSnapshots {
 impl SnapshotLocation {
     /// Reads the location from an `etcd_cluster` object.
     pub fn of(object: &Value) -> Option<SnapshotLocation> {
-        let cluster = Cluster::of(object);
+        let cluster = ClusterAttrs::of(object);
         let unscheduled = |directory| Snapshots { directory, unit: String::new() };
         let Snapshots { directory, unit } =
             cluster.snapshots().or(cluster.snapshot_before_changes().map(unscheduled))?;

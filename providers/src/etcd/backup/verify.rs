@@ -16,7 +16,7 @@ use quorate_engine::world::{
 use super::snapshot_file::Snapshot;
 use crate::attrs;
 use crate::etcd::plan::upgrade;
-use crate::etcd::resource::cluster::Cluster;
+use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::{self, Binaries, sandbox, systemd};
 use crate::etcd::spec::flags::host_of;
@@ -77,7 +77,7 @@ pub fn record(
 ) -> Result<(), StoreError> {
     let clusters = locked.state().values_of("etcd_cluster", registry);
     let [cluster] = &clusters[..] else { return Ok(()) };
-    let Some(cluster_id) = Cluster::of(cluster).cluster_id() else { return Ok(()) };
+    let Some(cluster_id) = ClusterAttrs::of(cluster).cluster_id() else { return Ok(()) };
     let Some(run) = &mut locked.run else { return Ok(()) };
     run.backup_test = Some(BackupTest { cluster_id: cluster_id.into(), proof });
     locked.save(&[])

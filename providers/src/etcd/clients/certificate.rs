@@ -10,10 +10,10 @@ use quorate_engine::state::{IssuedCertificate, State, rfc3339};
 use quorate_engine::value::Value;
 use zeroize::Zeroizing;
 
-use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::runner::{self, systemd::Certificates};
 use crate::etcd::safety::PEER_NAME;
 use crate::etcd::topology::probe;
+use crate::etcd::{KnownMember, ManagedCluster};
 use crate::tls::bundle;
 use crate::tls::crl::Serial;
 use crate::{attrs, pki};
@@ -41,7 +41,7 @@ pub struct ClientCertificate {
 /// Fails if the members accept `name` as a peer, or if their CA cannot sign.
 pub fn issue(
     (state, registry): (&State, &Registry),
-    cluster: &Cluster,
+    cluster: &ManagedCluster,
     name: &str,
     lifetime: Duration,
     env: &dyn Env,
@@ -127,7 +127,7 @@ fn pem(ca: &Value) -> &str {
 /// Returns the CA that most recently signed a client certificate of a member. During a rotation,
 /// the new CA signs nothing until all members trust it.
 fn issuer<'s>(
-    cluster: &Cluster,
+    cluster: &ManagedCluster,
     certificates: &[(&InstanceAddr, Value)],
     cas: &'s [(&'s InstanceAddr, Value)],
 ) -> Option<&'s (&'s InstanceAddr, Value)> {
@@ -145,7 +145,7 @@ fn issuer<'s>(
 
 /// Refuses a name that identifies a peer, and warns if a peer port accepts any certificate. Go
 /// before 1.15 matches a host name against the common name of a certificate without SANs.
-fn check_peer_port(cluster: &Cluster, name: &str) -> Result<Option<Diagnostic>, Refusal> {
+fn check_peer_port(cluster: &ManagedCluster, name: &str) -> Result<Option<Diagnostic>, Refusal> {
     let allowed = cluster.members.iter().map(|member| {
         let mut flags = runner::flags_of(&member.object);
         PEER_FLAGS.iter().filter_map(|flag| flags.remove(*flag)).collect::<Vec<_>>().join(",")

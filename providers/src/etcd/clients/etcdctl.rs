@@ -2,8 +2,8 @@
 
 use zeroize::Zeroizing;
 
-use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::topology::probe;
+use crate::etcd::{KnownMember, ManagedCluster};
 use crate::etcd_api::tool::Tools;
 use crate::transport::login::Login;
 use crate::transport::sh;
@@ -16,7 +16,7 @@ const READ_PASSWORD: &str =
 /// Returns the script that runs `etcdctl` with `args` on the host of `member`, and with a login,
 /// the line that must precede its standard input.
 pub fn etcdctl_script(
-    cluster: &Cluster,
+    cluster: &ManagedCluster,
     member: &KnownMember,
     args: &[String],
     login: Option<&Login>,

@@ -6,10 +6,10 @@ mod etcdctl;
 pub use certificate::{ClientCertificate, certificate_status, issue};
 pub use etcdctl::etcdctl_script;
 
-use super::restore::Cluster;
+use super::ManagedCluster;
 
 /// Returns the client URLs of a cluster's voting members, separated by commas.
-pub fn endpoints(cluster: &Cluster) -> String {
+pub fn endpoints(cluster: &ManagedCluster) -> String {
     let voters = cluster.members.iter().filter(|member| !member.is_learner);
     voters.map(|member| &*member.client_url).collect::<Vec<_>>().join(",")
 }

@@ -10,7 +10,7 @@ use super::status::{ClusterStatus, MemberHost};
 use super::view::View;
 use crate::advice::Advice;
 use crate::etcd::plan::upgrade::minor_of;
-use crate::etcd::resource::cluster::{self, Cluster};
+use crate::etcd::resource::cluster::{self, ClusterAttrs};
 use crate::etcd::topology::observation::Observation;
 use crate::etcd_api::alarm::Alarm;
 use crate::etcd_api::{Denial, ListedMember, Status};
@@ -96,7 +96,7 @@ pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
         let revisions =
             own.filter_map(|of| Some((of.state.api.following()?.header.revision, &of.member)));
         let (now, witness) = revisions.max_by_key(|(revision, _)| *revision)?;
-        let recorded = u64::try_from(Cluster::of(object).revision()?).ok()?;
+        let recorded = u64::try_from(ClusterAttrs::of(object).revision()?).ok()?;
         let detail = format!(
             "The cluster is at revision {now}, but the state has recorded revision {recorded}. Its \
              data was lost or replaced outside Quorate, and watches can miss changes."

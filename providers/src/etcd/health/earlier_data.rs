@@ -11,7 +11,7 @@ use quorate_engine::world::{Look, Query, Reply, WorldError};
 
 use crate::attrs;
 use crate::etcd::backup::snapshot_file::timestamp_in_name;
-use crate::etcd::resource::cluster::Cluster;
+use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::spec::member;
 use crate::etcd::topology::clients::is_member;
 use crate::etcd::topology::exchange::{Ask, in_one_round_trip};
@@ -42,7 +42,7 @@ fn snapshot_dir(member: &Proposed<'_>, objects: &[Proposed<'_>]) -> String {
         object.addr.module == member.addr.module && &*object.addr.block.kind == "etcd_cluster"
     });
     let configured = cluster.and_then(|cluster| {
-        let cluster = Cluster::of(cluster.after);
+        let cluster = ClusterAttrs::of(cluster.after);
         let scheduled = cluster.snapshots().map(|snapshots| snapshots.directory);
         scheduled.or(cluster.snapshot_before_changes())
     });

@@ -12,7 +12,7 @@ use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb};
 use super::new_disks;
 use crate::attrs;
 use crate::builtin_block::BuiltinBlock;
-use crate::etcd::resource::cluster::Cluster;
+use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::runner::systemd;
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
@@ -159,7 +159,7 @@ fn of_object(object: &Proposed<'_>, all: &[Proposed<'_>]) -> Vec<Need> {
             let clusters = all.iter().filter(|of| {
                 of.addr.module == object.addr.module && &*of.addr.block.kind == "etcd_cluster"
             });
-            let snapshots = clusters.filter_map(|of| Cluster::of(of.after).snapshots());
+            let snapshots = clusters.filter_map(|of| ClusterAttrs::of(of.after).snapshots());
             let paths = snapshots
                 .flat_map(|of| path([Writable, RootOnly], &of.directory, "`snapshots.directory`"));
             paths.chain([tools(systemd::running_user(object.after) == "root")]).collect()

@@ -8,7 +8,7 @@ use quorate_engine::diag::Diagnostic;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberStatus};
 use super::view::View;
-use crate::etcd::resource::cluster::Cluster;
+use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::spec::version::EtcdVersion;
 use crate::lint::Finding;
 
@@ -27,7 +27,8 @@ pub(super) fn no_backups(view: &View<'_>) -> Vec<Problem> {
     each(view, |cluster| {
         let id = cluster.id.as_ref()?;
         let mut objects = view.recorded.iter();
-        let own = Cluster::of(objects.find(|object| cluster.is_described_by(object, view.hosts))?);
+        let own =
+            ClusterAttrs::of(objects.find(|object| cluster.is_described_by(object, view.hosts))?);
         let detail = format!(
             "Cluster {id} has no scheduled snapshots. Without another backup, lost or deleted data \
              cannot be restored."

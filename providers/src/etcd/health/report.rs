@@ -19,7 +19,7 @@ use super::hashkv::{Hashes, stopped};
 use super::status::{ClusterStatus, MemberHost, detect_members, survey};
 use super::view::View;
 use crate::etcd::backup::list::SnapshotLocation;
-use crate::etcd::resource::cluster::{Cluster, has_member};
+use crate::etcd::resource::cluster::{ClusterAttrs, has_member};
 use crate::etcd::topology::former_member::returned;
 use crate::etcd::topology::observation::observe;
 use crate::kubeadm::recovery::ObservedControlPlane;
@@ -125,7 +125,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
 fn with_snapshot_dirs(mut hosts: Vec<MemberHost>, recorded: &[Value]) -> Vec<MemberHost> {
     for host in &mut hosts {
         let own = recorded.iter().find(|cluster| has_member(cluster, host));
-        host.snapshot_dir = own.and_then(|own| Some(Cluster::of(own).snapshots()?.directory));
+        host.snapshot_dir = own.and_then(|own| Some(ClusterAttrs::of(own).snapshots()?.directory));
     }
     hosts
 }

@@ -3,9 +3,9 @@
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::world::{Host, Op, Step, UnitVerb};
 
-use super::upgrade;
 use crate::attrs;
 use crate::etcd::runner::{self, systemd};
+use crate::etcd::spec::version::release_in;
 use crate::host::files;
 
 /// Adds steps that test a new binary before etcd stops, and chown its files for a new user.
@@ -35,7 +35,7 @@ pub(super) fn add_steps(
         attrs::same(prior, &planned.after, &[systemd::VERSION])
             && systemd::binary(prior) == systemd::binary(&planned.after)
     });
-    let release = attrs::text(&planned.after, systemd::VERSION).and_then(upgrade::release);
+    let release = attrs::text(&planned.after, systemd::VERSION).and_then(release_in);
     // A package's version comes from the package manager, and has a revision such as `-4`.
     let has_revision =
         attrs::text(&planned.after, systemd::VERSION).is_some_and(|v| v.contains('-'));

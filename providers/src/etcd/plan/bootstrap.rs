@@ -162,7 +162,7 @@ pub(super) fn check_mounted(request: &PlanRequest<'_>, host: &Host) -> Result<()
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let Some(own) = request.member else { return Ok(()) };
     let Some(ProbeResult::Unmounted(path)) = &own.probe else { return Ok(()) };
-    let moves = own.stored.as_ref().is_some_and(|stored| {
+    let moves = own.existing.as_ref().is_some_and(|stored| {
         files::is_moved(stored, request.proposed)
             || member::data_dir(stored).ok() != member::data_dir(request.proposed).ok()
     });

@@ -66,7 +66,7 @@ impl<'r> MemberPlan<'r> {
                 _ if membership::waits_for(&self.member, cluster) => Cluster::Awaiting,
                 None => Cluster::Removed,
                 Some(member) if !member.is_voter && !self.has_joined(member) => Cluster::Learner,
-                Some(_) if cluster.healthy() < cluster.quorum() => Cluster::NoQuorum,
+                Some(_) if cluster.voters_up() < cluster.quorum() => Cluster::NoQuorum,
                 Some(_) => Cluster::Voter,
             },
             // Once the last CA has expired, all members restart with the next one.
@@ -97,14 +97,14 @@ impl<'r> MemberPlan<'r> {
     /// Returns the entry of a member whose host was wiped.
     pub(super) fn listed_before(&self) -> Option<&'r Member> {
         let own = self.request.member?;
-        let listed = self.listed().filter(|listed| !listed.healthy || !listed.is_voter);
-        listed.filter(|_| own.stored.is_some() && own.probe == Some(ProbeResult::NoData))
+        let listed = self.listed().filter(|listed| !listed.has_leader || !listed.is_voter);
+        listed.filter(|_| own.existing.is_some() && own.probe == Some(ProbeResult::NoData))
     }
 
     /// Returns true if the host lacks the data that the cluster expects: it has none, the member
     /// was added manually over a previous member's data, or its data is of another cluster.
     fn has_lost_its_data(&self, listed: &Member) -> bool {
-        if listed.healthy {
+        if listed.has_leader {
             return false;
         }
         match self.request.member.and_then(|member| member.probe.as_ref()) {
@@ -141,7 +141,7 @@ impl<'r> MemberPlan<'r> {
             // A previous member's data forms no cluster, so it must not block one without quorum.
             Standing::Current => {
                 let is_previous_member = ids.is_some_and(|ids| ids.member_id != listed.id);
-                is_previous_member && running.healthy() >= running.quorum()
+                is_previous_member && running.voters_up() >= running.quorum()
             }
             Standing::Empty | Standing::Unknown => false,
         }
@@ -158,7 +158,7 @@ impl<'r> MemberPlan<'r> {
             let urls: Vec<&str> = urls.filter(|url| *url != GUARD_URL).collect();
             // No member can have joined since, because this one never ran.
             let is_added =
-                |of: &Member| of.is_voter && of.healthy && !urls.contains(&&*of.peer_url);
+                |of: &Member| of.is_voter && of.has_leader && !urls.contains(&&*of.peer_url);
             urls.iter().any(|url| running.members.iter().all(|member| *member.peer_url != **url))
                 || running.members.iter().any(is_added)
         })
@@ -168,7 +168,7 @@ impl<'r> MemberPlan<'r> {
     /// data would not show that quorum can return, because some may have been removed manually.
     pub(super) fn lost_data_warning(&self, facts: Facts) -> Option<Diagnostic> {
         let is_stuck = match self.request.cluster?.running() {
-            Some(now) => facts.host == Host::Lost && now.healthy() < now.quorum(),
+            Some(now) => facts.host == Host::Lost && now.voters_up() < now.quorum(),
             None => facts.host == Host::Files && facts.cluster == Cluster::Unreachable,
         };
         let name = is_stuck.then_some(&self.member.name)?;

@@ -42,7 +42,7 @@ pub(super) fn admit(on: &Value, from: &Value) -> Option<impl Iterator<Item = Ste
 fn until_connected(request: &PlanRequest<'_>) -> Option<Step> {
     let own = Lifecycle::of(request.proposed).firewall().and(Some(request.proposed))?;
     let staying = peers(request).filter(|of| of.view().is_some() && departing(of).is_none());
-    let pairs = staying.flat_map(|of| &of.desired).flat_map(|peer| [(own, peer), (peer, own)]);
+    let pairs = staying.flat_map(|of| &of.configured).flat_map(|peer| [(own, peer), (peer, own)]);
     let asks = pairs.filter_map(|(from, to)| {
         let port = Requirement::Reachable(member::peer_socket(to)?);
         Some(steps::ask(&attrs::host(from).ok()?, Query::Unmet(port)))
@@ -52,7 +52,7 @@ fn until_connected(request: &PlanRequest<'_>) -> Option<Step> {
 
 /// Returns a listed, reachable member whose addresses are no longer configured.
 pub(super) fn departing(peer: &ObservedMember) -> Option<&Value> {
-    let old = peer.stored.as_ref().filter(|_| peer.listed.is_some() && peer.probe.is_some())?;
-    let stays = peer.desired.iter().any(|new| attrs::same(old, new, &["address", "peer_address"]));
+    let old = peer.existing.as_ref().filter(|_| peer.listed.is_some() && peer.probe.is_some())?;
+    let stays = peer.configured.iter().any(|new| attrs::same(old, new, &["address", "peer_address"]));
     (!stays).then_some(old)
 }

@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
     ) -> Planned {
         planned.steps.iter_mut().for_each(|step| self.keep_key_readable(seen, &mut step.op));
         let has = |test: &dyn Fn(&Op) -> bool| planned.steps.iter().any(|step| test(&step.op));
-        let probe = self.member.probe.as_ref().filter(|_| self.member.stored.is_some());
+        let probe = self.member.probe.as_ref().filter(|_| self.member.existing.is_some());
         let is_certificate =
             has(&|op| written(op).is_some_and(|of| self.is_certificate_or_key(of)));
         let is_serving = probe.is_some_and(ProbeResult::is_serving);
@@ -108,16 +108,16 @@ impl<'a> Reader<'a> {
             // signed, and the health check at the end of the apply covers the member.
         } else if has(&|op| matches!(op, Op::RemovePackages { .. })) {
             // The process outlives its binary, so a response does not prove that it can restart.
-            let binary = self.member.desired.as_ref().and_then(systemd::binary);
+            let binary = self.member.configured.as_ref().and_then(systemd::binary);
             let exists = |path| Op::Validate { path, args: vec!["--version".into()], prints: None };
             planned.steps.extend(binary.map(|path| Step::on(&self.host, exists(path))));
-            let desired = self.member.desired.as_ref().unwrap_or(self.attrs);
+            let desired = self.member.configured.as_ref().unwrap_or(self.attrs);
             planned
                 .steps
                 .push(self.until_accepted(vec![self.status(&probe::credentials(desired))]));
         } else if has(&|op| matches!(op, Op::Unit { .. }) && self.reads(op)) {
             // The kubelet would not start again without the mount of a new data directory.
-            let next = self.member.desired.iter();
+            let next = self.member.configured.iter();
             let waits = next.flat_map(|next| wait::until_new_dirs_are_mounted(self.attrs, next));
             planned.steps.splice(0..0, waits);
         } else if has(&|op| self.replaces_binary(op)) {
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
 
     /// Returns the binaries that systemd runs now and will run next.
     fn binaries(&self) -> impl Iterator<Item = String> {
-        [self.attrs].into_iter().chain(&self.member.desired).filter_map(systemd::binary)
+        [self.attrs].into_iter().chain(&self.member.configured).filter_map(systemd::binary)
     }
 
     /// Writes a private key for the user that the member runs as now. If that user changes, the
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
             _ => systemd::user_of(self.attrs),
         };
         let Some(user) = user else { return };
-        let next = self.member.desired.as_ref().and_then(systemd::user_of);
+        let next = self.member.configured.as_ref().and_then(systemd::user_of);
         let is_private_key = *mode & 0o044 == 0
             && [&self.server, &self.peer].iter().any(|files| files.key_file == *path);
         if is_private_key && *owner != user && next.as_ref() != Some(&user) {
@@ -170,7 +170,7 @@ impl<'a> Reader<'a> {
     /// Copies the running binary, so that a failed restart can roll back to it.
     fn keep_binary(&self) -> Option<Step> {
         let Some(ProbeResult::Responding(view)) = &self.member.probe else { return None };
-        let (path, desired) = (systemd::binary(self.attrs)?, self.member.desired.as_ref()?);
+        let (path, desired) = (systemd::binary(self.attrs)?, self.member.configured.as_ref()?);
         let is_same = systemd::binary(desired).as_ref() != Some(&path)
             || attrs::same(self.attrs, desired, &[systemd::VERSION])
                 && !systemd::is_binary_changed(self.attrs, desired);

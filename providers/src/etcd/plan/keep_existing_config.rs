@@ -14,6 +14,7 @@ use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::{Runner, RunnerKind};
 use crate::etcd::spec::data_dir::Data;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
+use crate::etcd::spec::version::release_in;
 use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
 
@@ -146,13 +147,13 @@ pub(super) fn check_version_skew(
     before: &str,
     after: &str,
 ) -> Result<(), Refusal> {
-    let Some((old, new)) = upgrade::release(before).zip(upgrade::release(after)) else {
+    let Some((old, new)) = release_in(before).zip(release_in(after)) else {
         return Ok(());
     };
     let peers = request.cluster.into_iter().flat_map(|service| service.members.values());
     let mut unmanaged = peers.filter_map(|peer| {
         let wanted = peer
-            .desired
+            .configured
             .as_ref()
             .filter(|of| KeepExistingConfig::of(of).keep_existing_config() == Some(true))?;
         Inputs::of(wanted).name().zip(membership::release_of(peer))

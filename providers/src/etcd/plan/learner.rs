@@ -21,7 +21,7 @@ use crate::host::files;
 
 /// Returns true if a member is configured as a permanent learner.
 pub(super) fn is_permanent(member: &ObservedMember) -> bool {
-    member.desired.as_ref().is_some_and(is_learner)
+    member.configured.as_ref().is_some_and(is_learner)
 }
 
 /// Returns the permanent learner among the members that `name` joins.
@@ -65,7 +65,7 @@ impl MemberPlan<'_> {
         let mut start =
             FirstStart { state: ClusterState::Existing, ..membership::bootstrap(&self.member) };
         let reached = membership::peers(self.request).filter(|peer| peer.probe.is_some());
-        let voters = reached.filter_map(|peer| peer.desired.as_ref());
+        let voters = reached.filter_map(|peer| peer.configured.as_ref());
         let voters: Vec<_> = voters.filter(|voter| !files::is_simulated(voter)).collect();
         let status = |voter: &&Value| {
             let (host, url) = (attrs::host(voter).ok()?, probe::client_url(voter)?);

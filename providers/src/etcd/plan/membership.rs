@@ -61,13 +61,13 @@ pub(crate) fn never_had_quorum(service: &ObservedCluster, runner: &dyn Runner) -
         return false;
     }
     let is_created =
-        |peer: &&ObservedMember| peer.probe != Some(ProbeResult::NoData) || peer.stored.is_some();
+        |peer: &&ObservedMember| peer.probe != Some(ProbeResult::NoData) || peer.existing.is_some();
     let created: Vec<&ObservedMember> = service.members.values().filter(is_created).collect();
     let is_minority = |initial_size: usize| created.len() * 2 <= initial_size;
     let is_known = |name: &String| service.members.values().any(|peer| name_of(peer) == Some(name));
     // A cluster that has shrunk needed quorum to do so, however few members it has now.
     let initial_size = |peer: &&ObservedMember| {
-        let stored = peer.stored.as_ref()?;
+        let stored = peer.existing.as_ref()?;
         let cluster = Inputs::of(stored).cluster()?;
         let is_same_size = |initial_size: &usize| *initial_size == cluster.len();
         runner::initial_size(runner, stored)
@@ -95,7 +95,7 @@ impl<'a> ClusterAtTurn<'a> {
 
     /// Returns true if the cluster has quorum once this member is healthy.
     pub fn has_quorum_with(&self, member: &Member) -> bool {
-        let others = self.cluster.members.iter().filter(|of| of.is_voter && of.healthy);
+        let others = self.cluster.members.iter().filter(|of| of.is_voter && of.has_leader);
         let others = others.filter(|of| of.name != member.name).count();
         others + usize::from(member.is_voter) >= self.cluster.quorum()
     }
@@ -103,9 +103,9 @@ impl<'a> ClusterAtTurn<'a> {
     /// Returns true if too few voters run for quorum, even after the earlier changes of the plan.
     pub fn lacks_quorum(&self) -> bool {
         let voters = self.cluster.members.iter().filter(|member| member.is_voter);
-        let running = voters.filter(|member| member.healthy || member.is_responding);
+        let running = voters.filter(|member| member.has_leader || member.is_responding);
         // A leader proves quorum, even if the hosts of other voters are unreachable.
-        let has_leader = self.service.running().is_some_and(|now| now.healthy() > 0);
+        let has_leader = self.service.running().is_some_and(|now| now.voters_up() > 0);
         self.turn.is_some() && !has_leader && running.count() < self.cluster.quorum()
     }
 
@@ -139,15 +139,15 @@ impl<'a> ClusterAtTurn<'a> {
         let is_new = |peer: &ObservedMember| known(peer).is_none_or(|known| known.id.is_empty());
         let is_serving = |peer: &&ObservedMember| match known(peer) {
             Some(known) => known.is_serving(),
-            None => is_open && peer.desired.is_some(),
+            None => is_open && peer.configured.is_some(),
         };
         let peers = self.service.members.values().filter(|_| !cluster.id.is_empty());
         let others = peers.filter(is_other).filter(is_serving);
         let rank = |peer: &&ObservedMember| {
-            (learner::is_permanent(peer), peer.desired.is_none(), is_new(peer))
+            (learner::is_permanent(peer), peer.configured.is_none(), is_new(peer))
         };
         let peer = others.min_by_key(rank)?;
-        let object = peer.desired.as_ref().filter(|_| is_new(peer)).or(peer.attrs())?;
+        let object = peer.configured.as_ref().filter(|_| is_new(peer)).or(peer.attrs())?;
         endpoints_from(self.service, object)
     }
 }
@@ -163,7 +163,7 @@ pub(crate) fn join_changes(
     let is_it =
         |known: &&Member| known.conflicts_with(&member.name, &member.peer_url()) || is_lost(known);
     let has_run = |known: &&Member| known.is_voter || !known.client_url.is_empty();
-    let can_go = |known: &&Member| !known.healthy || is_lost(known);
+    let can_go = |known: &&Member| !known.has_leader || is_lost(known);
     let stale = cluster.members.iter().filter(is_it).filter(can_go);
     let stale = stale.filter(|known| has_run(known) || is_lost(known));
     let next = MemberChange::new;
@@ -245,7 +245,7 @@ fn name_of(peer: &ObservedMember) -> Option<&str> {
 
 /// Returns a member's name in the configuration.
 pub(crate) fn desired_name(peer: &ObservedMember) -> Option<&str> {
-    attrs::text(peer.desired.as_ref()?, Names::<Inputs>::name)
+    attrs::text(peer.configured.as_ref()?, Names::<Inputs>::name)
 }
 
 /// Returns the other member objects of the planned member's cluster.
@@ -268,7 +268,7 @@ pub(crate) fn before_restart(
     steps.extend(first.into_iter().map(|change| all.step(change)));
     steps.extend(on.until_safe_to_restart(&all, change, Some(at.cluster)));
     // An earlier change may have restored quorum.
-    let is_healthy = at.cluster.find(&known.name).is_some_and(|now| now.healthy);
+    let is_healthy = at.cluster.find(&known.name).is_some_and(|now| now.has_leader);
     if is_healthy && all.urls.len() > 1 {
         steps.push(all.step(Change::MoveLeader { member: known.name.to_string() }));
     }
@@ -304,7 +304,7 @@ pub(crate) fn peer_versions(request: &PlanRequest<'_>) -> PeerVersions {
 /// the highest reported value, since a member may lag. Anticipates the increase that follows a few
 /// seconds after the last member is upgraded.
 pub(crate) fn cluster_version(service: &ObservedCluster) -> Option<Minor> {
-    let leaves = |peer: &ObservedMember| peer.desired.is_none();
+    let leaves = |peer: &ObservedMember| peer.configured.is_none();
     let is_left_over = |cluster: &Cluster| cluster.members.iter().any(|known| known.is_abandoned);
     if service.members.values().any(leaves) || service.running().is_some_and(is_left_over) {
         return None;
@@ -331,7 +331,7 @@ pub(crate) fn cancel_downgrade(request: &PlanRequest<'_>, wanted: &str) -> Optio
     let service = request.cluster?;
     let is_reverted = downgrade_target(service)? < upgrade::minor_of(wanted)?;
     let first = service.members.values().find(|peer| {
-        let listed = peer.listed.as_ref().filter(|_| peer.desired.is_some());
+        let listed = peer.listed.as_ref().filter(|_| peer.configured.is_some());
         listed.is_some_and(|listed| listed.is_voter && listed.is_serving())
     })?;
     let all = endpoints_from(service, request.proposed)?;
@@ -346,7 +346,7 @@ pub(crate) fn release_of(peer: &ObservedMember) -> Option<EtcdRelease> {
 
 /// Queries the other members for the cluster version.
 pub(crate) fn ask_for_version(request: &PlanRequest<'_>) -> Vec<Ask> {
-    peers(request).filter_map(|peer| probe::ask_for_metrics(peer.stored.as_ref()?)).collect()
+    peers(request).filter_map(|peer| probe::ask_for_metrics(peer.existing.as_ref()?)).collect()
 }
 
 /// Returns the steps that remove a member from the cluster, unless it has left by its turn.
@@ -357,11 +357,11 @@ pub(crate) fn leave(request: &DestroyRequest<'_>) -> Vec<Step> {
     let name = &*known.name;
     let Some(others) = at.others(name) else { return Vec::new() };
     // The member may be the leader, which its peers must reach to ask it to hand over.
-    let staying = at.service.members.values().flat_map(|of| &of.desired).filter(|_| known.healthy);
+    let staying = at.service.members.values().flat_map(|of| &of.configured).filter(|_| known.has_leader);
     let admitted = staying.filter_map(|peer| firewall::admit(request.prior, peer)).flatten();
     let mut steps = Vec::from_iter(admitted.chain(at.remove(&others, name)));
     steps.push(others.wait_for_quorum_without(name, &at.cluster.id));
-    if known.healthy {
+    if known.has_leader {
         steps.push(others.step(Change::MoveLeader { member: name.to_owned() }));
     }
     steps.push(others.step(Change::remove(known)));
@@ -375,7 +375,7 @@ pub(crate) fn remove_unstarted_initial_members(
     service: &ObservedCluster,
 ) -> Vec<Step> {
     let Some(cluster) = service.running() else { return Vec::new() };
-    let first = cluster.members.iter().find(|known| known.healthy);
+    let first = cluster.members.iter().find(|known| known.has_leader);
     let is_first = first.is_some_and(|first| *first.name == *member);
     let all = ClusterAtTurn::of(service, None).and_then(|at| at.others("")).filter(|_| is_first);
     let left_over = cluster.members.iter().filter(|known| known.is_abandoned);
@@ -397,7 +397,7 @@ fn learner_conflict(name: &str, learner: &Member) -> Refusal {
 fn client_urls(service: &ObservedCluster) -> BTreeSet<String> {
     let members = service.running().into_iter().flat_map(|cluster| &cluster.members);
     let known = members.map(|member| member.client_url.to_string()).filter(|url| !url.is_empty());
-    let wanted = service.members.values().filter_map(|peer| peer.desired.as_ref());
+    let wanted = service.members.values().filter_map(|peer| peer.configured.as_ref());
     known.chain(wanted.filter_map(probe::client_url)).collect()
 }
 
@@ -417,8 +417,8 @@ pub(crate) fn endpoints_from(service: &ObservedCluster, object: &Value) -> Optio
 
 /// Explains why a member cannot join.
 pub(crate) fn cannot_join(name: &str, cluster: &Cluster) -> Refusal {
-    if !cluster.id.is_empty() && cluster.healthy() >= cluster.quorum() {
-        if cluster.members.iter().any(|of| of.healthy && !of.is_responding && *of.name != *name) {
+    if !cluster.id.is_empty() && cluster.voters_up() >= cluster.quorum() {
+        if cluster.members.iter().any(|of| of.has_leader && !of.is_responding && *of.name != *name) {
             let detail = format!(
                 "{name} must be added through another member, but the other members reject \
                  queries. Nothing was changed."
@@ -439,7 +439,7 @@ pub(crate) fn cannot_join(name: &str, cluster: &Cluster) -> Refusal {
         let advice = Advice::NoQuorum(down.map(|member| member.name.to_string()).collect());
         let detail = format!(
             "{name} cannot join: {} of {} voting members are healthy, and quorum requires {}.",
-            cluster.healthy(),
+            cluster.voters_up(),
             cluster.voters(),
             cluster.quorum()
         );
@@ -593,7 +593,7 @@ mod tests {
             };
             let heard = runs.iter().map(|runs| Some(ProbeResult::Responding(view(runs))));
             let peer = |probe| ObservedMember {
-                desired: Some(Value::NULL),
+                configured: Some(Value::NULL),
                 probe,
                 ..ObservedMember::default()
             };

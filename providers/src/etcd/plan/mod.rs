@@ -290,7 +290,7 @@ impl MemberPlan<'_> {
     /// Plans a new member.
     fn create(self) -> Result<Planned, Refusal> {
         // The files of an interrupted run may still start the member under its listed ID.
-        let is_listed = self.listed().is_some_and(|own| own.is_voter && !own.healthy);
+        let is_listed = self.listed().is_some_and(|own| own.is_voter && !own.has_leader);
         let unstarted = self.request.found.filter(|_| self.request.in_flight && is_listed);
         let lost = self.listed_before();
         match (self.facts_of_new().case(), unstarted) {
@@ -638,7 +638,7 @@ impl MemberPlan<'_> {
         }
         // After an interruption, the unit may already name the new user while the data does not.
         let own = self.request.member.filter(|_| self.request.in_flight);
-        let mut ends = own.into_iter().flat_map(|own| own.stored.iter().chain(&own.target));
+        let mut ends = own.into_iter().flat_map(|own| own.existing.iter().chain(&own.interrupted_change));
         let changes_user =
             |object: &&Value| systemd::user_of(object) != systemd::user_of(self.wanted);
         let before = ends.find(changes_user).unwrap_or(prior.object);

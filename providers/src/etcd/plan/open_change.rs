@@ -13,6 +13,7 @@ use crate::advice::rebuild_command;
 use crate::attrs;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::{self, Inputs};
+use crate::etcd::spec::version::release_in;
 use crate::host::files;
 
 /// The setting for the etcd release and how it is installed.
@@ -20,7 +21,7 @@ const VERSION: &str = "version";
 
 /// Returns the known settings that cannot take a third value.
 fn settings(object: &Value) -> BTreeMap<&'static str, String> {
-    let release = attrs::text(object, runner::of(object).version_attr()).and_then(upgrade::release);
+    let release = attrs::text(object, runner::of(object).version_attr()).and_then(release_in);
     // The package manager installs patch releases by itself.
     let version = release.map(|of| match systemd::binary(object).as_deref() {
         Some(systemd::PACKAGED_BINARY) => format!("{}.{} from a package", of.major, of.minor),
@@ -52,7 +53,7 @@ impl MemberPlan<'_> {
                 && upgrade::may_join(self.runner.kind(), other, &peers).is_ok()
         };
         for changing in cluster.members.values() {
-            let (Some(recorded), Some(target)) = (&changing.recorded, &changing.target) else {
+            let (Some(recorded), Some(target)) = (&changing.recorded, &changing.interrupted_change) else {
                 continue;
             };
             if settings(recorded).get(VERSION) == settings(target).get(VERSION) {
@@ -90,8 +91,8 @@ impl MemberPlan<'_> {
             && matches!(facts.cluster, Cluster::Voter | Cluster::NoQuorum | Cluster::Unreachable)
             && !files::is_moved(prior.object, self.wanted)
             && if is_created { !own.is_replaced } else { case == Case::Restart };
-        let Some(target) = own.target.as_ref().filter(|_| keeps_data) else { return Ok(case) };
-        let ends = cluster.members.values().flat_map(|of| of.recorded.iter().chain(&of.target));
+        let Some(target) = own.interrupted_change.as_ref().filter(|_| keeps_data) else { return Ok(case) };
+        let ends = cluster.members.values().flat_map(|of| of.recorded.iter().chain(&of.interrupted_change));
         let known = BTreeSet::from_iter(ends.chain([prior.object]).flat_map(settings));
         let (mut wanted, mut settings) = (settings(self.wanted), settings(target));
         settings.retain(|name, _| wanted.remove_entry(name).is_some_and(|of| !known.contains(&of)));

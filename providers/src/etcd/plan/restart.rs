@@ -14,6 +14,7 @@ use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
+use crate::etcd::spec::version::release_in;
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{Identity, Probe};
 use crate::etcd_api::{Call, Credentials};
@@ -32,7 +33,7 @@ const RESTORE: &str = "Too few members have data to form a quorum. Run `quorate 
 /// Returns true if at least half of the voters in the state are known to have no data.
 fn lacks_data_for_quorum(cluster: &ObservedCluster) -> bool {
     let all = cluster.members.values();
-    let voters = all.filter(|of| of.stored.as_ref().is_some_and(|own| !member::is_learner(own)));
+    let voters = all.filter(|of| of.existing.as_ref().is_some_and(|own| !member::is_learner(own)));
     voters.clone().filter(|of| of.probe == Some(ProbeResult::NoData)).count() * 2 >= voters.count()
 }
 
@@ -48,13 +49,13 @@ impl MemberPlan<'_> {
             let addresses = (Some(&*known.peer_url), Some(&*known.client_url));
             return Err(membership::cannot_update_peer_url(&self.member, addresses));
         }
-        if !known.healthy {
+        if !known.has_leader {
             self.check_no_preparation_needed(prior)?;
         }
         let planned = self.run(prior)?;
         let (old, process) = self.next_process(prior, &planned.after)?;
         let releases = self.releases(prior.object);
-        let releases = releases.filter(|_| known.healthy || !self.is_last_to_change(prior));
+        let releases = releases.filter(|_| known.has_leader || !self.is_last_to_change(prior));
         let first = releases.map_or_else(Vec::new, |[before, after]| {
             let cluster = membership::cluster_version(service);
             upgrade::preparation(before, after, cluster)
@@ -62,7 +63,7 @@ impl MemberPlan<'_> {
         let mut steps = self.prepull_image(prior.object, service);
         let change = self.restart_change(Some(known), self.may_reconnect(prior));
         steps.extend(membership::before_restart(&change, known, &process, &at, first));
-        steps.extend(known.healthy.then(|| process.verify_data_dir()));
+        steps.extend(known.has_leader.then(|| process.verify_data_dir()));
         // A failed write leaves the file unchanged, so it needs no rollback.
         let written =
             planned.steps.iter().take_while(|step| matches!(step.op, Op::WriteFile { .. }));
@@ -191,7 +192,7 @@ impl MemberPlan<'_> {
             return Ok(());
         };
         let needed = upgrade::preparation(before, after, membership::cluster_version(service));
-        let stored = service.members.values().filter_map(|peer| peer.stored.as_ref());
+        let stored = service.members.values().filter_map(|peer| peer.existing.as_ref());
         let mut versions = stored.filter_map(|peer| attrs::text(peer, self.runner.version_attr()));
         let is_begun = versions.any(|other| upgrade::minor_of(other) == upgrade::minor_of(after));
         // With an expired CA, no member can be started as it is. The first one prepared the data.
@@ -205,7 +206,7 @@ impl MemberPlan<'_> {
             self.member.name
         );
         let diagnostic = Diagnostic::error("Cannot change the etcd minor version now", detail);
-        let version = upgrade::release(before).map_or_else(|| before.to_owned(), |r| r.to_string());
+        let version = release_in(before).map_or_else(|| before.to_owned(), |r| r.to_string());
         // A plan for the current version could be refused for the members that have changed.
         let is_stuck = is_begun && !upgrade::preparation(after, before, None).is_empty();
         let (help, next) = match is_stuck && service.running().is_none() {

@@ -66,7 +66,7 @@ impl MemberPlan<'_> {
                 || is_moved(previous, self.wanted)
                 || previous_dir.as_ref() != Some(&self.member.data_dir)
         };
-        let previous = self.request.replaced.or(own.and_then(|peer| peer.stored.as_ref()));
+        let previous = self.request.replaced.or(own.and_then(|peer| peer.existing.as_ref()));
         if previous.is_some_and(is_elsewhere) { self.set_aside_mounted_data() } else { Vec::new() }
     }
 
@@ -87,7 +87,7 @@ impl MemberPlan<'_> {
     /// Rejects a new data directory for a member that holds the only copy of the data.
     pub(super) fn check_data_is_replicated(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
         let Some(service) = self.request.cluster else { return Ok(()) };
-        let wanted = service.members.values().filter_map(|peer| peer.desired.as_ref());
+        let wanted = service.members.values().filter_map(|peer| peer.configured.as_ref());
         let wanted = wanted.filter(|object| !member::is_learner(object));
         let is_alone =
             service.running().is_some_and(|cluster| cluster.voters() < 2) && wanted.count() < 2;
@@ -116,7 +116,7 @@ impl MemberPlan<'_> {
     fn is_listed_or_responding(&self, service: &ObservedCluster) -> bool {
         let (name, url) = (&*self.member.name, self.member.peer_url());
         let is_it = |known: &Member| {
-            known.conflicts_with(name, &url) && (known.healthy || !self.request.in_flight)
+            known.conflicts_with(name, &url) && (known.has_leader || !self.request.in_flight)
         };
         let probe = self.request.member.and_then(|own| own.probe.as_ref());
         service.running().is_some_and(|cluster| cluster.members.iter().any(is_it))
@@ -132,8 +132,8 @@ impl MemberPlan<'_> {
             return Vec::new();
         }
         let peers = service.members.values();
-        let others = peers.filter(|peer| peer.probe.is_some() && peer.desired.is_some());
-        let others = others.filter_map(|peer| peer.stored.as_ref()).filter(|other| changes(other));
+        let others = peers.filter(|peer| peer.probe.is_some() && peer.configured.is_some());
+        let others = others.filter_map(|peer| peer.existing.as_ref()).filter(|other| changes(other));
         let mut hosts: Vec<Host> = others.filter_map(|other| attrs::host(other).ok()).collect();
         if hosts.iter().all(|host| host.name != self.host.name) {
             hosts.push(self.host.clone());
@@ -148,7 +148,7 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         known: &Member,
     ) -> Result<Option<Vec<Step>>, Refusal> {
-        let runs_as_before = known.healthy
+        let runs_as_before = known.has_leader
             // The old CA bundle may no longer include the issuer of the peers' certificates.
             && prior.lifecycle.restarted_for == self.member.restarted_for
             && *known.peer_url == *self.member.peer_url();

@@ -6,7 +6,7 @@ use quorate_engine::resource::{PlanRequest, Refusal};
 
 use crate::etcd::runner::RunnerKind;
 use crate::etcd::spec::member::Pod;
-use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
+use crate::etcd::spec::version::{EtcdRelease, release_in, tag_of};
 use crate::etcd_api::membership::Change;
 
 /// Whether one release may replace another on the same data.
@@ -95,7 +95,7 @@ pub(crate) fn check(
     if before == after || before.is_empty() || after.is_empty() {
         return Ok(None);
     }
-    let (Some(old), Some(new)) = (release(before), release(after)) else {
+    let (Some(old), Some(new)) = (release_in(before), release_in(after)) else {
         return Ok(Some(unchecked(before, after)));
     };
     let refused = |summary, detail, help, next| {
@@ -145,7 +145,7 @@ pub(crate) fn check_drift(
 ) -> Result<(), Refusal> {
     let drifted = |prior: &_| !request.in_flight && Pod::of(prior).image_drifted() == Some(true);
     let both =
-        request.prior.filter(|prior| drifted(prior)).and(release(before).zip(release(after)));
+        request.prior.filter(|prior| drifted(prior)).and(release_in(before).zip(release_in(after)));
     let Some((runs, wanted)) = both.filter(|(runs, wanted)| wanted < runs) else { return Ok(()) };
     let detail = format!(
         "The member was upgraded to etcd {runs}, for example by `kubeadm upgrade`. The \
@@ -153,7 +153,7 @@ pub(crate) fn check_drift(
     );
     // Only the tag comes from the host, which must not choose the registry for all members.
     let repository = after.rsplit_once("/etcd:").map_or("", |(repository, _)| repository);
-    let image = format!("{repository}/etcd:{}", release_of(before));
+    let image = format!("{repository}/etcd:{}", tag_of(before));
     let help =
         format!("Set this in the module, in place of any `etcd_version`:\nimage = {image:?}");
     let refused = Diagnostic::error("etcd was upgraded outside of Quorate", detail).help(help);
@@ -236,12 +236,12 @@ pub(crate) fn minor(release: EtcdRelease) -> Minor {
 
 /// Returns the major and minor version of an image or a package.
 pub(crate) fn minor_of(image: &str) -> Option<Minor> {
-    release(image).map(minor)
+    release_in(image).map(minor)
 }
 
 /// Returns true if two images or packages contain the same etcd release.
 pub(crate) fn is_same(before: &str, after: &str) -> bool {
-    before == after || release(before).is_some_and(|before| release(after) == Some(before))
+    before == after || release_in(before).is_some_and(|before| release_in(after) == Some(before))
 }
 
 /// Returns the old minor version, such as `3.4`, if `after` has a newer one. The outer option is
@@ -276,19 +276,8 @@ fn unchecked(before: &str, after: &str) -> Diagnostic {
 
 /// Returns the release of `before`, if `after` is a different release.
 pub(crate) fn replaced_release(before: &str, after: &str) -> Option<EtcdRelease> {
-    let (before, after) = (release(before)?, release(after)?);
+    let (before, after) = (release_in(before)?, release_in(after)?);
     (before != after).then_some(before)
-}
-
-/// Parses the etcd release from an image tag or a package version.
-pub(crate) fn release(image: &str) -> Option<EtcdRelease> {
-    release_of(image).parse().ok().map(|version: EtcdVersion| version.release())
-}
-
-/// Returns an image's tag without any digest, or a package version unchanged.
-fn release_of(image: &str) -> &str {
-    let name = image.split('@').next().unwrap_or_default();
-    name.rsplit_once(':').map_or(name, |(_, tag)| tag)
 }
 
 #[cfg(test)]

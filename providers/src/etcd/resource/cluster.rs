@@ -64,7 +64,7 @@ record! {
 
 attributes! {
     /// The attributes of a cluster, other than `members`.
-    pub(crate) struct Cluster {
+    pub(crate) struct ClusterAttrs {
         /// Path of the etcd CA certificate on each member's host.
         optional ca_file: String [validated_by(no_path)] = Credentials::healthcheck(CERTIFICATES_DIR).ca_file,
         /// Path of the client certificate that Quorate uses to query etcd, on each member's host.
@@ -98,9 +98,9 @@ attributes! {
 }
 
 /// Attributes that can only be read from the running cluster.
-const IDENTITY: [&str; 2] = [Names::<Cluster>::cluster_id, Names::<Cluster>::version];
+const IDENTITY: [&str; 2] = [Names::<ClusterAttrs>::cluster_id, Names::<ClusterAttrs>::version];
 /// Attributes derived from the members.
-const OF_MEMBERS: [&str; 1] = [Names::<Cluster>::endpoints];
+const OF_MEMBERS: [&str; 1] = [Names::<ClusterAttrs>::endpoints];
 
 /// The resource type `etcd_cluster`.
 #[derive(Debug)]
@@ -124,7 +124,7 @@ fn schema() -> Schema {
     );
     // The plan shows each member's changes separately.
     let members = Attr::required(MEMBERS, Type::Map(member.into()), doc).bookkeeping();
-    let attrs = [members].into_iter().chain(Cluster::schema()).collect();
+    let attrs = [members].into_iter().chain(ClusterAttrs::schema()).collect();
     Schema::new(
         "etcd_cluster",
         1,
@@ -148,26 +148,28 @@ impl Resource for EtcdCluster {
                 "Import the members in the same plan, or create them first.",
             ));
         }
-        let id = members.iter().any(Member::is_queryable).then(|| id.to_owned());
-        Ok(attrs::with(config, [endpoints(&members), Cluster::cluster_id(id)]))
+        let id = members.iter().any(MemberEndpoint::is_queryable).then(|| id.to_owned());
+        Ok(attrs::with(config, [endpoints(&members), ClusterAttrs::cluster_id(id)]))
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        let Ok(cluster) = Cluster::read(attrs) else { return Vec::new() };
-        let status =
-            |of: &Member| cluster.credentials(of).ask(&of.host, Call::Status, &of.client_url);
+        let Ok(cluster) = ClusterAttrs::read(attrs) else { return Vec::new() };
+        let status = |of: &MemberEndpoint| {
+            cluster.credentials(of).ask(&of.host, Call::Status, &of.client_url)
+        };
         queried(attrs).iter().map(status).collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
-        if Cluster::of(attrs).endpoints().is_none() {
+        if ClusterAttrs::of(attrs).endpoints().is_none() {
             return Seen::Absent;
         }
         let answered = queried(attrs).into_iter().zip(replies);
         let answered = answered.filter(|(_, reply)| probe::is_from_server(reply));
         let names = Vec::from_iter(answered.map(|(member, _)| member.name.to_string()));
         let imported = unverified_id(attrs).and_then(|id| verify_import(&id, replies));
-        let all = [Cluster::responding(names)].into_iter().chain(imported.into_iter().flatten());
+        let all =
+            [ClusterAttrs::responding(names)].into_iter().chain(imported.into_iter().flatten());
         Seen::Present(attrs::with(attrs, all))
     }
 
@@ -177,13 +179,13 @@ impl Resource for EtcdCluster {
         }
         let members = members(request.proposed);
         let queried: Vec<_> = members.iter().filter(|member| member.is_queryable()).collect();
-        let own = Cluster::of(request.proposed);
-        let known = [endpoints(&members), Cluster::revision(own.revision())];
+        let own = ClusterAttrs::of(request.proposed);
+        let known = [endpoints(&members), ClusterAttrs::revision(own.revision())];
         let after = attrs::with(request.proposed, known);
         let names =
-            Cluster::responding(Vec::from_iter(queried.iter().map(|of| of.name.to_string())));
+            ClusterAttrs::responding(Vec::from_iter(queried.iter().map(|of| of.name.to_string())));
         if queried.is_empty() {
-            let none = [Cluster::cluster_id(None), Cluster::version(None), names];
+            let none = [ClusterAttrs::cluster_id(None), ClusterAttrs::version(None), names];
             return Ok(Planned::new(attrs::with(&after, none), Vec::new()));
         }
         if request.prior.is_some_and(|prior| attrs::same(prior, &after, &OF_MEMBERS))
@@ -192,14 +194,14 @@ impl Resource for EtcdCluster {
         {
             return Ok(Planned::new(after, Vec::new()));
         }
-        let known = request.prior.and_then(unverified_id).map(Cluster::cluster_id);
+        let known = request.prior.and_then(unverified_id).map(ClusterAttrs::cluster_id);
         let after = attrs::with_unknown(&after, &self.schema, &IDENTITY);
         let after = attrs::with(&after, known.into_iter().chain([names]));
         let limit = match request.prior.filter(|_| !request.in_flight) {
             Some(_) => AGREEMENT_TIMEOUT,
             None => BOOTSTRAP_TIMEOUT,
         };
-        let steps = wait(&queried, request.config, &Cluster::read(request.proposed)?, limit);
+        let steps = wait(&queried, request.config, &ClusterAttrs::read(request.proposed)?, limit);
         Ok(Planned::new(after, steps.into_iter().collect()))
     }
 
@@ -215,7 +217,7 @@ impl Resource for EtcdCluster {
         if unverified_id(object).is_some() {
             return None;
         }
-        Cluster::of(object).cluster_id().map(ClusterId::from)
+        ClusterAttrs::of(object).cluster_id().map(ClusterId::from)
     }
 
     fn has_member(&self, object: &Value, member: &Value) -> bool {
@@ -229,7 +231,7 @@ impl Resource for EtcdCluster {
     fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
         let poll = Poll::of(step, replies);
         let awaited = match agreement(&queried(after), &poll) {
-            Ok(agreement) => match Cluster::of(after).cluster_id() {
+            Ok(agreement) => match ClusterAttrs::of(after).cluster_id() {
                 Some(claimed) if claimed != agreement.cluster_id => WaitStatus::Failed(format!(
                     "the members belong to cluster {}, not {claimed}",
                     agreement.cluster_id
@@ -245,7 +247,7 @@ impl Resource for EtcdCluster {
     }
 
     fn after_health_check(&self, object: &Value, cluster: &ObservedCluster) -> Option<Value> {
-        let recorded = Cluster::of(object);
+        let recorded = ClusterAttrs::of(object);
         // A resource block can have the members of several clusters.
         if !cluster.record()?.knows(&self.cluster_id(object)?) {
             return None;
@@ -261,15 +263,17 @@ impl Resource for EtcdCluster {
         revisions.sort_unstable();
         let revision = revisions.into_iter().nth_back(cluster.members.len() / 2);
         let revision = revision.filter(|revision| *revision > recorded.revision().unwrap_or(0))?;
-        Some(attrs::with(object, [Cluster::revision(revision)]))
+        Some(attrs::with(object, [ClusterAttrs::revision(revision)]))
     }
 
     fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
         let mut polls = steps.iter().zip(replies).map(|(step, replies)| Poll::of(step, replies));
         let agreement = polls.find_map(|poll| agreement(&queried(&after), &poll).ok());
         let Some(agreement) = agreement else { return after };
-        let known =
-            [Cluster::cluster_id(agreement.cluster_id), Cluster::version(agreement.version)];
+        let known = [
+            ClusterAttrs::cluster_id(agreement.cluster_id),
+            ClusterAttrs::version(agreement.version),
+        ];
         attrs::with(&after, known)
     }
 }
@@ -284,7 +288,7 @@ impl EtcdCluster {
 
 /// Returns the cluster ID given at import, if it has not been verified against the members yet.
 fn unverified_id(prior: &Value) -> Option<String> {
-    let prior = Cluster::of(prior);
+    let prior = ClusterAttrs::of(prior);
     prior.cluster_id().filter(|_| prior.version().is_none())
 }
 
@@ -295,11 +299,11 @@ fn verify_import(id: &str, replies: &[Reply]) -> Option<[(&'static str, Value); 
     let all: Vec<Status> = replies.iter().map(own).collect::<Option<_>>()?;
     let version = all.iter().map(|of| of.version.clone()).min_by_key(|of| numbers(of))?;
     let revision = i64::try_from(all.iter().map(|of| of.header.revision).min()?).ok();
-    Some([Cluster::version(version), Cluster::revision(revision.filter(|of| *of > 0))])
+    Some([ClusterAttrs::version(version), ClusterAttrs::revision(revision.filter(|of| *of > 0))])
 }
 
 /// A member, as given in the `members` attribute.
-pub(crate) struct Member {
+pub(crate) struct MemberEndpoint {
     pub name: Text,
     pub host: Host,
     is_simulated: bool,
@@ -307,9 +311,9 @@ pub(crate) struct Member {
     health_url: Option<String>,
 }
 
-impl Member {
-    fn of(name: &Text, value: &Value) -> Option<Member> {
-        Some(Member {
+impl MemberEndpoint {
+    fn of(name: &Text, value: &Value) -> Option<MemberEndpoint> {
+        Some(MemberEndpoint {
             name: name.clone(),
             host: attrs::host(value).ok()?,
             is_simulated: crate::host::files::is_simulated(value),
@@ -325,31 +329,31 @@ impl Member {
 }
 
 /// The members, sorted by name.
-pub(crate) fn members(object: &Value) -> Vec<Member> {
+pub(crate) fn members(object: &Value) -> Vec<MemberEndpoint> {
     let entries = object.attr(MEMBERS).and_then(Value::entries).into_iter().flatten();
-    entries.filter_map(|(name, value)| Member::of(name, value)).collect()
+    entries.filter_map(|(name, value)| MemberEndpoint::of(name, value)).collect()
 }
 
 /// Returns true if an `etcd_cluster` object has this member.
 pub(crate) fn has_member(object: &Value, member: &MemberHost) -> bool {
-    let is_it = |of: &Member| {
+    let is_it = |of: &MemberEndpoint| {
         of.host.name == member.host.name && member.endpoint.as_ref() == Some(&of.client_url)
     };
     members(object).iter().any(is_it)
 }
 
-fn queried(object: &Value) -> Vec<Member> {
-    members(object).into_iter().filter(Member::is_queryable).collect()
+fn queried(object: &Value) -> Vec<MemberEndpoint> {
+    members(object).into_iter().filter(MemberEndpoint::is_queryable).collect()
 }
 
-fn endpoints(members: &[Member]) -> (&'static str, Value) {
+fn endpoints(members: &[MemberEndpoint]) -> (&'static str, Value) {
     let urls = members.iter().map(|member| member.client_url.clone());
-    Cluster::endpoints(urls.collect::<Vec<_>>())
+    ClusterAttrs::endpoints(urls.collect::<Vec<_>>())
 }
 
-impl Cluster {
+impl ClusterAttrs {
     /// Returns the TLS files used to query a member from its own host.
-    fn credentials(&self, member: &Member) -> Credentials {
+    fn credentials(&self, member: &MemberEndpoint) -> Credentials {
         let own = |files: &Option<BTreeMap<String, String>>, common: &String| {
             files.as_ref().and_then(|files| files.get(&*member.name)).unwrap_or(common).clone()
         };
@@ -363,12 +367,17 @@ impl Cluster {
 }
 
 /// Returns a member's full object, including attributes that only the configuration has.
-fn configured<'c>(config: &'c Value, member: &Member) -> Option<&'c Value> {
+fn configured<'c>(config: &'c Value, member: &MemberEndpoint) -> Option<&'c Value> {
     config.attr(MEMBERS)?.attr(&member.name)
 }
 
 /// Waits until all members respond and agree that they form one cluster.
-fn wait(members: &[&Member], config: &Value, cluster: &Cluster, limit: Duration) -> Option<Step> {
+fn wait(
+    members: &[&MemberEndpoint],
+    config: &Value,
+    cluster: &ClusterAttrs,
+    limit: Duration,
+) -> Option<Step> {
     let asks = members.iter().flat_map(|member| {
         [Call::Status, Call::Members]
             .map(|call| cluster.credentials(member).ask(&member.host, call, &member.client_url))
@@ -397,11 +406,11 @@ fn wait(members: &[&Member], config: &Value, cluster: &Cluster, limit: Duration)
 
 /// Probes the next member's peer URL from each member's host. etcd itself takes half a minute to
 /// report a firewall between members.
-fn probes(members: &[&Member], config: &Value, cluster: &Cluster) -> Vec<Ask> {
-    let peer_url = |member: &Member| Lifecycle::of(configured(config, member)?).peer_url();
+fn probes(members: &[&MemberEndpoint], config: &Value, cluster: &ClusterAttrs) -> Vec<Ask> {
+    let peer_url = |member: &MemberEndpoint| Lifecycle::of(configured(config, member)?).peer_url();
     let next = members.iter().cycle().skip(1);
     let pairs = members.iter().zip(next).filter(|_| members.len() > 1);
-    let probe = |(from, to): (&&Member, &&Member)| {
+    let probe = |(from, to): (&&MemberEndpoint, &&MemberEndpoint)| {
         // A restricted peer port rejects the client certificate.
         let peer = configured(config, from).and_then(probe::peer_credentials);
         Some(peer.unwrap_or_else(|| cluster.credentials(from)).ask(
@@ -420,9 +429,9 @@ struct Agreement {
 }
 
 /// Returns what the members agree on, or the reason they do not agree yet.
-fn agreement(members: &[Member], poll: &Poll<'_>) -> Result<Agreement, String> {
+fn agreement(members: &[MemberEndpoint], poll: &Poll<'_>) -> Result<Agreement, String> {
     let mut reported: BTreeMap<Text, (Status, MemberList)> = BTreeMap::new();
-    for (Member { name, .. }, response) in members.iter().zip(&poll.members) {
+    for (MemberEndpoint { name, .. }, response) in members.iter().zip(&poll.members) {
         let silent = |why| format!("{name} {why}");
         let status = response.status.clone().map_err(silent)?;
         let listed = response.list.clone().map_err(silent)?;

@@ -103,7 +103,7 @@ fn retirement(runner: &dyn Runner, former: &Value) -> Result<Vec<Step>, Refusal>
 fn until_next_dirs_are_mounted(request: &DestroyRequest<'_>) -> Option<Vec<Step>> {
     let mut members = request.leaves?.members.values();
     let own = members.find(|own| own.listed.is_some() && own.listed.as_ref() == request.listed)?;
-    Some(wait::until_new_dirs_are_mounted(request.prior, own.desired.as_ref()?))
+    Some(wait::until_new_dirs_are_mounted(request.prior, own.configured.as_ref()?))
 }
 
 /// Returns the data directory named in the member's startup files if it differs from the state, as

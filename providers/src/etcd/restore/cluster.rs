@@ -1,6 +1,7 @@
-//! Finds a cluster in the state, or for a restore without a state, in the configuration.
+//! Finds the cluster to restore in the state or, without a state, in the configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 
 use quorate_engine::addr::{InstanceAddr, Mode};
 use quorate_engine::apply::Run;
@@ -10,29 +11,26 @@ use quorate_engine::evaluation::Inputs;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Target, configured_values};
 use quorate_engine::quorum::lineage::{ClusterRecord, UnfinishedRestore};
-use quorate_engine::quorum::{ListEntry, ObservedMember, group_into_clusters, match_members};
+use quorate_engine::quorum::{ListEntry, ObservedMember, match_members};
 use quorate_engine::refactor::Prior;
 use quorate_engine::resource::Registry;
 use quorate_engine::state::{Entry, Record, State, Stored};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
-use super::{KnownMember, ObservedCluster};
+use super::{KnownMember, SurveyedMembers};
 use crate::attrs;
 use crate::etcd::resource::cluster as resource;
+use crate::etcd::topology::managed_cluster::{
+    ManagedCluster, is_selected, known, recorded, select,
+};
 use crate::etcd_api::{ListedMember, MemberList};
 
-type Members = BTreeMap<InstanceAddr, ObservedMember>;
-
-/// A cluster and its members.
+/// The cluster of a restore, with the objects that depend on it.
 #[derive(Clone)]
-pub struct Cluster {
-    /// The cluster's module, or the first resource block of its members.
-    pub name: Target,
-    /// The modules and resource blocks of all its members.
-    pub targets: Vec<Target>,
-    /// The members.
-    pub members: Vec<KnownMember>,
+pub struct ClusterToRestore {
+    /// Its name and its members.
+    pub(super) managed: ManagedCluster,
     /// False if the members are only in the configuration.
     pub is_recorded: bool,
     /// The configuration of the `kubeadm_cluster` objects that use the cluster.
@@ -43,18 +41,26 @@ pub struct Cluster {
     pub(super) moved_from: BTreeMap<InstanceAddr, InstanceAddr>,
 }
 
-impl Cluster {
+impl Deref for ClusterToRestore {
+    type Target = ManagedCluster;
+
+    fn deref(&self) -> &ManagedCluster {
+        &self.managed
+    }
+}
+
+impl ClusterToRestore {
     /// Returns the cluster to restore, under its name in the configuration. If the state has no
     /// member that `targets` select, the configured members take their place.
     ///
     /// # Errors
     /// Fails unless there is exactly one such cluster.
-    pub fn to_restore(
+    pub fn find(
         inputs: &Inputs,
         config_graph: &ConfigGraph,
         state: &State,
         targets: &[Target],
-    ) -> Result<Cluster, Diagnostic> {
+    ) -> Result<ClusterToRestore, Diagnostic> {
         let mut configured = BTreeMap::from_iter(configured_values(inputs, config_graph));
         configured.retain(|addr, _| addr.block.mode == Mode::Managed);
         let registry = &inputs.registry;
@@ -65,17 +71,17 @@ impl Cluster {
         if !is_recorded {
             hosts.extend(configured.values().filter_map(|object| attrs::host(object).ok()));
             let all = configured.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-            let member = |object| ObservedMember { stored: Some(object), ..<_>::default() };
+            let member = |object| ObservedMember { existing: Some(object), ..<_>::default() };
             members = all.map(|(addr, of)| (addr.clone(), member(of.clone()))).collect();
         }
-        let cluster = select(&members, registry, targets)?;
-        let cluster = cluster.with_control_planes(configured, config_graph);
-        Ok(Cluster { is_recorded, hosts, moved_from, ..cluster })
-    }
-
-    /// Returns true if an object is in one of the cluster's modules or resource blocks.
-    pub fn contains(&self, addr: &InstanceAddr) -> bool {
-        self.targets.iter().any(|target| target.contains(addr))
+        let cluster = ClusterToRestore {
+            managed: select(&members, registry, targets)?,
+            is_recorded,
+            control_planes: BTreeMap::new(),
+            hosts,
+            moved_from,
+        };
+        Ok(cluster.with_control_planes(configured, config_graph))
     }
 
     /// Returns the listed members that are not in the state.
@@ -110,7 +116,7 @@ impl Cluster {
     }
 
     /// Returns the members whose hosts are unreachable.
-    pub(super) fn unreached(&self, found: &ObservedCluster) -> impl Iterator<Item = &KnownMember> {
+    pub(super) fn unreached(&self, found: &SurveyedMembers) -> impl Iterator<Item = &KnownMember> {
         self.members.iter().filter(|member| found.unreached.contains(&member.host))
     }
 
@@ -118,7 +124,7 @@ impl Cluster {
     /// connections to their machines. Returns true if a connection differs from the state's.
     pub(super) fn refresh(&mut self, observed: &Observed) -> bool {
         let mut has_moved = false;
-        for member in &mut self.members {
+        for member in &mut self.managed.members {
             let read = observed.members.as_ref().and_then(|all| all.get(&member.addr));
             let Some(now) = read.and_then(|of| known(&member.addr, of.recorded.as_ref(), of))
             else {
@@ -144,9 +150,9 @@ impl Cluster {
         let entries = state.objects.iter().filter_map(|(addr, stored)| {
             let object =
                 stored.value(addr, registry).filter(|of| self.is_described_by(addr, of))?;
-            resource::Cluster::of(&object).cluster_id()?;
-            let id = resource::Cluster::cluster_id(restore.cluster_id.to_string());
-            let revision = resource::Cluster::revision(i64::try_from(restore.revision).ok());
+            resource::ClusterAttrs::of(&object).cluster_id()?;
+            let id = resource::ClusterAttrs::cluster_id(restore.cluster_id.to_string());
+            let revision = resource::ClusterAttrs::revision(i64::try_from(restore.revision).ok());
             let ty = registry.find_resource(&addr.block.kind)?.schema().ty();
             let record = Record::new(&attrs::with(&object, [id, revision]), ty, &*run.env).ok()?;
             let object = Box::new(Stored { record, ..stored.clone() });
@@ -160,128 +166,7 @@ impl Cluster {
 /// too, which is harmless.
 pub(super) fn checked_revision(state: &State, registry: &Registry) -> u64 {
     let clusters = state.values_of("etcd_cluster", registry).into_iter();
-    let highest = clusters.filter_map(|cluster| resource::Cluster::of(&cluster).revision()).max();
+    let highest =
+        clusters.filter_map(|cluster| resource::ClusterAttrs::of(&cluster).revision()).max();
     highest.and_then(|revision| revision.try_into().ok()).unwrap_or_default()
-}
-
-/// Returns the cluster that `targets` select, or the only one in the state.
-///
-/// # Errors
-/// Fails unless there is exactly one such cluster.
-pub fn find(state: &State, registry: &Registry, targets: &[Target]) -> Result<Cluster, Diagnostic> {
-    select(&recorded(state, registry), registry, targets)
-}
-
-fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
-    targets.is_empty() || targets.iter().any(|target| target.contains(addr))
-}
-
-fn recorded(state: &State, registry: &Registry) -> Members {
-    let stored = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-    let members = stored.map(|(addr, stored)| {
-        let stored = stored.value(addr, registry);
-        (addr.clone(), ObservedMember { stored, ..state.recorded_member(addr) })
-    });
-    members.collect()
-}
-
-fn select(
-    members: &Members,
-    registry: &Registry,
-    targets: &[Target],
-) -> Result<Cluster, Diagnostic> {
-    let mut clusters: BTreeMap<String, Candidate> = BTreeMap::new();
-    for group in group_into_clusters(members, &|addr| registry.membership(addr)) {
-        let others = || members.keys().filter(|of| !group.members.contains_key(of));
-        let names: BTreeSet<String> =
-            group.members.keys().map(|addr| name(addr, others())).collect();
-        let cluster = clusters.entry(names.first().cloned().unwrap_or_default()).or_default();
-        cluster.names.extend(names);
-        cluster.recorded += usize::from(group.members.values().any(|member| member.id.is_some()));
-        cluster.is_selected |= group.members.keys().any(|addr| is_selected(addr, targets));
-        let members = group.members.iter();
-        cluster
-            .members
-            .extend(members.filter_map(|(addr, of)| known(addr, of.stored.as_ref(), of)));
-    }
-    clusters.retain(|_, cluster| cluster.is_selected);
-    if let Some((name, _)) = clusters.iter().find(|(_, cluster)| cluster.recorded > 1) {
-        let detail = format!("{name} contains more than one cluster. Nothing was changed.");
-        let help = "Move the members of each cluster to a resource block of their own.";
-        return Err(Diagnostic::error("Multiple clusters", detail).help(help));
-    }
-    only_cluster(clusters, targets)
-}
-
-/// The members under one name.
-#[derive(Default)]
-struct Candidate {
-    /// The modules and resource blocks that contain them.
-    names: BTreeSet<String>,
-    members: Vec<KnownMember>,
-    /// How many of their clusters have a recorded ID.
-    recorded: usize,
-    is_selected: bool,
-}
-
-fn known(
-    addr: &InstanceAddr,
-    object: Option<&Value>,
-    member: &ObservedMember,
-) -> Option<KnownMember> {
-    let mut known = KnownMember::of(addr, object?)?;
-    known.identity.id.clone_from(&member.id);
-    Some(known)
-}
-
-fn only_cluster(
-    clusters: BTreeMap<String, Candidate>,
-    targets: &[Target],
-) -> Result<Cluster, Diagnostic> {
-    let names: Vec<&String> = clusters.keys().collect();
-    let list = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    let mut all = clusters.into_iter();
-    match (all.next(), all.next()) {
-        (Some((name, Candidate { names, members, .. })), None) => {
-            let parse = |name: &String| {
-                name.parse().map_err(|_| Diagnostic::bug("Invalid address", name.clone()))
-            };
-            let targets = names.iter().map(parse).collect::<Result<_, _>>()?;
-            let (control_planes, hosts, moved_from) = Default::default();
-            Ok(Cluster {
-                name: parse(&name)?,
-                targets,
-                members,
-                is_recorded: true,
-                control_planes,
-                hosts,
-                moved_from,
-            })
-        }
-        (None, _) => {
-            let selected = if targets.is_empty() { "" } else { " that -target selects" };
-            let detail = format!("The state contains no etcd members{selected}.");
-            let help =
-                "Create a cluster with `quorate apply`, or rebuild one with `quorate restore`.";
-            Err(Diagnostic::error("No cluster found", detail).help(help))
-        }
-        _ => {
-            let detail = format!("There is more than one cluster: {list}.");
-            let help = "Select one with -target=NAME.";
-            Err(Diagnostic::error("Multiple clusters", detail).help(help))
-        }
-    }
-}
-
-/// Returns a member's module, or its resource block if the module is the root module or also
-/// contains members of `other` clusters.
-fn name<'a>(addr: &InstanceAddr, mut other: impl Iterator<Item = &'a InstanceAddr>) -> String {
-    let shares_module = |other: &InstanceAddr| {
-        let is_sibling = other.module == addr.module && other.block.name == addr.block.name;
-        other.module.0.starts_with(&addr.module.0) && !is_sibling
-    };
-    match addr.module.0.is_empty() || other.any(shares_module) {
-        true => InstanceAddr { key: None, ..addr.clone() }.to_string(),
-        false => addr.module.to_string(),
-    }
 }

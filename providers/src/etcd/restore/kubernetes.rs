@@ -8,7 +8,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::value::Value;
 
-use super::{Cluster, Operator, Restoring};
+use super::{ClusterToRestore, Operator, Restoring};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::kubeadm::CLUSTER;
 use crate::kubeadm::recovery::{ObservedControlPlane, is_managed};
@@ -20,13 +20,13 @@ pub(super) fn or_only_etcd(error: Diagnostic) -> Diagnostic {
         .help(help + "To restore etcd first, and leave the control plane as it is, add -etcd-only.")
 }
 
-impl Cluster {
+impl ClusterToRestore {
     /// Finds the `configured` control planes that refer to this cluster.
     pub(super) fn with_control_planes(
         mut self,
         mut configured: BTreeMap<InstanceAddr, Value>,
         graph: &ConfigGraph,
-    ) -> Cluster {
+    ) -> ClusterToRestore {
         let mentioned = graph.mentioned_blocks();
         configured.retain(|addr, _| {
             let node = graph.find(&Node::Block(addr.module.path(), addr.block.clone()));

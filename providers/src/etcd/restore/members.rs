@@ -3,94 +3,43 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_engine::addr::InstanceAddr;
 use quorate_engine::event::{Event, Events};
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::{
     ClusterRecord, Consent, DataAction, Standing, is_split, permit,
 };
-use quorate_engine::quorum::{ClusterId, MemberIdentity, MemberIds, host_address};
-use quorate_engine::value::{Text, Value};
+use quorate_engine::quorum::{ClusterId, MemberIds};
 use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError};
 
 use super::restored_data::{STAGING_DIR, remove, restore_dir};
-use crate::attrs;
+use crate::etcd::KnownMember;
 use crate::etcd::backup::save::Source;
-use crate::etcd::plan::upgrade;
 use crate::etcd::runner::{self, systemd};
-use crate::etcd::spec::version::EtcdRelease;
-use crate::etcd::spec::{data_dir, member};
+use crate::etcd::spec::data_dir;
 use crate::etcd::topology::exchange::{Ask, in_one_round_trip};
 use crate::etcd::topology::member_state::{Location, MemberState};
-use crate::etcd::topology::probe;
-use crate::etcd_api::{Credentials, Header};
+use crate::etcd_api::Header;
 use crate::host::steps;
 use crate::transport::path::parent;
 
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A member in the state or in a plan.
-#[derive(Clone, Debug)]
-pub struct KnownMember {
-    /// The address of the member's object.
-    pub addr: InstanceAddr,
-    /// The member's object.
-    pub object: Value,
-    /// The member's name.
-    pub name: Text,
-    /// The member's host.
-    pub host: Host,
-    /// The member's client URL.
-    pub client_url: String,
-    /// True for a permanent learner.
-    pub is_learner: bool,
-    /// The etcd release, if it is known.
-    pub release: Option<EtcdRelease>,
-    /// The address of the member's host.
-    pub address: Text,
-    pub(super) identity: MemberIdentity,
-    pub(super) peer_url: Text,
-    pub(super) credentials: Credentials,
-    pub(super) data_dir: String,
-    pub(super) wal_dir: String,
-}
-
 impl KnownMember {
-    /// Reads a member from its object. Returns `None` if its name or location is unknown.
-    pub fn of(addr: &InstanceAddr, object: &Value) -> Option<KnownMember> {
-        Some(KnownMember {
-            addr: addr.clone(),
-            object: object.clone(),
-            peer_url: probe::member_key(object)?.peer_url,
-            name: member::name(object).ok()?.into(),
-            host: attrs::host(object).ok()?,
-            identity: probe::identity(object),
-            address: host_address(object)?,
-            release: attrs::text(object, runner::of(object).version_attr())
-                .and_then(upgrade::release),
-            client_url: probe::client_url(object)?,
-            is_learner: member::is_learner(object),
-            credentials: probe::credentials(object),
-            data_dir: member::data_dir(object).ok()?,
-            wal_dir: runner::wal_path(object).ok()?,
-        })
-    }
-
     /// Returns the source for saving a snapshot from the running member.
     pub fn source(&self) -> Source {
         let (host, endpoint) = (self.host.clone(), self.client_url.clone());
         Source { host, endpoint, credentials: self.credentials.clone() }
     }
 
-    async fn observe(&self, look: &dyn Look) -> Result<ObservedMember, WorldError> {
+    async fn observe(&self, look: &dyn Look) -> Result<SurveyedMember, WorldError> {
         let KnownMember { host, client_url, credentials, data_dir, wal_dir, .. } = self.clone();
         let (endpoints, wal_dir) = (vec![client_url], Some(wal_dir));
         let at = Location { host, endpoints, credentials, data_dir, wal_dir };
         in_one_round_trip(look, &at.host, |ask| self.read(&at, ask)).await
     }
 
-    fn read(&self, at: &Location, ask: &mut Ask<'_>) -> ObservedMember {
+    fn read(&self, at: &Location, ask: &mut Ask<'_>) -> SurveyedMember {
         let mut list = |path: &str| match ask(Query::Listing { path: path.to_owned() }) {
             Reply::Listing { files, free } => {
                 Some((files.iter().map(|of| of.modified).max(), free))
@@ -99,7 +48,7 @@ impl KnownMember {
         };
         let written = [&self.wal_dir, &format!("{}/member/snap", self.data_dir)];
         let restored = Query::Directory { path: restore_dir(&self.data_dir) };
-        ObservedMember {
+        SurveyedMember {
             known: self.clone(),
             free_for_data: list(&self.data_dir).map(|(_, free)| free),
             free_for_staging: list(parent(STAGING_DIR)).map(|(_, free)| free),
@@ -145,7 +94,7 @@ impl KnownMember {
 
 /// The state of a member before a restore, as reported by its host.
 #[derive(Clone, Debug)]
-pub struct ObservedMember {
+pub struct SurveyedMember {
     /// The member.
     pub known: KnownMember,
     pub(super) state: MemberState,
@@ -161,7 +110,7 @@ pub struct ObservedMember {
     modified: [Option<i64>; 2],
 }
 
-impl ObservedMember {
+impl SurveyedMember {
     pub(super) fn header(&self) -> Option<&Header> {
         self.state.api.status.as_ref().ok().map(|status| &status.header)
     }
@@ -206,14 +155,14 @@ impl ObservedMember {
 
 /// The state of all members before a restore.
 #[derive(Debug, Default)]
-pub struct ObservedCluster {
+pub struct SurveyedMembers {
     /// The members whose hosts are reachable.
-    pub members: Vec<ObservedMember>,
+    pub members: Vec<SurveyedMember>,
     /// The unreachable hosts.
     pub unreached: Vec<Host>,
 }
 
-impl ObservedCluster {
+impl SurveyedMembers {
     /// Returns the IDs of the clusters that serve reads and writes.
     pub fn serving(&self) -> BTreeSet<&ClusterId> {
         let healthy = self.members.iter().filter(|member| member.state.api.proves_quorum());
@@ -233,11 +182,11 @@ impl ObservedCluster {
 
     /// Returns the highest revision that a member reports, or `None` if none is reachable.
     pub fn revision(&self) -> Option<u64> {
-        self.members.iter().filter_map(ObservedMember::revision).max()
+        self.members.iter().filter_map(SurveyedMember::revision).max()
     }
 
     /// Returns true if a member may have accepted writes since an earlier observation.
-    pub(super) fn has_written_since(&self, earlier: &ObservedCluster) -> bool {
+    pub(super) fn has_written_since(&self, earlier: &SurveyedMembers) -> bool {
         let pairs = earlier.members.iter().zip(&self.members);
         let mut silent = pairs.filter(|(_, now)| now.state.api.status.is_err());
         self.revision() > earlier.revision()
@@ -256,8 +205,8 @@ pub(super) async fn observe_members(
     look: &dyn Look,
     members: &[KnownMember],
     events: &dyn Events,
-) -> ObservedCluster {
-    let mut observed = ObservedCluster::default();
+) -> SurveyedMembers {
+    let mut observed = SurveyedMembers::default();
     let answers = members.iter().map(async |member| {
         let mut answer = std::pin::pin!(member.observe(look));
         if let Ok(answer) = tokio::time::timeout(NOTICE_AFTER, &mut answer).await {

@@ -18,14 +18,15 @@ use std::collections::BTreeSet;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use quorate_engine::quorum::ClusterId;
 
-pub use cluster::{Cluster, find as find_cluster};
+pub use cluster::ClusterToRestore;
 use members::observe_members;
-pub use members::{KnownMember, ObservedCluster, ObservedMember};
+pub use members::{SurveyedMember, SurveyedMembers};
 pub use operator::{Operator, Origin, Preview, Proposal};
 pub(crate) use sequence::REVISION_MARGIN;
 pub use sequence::{Request, Restoring, Survey};
 pub use steps::OPERATION;
 
+use super::KnownMember;
 use super::spec::version::EtcdRelease;
 
 /// Returns true if a release supports `--bump-revision`, which keeps clients from seeing reused

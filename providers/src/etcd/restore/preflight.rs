@@ -10,7 +10,7 @@ use quorate_engine::quorum::lineage::{
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
-use super::{Cluster, KnownMember, ObservedCluster, ObservedMember, Request, Survey};
+use super::{ClusterToRestore, KnownMember, Request, Survey, SurveyedMember, SurveyedMembers};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::plan::{quota, upgrade};
 use crate::etcd::runner;
@@ -25,7 +25,7 @@ const ETCDUTL_HELP: &str = "Run the command again with -etcdutl=FILE, where FILE
                             release archive.";
 
 /// Fails if a member is on a simulated host.
-pub(super) fn check_hosts_are_real(cluster: &Cluster) -> Result<(), Diagnostic> {
+pub(super) fn check_hosts_are_real(cluster: &ClusterToRestore) -> Result<(), Diagnostic> {
     cluster.members.iter().find(|of| files::is_simulated(&of.object)).map_or(Ok(()), |member| {
         let detail = format!("{} is on a simulated host, where etcd cannot run.", member.name);
         Err(Diagnostic::error("No member can be restored", detail))
@@ -33,7 +33,7 @@ pub(super) fn check_hosts_are_real(cluster: &Cluster) -> Result<(), Diagnostic> 
 }
 
 /// Fails if a member denies access to its status, because it would appear to be down.
-pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic> {
+pub(super) fn check_access(observed: &SurveyedMembers) -> Result<(), Diagnostic> {
     let denial =
         etcd_api::Denial::finding(observed.members.iter().map(|of| &of.state.api.status_reply));
     denial.map_or(Ok(()), |finding| Err(Diagnostic { severity: Severity::Error, ..finding }))
@@ -43,8 +43,8 @@ pub(super) fn check_access(observed: &ObservedCluster) -> Result<(), Diagnostic>
 /// powered off.
 pub(super) fn check_names(
     request: &Request,
-    cluster: &Cluster,
-    found: &ObservedCluster,
+    cluster: &ClusterToRestore,
+    found: &SurveyedMembers,
     unfinished: Option<&UnfinishedRestore>,
 ) -> Result<(), Diagnostic> {
     let mut reached = found.members.iter().map(|member| &member.known.name);
@@ -63,7 +63,7 @@ pub(super) fn check_names(
 }
 
 /// Fails if a cluster that is not in the state may exist on the hosts.
-pub(super) fn check_hosts_are_empty(found: &ObservedCluster) -> Result<(), Diagnostic> {
+pub(super) fn check_hosts_are_empty(found: &SurveyedMembers) -> Result<(), Diagnostic> {
     let used =
         found.members.iter().find(|member| member.state.has_data || member.revision().is_some());
     let Some(KnownMember { host, address, .. }) = used.map(|of| &of.known) else { return Ok(()) };
@@ -83,7 +83,7 @@ pub(super) fn check_hosts_are_empty(found: &ObservedCluster) -> Result<(), Diagn
 /// that does not respond may run too, unless the operator says that it is powered off.
 pub(super) async fn check_no_split(
     look: &dyn Look,
-    cluster: &Cluster,
+    cluster: &ClusterToRestore,
     found: &Survey,
     new: Option<&KnownMember>,
     request: &Request,
@@ -129,7 +129,7 @@ pub(super) async fn check_no_split(
 
 /// Returns the number of voters that the unreachable members' cluster has according to the state.
 /// After a restore, that cluster may consist of only those that are known to have joined it.
-fn recorded_voters(cluster: &Cluster, found: &Survey) -> usize {
+fn recorded_voters(cluster: &ClusterToRestore, found: &Survey) -> usize {
     let is_restored = |member: &&KnownMember| {
         found.record.as_ref().is_some_and(|record| has_restored_data(member, record))
     };
@@ -163,12 +163,12 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
 /// Chooses the member to restore among the `planned` ones: the one that has the snapshot, or else
 /// the first whose host needs the fewest changes. `found` has the members in the state.
 pub(super) fn choose<'p>(
-    cluster: &Cluster,
+    cluster: &ClusterToRestore,
     record: Option<&ClusterRecord>,
-    (planned, found): (&'p ObservedCluster, &ObservedCluster),
+    (planned, found): (&'p SurveyedMembers, &SurveyedMembers),
     snapshot: &Snapshot,
-) -> Result<(&'p KnownMember, &'p ObservedMember), Diagnostic> {
-    let can_start = |candidate: &&ObservedMember| {
+) -> Result<(&'p KnownMember, &'p SurveyedMember), Diagnostic> {
+    let can_start = |candidate: &&SurveyedMember| {
         let new = &candidate.known;
         // Approving a restore gives up the data of the cluster's members, but not that of others.
         let is_member = cluster.members.iter().any(|old| old.address == new.address)
@@ -185,7 +185,7 @@ pub(super) fn choose<'p>(
         });
         !new.is_learner && !leaves_data
     };
-    let rank = |ObservedMember { known: new, state, .. }: &&ObservedMember| {
+    let rank = |SurveyedMember { known: new, state, .. }: &&SurveyedMember| {
         let place = |of: &KnownMember| {
             (of.addr.clone(), of.peer_url.clone(), of.data_dir.clone(), of.owner())
         };
@@ -209,7 +209,7 @@ pub(super) fn choose<'p>(
 pub(super) fn check_snapshot(
     restored: &KnownMember,
     snapshot: &Snapshot,
-    planned: &ObservedCluster,
+    planned: &SurveyedMembers,
     has_etcdutl: bool,
 ) -> Result<(), Diagnostic> {
     check_version(restored, snapshot)?;
@@ -223,7 +223,7 @@ pub(super) fn check_snapshot(
         return Err(Diagnostic::error("Cannot bump the revision", detail).help(ETCDUTL_HELP));
     }
     let (size, mut space) = (snapshot.size, Vec::new());
-    for member @ ObservedMember { known: KnownMember { name, host, object, .. }, .. } in
+    for member @ SurveyedMember { known: KnownMember { name, host, object, .. }, .. } in
         &planned.members
     {
         if let Some(path) = &member.state.missing_mount {
@@ -273,7 +273,7 @@ pub(super) fn not_prepared(error: WorldError, is_tool: bool) -> WorldError {
 }
 
 /// Returns the error for a restore without a snapshot if the cluster has quorum or is split.
-pub(super) fn recovery_refused(before: &ObservedCluster) -> Diagnostic {
+pub(super) fn recovery_refused(before: &SurveyedMembers) -> Diagnostic {
     if before.is_split() {
         let each = before
             .members

@@ -10,7 +10,7 @@ use quorate_engine::world::{
     Content, Expect, Host, LocalFile, Look, Op, Query, Reply, Step, WorldError,
 };
 
-use super::{KnownMember, ObservedMember};
+use super::{KnownMember, SurveyedMember};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::runner::{self, Binaries};
 use crate::host::files::{self, WantedFile};
@@ -88,7 +88,7 @@ impl<'a> RestoredData<'a> {
         snapshot: &Snapshot,
         token: &str,
         etcdutl: Option<LocalFile>,
-        found: &ObservedMember,
+        found: &SurveyedMember,
     ) -> Result<Build, Diagnostic> {
         let KnownMember { object, host, name, peer_url, data_dir, .. } = self.member;
         let (tool, binaries) = self.tool(etcdutl)?;

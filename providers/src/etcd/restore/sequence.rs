@@ -18,7 +18,7 @@ use quorate_engine::world::{Host, LocalFile, Step};
 
 use super::operator::{Operator, Origin, Preview, Proposal};
 use super::restored_data::{Build, RestoredData};
-use super::{Cluster, KnownMember, ObservedCluster, cluster_id, observe_members};
+use super::{ClusterToRestore, KnownMember, SurveyedMembers, cluster_id, observe_members};
 use super::{preflight, settings};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::topology::former_member::serving_beside;
@@ -31,7 +31,7 @@ pub(crate) const REVISION_MARGIN: u64 = 1_000_000_000;
 /// The status of the members and API servers.
 pub struct Survey {
     /// The members.
-    pub members: ObservedCluster,
+    pub members: SurveyedMembers,
     /// The API servers that use the members.
     pub api_servers: Vec<ApiServer>,
     /// The state's record of the cluster.
@@ -67,7 +67,7 @@ pub struct Restoring<'a, O> {
     /// The locked state.
     pub state: &'a mut LockedState,
     /// The cluster to restore.
-    pub cluster: Cluster,
+    pub cluster: ClusterToRestore,
     /// The arguments of the command.
     pub request: Request,
     /// The user interface.
@@ -144,7 +144,7 @@ impl<O: Operator> Restoring<'_, O> {
     /// Adds the former members that serve another cluster. Returns true if there are any.
     async fn add_former_members(&mut self) -> bool {
         let former = self.state.state().former_members(&self.run.inputs.registry);
-        let members = &mut self.cluster.members;
+        let members = &mut self.cluster.managed.members;
         let current: Vec<_> =
             members.iter().map(|member| (&member.addr, &member.peer_url)).collect();
         let serving = serving_beside(&*self.run.world, former, &current).await;

@@ -11,7 +11,7 @@ use quorate_engine::source::Span;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 
-use super::{Cluster, KnownMember};
+use super::{ClusterToRestore, KnownMember};
 use crate::attrs;
 use crate::etcd::plan::{quota, upgrade};
 use crate::etcd::runner::{self, systemd};
@@ -45,7 +45,7 @@ const SUMMARY: &str = "A restore cannot change settings";
 pub(super) fn pending(
     inputs: &Inputs,
     pki: &Pki,
-    cluster: &Cluster,
+    cluster: &ClusterToRestore,
     planned: &[KnownMember],
     version: Option<&str>,
 ) -> Vec<Diagnostic> {

@@ -11,7 +11,7 @@ use quorate_engine::state::Entry;
 use quorate_engine::world::Step;
 
 use super::{
-    KnownMember, ObservedMember, Operator, Preview, Proposal, Restoring, Survey, observe_members,
+    KnownMember, Operator, Preview, Proposal, Restoring, Survey, SurveyedMember, observe_members,
 };
 use crate::kubeadm::api_servers::ApiServer;
 
@@ -85,7 +85,7 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<MemberIds, Diagnostic> {
         let found =
             observe_members(&*self.run.world, std::slice::from_ref(member), &IgnoreEvents).await;
-        let Some(header) = found.members.first().and_then(ObservedMember::header) else {
+        let Some(header) = found.members.first().and_then(SurveyedMember::header) else {
             let detail = format!("{} has started, but no longer responds.", member.name);
             let error = Diagnostic::external("Cannot check the restored member", detail);
             return Err(error.help("Check `quorate status`, and resume: quorate restore"));

@@ -18,8 +18,8 @@ use super::turn::{ListedObject, Method, Turn, before_command};
 use super::{Request, preflight, safety};
 use crate::attrs;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, unknown_status};
-use crate::etcd::restore::{Cluster, KnownMember};
 use crate::etcd::wait;
+use crate::etcd::{KnownMember, ManagedCluster};
 use crate::etcd_api::membership::Change;
 use crate::kubeadm::{api_servers, restart};
 
@@ -49,8 +49,8 @@ pub(super) async fn probe_members(look: &dyn Look, state: &State, registry: &Reg
         let replies = look.ask(&attrs::host(&object).ok()?, queries).await;
         let probe = replies.ok().map(|replies| membership.probe_result(addr, &object, &replies).0);
         let member = ObservedMember {
-            stored: Some(object.clone()),
-            desired: Some(object),
+            existing: Some(object.clone()),
+            configured: Some(object),
             probe,
             ..state.recorded_member(addr)
         };
@@ -78,7 +78,7 @@ pub(super) struct Candidate<'a> {
 pub async fn plan(
     look: &dyn Look,
     (state, registry): (&State, &Registry),
-    cluster: &Cluster,
+    cluster: &ManagedCluster,
     request: Request,
     now: i64,
 ) -> Result<Plan, Refusal> {
@@ -146,7 +146,7 @@ async fn candidates<'a>(
 ) -> Vec<Candidate<'a>> {
     let members = clusters.iter().flat_map(|of| of.members.iter().map(move |member| (of, member)));
     let candidates = members.map(async |(cluster, (addr, observed))| {
-        let known = KnownMember::of(addr, observed.stored.as_ref()?)?;
+        let known = KnownMember::of(addr, observed.existing.as_ref()?)?;
         let method = Method::of(&known.object, request.reboot.as_ref()).ok()?;
         let incarnation = match observed.probe {
             Some(_) => method.incarnation(look, &known.host).await.ok().flatten(),

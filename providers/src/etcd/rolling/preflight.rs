@@ -10,7 +10,7 @@ use quorate_engine::world::{Host, Look, Query, Reply};
 
 use super::Request;
 use super::plan::Candidate;
-use crate::etcd::restore::Cluster;
+use crate::etcd::ManagedCluster;
 use crate::etcd::runner::systemd;
 use crate::etcd::topology::exchange::in_one_round_trip;
 
@@ -18,7 +18,7 @@ use crate::etcd::topology::exchange::in_one_round_trip;
 pub(super) fn check_state(
     state: &State,
     registry: &Registry,
-    cluster: &Cluster,
+    cluster: &ManagedCluster,
     request: &Request,
 ) -> Result<(), Refusal> {
     let names: Vec<&str> = cluster.members.iter().map(|member| &*member.name).collect();

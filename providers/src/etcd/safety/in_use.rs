@@ -16,7 +16,7 @@ use super::model::{Affected, CLUSTER, EXTERNAL_ETCD, Model};
 use super::process::Setup;
 use super::refusals;
 use crate::attrs;
-use crate::etcd::resource::cluster::{self, Cluster};
+use crate::etcd::resource::cluster::{self, ClusterAttrs};
 use crate::etcd::spec::member::{Lifecycle, is_learner};
 use crate::etcd::topology::clients::{has_literal_members, is_member};
 use crate::etcd::topology::probe;
@@ -77,7 +77,7 @@ fn is_on(object: Option<&Value>, host: &Host) -> bool {
 fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<Diagnostic> {
     let before =
         client.before.filter(|_| client.kind() == CLUSTER && !has_literal_members(client))?;
-    let responding = Cluster::of(before).responding()?;
+    let responding = ClusterAttrs::of(before).responding()?;
     cluster::members(before).into_iter().find_map(|member| {
         // The host may also run a member of another cluster.
         let listed = model.on(&member.host).iter().copied();
@@ -129,7 +129,7 @@ pub(super) fn removed_endpoints(model: &Model<'_>, known: &[String]) -> Vec<Stri
 /// Returns the recorded endpoints of each `etcd_cluster` that stays.
 pub(super) fn known_endpoints(model: &Model<'_>) -> Vec<Vec<String>> {
     let clusters = model.clients.iter().filter(|of| of.kind() == CLUSTER && of.after.is_some());
-    clusters.filter_map(|cluster| Cluster::of(cluster.before?).endpoints()).collect()
+    clusters.filter_map(|cluster| ClusterAttrs::of(cluster.before?).endpoints()).collect()
 }
 
 /// Clients never discover new endpoints.

@@ -31,7 +31,7 @@ pub(super) fn check_dropped(model: &Model<'_>) -> Option<Diagnostic> {
         |addr| model.members().any(|of| of.object.addr == addr && of.object.destroy.is_some());
     let (addr, _) = model.observed.members.iter().find(|(addr, of)| {
         let has_started = of.probe.as_ref().is_some_and(|probe| *probe != ProbeResult::NoData);
-        of.desired.is_none() && has_started && !is_stopped(*addr)
+        of.configured.is_none() && has_started && !is_stopped(*addr)
     })?;
     let detail = format!(
         "The cluster has not formed yet, and this plan would leave {addr} running although it is \

@@ -14,7 +14,7 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     model.observed.running().filter(|cluster| !cluster.id.is_empty() && model.remains())?;
     let stops = model.members().filter_map(|member| {
         let listed = model.observed.members.get(member.object.addr)?.listed.as_ref()?;
-        Some((&member.name, member.job(Effect::Stop).filter(|_| listed.healthy)?))
+        Some((&member.name, member.job(Effect::Stop).filter(|_| listed.has_leader)?))
     });
     let stops: Vec<_> = stops.collect();
     stops.iter().enumerate().find_map(|(index, (name, job))| {

@@ -8,7 +8,7 @@ use quorate_engine::world::Host;
 
 use super::PEER_NAME;
 use super::process::Process;
-use crate::etcd::resource::cluster::Member;
+use crate::etcd::resource::cluster::MemberEndpoint;
 use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY};
 
 const IN_USE: &str = "Cannot remove what a running member depends on";
@@ -91,7 +91,7 @@ pub(super) fn file_removed_early(member: &Process<'_>, path: &str) -> Diagnostic
 }
 
 pub(super) fn untracked_member(
-    Member { name, host, .. }: &Member,
+    MemberEndpoint { name, host, .. }: &MemberEndpoint,
     removed: &[&InstanceAddr],
 ) -> Diagnostic {
     let rows: String = removed.iter().map(|addr| format!("\n  - {addr}")).collect();

@@ -15,6 +15,7 @@ use crate::etcd::resource::cluster;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
+use crate::etcd::spec::version::release_in;
 use crate::etcd_api::membership::Change;
 use crate::etcd_api::safeguard::{CheckV2Store, SaveSnapshot};
 use crate::etcd_api::tool::Tools;
@@ -60,8 +61,7 @@ impl Planned<'_> {
     }
 
     fn risky(&self, object: &Value) -> Risky {
-        let release =
-            attrs::text(object, runner::of(object).version_attr()).and_then(upgrade::release);
+        let release = attrs::text(object, runner::of(object).version_attr()).and_then(release_in);
         let dirs = member::storage_dirs(object).to_vec();
         (release.or(release_of(self.observed)), systemd::running_user(object), dirs)
     }
@@ -81,7 +81,7 @@ struct Rollout<'p> {
 impl Rollout<'_> {
     fn protect(&self, all: &mut Safeguards) {
         let running = self.model.observed.running();
-        let running = running.filter(|of| !of.id.is_empty() && of.healthy() >= of.quorum());
+        let running = running.filter(|of| !of.id.is_empty() && of.voters_up() >= of.quorum());
         let running = running.filter(|_| self.serving().next().is_some());
         let mut directory = self.snapshot_directory();
         let why_not = running.map_or(Some("the cluster is not known to have quorum"), |_| {
@@ -110,7 +110,7 @@ impl Rollout<'_> {
             |of: &&Planned<'_>| of.change().is_some() || !self.model.remains() && of.leaves();
         self.members.iter().find(is_risky).and(self.model.recorded_id())?;
         let own = self.model.clients.iter().find(|client| client.kind() == CLUSTER)?;
-        cluster::Cluster::of(own.after.or(own.before)?).snapshot_before_changes()
+        cluster::ClusterAttrs::of(own.after.or(own.before)?).snapshot_before_changes()
     }
 
     /// Returns true if a member has the new settings already, or an unfinished change of them. A
@@ -118,7 +118,7 @@ impl Rollout<'_> {
     fn is_resumed(&self) -> bool {
         let has_begun = |[_, new]: [Risky; 2]| {
             self.members.iter().any(|of| {
-                let [recorded, target] = [&of.observed.recorded, &of.observed.target];
+                let [recorded, target] = [&of.observed.recorded, &of.observed.interrupted_change];
                 recorded.iter().chain(target).any(|object| of.risky(object) == new)
             })
         };
@@ -138,7 +138,7 @@ impl Rollout<'_> {
 
     fn compare_before(&self, running: &Cluster, directory: Option<String>) -> Option<Step> {
         let is_rollout = self.starts().next().is_some() || self.serving().any(Planned::leaves);
-        (directory.is_some() || is_rollout && running.healthy() > 1 && self.model.remains())
+        (directory.is_some() || is_rollout && running.voters_up() > 1 && self.model.remains())
             .then_some(())?;
         let source = self.serving().min_by_key(|of| of.leaves())?;
         let (listed, object) = source.serving().zip(source.object.before)?;
@@ -147,7 +147,7 @@ impl Rollout<'_> {
             leaving.filter_map(|of| of.observed.listed.as_ref()).filter(|of| *of != listed);
         let mut task = compare_data(&self.model.observed);
         task.ignored.extend(leaving.map(|of| of.name.to_string()));
-        let down = running.members.iter().filter(|of| !of.healthy);
+        let down = running.members.iter().filter(|of| !of.has_leader);
         task.down.extend(down.map(|of| of.name.to_string()));
         task.snapshot = directory.map(|directory| SaveSnapshot {
             member: listed.name.to_string(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
 use quorate_engine::quorum::{
-    ListedMember, MemberChange, MemberChangeKind, MemberView, ObservedMember, ProbeResult,
+    MemberChange, MemberChangeKind, MemberView, ObservedMember, ProbeResult, ViewedMember,
     group_into_clusters,
 };
 use quorate_engine::value::{Type, Value};
@@ -87,7 +87,7 @@ fn removed_certificate(name: &str) -> Object {
 
 /// Returns the probe result of a healthy member of a cluster with these members.
 fn healthy(own: &str, all: &[&str]) -> ProbeResult {
-    let listed = |name: &&str| ListedMember {
+    let listed = |name: &&str| ViewedMember {
         id: (*name).into(),
         name: (*name).into(),
         peer_url: format!("https://{}:2380", address(name)).into(),
@@ -134,7 +134,7 @@ fn with_plan<T>(
             Some(own) => healthy(own, &names),
         });
         let (stored, desired) = (object.before.clone(), object.after.clone());
-        (object.addr.clone(), ObservedMember { stored, desired, probe, ..Default::default() })
+        (object.addr.clone(), ObservedMember { existing: stored, configured: desired, probe, ..Default::default() })
     });
     let clusters =
         group_into_clusters(&BTreeMap::from_iter(members), &|of| registry.membership(of));

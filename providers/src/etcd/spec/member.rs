@@ -183,7 +183,7 @@ pub(crate) fn with_cluster_version(proposed: &Value, cluster: Option<&ObservedCl
     let deciding_cluster = if is_open { cluster } else { None };
     let members = deciding_cluster.into_iter().flat_map(|cluster| cluster.members.values());
     let versions =
-        members.filter_map(|member| Inputs::of(member.stored.as_ref()?).kubernetes_version());
+        members.filter_map(|member| Inputs::of(member.existing.as_ref()?).kubernetes_version());
     let oldest = versions.min_by_key(|text| kubernetes(text).ok().map(KubernetesVersion::minor));
     attrs::with(proposed, oldest.map(Inputs::kubernetes_version))
 }

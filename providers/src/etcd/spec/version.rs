@@ -101,6 +101,17 @@ impl fmt::Display for EtcdRelease {
     }
 }
 
+/// Parses the etcd release from an image tag or a package version.
+pub(crate) fn release_in(image: &str) -> Option<EtcdRelease> {
+    tag_of(image).parse().ok().map(|version: EtcdVersion| version.release())
+}
+
+/// Returns an image's tag without any digest, or a package version unchanged.
+pub(crate) fn tag_of(image: &str) -> &str {
+    let name = image.split('@').next().unwrap_or_default();
+    name.rsplit_once(':').map_or(name, |(_, tag)| tag)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,8 @@
 pub(super) mod clients;
 pub(super) mod exchange;
 pub(super) mod former_member;
+pub(super) mod known_member;
+pub(super) mod managed_cluster;
 pub(super) mod member_host;
 pub(super) mod member_state;
 pub(super) mod observation;

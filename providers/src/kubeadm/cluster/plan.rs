@@ -8,7 +8,7 @@ use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step};
 
-use super::{Captured, Cluster, Joining, SCHEMA, unused_etcd};
+use super::{Captured, ControlPlaneAttrs, Joining, SCHEMA, unused_etcd};
 use crate::attrs;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::Names;
@@ -24,11 +24,11 @@ use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
 
 /// The attributes that apply only to a new cluster.
 const INITIAL: [&str; 5] = [
-    Names::<Cluster>::control_plane_endpoint,
-    Names::<Cluster>::kubernetes_version,
-    Names::<Cluster>::cluster_configuration,
-    Names::<Cluster>::kubelet_configuration,
-    Names::<Cluster>::skip_phases,
+    Names::<ControlPlaneAttrs>::control_plane_endpoint,
+    Names::<ControlPlaneAttrs>::kubernetes_version,
+    Names::<ControlPlaneAttrs>::cluster_configuration,
+    Names::<ControlPlaneAttrs>::kubelet_configuration,
+    Names::<ControlPlaneAttrs>::skip_phases,
 ];
 /// The phases whose results are in etcd, where the operator may have changed them.
 const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"];
@@ -37,7 +37,7 @@ const CAPTURE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The inputs of a plan, parsed.
 struct Case<'a> {
     request: &'a PlanRequest<'a>,
-    wanted: Cluster,
+    wanted: ControlPlaneAttrs,
     /// The object in the state, or null.
     prior: &'a Value,
     /// Describes the keys and settings in the state, if it has any.
@@ -51,16 +51,18 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let refreshed = request.prior.or(request.found);
     let case = Case {
         request,
-        wanted: Cluster::read(request.proposed)?,
+        wanted: ControlPlaneAttrs::read(request.proposed)?,
         prior,
         captured: Captured::of(prior).summary(),
-        nodes: refreshed.and_then(|object| Cluster::of(object).observed()).unwrap_or_default(),
+        nodes: refreshed
+            .and_then(|object| ControlPlaneAttrs::of(object).observed())
+            .unwrap_or_default(),
     };
     let mut planned = Planned::new(case.unchanged(), Vec::new());
     if let Some(error) = case.foreign_node() {
         // Its keys must not be captured, and no node must join through it.
         if case.runs_kubeadm() {
-            return Err(Refusal::of(Names::<Cluster>::nodes, error));
+            return Err(Refusal::of(Names::<ControlPlaneAttrs>::nodes, error));
         }
         // Quorate only captures keys here, which is no reason to block changes to etcd.
         planned.warnings.push(error.as_warning());
@@ -70,14 +72,14 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         case.follow(&mut planned);
     }
     if case.runs_kubeadm()
-        && let Some(via) = Cluster::of(&planned.after).via()
+        && let Some(via) = ControlPlaneAttrs::of(&planned.after).via()
     {
         planned.steps.extend(case.delete_removed_nodes(&via));
         planned.warnings.extend(node::ignored_settings(&via, "init", &case.ignored_changes()));
     }
     if planned.after != *prior || !planned.steps.is_empty() {
         // A later plan must not act on these observations again.
-        planned.after = attrs::with(&planned.after, [Cluster::observed(None)]);
+        planned.after = attrs::with(&planned.after, [ControlPlaneAttrs::observed(None)]);
     }
     Ok(planned)
 }
@@ -129,7 +131,7 @@ impl Case<'_> {
     fn uses_this_etcd(&self, name: &str, node: &ObservedNode) -> bool {
         let Some(etcd_servers) = &node.etcd_servers else { return false };
         // While the members change, an API server may still use the previous ones.
-        let mut endpoints = Cluster::of(self.prior).endpoints().unwrap_or_default();
+        let mut endpoints = ControlPlaneAttrs::of(self.prior).endpoints().unwrap_or_default();
         endpoints.extend(self.wanted.endpoints.iter().cloned());
         // Every stacked cluster uses the same loopback URL. It counts only on a member's host.
         let runs_member = match self.wanted.nodes.get(name) {
@@ -160,7 +162,7 @@ impl Case<'_> {
 
     /// Drains and deletes the control plane nodes that the configuration no longer lists.
     fn delete_removed_nodes(&self, via: &Host) -> Vec<Step> {
-        let stored = Cluster::of(self.prior).nodes().unwrap_or_default();
+        let stored = ControlPlaneAttrs::of(self.prior).nodes().unwrap_or_default();
         let removed = stored.keys().filter(|name| !self.wanted.nodes.contains_key(*name));
         removed.flat_map(|name| node::drain_and_delete(via, name)).collect()
     }
@@ -222,8 +224,10 @@ impl Case<'_> {
         } else {
             format!("the control plane is created on {name}")
         });
-        let joining = Cluster::joining(Joining { version, encryption_file, obstacle: None });
-        planned.after = attrs::with(&planned.after, [Cluster::via(host.clone()), joining]);
+        let joining =
+            ControlPlaneAttrs::joining(Joining { version, encryption_file, obstacle: None });
+        planned.after =
+            attrs::with(&planned.after, [ControlPlaneAttrs::via(host.clone()), joining]);
         self.capture(&[host], planned);
         Ok(())
     }
@@ -262,16 +266,16 @@ impl Case<'_> {
         if !self.runs_kubeadm() {
             return;
         }
-        let stored_via = Cluster::of(self.prior).via();
+        let stored_via = ControlPlaneAttrs::of(self.prior).via();
         let has_same_nodes =
-            attrs::same(self.prior, self.request.proposed, &[Names::<Cluster>::nodes]);
+            attrs::same(self.prior, self.request.proposed, &[Names::<ControlPlaneAttrs>::nodes]);
         let is_settled = has_same_nodes && all_have_joined && planned.steps.is_empty();
         // Otherwise an API server that restarts would make the plan differ from the state.
         if is_settled && stored_via.is_some() {
             return;
         }
-        let via = Cluster::via(self.choose_via(stored_via.as_ref()));
-        planned.after = attrs::with(&planned.after, [via, Cluster::joining(joining)]);
+        let via = ControlPlaneAttrs::via(self.choose_via(stored_via.as_ref()));
+        planned.after = attrs::with(&planned.after, [via, ControlPlaneAttrs::joining(joining)]);
     }
 
     /// Returns the configured nodes that have an API server, with their hosts.
@@ -340,7 +344,7 @@ pub(in crate::kubeadm) fn check_kubeadm(
 }
 
 fn facts(config: &Value, node: &str) -> Option<Facts> {
-    Facts::about(config.attr(Names::<Cluster>::nodes)?.attr(node)?)
+    Facts::about(config.attr(Names::<ControlPlaneAttrs>::nodes)?.attr(node)?)
 }
 
 /// Checks the settings of a new cluster, as far as they are known.
@@ -348,11 +352,11 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
     // By name, because a value that is still unknown is set too.
     let is_set = |name: &str| !attrs::is_empty(config, name);
     // Without an endpoint `kubeadm init` never runs, so its settings would be ignored.
-    if !is_set(Names::<Cluster>::control_plane_endpoint) {
+    if !is_set(Names::<ControlPlaneAttrs>::control_plane_endpoint) {
         let settings = [
-            Names::<Cluster>::kubernetes_version,
-            Names::<Cluster>::cluster_configuration,
-            Names::<Cluster>::kubelet_configuration,
+            Names::<ControlPlaneAttrs>::kubernetes_version,
+            Names::<ControlPlaneAttrs>::cluster_configuration,
+            Names::<ControlPlaneAttrs>::kubelet_configuration,
         ];
         if let Some(name) = settings.into_iter().find(|name| is_set(name)) {
             let detail = format!("`{name}` requires `control_plane_endpoint`.");
@@ -364,21 +368,27 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
 
 /// Returns the settings of a new cluster whose first node is `node`.
 pub(super) fn initial_settings(config: &Value, node: &str) -> Result<Settings, Refusal> {
-    let wanted = Cluster::of(config);
+    let wanted = ControlPlaneAttrs::of(config);
     let facts = facts(config, node);
     let parse = |attr: &'static str, yaml: Option<String>| {
         serde_saphyr::from_str(yaml.as_deref().unwrap_or("{}"))
             .map_err(|error| attrs::invalid(attr, format!("This is not a YAML map: {error}.")))
     };
     let mut settings = Settings {
-        cluster: parse(Names::<Cluster>::cluster_configuration, wanted.cluster_configuration())?,
-        kubelet: parse(Names::<Cluster>::kubelet_configuration, wanted.kubelet_configuration())?,
+        cluster: parse(
+            Names::<ControlPlaneAttrs>::cluster_configuration,
+            wanted.cluster_configuration(),
+        )?,
+        kubelet: parse(
+            Names::<ControlPlaneAttrs>::kubelet_configuration,
+            wanted.kubelet_configuration(),
+        )?,
     };
     let installed = facts.as_ref().and_then(|facts| facts.kubeadm_version.clone());
     let version = match wanted.kubernetes_version().or(installed) {
-        Some(text) => text
-            .parse::<KubernetesVersion>()
-            .map_err(|error| attrs::unusable(Names::<Cluster>::kubernetes_version, &error))?,
+        Some(text) => text.parse::<KubernetesVersion>().map_err(|error| {
+            attrs::unusable(Names::<ControlPlaneAttrs>::kubernetes_version, &error)
+        })?,
         None => KubernetesVersion::OLDEST,
     };
     // Pods are unstable if the kubelet and the container runtime use different cgroup drivers.
@@ -388,5 +398,5 @@ pub(super) fn initial_settings(config: &Value, node: &str) -> Result<Settings, R
     let endpoint = wanted.control_plane_endpoint().unwrap_or_default();
     settings
         .of_new_cluster(version, &endpoint)
-        .map_err(|error| attrs::unusable(Names::<Cluster>::cluster_configuration, &error))
+        .map_err(|error| attrs::unusable(Names::<ControlPlaneAttrs>::cluster_configuration, &error))
 }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use quorate_engine::diag::{Diagnostics, NextStep};
 use quorate_engine::value::Value;
+use quorate_providers::etcd::KnownMember;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
-use quorate_providers::etcd::restore::{Cluster, KnownMember, Request};
+use quorate_providers::etcd::restore::{ClusterToRestore, Request};
 use quorate_providers::etcd::simulation::revision;
 use quorate_providers::registry::registry;
 
@@ -49,7 +50,7 @@ impl Run {
     }
 
     /// Returns the arguments of an operator who knows which hosts are powered off.
-    fn request(&self, cluster: &Cluster, given: Option<u64>) -> Request {
+    fn request(&self, cluster: &ClusterToRestore, given: Option<u64>) -> Request {
         let mut snapshot = given.map(|revision| self.bench.snapshot(revision));
         let holder = cluster.members.iter().find(|of| Some(host_of(of)) == self.snapshot_host);
         if let Some((local, holder)) = snapshot.clone().zip(holder) {
@@ -72,7 +73,7 @@ impl Run {
     }
 
     /// Returns the highest revision on the disks of the members that a request does not rule out.
-    fn newest_surviving(&self, cluster: &Cluster, request: &Request) -> Option<u64> {
+    fn newest_surviving(&self, cluster: &ClusterToRestore, request: &Request) -> Option<u64> {
         let ruled_out = &request.powered_off | &request.excluded_survivors;
         let members = cluster.members.iter().filter(|of| !ruled_out.contains(&*of.name));
         let on_disk = |of: &KnownMember| {
@@ -157,7 +158,7 @@ impl Run {
         let (approved, formed) = (session.approved.clone(), self.simulation.clusters_formed());
         session.hosts.clone_from(&self.hosts);
         let (hcl, mut newest) = (self.hcl(), None);
-        let request = |cluster: &Cluster| {
+        let request = |cluster: &ClusterToRestore| {
             let request = self.request(cluster, given);
             newest = self.newest_surviving(cluster, &request);
             request

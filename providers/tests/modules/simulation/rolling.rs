@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_engine::apply::{Progress, StepRunner, Stop};
 use quorate_engine::diag::{Diagnostic, Diagnostics};
-use quorate_providers::etcd::restore::find_cluster;
+use quorate_providers::etcd::find_cluster;
 use quorate_providers::etcd::rolling::{self, Plan, Reboot, Request};
 use tokio::sync::watch;
 use tokio::time::timeout;

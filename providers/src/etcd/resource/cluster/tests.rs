@@ -134,7 +134,7 @@ fn recorded_revision_is_one_that_a_majority_has_reached() {
         let member = |(n, revision): (usize, &Option<u64>)| {
             let view = |revision| MemberView {
                 is_healthy: true,
-                cluster_id: Cluster::of(&made).cluster_id().unwrap().into(),
+                cluster_id: ClusterAttrs::of(&made).cluster_id().unwrap().into(),
                 member_id: "1".into(),
                 version: "3.6.5".into(),
                 cluster_version: "3.6.0".into(),
@@ -155,7 +155,7 @@ fn recorded_revision_is_one_that_a_majority_has_reached() {
         };
         let members = revisions.iter().enumerate().map(member).collect();
         let cluster = ObservedCluster { members, ..ObservedCluster::default() };
-        Cluster::of(&EtcdCluster::default().after_health_check(&made, &cluster)?).revision()
+        ClusterAttrs::of(&EtcdCluster::default().after_health_check(&made, &cluster)?).revision()
     };
     let huge = Some(1 << 62);
     assert_eq!(recorded(&[Some(7)]), Some(7));

@@ -69,7 +69,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
         client_url: format!("https://10.0.0.{}:2379", index + 6).into(),
         is_voter: true,
         is_responding: healthy,
-        healthy,
+        has_leader: healthy,
         is_leader: index == 1,
         is_abandoned: false,
     };
@@ -84,13 +84,13 @@ fn running(up: [bool; 3]) -> ObservedCluster {
             Known {
                 recorded: None,
                 follows_former_member: false,
-                target: None,
+                interrupted_change: None,
                 is_replaced: false,
                 id: None,
                 cluster_record: None,
                 listed: Some(member((index, up[index]))),
-                stored: Some(attrs.clone()),
-                desired: Some(attrs),
+                existing: Some(attrs.clone()),
+                configured: Some(attrs),
                 probe: Some(heard),
             },
         )

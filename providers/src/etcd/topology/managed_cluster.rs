@@ -1,0 +1,155 @@
+//! Finds the cluster that a command such as `restart` or `etcdctl` works on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Target;
+use quorate_engine::quorum::{ObservedMember, group_into_clusters};
+use quorate_engine::resource::Registry;
+use quorate_engine::state::State;
+use quorate_engine::value::Value;
+
+use super::known_member::KnownMember;
+
+/// Member objects by address.
+pub(crate) type Members = BTreeMap<InstanceAddr, ObservedMember>;
+
+/// A cluster that Quorate manages, and its members.
+#[derive(Clone)]
+pub struct ManagedCluster {
+    /// The cluster's module, or the first resource block of its members.
+    pub name: Target,
+    /// The modules and resource blocks of all its members.
+    pub targets: Vec<Target>,
+    /// The members.
+    pub members: Vec<KnownMember>,
+}
+
+impl ManagedCluster {
+    /// Returns true if an object is in one of the cluster's modules or resource blocks.
+    pub fn contains(&self, addr: &InstanceAddr) -> bool {
+        self.targets.iter().any(|target| target.contains(addr))
+    }
+}
+
+/// Returns the cluster that `targets` select, or the only one in the state.
+///
+/// # Errors
+/// Fails unless there is exactly one such cluster.
+pub fn find_cluster(
+    state: &State,
+    registry: &Registry,
+    targets: &[Target],
+) -> Result<ManagedCluster, Diagnostic> {
+    select(&recorded(state, registry), registry, targets)
+}
+
+/// Returns true if `-target` is not given, or selects this object.
+pub(crate) fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
+    targets.is_empty() || targets.iter().any(|target| target.contains(addr))
+}
+
+/// Returns the members in the state.
+pub(crate) fn recorded(state: &State, registry: &Registry) -> Members {
+    let stored = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
+    let members = stored.map(|(addr, stored)| {
+        let stored = stored.value(addr, registry);
+        (addr.clone(), ObservedMember { existing: stored, ..state.recorded_member(addr) })
+    });
+    members.collect()
+}
+
+/// Groups members into clusters, and returns the only one that `targets` select.
+pub(crate) fn select(
+    members: &Members,
+    registry: &Registry,
+    targets: &[Target],
+) -> Result<ManagedCluster, Diagnostic> {
+    let mut clusters: BTreeMap<String, Candidate> = BTreeMap::new();
+    for group in group_into_clusters(members, &|addr| registry.membership(addr)) {
+        let others = || members.keys().filter(|of| !group.members.contains_key(of));
+        let names: BTreeSet<String> =
+            group.members.keys().map(|addr| name(addr, others())).collect();
+        let cluster = clusters.entry(names.first().cloned().unwrap_or_default()).or_default();
+        cluster.names.extend(names);
+        cluster.recorded += usize::from(group.members.values().any(|member| member.id.is_some()));
+        cluster.is_selected |= group.members.keys().any(|addr| is_selected(addr, targets));
+        let members = group.members.iter();
+        cluster
+            .members
+            .extend(members.filter_map(|(addr, of)| known(addr, of.existing.as_ref(), of)));
+    }
+    clusters.retain(|_, cluster| cluster.is_selected);
+    if let Some((name, _)) = clusters.iter().find(|(_, cluster)| cluster.recorded > 1) {
+        let detail = format!("{name} contains more than one cluster. Nothing was changed.");
+        let help = "Move the members of each cluster to a resource block of their own.";
+        return Err(Diagnostic::error("Multiple clusters", detail).help(help));
+    }
+    only_cluster(clusters, targets)
+}
+
+/// The members under one name.
+#[derive(Default)]
+struct Candidate {
+    /// The modules and resource blocks that contain them.
+    names: BTreeSet<String>,
+    members: Vec<KnownMember>,
+    /// How many of their clusters have a recorded ID.
+    recorded: usize,
+    is_selected: bool,
+}
+
+/// Reads a member from these attributes, with the IDs that the state records for it.
+pub(crate) fn known(
+    addr: &InstanceAddr,
+    object: Option<&Value>,
+    member: &ObservedMember,
+) -> Option<KnownMember> {
+    let mut known = KnownMember::of(addr, object?)?;
+    known.identity.id.clone_from(&member.id);
+    Some(known)
+}
+
+fn only_cluster(
+    clusters: BTreeMap<String, Candidate>,
+    targets: &[Target],
+) -> Result<ManagedCluster, Diagnostic> {
+    let names: Vec<&String> = clusters.keys().collect();
+    let list = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+    let mut all = clusters.into_iter();
+    match (all.next(), all.next()) {
+        (Some((name, Candidate { names, members, .. })), None) => {
+            let parse = |name: &String| {
+                name.parse().map_err(|_| Diagnostic::bug("Invalid address", name.clone()))
+            };
+            let targets = names.iter().map(parse).collect::<Result<_, _>>()?;
+            Ok(ManagedCluster { name: parse(&name)?, targets, members })
+        }
+        (None, _) => {
+            let selected = if targets.is_empty() { "" } else { " that -target selects" };
+            let detail = format!("The state contains no etcd members{selected}.");
+            let help =
+                "Create a cluster with `quorate apply`, or rebuild one with `quorate restore`.";
+            Err(Diagnostic::error("No cluster found", detail).help(help))
+        }
+        _ => {
+            let detail = format!("There is more than one cluster: {list}.");
+            let help = "Select one with -target=NAME.";
+            Err(Diagnostic::error("Multiple clusters", detail).help(help))
+        }
+    }
+}
+
+/// Returns a member's module, or its resource block if the module is the root module or also
+/// contains members of `other` clusters.
+fn name<'a>(addr: &InstanceAddr, mut other: impl Iterator<Item = &'a InstanceAddr>) -> String {
+    let shares_module = |other: &InstanceAddr| {
+        let is_sibling = other.module == addr.module && other.block.name == addr.block.name;
+        other.module.0.starts_with(&addr.module.0) && !is_sibling
+    };
+    match addr.module.0.is_empty() || other.any(shares_module) {
+        true => InstanceAddr { key: None, ..addr.clone() }.to_string(),
+        false => addr.module.to_string(),
+    }
+}
