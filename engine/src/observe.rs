@@ -252,7 +252,10 @@ async fn probe_open_changes(
     is_skipped: impl Fn(&Host) -> bool,
 ) {
     let other_end = |(addr, own): (&InstanceAddr, &ObservedMember)| {
-        let target = own.interrupted_change.as_ref().filter(|_| own.probe.is_some() && own.view().is_none())?;
+        let target = own
+            .interrupted_change
+            .as_ref()
+            .filter(|_| own.probe.is_some() && own.view().is_none())?;
         let (membership, probed) = inputs.registry.membership(addr).zip(own.attrs())?;
         let stored = [target].into_iter().chain(&own.recorded).find(|end| {
             let asks = membership.look(end);
@@ -352,8 +355,13 @@ fn member_objects(
         });
         let stored = recorded.clone().filter(|_| object.filter(is_known).is_some());
         let target = object.and_then(|stored| stored.at_target(resource.schema()));
-        let member =
-            ObservedMember { existing: stored, configured: desired, recorded, interrupted_change: target, ..state.recorded_member(addr) };
+        let member = ObservedMember {
+            existing: stored,
+            configured: desired,
+            recorded,
+            interrupted_change: target,
+            ..state.recorded_member(addr)
+        };
         member_objects.insert(addr.clone(), member);
     }
     member_objects

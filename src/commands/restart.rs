@@ -139,7 +139,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
 
 fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Vec<Field> {
     let current = &plan.rollout.before;
-    let health = rollout::health(current.voters_up(), current.voters());
+    let health = rollout::health_of(current);
     let order = rollout::turns(&plan.rollout);
     let names = |is_done| {
         let turns = plan.turns.iter().filter(|turn| turn.is_done == is_done);

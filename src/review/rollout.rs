@@ -2,7 +2,7 @@
 //! tolerance after each change.
 
 use quorate_engine::plan::Safeguards;
-use quorate_engine::quorum::{MemberChangeKind, Rollout, Stage};
+use quorate_engine::quorum::{Cluster, MemberChangeKind, Rollout, Stage, majority};
 use quorate_engine::world::Step;
 use serde::Serialize;
 
@@ -67,8 +67,23 @@ fn describe_change(rollout: &Rollout, stage: &Stage) -> String {
 
 /// `3 of 3 voting members healthy, tolerates 1 failure`
 pub fn health(healthy: usize, voters: usize) -> String {
-    let spare = healthy.checked_sub(voters / 2 + 1).map_or("no quorum".to_owned(), tolerates);
-    format!("{healthy} of {} healthy, {spare}", count(voters, "voting member"))
+    format!("{healthy} of {} healthy, {}", count(voters, "voting member"), margin(healthy, voters))
+}
+
+/// Like [`health`], but also counts the members that vote although they serve no reads:
+/// `1 of 3 voting members healthy and 3 up, tolerates 1 failure`
+pub fn health_of(cluster: &Cluster) -> String {
+    let healthy = cluster.healthy();
+    let up = cluster.voters_up();
+    if healthy == up {
+        return health(healthy, cluster.voters());
+    }
+    let voters = count(cluster.voters(), "voting member");
+    format!("{healthy} of {voters} healthy and {up} up, {}", margin(up, cluster.voters()))
+}
+
+fn margin(up: usize, voters: usize) -> String {
+    up.checked_sub(majority(voters)).map_or("no quorum".to_owned(), tolerates)
 }
 
 /// `tolerates 1 failure`

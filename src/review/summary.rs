@@ -174,7 +174,7 @@ fn condition(members: &[&PlannedObject], probed: Option<&ClusterCondition>) -> (
         None => return ("not probed, because no member's host changes".to_owned(), false),
         Some(NotBootstrapped) => return ("does not exist yet".to_owned(), false),
         Some(Running(now)) => {
-            return (rollout::health(now.voters_up(), now.voters()), now.voters_up() < now.quorum());
+            return (rollout::health_of(now), now.voters_up() < now.quorum());
         }
         Some(Bootstrapping(_)) => "its bootstrap is unfinished".to_owned(),
         Some(Unknown(names)) => format!("unknown, with {} unreachable", some_of(names)),

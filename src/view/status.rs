@@ -2,6 +2,7 @@
 
 use std::io;
 
+use quorate_engine::quorum::majority;
 use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::etcd::health::status::{ClusterStatus, Expiry, MemberStatus};
 use quorate_providers::units::size;
@@ -80,7 +81,7 @@ pub fn condition(cluster: &ClusterStatus) -> String {
     let Some(id) = &cluster.id else { return "No member responds.".to_owned() };
     let voters = cluster.voters();
     let down = cluster.down();
-    let missing = (voters / 2 + 1).saturating_sub(voters - down.len());
+    let missing = majority(voters).saturating_sub(voters - down.len());
     let problem = if missing > 0 {
         &format!(
             "\nTo regain quorum, bring back {missing} of: {}.\nIf they are permanently lost, run: \

@@ -32,6 +32,11 @@ pub use topology::{
     ListEntry, MemberIdentity, MembershipOf, group_into_clusters, host_address, match_members,
 };
 
+/// Returns how many of this many voting members must be up for quorum.
+pub fn majority(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
 /// A running cluster, as reported by its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
@@ -56,8 +61,12 @@ pub struct Member {
     pub is_voter: bool,
     /// True if the member responds to queries, even without a leader.
     pub is_responding: bool,
-    /// True if the member has a leader. False if its host is unreachable.
-    pub healthy: bool,
+    /// True if the member has a leader, and so is up as far as quorum is concerned. False if
+    /// its host is unreachable.
+    pub has_leader: bool,
+    /// True if the member has served a linearizable read. One that rejects clients, as with an
+    /// expired certificate, is not healthy but may still vote.
+    pub is_healthy: bool,
     /// True if the member is the leader.
     pub is_leader: bool,
     /// True if the member was added by an interrupted run, never started, and has no object.
@@ -113,14 +122,14 @@ impl MemberChange {
 pub enum UnsafeChange {
     /// Too few voting members would remain healthy for quorum.
     #[error(
-        "without {member}, {left} of {voters} voting members would be healthy, but quorum requires \
+        "without {member}, {left} of {voters} voting members would be up, but quorum requires \
          {quorum}{}",
         down_suffix(.down)
     )]
     NoQuorum {
         /// The member that would go down.
         member: Text,
-        /// The number of voters that would be healthy.
+        /// The number of voters that would be up.
         left: usize,
         /// The total number of voters after the change.
         voters: usize,
@@ -131,8 +140,8 @@ pub enum UnsafeChange {
     },
     /// The cluster has no quorum, so restarting a surviving member can only do harm.
     #[error(
-        "the cluster has no quorum: {up} of {voters} members are healthy, {} are needed{}",
-        .voters / 2 + 1,
+        "the cluster has no quorum: {up} of {voters} members are up, {} are needed{}",
+        majority(*.voters),
         down_suffix(.down)
     )]
     QuorumLost {
@@ -144,7 +153,7 @@ pub enum UnsafeChange {
         down: Vec<Text>,
     },
     /// A member can join only if all other members are healthy.
-    #[error("{member} can join only when all other members are healthy{}", down_suffix(.down))]
+    #[error("{member} can join only when all other members are up{}", down_suffix(.down))]
     UnhealthyMembers {
         /// The member that would join.
         member: Text,
@@ -261,11 +270,16 @@ impl Cluster {
 
     /// Returns the number of healthy voting members required for quorum.
     pub fn quorum(&self) -> usize {
-        self.voters() / 2 + 1
+        majority(self.voters())
     }
 
-    /// Returns the number of voting members that are healthy.
+    /// Returns the number of voting members that serve linearizable reads.
     pub fn healthy(&self) -> usize {
+        self.members.iter().filter(|member| member.is_voter && member.is_healthy).count()
+    }
+
+    /// Returns the number of voting members that have a leader, and so count toward quorum.
+    pub fn voters_up(&self) -> usize {
         self.members.iter().filter(|member| member.is_voter && member.has_leader).count()
     }
 
@@ -318,7 +332,8 @@ impl Cluster {
             return Err(UnsafeChange::NotListed { member: change.member.clone(), listed });
         };
         if member.is_responding && self.voters_up() < self.quorum() && !change.is_recovery {
-            let up = if self.has_responding_quorum() { self.voters_up() } else { self.responding() };
+            let up =
+                if self.has_responding_quorum() { self.voters_up() } else { self.responding() };
             let (voters, down) = (self.voters(), self.down_except(&change.member));
             return Err(UnsafeChange::QuorumLost { up, voters, down });
         }
@@ -348,7 +363,7 @@ impl Cluster {
     }
 
     fn no_quorum(&self, member: &Text, left: usize, voters: usize) -> UnsafeChange {
-        let (quorum, down) = (voters / 2 + 1, self.down_except(member));
+        let (quorum, down) = (majority(voters), self.down_except(member));
         UnsafeChange::NoQuorum { member: member.clone(), left, voters, quorum, down }
     }
 
@@ -381,6 +396,7 @@ impl Cluster {
             peer_url: change.peer_url.clone(),
             is_voter: known.is_voter || change.kind == MemberChangeKind::Join && !change.is_learner,
             is_responding: true,
+            is_healthy: true,
             has_leader: true,
             // Leadership is transferred to another voter, if any, before a member stops.
             is_leader: known.is_leader && after.voters() == 0,

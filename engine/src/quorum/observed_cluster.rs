@@ -197,18 +197,18 @@ impl ViewedMember {
     }
 }
 
-/// Everything that is recorded, desired and observed about one member object.
+/// Everything that is recorded, configured and observed about one member object.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ObservedMember {
-    /// The stored attributes, or `None` if the object is not in the state or only partially
-    /// created.
-    pub stored: Option<Value>,
+    /// The attributes with which the member exists on its host: those in the state, or those that
+    /// an import has found. `None` for a new member, even if its creation has begun.
+    pub existing: Option<Value>,
     /// The configured attributes, or `None` if the member will be removed.
-    pub desired: Option<Value>,
+    pub configured: Option<Value>,
     /// The attributes in the state, even if the creation of the object was interrupted.
     pub recorded: Option<Value>,
-    /// The attributes after the member's unfinished change, if it has one.
-    pub target: Option<Value>,
+    /// The attributes that an interrupted run was giving the member. Its host may have them.
+    pub interrupted_change: Option<Value>,
     /// True if `-replace` names the member.
     pub is_replaced: bool,
     /// The probe result, or `None` if the host was unreachable.
@@ -495,6 +495,7 @@ fn member(
         client_url: listed.client_url.clone(),
         is_voter: listed.is_voter,
         is_responding: own.is_some(),
+        is_healthy: own.is_some_and(|own| own.is_healthy),
         has_leader: own.map_or(is_following, |own| own.leader.is_some()),
         is_leader: list.leader.as_ref() == Some(&listed.id),
     }
@@ -508,6 +509,7 @@ fn simulated(reports: &[MemberReport]) -> Option<ClusterCondition> {
         peer_url: identity.stored_url.clone().or(identity.desired_url.clone()).unwrap_or_default(),
         is_voter: true,
         is_responding: true,
+        is_healthy: true,
         has_leader: true,
         ..Member::default()
     });

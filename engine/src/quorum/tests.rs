@@ -16,6 +16,7 @@ fn cluster(text: &str) -> Cluster {
         peer_url: "".into(),
         client_url: "".into(),
         is_voter: !word.ends_with('?'),
+        is_healthy: !word.ends_with(['-', '~', '!']),
         is_responding: !word.ends_with(['-', '!']),
         has_leader: !word.ends_with(['-', '~', '!']),
         is_leader: word.ends_with('*'),
@@ -119,7 +120,7 @@ fn down_members_change_first_and_the_leader_last() {
 fn without_quorum_only_a_recovery_restarts_a_running_member() {
     let survivors = cluster("a~ b~ c- d- e-");
     let refusal = survivors.after(&step(Restart, "a")).unwrap_err().to_string();
-    assert!(refusal.contains("2 of 5 members are healthy, 3 are needed"), "{refusal}");
+    assert!(refusal.contains("2 of 5 members are up, 3 are needed"), "{refusal}");
     assert!(survivors.after(&MemberChange { is_recovery: true, ..step(Restart, "a") }).is_ok());
     assert!(survivors.after(&step(Restart, "c")).is_ok());
 }
@@ -141,14 +142,11 @@ fn reports_the_first_unsafe_change() {
     assert_eq!(object, 7);
     assert_eq!(
         reason.to_string(),
-        "without b, 1 of 3 voting members would be healthy, but quorum requires 2; c is down"
+        "without b, 1 of 3 voting members would be up, but quorum requires 2; c is down"
     );
     // A running member without a leader is not reported as down.
     let Err((_, reason)) = order("a~ b- c-", &[(7, Join, "d")]) else { panic!("unsafe") };
-    assert_eq!(
-        reason.to_string(),
-        "d can join only when all other members are healthy; b, c are down"
-    );
+    assert_eq!(reason.to_string(), "d can join only when all other members are up; b, c are down");
 }
 
 fn view(own: &str, leader: &str, members: &str) -> Option<ProbeResult> {
@@ -388,7 +386,12 @@ fn removed_object_belongs_to_the_cluster_whose_member_list_has_it() {
     for (listed, clusters) in [("a b", 1), ("b", 2)] {
         let removed = ObservedMember { existing: attrs("a"), ..ObservedMember::default() };
         let (stored, desired, probe) = (attrs("b"), attrs("b"), view("b", "b", listed));
-        let stays = ObservedMember { existing: stored, configured: desired, probe, ..ObservedMember::default() };
+        let stays = ObservedMember {
+            existing: stored,
+            configured: desired,
+            probe,
+            ..ObservedMember::default()
+        };
         let members = [("m.x[0]", removed), ("m.x[1]", stays)];
         let members = members.map(|(addr, member)| (addr.parse().unwrap(), member)).into();
         assert_eq!(group_into_clusters(&members, &|_| Some(&Names)).len(), clusters, "{listed}");
@@ -413,7 +416,12 @@ fn named_member_is_abandoned_only_if_the_configuration_dropped_it() {
     {
         let (stored, desired) = (attrs(before), attrs(after));
         let probe = Some(ProbeResult::Responding(list.clone()));
-        let own = ObservedMember { existing: stored, configured: desired, probe, ..ObservedMember::default() };
+        let own = ObservedMember {
+            existing: stored,
+            configured: desired,
+            probe,
+            ..ObservedMember::default()
+        };
         let all = group_into_clusters(&[("m.a".parse().unwrap(), own)].into(), &|_| Some(&Names));
         let member = all[0].running().unwrap().find("x").unwrap();
         assert_eq!(member.is_abandoned, expected, "{before} to {after}");

@@ -71,7 +71,8 @@ impl MemberIdentity {
     pub fn of(member: &ObservedMember, membership: &dyn Membership) -> Option<MemberIdentity> {
         let [stored, desired] = [&member.existing, &member.configured]
             .map(|attrs| attrs.as_ref().and_then(|attrs| membership.member_key(attrs)));
-        let name = if member.existing.is_some() { &stored } else { &desired }.as_ref()?.name.clone();
+        let name =
+            if member.existing.is_some() { &stored } else { &desired }.as_ref()?.name.clone();
         let [stored_url, desired_url] = [stored, desired].map(|key| Some(key?.peer_url));
         Some(MemberIdentity { id: member.id.clone(), name, stored_url, desired_url })
     }

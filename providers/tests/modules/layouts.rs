@@ -188,7 +188,7 @@ async fn learner_does_not_count_toward_quorum() {
     fakes.host("infra2").fault(0, HostFault::Unreachable);
     let changed = hcl(&WITH_LEARNER, r#"extra_args = { log-level = "debug" }"#);
     let refused = refusal(&bench, &changed).await;
-    assert!(refused.contains("1 of 3 voting members would be healthy"), "{refused}");
+    assert!(refused.contains("1 of 3 voting members would be up"), "{refused}");
 }
 
 /// Repeats the first status of infra3. A real learner never campaigns, so it keeps its last leader.

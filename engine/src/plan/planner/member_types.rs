@@ -34,7 +34,10 @@ pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option
         let object = state.objects.get(addr);
         let stored = object.and_then(|stored| stored.value(addr, &inputs.registry));
         let desired = desired.objects.get(addr).cloned();
-        (addr.clone(), ObservedMember { existing: stored, configured: desired, ..state.recorded_member(addr) })
+        (
+            addr.clone(),
+            ObservedMember { existing: stored, configured: desired, ..state.recorded_member(addr) },
+        )
     });
     let members: BTreeMap<_, _> = members.collect();
     let differs = |[a, b]: &[&InstanceAddr; 2]| a.block.kind != b.block.kind;

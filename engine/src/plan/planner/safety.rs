@@ -104,7 +104,11 @@ fn all_clusters(
         let (stored, desired) = (object.before.cloned(), object.after.cloned());
         (
             object.addr.clone(),
-            ObservedMember { existing: stored, configured: desired, ..state.recorded_member(object.addr) },
+            ObservedMember {
+                existing: stored,
+                configured: desired,
+                ..state.recorded_member(object.addr)
+            },
         )
     });
     let unprobed = group_into_clusters(&unprobed.collect(), &|addr| registry.membership(addr));

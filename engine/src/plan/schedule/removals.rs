@@ -71,8 +71,9 @@ impl Scheduler<'_> {
         self.planning.plan.rollouts.iter().any(|rollout| {
             // An object may first remove other members, so its last stage is its own change.
             let own = rollout.stages.iter().rfind(|stage| stage.owner.object == index);
-            let is_unused =
-                |name: &str| rollout.before.find(name).is_some_and(|m| !m.has_leader || !m.is_voter);
+            let is_unused = |name: &str| {
+                rollout.before.find(name).is_some_and(|m| !m.has_leader || !m.is_voter)
+            };
             own.is_some_and(|s| {
                 s.change.kind == MemberChangeKind::Leave && is_unused(&s.change.member)
             })

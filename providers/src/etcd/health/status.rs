@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::Standing;
-use quorate_engine::quorum::{ClusterId, ListEntry, MemberId, MemberIdentity, match_members};
+use quorate_engine::quorum::{
+    ClusterId, ListEntry, MemberId, MemberIdentity, majority, match_members,
+};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
@@ -160,7 +162,7 @@ impl ClusterStatus {
 
     /// Returns how many more failures the cluster tolerates, or `None` if it has no quorum.
     pub fn fault_tolerance(&self) -> Option<usize> {
-        self.healthy().checked_sub(self.voters() / 2 + 1)
+        self.healthy().checked_sub(majority(self.voters()))
     }
 }
 

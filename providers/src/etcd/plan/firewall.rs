@@ -53,6 +53,7 @@ fn until_connected(request: &PlanRequest<'_>) -> Option<Step> {
 /// Returns a listed, reachable member whose addresses are no longer configured.
 pub(super) fn departing(peer: &ObservedMember) -> Option<&Value> {
     let old = peer.existing.as_ref().filter(|_| peer.listed.is_some() && peer.probe.is_some())?;
-    let stays = peer.configured.iter().any(|new| attrs::same(old, new, &["address", "peer_address"]));
+    let stays =
+        peer.configured.iter().any(|new| attrs::same(old, new, &["address", "peer_address"]));
     (!stays).then_some(old)
 }

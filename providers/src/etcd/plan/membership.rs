@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::{
     Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind, ObservedCluster,
-    ObservedMember, ProbeResult, Turn, UnsafeChange,
+    ObservedMember, ProbeResult, Turn, UnsafeChange, majority,
 };
 use quorate_engine::resource::{DestroyRequest, PlanRequest, Refusal};
 use quorate_engine::value::Value;
@@ -63,7 +63,7 @@ pub(crate) fn never_had_quorum(service: &ObservedCluster, runner: &dyn Runner) -
     let is_created =
         |peer: &&ObservedMember| peer.probe != Some(ProbeResult::NoData) || peer.existing.is_some();
     let created: Vec<&ObservedMember> = service.members.values().filter(is_created).collect();
-    let is_minority = |initial_size: usize| created.len() * 2 <= initial_size;
+    let is_minority = |initial_size: usize| created.len() < majority(initial_size);
     let is_known = |name: &String| service.members.values().any(|peer| name_of(peer) == Some(name));
     // A cluster that has shrunk needed quorum to do so, however few members it has now.
     let initial_size = |peer: &&ObservedMember| {
@@ -357,7 +357,8 @@ pub(crate) fn leave(request: &DestroyRequest<'_>) -> Vec<Step> {
     let name = &*known.name;
     let Some(others) = at.others(name) else { return Vec::new() };
     // The member may be the leader, which its peers must reach to ask it to hand over.
-    let staying = at.service.members.values().flat_map(|of| &of.configured).filter(|_| known.has_leader);
+    let staying =
+        at.service.members.values().flat_map(|of| &of.configured).filter(|_| known.has_leader);
     let admitted = staying.filter_map(|peer| firewall::admit(request.prior, peer)).flatten();
     let mut steps = Vec::from_iter(admitted.chain(at.remove(&others, name)));
     steps.push(others.wait_for_quorum_without(name, &at.cluster.id));
@@ -418,7 +419,8 @@ pub(crate) fn endpoints_from(service: &ObservedCluster, object: &Value) -> Optio
 /// Explains why a member cannot join.
 pub(crate) fn cannot_join(name: &str, cluster: &Cluster) -> Refusal {
     if !cluster.id.is_empty() && cluster.voters_up() >= cluster.quorum() {
-        if cluster.members.iter().any(|of| of.has_leader && !of.is_responding && *of.name != *name) {
+        if cluster.members.iter().any(|of| of.has_leader && !of.is_responding && *of.name != *name)
+        {
             let detail = format!(
                 "{name} must be added through another member, but the other members reject \
                  queries. Nothing was changed."
@@ -438,7 +440,7 @@ pub(crate) fn cannot_join(name: &str, cluster: &Cluster) -> Refusal {
         let down = cluster.members.iter().filter(|member| member.is_voter && !member.is_responding);
         let advice = Advice::NoQuorum(down.map(|member| member.name.to_string()).collect());
         let detail = format!(
-            "{name} cannot join: {} of {} voting members are healthy, and quorum requires {}.",
+            "{name} cannot join: {} of {} voting members are up, and quorum requires {}.",
             cluster.voters_up(),
             cluster.voters(),
             cluster.quorum()

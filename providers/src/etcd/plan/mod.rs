@@ -638,7 +638,8 @@ impl MemberPlan<'_> {
         }
         // After an interruption, the unit may already name the new user while the data does not.
         let own = self.request.member.filter(|_| self.request.in_flight);
-        let mut ends = own.into_iter().flat_map(|own| own.existing.iter().chain(&own.interrupted_change));
+        let mut ends =
+            own.into_iter().flat_map(|own| own.existing.iter().chain(&own.interrupted_change));
         let changes_user =
             |object: &&Value| systemd::user_of(object) != systemd::user_of(self.wanted);
         let before = ends.find(changes_user).unwrap_or(prior.object);

@@ -53,7 +53,8 @@ impl MemberPlan<'_> {
                 && upgrade::may_join(self.runner.kind(), other, &peers).is_ok()
         };
         for changing in cluster.members.values() {
-            let (Some(recorded), Some(target)) = (&changing.recorded, &changing.interrupted_change) else {
+            let (Some(recorded), Some(target)) = (&changing.recorded, &changing.interrupted_change)
+            else {
                 continue;
             };
             if settings(recorded).get(VERSION) == settings(target).get(VERSION) {
@@ -91,8 +92,13 @@ impl MemberPlan<'_> {
             && matches!(facts.cluster, Cluster::Voter | Cluster::NoQuorum | Cluster::Unreachable)
             && !files::is_moved(prior.object, self.wanted)
             && if is_created { !own.is_replaced } else { case == Case::Restart };
-        let Some(target) = own.interrupted_change.as_ref().filter(|_| keeps_data) else { return Ok(case) };
-        let ends = cluster.members.values().flat_map(|of| of.recorded.iter().chain(&of.interrupted_change));
+        let Some(target) = own.interrupted_change.as_ref().filter(|_| keeps_data) else {
+            return Ok(case);
+        };
+        let ends = cluster
+            .members
+            .values()
+            .flat_map(|of| of.recorded.iter().chain(&of.interrupted_change));
         let known = BTreeSet::from_iter(ends.chain([prior.object]).flat_map(settings));
         let (mut wanted, mut settings) = (settings(self.wanted), settings(target));
         settings.retain(|name, _| wanted.remove_entry(name).is_some_and(|of| !known.contains(&of)));

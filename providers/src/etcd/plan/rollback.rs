@@ -133,7 +133,8 @@ impl MemberPlan<'_> {
         }
         let peers = service.members.values();
         let others = peers.filter(|peer| peer.probe.is_some() && peer.configured.is_some());
-        let others = others.filter_map(|peer| peer.existing.as_ref()).filter(|other| changes(other));
+        let others =
+            others.filter_map(|peer| peer.existing.as_ref()).filter(|other| changes(other));
         let mut hosts: Vec<Host> = others.filter_map(|other| attrs::host(other).ok()).collect();
         if hosts.iter().all(|host| host.name != self.host.name) {
             hosts.push(self.host.clone());

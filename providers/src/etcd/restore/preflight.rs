@@ -7,6 +7,7 @@ use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::{
     ClusterRecord, Consent, DataAction, Standing, UnfinishedRestore, permit,
 };
+use quorate_engine::quorum::majority;
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
@@ -101,7 +102,7 @@ pub(super) async fn check_no_split(
         Vec::from_iter(replies.iter().filter_map(|of| etcd_api::members(of.as_ref()).ok()));
     let sizes = lists.chain(&theirs).map(|of| of.members.iter().filter(|m| !m.is_learner).count());
     let quorum =
-        sizes.filter(|size| *size > 0).fold(recorded_voters(cluster, found), usize::min) / 2 + 1;
+        majority(sizes.filter(|size| *size > 0).fold(recorded_voters(cluster, found), usize::min));
     let [running, silent] = [true, false].map(|runs| {
         let all = left_out.keys().zip(&replies);
         Vec::from_iter(all.filter(|(_, reply)| reply.is_some() == runs).map(|(name, _)| *name))

@@ -134,7 +134,10 @@ fn with_plan<T>(
             Some(own) => healthy(own, &names),
         });
         let (stored, desired) = (object.before.clone(), object.after.clone());
-        (object.addr.clone(), ObservedMember { existing: stored, configured: desired, probe, ..Default::default() })
+        (
+            object.addr.clone(),
+            ObservedMember { existing: stored, configured: desired, probe, ..Default::default() },
+        )
     });
     let clusters =
         group_into_clusters(&BTreeMap::from_iter(members), &|of| registry.membership(of));

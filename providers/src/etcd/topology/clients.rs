@@ -18,7 +18,8 @@ pub(crate) fn by_cluster<'p>(
     let (mut by_url, mut by_module) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<usize>>::new());
     for (number, cluster) in clusters.iter().enumerate() {
         for (addr, member) in &cluster.members {
-            let urls = member.existing.iter().chain(&member.configured).filter_map(probe::client_url);
+            let urls =
+                member.existing.iter().chain(&member.configured).filter_map(probe::client_url);
             by_url.extend(urls.map(|url| (url, number)));
             by_module.entry(&addr.module).or_default().insert(number);
         }

@@ -95,6 +95,7 @@ pub fn restarting(mut plan: Plan, names: &[&str]) -> Plan {
         client_url: "".into(),
         is_voter: true,
         is_responding: true,
+        is_healthy: true,
         has_leader: true,
         is_leader: names.last() == Some(name),
         is_abandoned: false,

@@ -69,6 +69,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
         client_url: format!("https://10.0.0.{}:2379", index + 6).into(),
         is_voter: true,
         is_responding: healthy,
+        is_healthy: healthy,
         has_leader: healthy,
         is_leader: index == 1,
         is_abandoned: false,
@@ -450,7 +451,7 @@ fn restart_requires_quorum_among_remaining_members() {
     else {
         panic!("another member is already down")
     };
-    assert!(why.starts_with("without infra0, 1 of 3 voting members would be healthy"), "{why}");
+    assert!(why.starts_with("without infra0, 1 of 3 voting members would be up"), "{why}");
     assert_eq!(
         gate([silent(), healthy_member("infra1"), silent()]),
         WaitStatus::Met,

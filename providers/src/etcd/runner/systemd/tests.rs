@@ -187,13 +187,15 @@ fn running() -> ObservedCluster {
         client_url: format!("https://10.0.0.{}:2379", index + 6).into(),
         is_voter: true,
         is_responding: true,
+        is_healthy: true,
         has_leader: true,
         is_leader: index == 1,
         is_abandoned: false,
     };
     let cluster = Cluster { id: "c".into(), members: (0..3).map(member).collect() };
     let (stored, listed) = (Some(created(&config())), Some(member(0)));
-    let own = quorate_engine::quorum::ObservedMember { existing: stored, listed, ..Default::default() };
+    let own =
+        quorate_engine::quorum::ObservedMember { existing: stored, listed, ..Default::default() };
     let members = [("etcd_service.m".parse().unwrap(), own)].into();
     let condition = ClusterCondition::Running(cluster);
     ObservedCluster { members, condition }

@@ -113,7 +113,7 @@ async fn survivors_are_not_restarted(run: &mut Run, survivors: usize) -> Result<
     let size = run.desired.members.len();
     (survivors..size).for_each(|host| run.kill_host(host));
     run.desired.change_flag();
-    let counts = format!("{survivors} of {size} members are healthy, {} are needed", size / 2 + 1);
+    let counts = format!("{survivors} of {size} members are up, {} are needed", size / 2 + 1);
     for message in [&counts, "back online", "quorate restore"] {
         assert_refused(run, PlanOptions::default(), message).await?;
     }
@@ -137,7 +137,7 @@ async fn tls_change_is_refused_while_a_majority_of_the_hosts_is_off() {
         Box::pin(async move {
             (2..5).for_each(|host| run.kill_host(host));
             run.desired.authorities.push(super::AUTHORITIES[1]);
-            assert_refused(run, PlanOptions::default(), "2 of 5 members are healthy").await
+            assert_refused(run, PlanOptions::default(), "2 of 5 members are up").await
         })
     })
     .await;
