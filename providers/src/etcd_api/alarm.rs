@@ -34,9 +34,11 @@ impl Status {
         self.errors.iter().filter_map(|error| {
             let (member, name) = error.split_once("alarm:")?;
             let id = member.trim().strip_prefix("memberID:").and_then(|id| id.parse().ok());
-            let mut known = [Alarm::NoSpace, Alarm::Corrupt].into_iter();
+            let alarm = [Alarm::NoSpace, Alarm::Corrupt]
+                .into_iter()
+                .find(|alarm| alarm.name() == name.trim())?;
             // The text format omits an ID of 0, which stands for the whole cluster.
-            Some((id.unwrap_or(0), known.find(|alarm| alarm.name() == name.trim())?))
+            Some((id.unwrap_or(0), alarm))
         })
     }
 }
@@ -56,8 +58,8 @@ impl Alarm {
             Alarm::NoSpace => AlarmType::Nospace,
             Alarm::Corrupt => AlarmType::Corrupt,
         };
-        let (action, alarm) = (AlarmAction::Deactivate.into(), alarm.into());
-        Rpc::Alarm(AlarmRequest { action, member_id, alarm })
+        let action = AlarmAction::Deactivate.into();
+        Rpc::Alarm(AlarmRequest { action, member_id, alarm: alarm.into() })
     }
 
     /// Returns a diagnostic that explains the alarm and how to clear it.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::membership::{Change, ChangeRequest, Next};
-use super::requests::{self, Call, Credentials, Request};
+use super::requests::{self, Call, Credentials, MemberList, Request, Status};
 use super::{Denial, Rejection, Rpc};
 use crate::transport::error;
 use crate::transport::grpc::Responses;
@@ -23,6 +23,10 @@ const CONCURRENCY: usize = 1000;
 const PLAN_AGAIN: &str = "Run `quorate plan` again to read the current member list.";
 
 /// A client for the gRPC API that every member serves on its client port.
+///
+/// etcd's JSON gateway is not used, because it can be disabled and cannot authenticate by
+/// certificate. Neither are `etcd-client` and tonic's transport: their connection pools and retries
+/// would hide a member that rejects new connections.
 #[derive(Debug)]
 pub struct EtcdClient;
 
@@ -43,7 +47,7 @@ impl ServiceApi for EtcdClient {
         }
         let started = Instant::now();
         loop {
-            let (reply, is_last) = match session.next(&change, &endpoints).await? {
+            let (reply, completes_change) = match session.next(&change, &endpoints).await? {
                 Next::Done => return Ok(Reply::Done),
                 Next::Refused(why) => return Err(refused(caller, &change, &why, PLAN_AGAIN)),
                 Next::NotYet(why) => (Reply::Failed(why), false),
@@ -66,11 +70,17 @@ impl ServiceApi for EtcdClient {
                     &Denial::help([&denial]),
                 ));
             }
-            let why = match (requests::success_body(&reply), Rejection::of(&reply)) {
-                (Ok(_), _) if !is_last => continue,
-                (Ok(_), _) | (_, Some(Rejection::Compacted)) => return Ok(Reply::Done),
-                (Err(why), _) => why,
+            let why = match requests::success_body(&reply) {
+                Ok(_) if completes_change => return Ok(Reply::Done),
+                Ok(_) => continue,
+                Err(why) => why,
             };
+            // The history is already compacted up to that revision, which was the goal.
+            if Rejection::of(&reply) == Some(Rejection::Compacted) {
+                return Ok(Reply::Done);
+            }
+            // etcd rejects changes for a while after a member starts, and a promotion until the
+            // learner has caught up, so any other failure is retried.
             if started.elapsed() >= scaled(change.retry_timeout()) {
                 return Err(refused(caller, &change, &why, PLAN_AGAIN));
             }
@@ -112,10 +122,10 @@ impl Session<'_> {
     }
 
     async fn call(&self, endpoint: &str, rpc: &Rpc, limit: Duration) -> Result<Reply, WorldError> {
-        Ok(self
-            .open(endpoint, rpc, limit)
-            .await?
-            .map_or_else(|failure| failure, |(_, reply)| reply))
+        match self.open(endpoint, rpc, limit).await? {
+            Ok((_connection, reply)) => Ok(reply),
+            Err(failure) => Ok(failure),
+        }
     }
 
     /// Sends requests in order. Returns the first failure, if any.
@@ -140,7 +150,7 @@ impl Session<'_> {
             Ok((connection, Reply::Message(_))) => connection,
             Ok((_, failure)) | Err(failure) => return Ok(failure),
         };
-        let part = async || {
+        let send_share = async || {
             for _ in 0..times.div_ceil(CONCURRENCY) {
                 match connection.call(rpc, LIMIT).await {
                     Reply::Message(_) => {}
@@ -149,7 +159,7 @@ impl Session<'_> {
             }
             None
         };
-        let failures = join_all((0..CONCURRENCY).map(|_| part())).await;
+        let failures = join_all((0..CONCURRENCY).map(|_| send_share())).await;
         Ok(failures.into_iter().flatten().next().unwrap_or(Reply::Message([].into())))
     }
 
@@ -183,22 +193,36 @@ impl Session<'_> {
             )?;
             match (requests::members(Some(&members)), requests::status(Some(&status))) {
                 (Ok(list), Ok(status)) => {
-                    let concerns_all = change.needs_all_statuses(&list.members, &status);
-                    let mut all = vec![status];
-                    let others = list.members.iter().filter(|m| m.id != list.header.member_id);
-                    // A member that has never started has no client URL to query.
-                    let others = others.filter(|other| !other.client_urls.is_empty());
-                    let urls = others.filter(|_| concerns_all).map(|other| other.client_url());
-                    let calls = Vec::from_iter(urls.map(|url| self.ask(Call::Status, url)));
-                    for reply in join_all(calls).await {
-                        all.extend(requests::status(Some(&reply?)));
+                    let needs_all = change.needs_all_statuses(&list.members, &status);
+                    let mut statuses = vec![status];
+                    if needs_all {
+                        statuses.extend(self.other_statuses(&list).await?);
                     }
-                    return Ok(change.next(&list.members, &all));
+                    return Ok(change.next(&list.members, &statuses));
                 }
                 (Err(reason), _) | (_, Err(reason)) => why = format!("{endpoint} {reason}"),
             }
         }
         Ok(Next::NotYet(why))
+    }
+
+    /// Returns the statuses of the members that respond, except the one that returned `list`.
+    async fn other_statuses(&self, list: &MemberList) -> Result<Vec<Status>, WorldError> {
+        let mut calls = Vec::new();
+        for member in &list.members {
+            // A member that has never started has no client URL to query.
+            let has_started = !member.client_urls.is_empty();
+            if has_started && member.id != list.header.member_id {
+                calls.push(self.ask(Call::Status, member.client_url()));
+            }
+        }
+        let mut statuses = Vec::new();
+        for reply in join_all(calls).await {
+            if let Ok(status) = requests::status(Some(&reply?)) {
+                statuses.push(status);
+            }
+        }
+        Ok(statuses)
     }
 }
 

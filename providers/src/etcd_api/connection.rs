@@ -4,6 +4,11 @@
 //! denial, because issuing a token needs quorum and writes to the Raft log. Tokens are not kept:
 //! after a restore, etcd would block on one until its log has reached the token's index (etcd:
 //! `isValidSimpleToken` in `server/auth/simple_token.go`).
+//!
+//! The password comes from the environment, and only this client sees it, so no query, step or
+//! state can contain it. It is not a module input, which `adopt` lacks and `status` would need the
+//! age identity for. Quorate does not issue itself a certificate with the CN `root` either, because
+//! that would override the operator's access control.
 
 use std::time::Duration;
 
@@ -66,13 +71,14 @@ impl Session<'_> {
             Err(failure) => return Ok(Err(failure)),
         };
         let mut reply = connection.call(rpc, limit).await;
-        // Quorate reads only to check for quorum, which a denial also proves.
-        if Denial::of(&reply).is_none() || matches!(rpc, Rpc::Range(_)) {
+        if Denial::of(&reply).is_none() {
             return Ok(Ok((connection, reply)));
         }
-        // The URL may come from a member list, which is untrusted.
-        let is_verified = endpoint.starts_with("https://") && !self.credentials.has_untrusted_ca;
-        let Some(login) = self.caller.login.as_deref().filter(|_| is_verified) else {
+        // Quorate reads only to check for quorum, which a denial also proves.
+        if matches!(rpc, Rpc::Range(_)) {
+            return Ok(Ok((connection, reply)));
+        }
+        let Some(login) = self.login_for(endpoint) else {
             let file = self.caller.read(&[&self.credentials.cert_file]).await?.pop().flatten();
             let user = file.and_then(|pem| certificate_user(&String::from_utf8_lossy(&pem)));
             return Ok(Err(sent_as(user.unwrap_or_default(), reply)));
@@ -88,6 +94,13 @@ impl Session<'_> {
         })
     }
 
+    /// Returns the user and password, if there are any and this endpoint may receive them. The URL
+    /// may come from a member list, which is untrusted, so the server must prove its identity.
+    fn login_for(&self, endpoint: &str) -> Option<&Login> {
+        let is_verified = endpoint.starts_with("https://") && !self.credentials.has_untrusted_ca;
+        if is_verified { self.caller.login.as_deref() } else { None }
+    }
+
     /// Gets a token for a member. A learner issues none, but accepts those of the voters.
     async fn token(
         &self,
@@ -100,7 +113,10 @@ impl Session<'_> {
             *login.issuer() = Some(endpoint.to_owned());
         }
         let is_learner = token.as_ref().err().and_then(Rejection::of) == Some(Rejection::Learner);
-        let Some(voter) = login.issuer().clone().filter(|_| is_learner) else { return Ok(token) };
+        if !is_learner {
+            return Ok(token);
+        }
+        let Some(voter) = login.issuer().clone() else { return Ok(token) };
         Ok(match self.caller.channel(&voter, &self.credentials.files()).await? {
             Ok(channel) => authenticate(login, &channel).await,
             Err(_) => token,
@@ -114,12 +130,15 @@ fn require_leader(request: &mut Request<Vec<u8>>) {
 }
 
 async fn authenticate(login: &Login, channel: &Channel) -> Result<Token, Reply> {
-    let (name, password) = (login.user.clone(), login.password.to_string());
+    let name = login.user.clone();
+    let password = login.password.to_string();
     let mut request = Request::new(pb::AuthenticateRequest { name, password }.encode_to_vec());
     require_leader(&mut request);
     let reply = channel.unary("/etcdserverpb.Auth/Authenticate", request, LIMIT).await;
     let Reply::Message(body) = &reply else { return Err(reply) };
-    let token = pb::AuthenticateResponse::decode(&**body).ok().and_then(|it| it.token.parse().ok());
+    let token = pb::AuthenticateResponse::decode(&**body)
+        .ok()
+        .and_then(|response| response.token.parse().ok());
     let mut token: Token =
         token.ok_or_else(|| Reply::Failed("its token is malformed".to_owned()))?;
     token.set_sensitive(true);

@@ -64,28 +64,32 @@ impl Denial {
     /// Returns the finding for the denials among these replies, if there are any.
     pub fn finding<'r>(replies: impl IntoIterator<Item = &'r Reply>) -> Option<Diagnostic> {
         let denials: BTreeSet<Denial> = replies.into_iter().filter_map(Denial::of).collect();
+        if denials.is_empty() {
+            return None;
+        }
         let reasons: Vec<String> = denials.iter().map(Denial::to_string).collect();
         let detail = format!(
             "etcd has authentication enabled, and {}. Quorate needs the role root to change \
              members, save snapshots and defragment.",
             reasons.join(", and ")
         );
-        let finding = || Diagnostic::finding("Missing etcd permissions", detail);
-        (!denials.is_empty()).then(|| finding().help(Denial::help(&denials)))
+        Some(Diagnostic::finding("Missing etcd permissions", detail).help(Denial::help(&denials)))
     }
 
     /// Returns the remediation, with one command per line.
     pub fn help<'d>(denials: impl IntoIterator<Item = &'d Denial>) -> String {
         let commands: String = denials.into_iter().map(Denial::commands).collect();
         let login = format!("set {VARIABLES} to a user that has the role root");
-        match commands.is_empty() {
-            true => format!("To authenticate with a password, {login}."),
-            false => format!("Either {login}, or grant it:{commands}"),
+        if commands.is_empty() {
+            format!("To authenticate with a password, {login}.")
+        } else {
+            format!("Either {login}, or grant it:{commands}")
         }
     }
 
     fn commands(&self) -> String {
-        let (etcdctl, user) = ("\n  etcdctl --user=root user", &self.user);
+        let etcdctl = "\n  etcdctl --user=root user";
+        let user = &self.user;
         let grant = format!("{etcdctl} grant-role {user} root");
         match self.reason {
             Reason::UnknownUser => format!("{etcdctl} add {user} --no-password{grant}"),

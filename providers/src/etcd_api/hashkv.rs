@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::observe::join_all;
+use quorate_engine::quorum::majority;
 use quorate_engine::world::{Reply, WorldError};
 
 use super::{Call, DataHash, Rejection, requests};
@@ -23,6 +24,7 @@ const NO_MAJORITY: &str = "No majority shows which data is right. Run `quorate s
 /// The hashes of a cluster's voters at one revision.
 #[derive(Debug, Default)]
 pub(crate) struct Comparison {
+    /// The first hash, which sets the revision that all others are asked for.
     first: Option<DataHash>,
     /// By name. A member has no hash if it has applied all entries, but lacks that revision.
     hashes: BTreeMap<String, Option<u32>>,
@@ -44,8 +46,12 @@ impl DataHash {
             Some(Rejection::Compacted) => return Err(COMPACTED.to_owned()),
             _ => requests::data_hash(Some(reply), self.request())?,
         };
-        let is_comparable = DataHash { hash: self.hash, ..other } == *self;
-        is_comparable.then_some(Some(other.hash)).ok_or_else(|| COMPACTED.to_owned())
+        let is_comparable =
+            other.revision == self.revision && other.compact_revision == self.compact_revision;
+        if !is_comparable {
+            return Err(COMPACTED.to_owned());
+        }
+        Ok(Some(other.hash))
     }
 }
 
@@ -57,33 +63,47 @@ impl Comparison {
         stopped: Option<(String, DataHash)>,
         ask: impl Fn(Call, String) -> F,
     ) -> Comparison {
-        // The member with the highest revision goes first, so that no other hides missing writes.
-        let replies =
-            join_all(Vec::from_iter(voters.iter().map(|of| ask(Call::Status, of.1.clone())))).await;
-        let revisions = replies.iter().map(|of| Ok(requests::status(Some(of))?.header.revision));
+        let status_calls: Vec<_> =
+            voters.iter().map(|(_, url)| ask(Call::Status, url.clone())).collect();
+        let replies = join_all(status_calls).await;
+        let revisions =
+            replies.iter().map(|reply| Ok(requests::status(Some(reply))?.header.revision));
         let mut voters: Vec<(Result<u64, String>, _)> = revisions.zip(voters).collect();
+        // The member with the highest revision goes first, so that no other hides missing writes.
         voters.sort_by_key(|(revision, _)| std::cmp::Reverse(revision.clone().ok()));
-        let mut all = Comparison::default();
+
+        let mut comparison = Comparison::default();
         for _ in 0..ATTEMPTS {
-            all = Comparison { first: stopped.as_ref().map(|of| of.1), ..Comparison::default() };
-            all.hashes.extend(stopped.clone().map(|(name, own)| (name, Some(own.hash))));
-            for (status, (name, url)) in &voters {
-                if !all.hashes.contains_key(name) {
-                    let hash = async {
-                        status.clone()?;
-                        all.hash(|call| ask(call, url.clone())).await
-                    };
-                    match hash.await {
-                        Ok(hash) => drop(all.hashes.insert(name.clone(), hash)),
-                        Err(why) => drop(all.missing.insert(name.clone(), why)),
+            comparison = Comparison::default();
+            // A stopped member cannot be asked, so the others are asked for its revision.
+            if let Some((name, logged)) = &stopped {
+                comparison.first = Some(*logged);
+                comparison.hashes.insert(name.clone(), Some(logged.hash));
+            }
+            for (revision, (name, url)) in &voters {
+                if comparison.hashes.contains_key(name) {
+                    continue;
+                }
+                let hash = match revision {
+                    Ok(_) => comparison.hash(|call| ask(call, url.clone())).await,
+                    Err(why) => Err(why.clone()),
+                };
+                match hash {
+                    Ok(hash) => {
+                        comparison.hashes.insert(name.clone(), hash);
+                    }
+                    Err(why) => {
+                        comparison.missing.insert(name.clone(), why);
                     }
                 }
             }
-            if all.differs(&[]) || all.missing.values().all(|why| why != COMPACTED) {
+            // A difference is final. Another attempt helps only if a compaction came between.
+            let was_compacted = comparison.missing.values().any(|why| why == COMPACTED);
+            if comparison.differs(&[]) || !was_compacted {
                 break;
             }
         }
-        all
+        comparison
     }
 
     async fn hash<F>(&mut self, ask: impl Fn(Call) -> F) -> Result<Option<u32>, String>
@@ -92,64 +112,85 @@ impl Comparison {
     {
         // After a linearizable read, the member has applied all that the first one had.
         requests::health(Some(&ask(Call::Health).await))?;
-        let reply = ask(Call::HashKv { revision: self.first.map_or(0, |of| of.request()) }).await;
-        match self.first {
-            Some(first) => first.counterpart(&reply),
-            None => Ok(Some(self.first.insert(requests::data_hash(Some(&reply), 0)?).hash)),
+        if let Some(first) = self.first {
+            return first.counterpart(&ask(Call::HashKv { revision: first.request() }).await);
         }
+        let reply = ask(Call::HashKv { revision: 0 }).await;
+        let first = requests::data_hash(Some(&reply), 0)?;
+        self.first = Some(first);
+        Ok(Some(first.hash))
     }
 
-    fn majority(&self) -> Option<&Option<u32>> {
-        let alike = |hash| self.hashes.values().filter(|other| *other == hash).count();
-        self.hashes.values().find(|of| 2 * alike(*of) > self.hashes.len() + self.missing.len())
+    /// Returns the entry of `hashes` that a majority has. The voters that were not compared count
+    /// too, because they might all have other data.
+    fn majority_hash(&self) -> Option<&Option<u32>> {
+        let needed = majority(self.hashes.len() + self.missing.len());
+        let voters_with =
+            |hash: &Option<u32>| self.hashes.values().filter(|other| *other == hash).count();
+        self.hashes.values().find(|hash| voters_with(hash) >= needed)
     }
 
     /// Returns a member's hash, if a majority of the voters has reported it.
     pub fn confirmed(&self, name: &str) -> Option<DataHash> {
-        let own = self.majority().filter(|hash| self.hashes.get(name) == Some(hash))?;
-        Some(DataHash { hash: (*own)?, ..self.first? })
+        let majority_hash = self.majority_hash()?;
+        if self.hashes.get(name) != Some(majority_hash) {
+            return None;
+        }
+        // A majority that lacks the revision confirms nothing.
+        let hash = (*majority_hash)?;
+        Some(DataHash { hash, ..self.first? })
     }
 
     /// Returns the members that are proven to differ from a majority.
     pub fn minority(&self) -> Vec<String> {
-        let others = self.hashes.iter().filter(|of| self.majority().is_some_and(|all| all != of.1));
-        others.map(|(name, _)| name.clone()).collect()
+        let Some(majority_hash) = self.majority_hash() else { return Vec::new() };
+        let differing = self.hashes.iter().filter(|(_, hash)| *hash != majority_hash);
+        differing.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns true if members other than the `ignored` differ from a majority or from each other.
     pub fn differs(&self, ignored: &[String]) -> bool {
-        let hashes = self.hashes.iter().filter(|(name, _)| !ignored.contains(name)).map(|of| of.1);
-        BTreeSet::from_iter(hashes.chain(self.majority())).len() > 1
+        let compared = self.hashes.iter().filter(|(name, _)| !ignored.contains(name));
+        let mut distinct: BTreeSet<&Option<u32>> = compared.map(|(_, hash)| hash).collect();
+        // Ignored members still count toward the majority. Otherwise a plan could discard the right
+        // data and keep the wrong one.
+        distinct.extend(self.majority_hash());
+        distinct.len() > 1
     }
 
     /// Describes a difference. `addrs` has the members' addresses in the state, by name.
     pub fn mismatch(&self, addrs: &BTreeMap<String, String>) -> WorldError {
-        let (revision, minority) = (self.first.map_or(0, |of| of.revision), self.minority());
+        let revision = self.first.map_or(0, |first| first.revision);
+        let minority = self.minority();
         if minority.is_empty() {
-            let all = Vec::from_iter(self.hashes.keys().cloned()).join(", ");
-            let detail = format!("At revision {revision}, {all} do not all have the same data.");
+            let names = self.hashes.keys().cloned().collect::<Vec<_>>().join(", ");
+            let detail = format!("At revision {revision}, {names} do not all have the same data.");
             return error::world(MISMATCH, detail, NO_MAJORITY);
         }
-        let (names, known) = (minority.join(", "), minority.iter().filter_map(|of| addrs.get(of)));
-        let command = match String::from_iter(
-            known.map(|of| format!(" -replace={}", sh::quote(of))),
-        ) {
-            flags if flags.is_empty() => ".".to_owned(),
-            flags => format!(
-                ". If the plan changes any other member, first stop etcd on {names}.\n  quorate apply{flags}"
-            ),
-        };
+        let names = minority.join(", ");
+        let replaceable = minority.iter().filter_map(|name| addrs.get(name));
+        let flags: String =
+            replaceable.map(|addr| format!(" -replace={}", sh::quote(addr))).collect();
+        let mut help = format!("Rebuild {names} from the majority.");
+        if !flags.is_empty() {
+            help += &format!(
+                " If the plan changes any other member, first stop etcd on {names}.\n  \
+                 quorate apply{flags}"
+            );
+        }
         let detail =
             format!("At revision {revision}, the data of {names} differs from the majority.");
-        error::world(MISMATCH, detail, &format!("Rebuild {names} from the majority{command}"))
+        error::world(MISMATCH, detail, &help)
     }
 
     /// Says which members were not compared, other than those that are known to be `down`.
     pub fn gaps(&self, down: &[String]) -> Option<String> {
         let missing = self.missing.iter().filter(|(name, _)| !down.contains(name));
-        let all = Vec::from_iter(missing.map(|(name, why)| format!("{name} {why}")));
-        (!all.is_empty())
-            .then(|| format!("Cannot compare the data of all members: {}.", all.join("; ")))
+        let reasons: Vec<String> = missing.map(|(name, why)| format!("{name} {why}")).collect();
+        if reasons.is_empty() {
+            return None;
+        }
+        Some(format!("Cannot compare the data of all members: {}.", reasons.join("; ")))
     }
 }
 
@@ -163,8 +204,8 @@ mod tests {
     /// Compares the members a, b, c and so on. A digit is a hash, `-` is down, `c` has compacted,
     /// and `f` lacks the revision.
     async fn compare(members: &str, stopped: Option<(&str, u32)>) -> Comparison {
-        let voters =
-            Vec::from_iter(('a'..).zip(members.chars()).map(|(a, b)| (a.into(), b.into())));
+        let voters: Vec<(String, String)> =
+            ('a'..).zip(members.chars()).map(|(name, url)| (name.into(), url.into())).collect();
         let logged = |hash| DataHash { hash, revision: 7, compact_revision: 2 };
         let ask = async |call, url: String| match (&*url, call) {
             ("-", _) => Reply::Absent,
@@ -201,11 +242,17 @@ mod tests {
             ("1-2", Some(("b", 1)), true, "c", true),
             ("1-1", Some(("b", 2)), true, "b", true),
         ] {
-            let all = compare(members, stopped).await;
-            let found = (all.differs(&[]), all.minority().concat(), all.confirmed("a").is_some());
+            let comparison = compare(members, stopped).await;
+            let found = (
+                comparison.differs(&[]),
+                comparison.minority().concat(),
+                comparison.confirmed("a").is_some(),
+            );
             assert_eq!(found, (differs, minority.to_owned(), confirms_a), "{members}");
         }
-        let all = compare("112", None).await;
-        assert!(all.differs(&["a".into(), "b".into()]) && !all.differs(&["c".into()]));
+        let comparison = compare("112", None).await;
+        assert!(
+            comparison.differs(&["a".into(), "b".into()]) && !comparison.differs(&["c".into()])
+        );
     }
 }

@@ -67,6 +67,7 @@ pub(crate) enum Change {
     /// on restart. Those can include etcd 3.4 health checks, which crash 3.6 (etcd issue 20809).
     /// etcd snapshots after `total` entries, and each alarm list request appends a harmless one.
     /// This step appends `entries` of them, after the `written` ones of earlier steps.
+    /// The rejected alternative is a second rolling restart.
     WriteSnapshots {
         entries: usize,
         written: usize,
@@ -86,6 +87,7 @@ pub(crate) enum Change {
     },
     /// Disarms the alarms that were raised for no current member. etcd stores alarms in the
     /// database, so a restored cluster inherits those of the snapshot, with the old member IDs.
+    /// They no longer apply: those members are gone, and all restored members have the same data.
     DisarmInheritedAlarms,
 }
 
@@ -100,7 +102,8 @@ pub(crate) struct ChangeRequest {
 impl Endpoints {
     /// Returns the step that performs a change.
     pub fn step(&self, change: Change) -> Step {
-        let (endpoints, credentials) = (self.urls.clone(), self.credentials.clone());
+        let endpoints = self.urls.clone();
+        let credentials = self.credentials.clone();
         let what = change.to_string();
         let request = json!(ChangeRequest { change, endpoints, credentials });
         Step::on(&self.host, Op::Call { request, what })
@@ -153,8 +156,9 @@ impl fmt::Display for Change {
                 write!(f, "force a Raft snapshot ({} of {total} entries)", written + entries)
             }
             Change::CompareData(task) => match &task.snapshot {
-                Some(to) => {
-                    write!(f, "compare the members' data, and save a snapshot in {}", to.directory)
+                Some(snapshot) => {
+                    let directory = &snapshot.directory;
+                    write!(f, "compare the members' data, and save a snapshot in {directory}")
                 }
                 None => f.write_str("compare the members' data"),
             },
@@ -174,21 +178,20 @@ impl fmt::Display for Change {
 impl Change {
     /// Returns the change that removes a listed member.
     pub(crate) fn remove(member: &Member) -> Change {
-        let (id, peer_url) = (member.id.to_string(), member.peer_url.to_string());
+        let id = member.id.to_string();
+        let peer_url = member.peer_url.to_string();
         // A member without a name is identified by its ID.
-        match member.is_abandoned && *member.name == *member.id {
-            true => Change::RemoveUnstarted { id, peer_url },
-            false => {
-                let id = Some(id).filter(|id| !id.is_empty());
-                Change::Remove { member: member.name.to_string(), id, peer_url }
-            }
+        let is_unnamed = *member.name == *member.id;
+        if member.is_abandoned && is_unnamed {
+            return Change::RemoveUnstarted { id, peer_url };
         }
+        let id = if id.is_empty() { None } else { Some(id) };
+        Change::Remove { member: member.name.to_string(), id, peer_url }
     }
 
     /// Returns the change that promotes a listed learner.
     pub(crate) fn promote(learner: &Member) -> Change {
-        let (member, peer_url) = (learner.name.to_string(), learner.peer_url.to_string());
-        Change::Promote { member, peer_url }
+        Change::Promote { member: learner.name.to_string(), peer_url: learner.peer_url.to_string() }
     }
 
     /// Returns how long to retry. etcd rejects changes for a few seconds after a member starts, and
@@ -204,18 +207,18 @@ impl Change {
 
     /// Returns true if the change needs the status of every member, not just of one.
     pub(crate) fn needs_all_statuses(&self, members: &[ListedMember], status: &Status) -> bool {
-        if let Change::MoveLeader { member } = self {
-            return named(members, member)
-                .is_some_and(|own| Some(&own.id) == status.leader.as_ref());
-        }
-        matches!(
-            self,
+        match self {
+            // Only a leader needs a successor, which is chosen by the others' statuses.
+            Change::MoveLeader { member } => {
+                named(members, member).is_some_and(|listed| is_leader(listed, status))
+            }
             Change::EnableDowngrade { .. }
-                | Change::CancelDowngrade
-                | Change::WriteSnapshots { .. }
-                | Change::Defragment { .. }
-                | Change::ClearNoSpace { .. }
-        )
+            | Change::CancelDowngrade
+            | Change::WriteSnapshots { .. }
+            | Change::Defragment { .. }
+            | Change::ClearNoSpace { .. } => true,
+            _ => false,
+        }
     }
 
     /// Returns the timeout for one request. Rewriting a database of several gigabytes takes
@@ -229,64 +232,38 @@ impl Change {
 
     /// Returns the next action for the current membership. The first status is from the member that
     /// returned the list.
-    pub(crate) fn next(&self, members: &[ListedMember], all: &[Status]) -> Next {
-        let Some(status) = all.first() else { return not_yet("no member is reachable") };
+    pub(crate) fn next(&self, members: &[ListedMember], statuses: &[Status]) -> Next {
+        let Some(status) = statuses.first() else { return not_yet("no member is reachable") };
         match self {
-            Change::EnableDowngrade { to } => enable_downgrade(to, members, all),
-            Change::CancelDowngrade => cancel_downgrade(members, all),
+            Change::EnableDowngrade { to } => enable_downgrade(to, members, statuses),
+            Change::CancelDowngrade => cancel_downgrade(members, statuses),
             Change::PersistVoters => persist_voters(members, status),
             // The client runs these by itself.
             Change::CompareData(_) | Change::CheckV2Store(_) => Next::Done,
-            Change::WriteSnapshots { entries, .. } => write_snapshots(*entries, members, all),
+            Change::WriteSnapshots { entries, .. } => write_snapshots(*entries, members, statuses),
             Change::Compact => compact(members, status),
-            Change::Defragment { member } => defragment(member, members, all),
-            Change::ClearNoSpace { quota } => clear_alarm(*quota, members, all),
+            Change::Defragment { member } => defragment(member, members, statuses),
+            Change::ClearNoSpace { quota } => clear_alarm(*quota, members, statuses),
             Change::DisarmInheritedAlarms => disarm_inherited(members, status),
-            Change::MoveLeader { member } => move_leader(member, members, all),
-            Change::AddLearner { peer_url, others, .. } => add(peer_url, others, members, status),
-            Change::Promote { member, peer_url } => match at(members, peer_url) {
-                Some(found) if !found.is_learner => Next::Done,
-                Some(found) => {
-                    let id = numeric_id(&found.id);
-                    send(members, status, Rpc::MemberPromote(pb::MemberPromoteRequest { id }))
-                }
-                None => Next::Refused(format!("{member} at {peer_url} is not in the member list")),
-            },
-            Change::Remove { member, id, peer_url } => {
-                let found = match id {
-                    Some(id) => members.iter().find(|found| *found.id == **id),
-                    None => at(members, peer_url).or_else(|| named(members, member)),
-                };
-                let is_approved = |found: &ListedMember| {
-                    id.is_none()
-                        || found.peer_url() == peer_url
-                            && (found.name == *member || found.name.is_empty())
-                };
-                found.map_or(Next::Done, |found| match is_approved(found) {
-                    true => send(members, status, removal(found)),
-                    false => Next::Refused(format!(
-                        "the ID {} belongs to {} at {}, not to {member} at {peer_url}",
-                        found.id,
-                        found.name,
-                        found.peer_url()
-                    )),
-                })
+            Change::MoveLeader { member } => move_leader(member, members, statuses),
+            Change::AddLearner { peer_url, others, .. } => {
+                add_learner(peer_url, others, members, status)
+            }
+            Change::Promote { member, peer_url } => {
+                promote_learner(member, peer_url, members, status)
+            }
+            Change::Remove { member, id: Some(id), peer_url } => {
+                remove_by_id(id, member, peer_url, members, status)
+            }
+            Change::Remove { member, id: None, peer_url } => {
+                remove_by_url_or_name(member, peer_url, members, status)
             }
             Change::RemoveUnstarted { id, peer_url } => {
-                match members.iter().find(|found| *found.id == **id) {
-                    None => Next::Done,
-                    Some(found) if found.name.is_empty() => send(members, status, removal(found)),
-                    Some(found) => Next::Refused(format!(
-                        "{id} at {peer_url} has started as {} since the plan was created",
-                        found.name
-                    )),
-                }
+                remove_unstarted(id, peer_url, members, status)
             }
-            Change::SetPeerUrl { member, peer_url } => match named(members, member) {
-                Some(found) if found.peer_url() == peer_url => Next::Done,
-                Some(found) => send(members, status, update(found, vec![peer_url.clone()])),
-                None => Next::Refused(format!("{member} is not in the member list")),
-            },
+            Change::SetPeerUrl { member, peer_url } => {
+                set_peer_url(member, peer_url, members, status)
+            }
         }
     }
 }
@@ -295,8 +272,17 @@ pub(crate) fn not_yet(why: &str) -> Next {
     Next::NotYet(why.to_owned())
 }
 
-fn at<'m>(members: &'m [ListedMember], peer_url: &str) -> Option<&'m ListedMember> {
+fn with_peer_url<'m>(members: &'m [ListedMember], peer_url: &str) -> Option<&'m ListedMember> {
     members.iter().find(|member| member.peer_url() == peer_url)
+}
+
+fn with_id<'m>(members: &'m [ListedMember], id: &str) -> Option<&'m ListedMember> {
+    members.iter().find(|member| *member.id == *id)
+}
+
+/// Returns true if `status` names this member as the leader.
+fn is_leader(member: &ListedMember, status: &Status) -> bool {
+    status.leader.as_ref() == Some(&member.id)
 }
 
 pub(crate) fn named<'m>(members: &'m [ListedMember], name: &str) -> Option<&'m ListedMember> {
@@ -310,7 +296,7 @@ pub(crate) fn at_leader(
     status: &Status,
     next: impl FnOnce(&ListedMember, String) -> Next,
 ) -> Next {
-    match members.iter().find(|member| Some(&member.id) == status.leader.as_ref()) {
+    match members.iter().find(|member| is_leader(member, status)) {
         Some(leader) => next(leader, leader.client_url().to_owned()),
         None => not_yet("the cluster has no leader"),
     }
@@ -334,39 +320,41 @@ fn update(member: &ListedMember, peer_ur_ls: Vec<String>) -> Rpc {
     Rpc::MemberUpdate(pb::MemberUpdateRequest { id: numeric_id(&member.id), peer_ur_ls })
 }
 
-/// Transfers leadership to a healthy follower. etcd accepts no writes while it waits for a
+/// Transfers leadership to a voter that is up. etcd accepts no writes while it waits for a
 /// transferee that is down (go.etcd.io/raft: raft.go, `leadTransferee`).
-fn move_leader(member: &str, members: &[ListedMember], all: &[Status]) -> Next {
-    let follows = |other: &ListedMember| {
-        all.iter().any(|status| status.header.member_id == other.id && status.leader.is_some())
+fn move_leader(member: &str, members: &[ListedMember], statuses: &[Status]) -> Next {
+    let is_up = |voter: &ListedMember| {
+        statuses.iter().any(|status| status.header.member_id == voter.id && status.leader.is_some())
     };
-    at_leader(members, &all[0], |leader, endpoint| {
-        let can_lead =
-            |other: &&ListedMember| other.id != leader.id && !other.is_learner && follows(other);
-        match members.iter().find(can_lead) {
-            Some(successor) if leader.name == member => {
-                let request = pb::MoveLeaderRequest { target_id: numeric_id(&successor.id) };
-                Next::Send { endpoint, rpc: Rpc::MoveLeader(request) }
-            }
-            // Another member is the leader, or no member can take over.
-            _ => Next::Done,
+    at_leader(members, &statuses[0], |leader, endpoint| {
+        if leader.name != member {
+            return Next::Done;
         }
+        let mut followers =
+            members.iter().filter(|other| other.id != leader.id && !other.is_learner);
+        let Some(successor) = followers.find(|follower| is_up(follower)) else {
+            // No member can take over, so waiting would not help.
+            return Next::Done;
+        };
+        let request = pb::MoveLeaderRequest { target_id: numeric_id(&successor.id) };
+        Next::Send { endpoint, rpc: Rpc::MoveLeader(request) }
     })
 }
 
 /// Enables a downgrade. A member can start with the previous minor version only after the storage
 /// is migrated (etcd: server/etcdserver/version/downgrade.go). If a member already runs that
 /// version, the cluster was either never upgraded or is already downgraded.
-fn enable_downgrade(to: &str, members: &[ListedMember], all: &[Status]) -> Next {
+fn enable_downgrade(to: &str, members: &[ListedMember], statuses: &[Status]) -> Next {
     let is_target = |version: &str| version.starts_with(&format!("{to}."));
-    if all.iter().any(|status| is_target(&status.version)) {
+    if statuses.iter().any(|status| is_target(&status.version)) {
         return Next::Done;
     }
-    if all.len() < members.len() {
+    // The storage of a member that does not respond may not be migrated.
+    if statuses.len() < members.len() {
         return not_yet("not all members are reachable");
     }
-    let is_migrated = all.iter().all(|status| is_target(&status.storage_version));
-    let is_enabled = all.iter().any(|status| status.downgrade().is_some());
+    let is_migrated = statuses.iter().all(|status| is_target(&status.storage_version));
+    let is_enabled = statuses.iter().any(|status| status.downgrade().is_some());
     match (is_migrated, is_enabled) {
         (true, true) => return Next::Done,
         (false, true) => return not_yet("the members are still migrating their storage"),
@@ -374,27 +362,42 @@ fn enable_downgrade(to: &str, members: &[ListedMember], all: &[Status]) -> Next 
         (true, false) => return not_yet("the cluster is still being upgraded"),
         (false, false) => {}
     }
-    let (action, version) = (DowngradeAction::Enable.into(), format!("{to}.0"));
-    send(members, &all[0], Rpc::Downgrade(pb::DowngradeRequest { action, version }))
+    let request =
+        pb::DowngradeRequest { action: DowngradeAction::Enable.into(), version: format!("{to}.0") };
+    send(members, &statuses[0], Rpc::Downgrade(request))
 }
 
 /// Cancels a downgrade through a voter that reports it, which etcd 3.5 does not.
-fn cancel_downgrade(members: &[ListedMember], all: &[Status]) -> Next {
-    let reports = |member: &&ListedMember| {
-        let own = all.iter().find(|status| status.header.member_id == member.id);
-        own.is_some_and(|own| own.leader.is_some() && own.downgrade().is_some())
-    };
-    let (action, version) = (DowngradeAction::Cancel.into(), String::new());
-    let rpc = Rpc::Downgrade(pb::DowngradeRequest { action, version });
-    let voter = members.iter().filter(|member| !member.is_learner).find(reports);
-    let is_off = |status: &Status| status.leader.is_some() && status.downgrade().is_none();
-    let has_all_voters = all.len() >= members.iter().filter(|member| !member.is_learner).count();
-    let is_known = has_all_voters || all.iter().any(|status| !status.storage_version.is_empty());
-    match voter {
-        Some(voter) => Next::Send { endpoint: voter.client_url().to_owned(), rpc },
-        None if is_known && all.iter().all(is_off) => Next::Done,
-        None => not_yet("no voting member that knows the downgrade status has a leader"),
+fn cancel_downgrade(members: &[ListedMember], statuses: &[Status]) -> Next {
+    let voters: Vec<&ListedMember> = members.iter().filter(|member| !member.is_learner).collect();
+    for voter in &voters {
+        let Some(status) = statuses.iter().find(|status| status.header.member_id == voter.id)
+        else {
+            continue;
+        };
+        if status.leader.is_some() && status.downgrade().is_some() {
+            let request = pb::DowngradeRequest {
+                action: DowngradeAction::Cancel.into(),
+                version: String::new(),
+            };
+            return Next::Send {
+                endpoint: voter.client_url().to_owned(),
+                rpc: Rpc::Downgrade(request),
+            };
+        }
     }
+    // If only etcd 3.5 members respond, a voter that does not may be the one to report the mode.
+    // Only etcd 3.6 and later have a storage version.
+    let has_all_voters = statuses.len() >= voters.len();
+    let any_can_report_mode = statuses.iter().any(|status| !status.storage_version.is_empty());
+    let is_mode_known = has_all_voters || any_can_report_mode;
+    // A member without a leader may not have learned that the mode was enabled.
+    let is_off_everywhere =
+        statuses.iter().all(|status| status.leader.is_some() && status.downgrade().is_none());
+    if is_mode_known && is_off_everywhere {
+        return Next::Done;
+    }
+    not_yet("no voting member that knows the downgrade status has a leader")
 }
 
 /// Sends a no-op update for each voter. Learners are skipped, because an update can promote them
@@ -405,35 +408,111 @@ fn persist_voters(members: &[ListedMember], status: &Status) -> Next {
 }
 
 /// Does nothing unless all members run etcd 3.5. One that is down applies the entries later.
-fn write_snapshots(entries: usize, members: &[ListedMember], all: &[Status]) -> Next {
-    if all.iter().any(|status| !status.version.starts_with("3.5.")) {
+fn write_snapshots(entries: usize, members: &[ListedMember], statuses: &[Status]) -> Next {
+    if statuses.iter().any(|status| !status.version.starts_with("3.5.")) {
         return Next::Done;
     }
     let list = pb::AlarmRequest { action: AlarmAction::Get.into(), ..Default::default() };
-    let (rpc, times) = (Rpc::Alarm(list), entries + 1);
-    at_leader(members, &all[0], |_, endpoint| Next::Repeat { endpoint, rpc, times })
+    let rpc = Rpc::Alarm(list);
+    let times = entries + 1;
+    at_leader(members, &statuses[0], |_, endpoint| Next::Repeat { endpoint, rpc, times })
 }
 
-fn add(
+/// Adds a learner, provided the other members have exactly the peer URLs in `planned_others`.
+fn add_learner(
     peer_url: &str,
-    others: &BTreeSet<String>,
+    planned_others: &BTreeSet<String>,
     members: &[ListedMember],
     status: &Status,
 ) -> Next {
-    let known = members.iter().map(|member| member.peer_url().to_owned());
-    let known: BTreeSet<String> = known.filter(|url| url != peer_url).collect();
-    if known != *others {
-        let known: Vec<String> = known.into_iter().collect();
+    let listed_urls = members.iter().map(|member| member.peer_url().to_owned());
+    let listed_others: BTreeSet<String> = listed_urls.filter(|url| url != peer_url).collect();
+    // The plan has fixed the learner's `initial-cluster`, and etcd exits if that does not match the
+    // member list.
+    if listed_others != *planned_others {
+        let urls: Vec<String> = listed_others.into_iter().collect();
         return Next::Refused(format!(
             "the membership changed since the plan was created; the peer URLs are now {}",
-            known.join(", ")
+            urls.join(", ")
         ));
     }
-    if at(members, peer_url).is_some() {
+    if with_peer_url(members, peer_url).is_some() {
         return Next::Done;
     }
     let learner = pb::MemberAddRequest { peer_ur_ls: vec![peer_url.to_owned()], is_learner: true };
     send(members, status, Rpc::MemberAdd(learner))
+}
+
+/// Promotes a learner. It is found by its URL, because it has no name before its first start.
+fn promote_learner(name: &str, peer_url: &str, members: &[ListedMember], status: &Status) -> Next {
+    let Some(listed) = with_peer_url(members, peer_url) else {
+        return Next::Refused(format!("{name} at {peer_url} is not in the member list"));
+    };
+    if !listed.is_learner {
+        return Next::Done;
+    }
+    let request = pb::MemberPromoteRequest { id: numeric_id(&listed.id) };
+    send(members, status, Rpc::MemberPromote(request))
+}
+
+/// Removes the member with this ID. A replacement that has joined since has another ID, and stays.
+fn remove_by_id(
+    id: &str,
+    name: &str,
+    peer_url: &str,
+    members: &[ListedMember],
+    status: &Status,
+) -> Next {
+    let Some(listed) = with_id(members, id) else { return Next::Done };
+    // The operator approved a name and a URL. With a wrong ID, another member would be removed in
+    // that member's place. A member has no name before its first start.
+    let has_approved_url = listed.peer_url() == peer_url;
+    let has_approved_name = listed.name == name || listed.name.is_empty();
+    if has_approved_url && has_approved_name {
+        return send(members, status, removal(listed));
+    }
+    Next::Refused(format!(
+        "the ID {} belongs to {} at {}, not to {name} at {peer_url}",
+        listed.id,
+        listed.name,
+        listed.peer_url()
+    ))
+}
+
+/// Removes a member whose ID was unknown when the plan was created.
+fn remove_by_url_or_name(
+    name: &str,
+    peer_url: &str,
+    members: &[ListedMember],
+    status: &Status,
+) -> Next {
+    match with_peer_url(members, peer_url).or_else(|| named(members, name)) {
+        Some(listed) => send(members, status, removal(listed)),
+        None => Next::Done,
+    }
+}
+
+fn remove_unstarted(id: &str, peer_url: &str, members: &[ListedMember], status: &Status) -> Next {
+    let Some(listed) = with_id(members, id) else { return Next::Done };
+    // The operator approved the removal of an unused entry, not of a member that runs.
+    let has_started = !listed.name.is_empty();
+    if has_started {
+        return Next::Refused(format!(
+            "{id} at {peer_url} has started as {} since the plan was created",
+            listed.name
+        ));
+    }
+    send(members, status, removal(listed))
+}
+
+fn set_peer_url(name: &str, peer_url: &str, members: &[ListedMember], status: &Status) -> Next {
+    let Some(listed) = named(members, name) else {
+        return Next::Refused(format!("{name} is not in the member list"));
+    };
+    if listed.peer_url() == peer_url {
+        return Next::Done;
+    }
+    send(members, status, update(listed, vec![peer_url.to_owned()]))
 }
 
 /// Compacts the history up to the revision in `status`.
@@ -442,32 +521,38 @@ pub(crate) fn compact(members: &[ListedMember], status: &Status) -> Next {
     finish(members, status, vec![Rpc::Compact(pb::CompactionRequest { revision, physical: true })])
 }
 
-/// Defragments a member, but only while all members are healthy.
-pub(crate) fn defragment(member: &str, members: &[ListedMember], all: &[Status]) -> Next {
-    if all.len() < members.len() || all.iter().any(|status| status.leader.is_none()) {
+/// Defragments a member, but only while all members are up. It serves no requests in the meantime,
+/// so quorum must not depend on it.
+pub(crate) fn defragment(member: &str, members: &[ListedMember], statuses: &[Status]) -> Next {
+    let all_respond = statuses.len() >= members.len();
+    let are_all_up = all_respond && statuses.iter().all(|status| status.leader.is_some());
+    if !are_all_up {
         return not_yet("not all members are healthy");
     }
     match named(members, member) {
-        Some(found) => {
-            Next::Finish { endpoint: found.client_url().to_owned(), rpcs: vec![Rpc::Defragment] }
+        Some(listed) => {
+            Next::Finish { endpoint: listed.client_url().to_owned(), rpcs: vec![Rpc::Defragment] }
         }
         None => Next::Refused(format!("{member} is not in the member list")),
     }
 }
 
 /// Disarms NOSPACE for every member that raised it, including members removed since.
-pub(crate) fn clear_alarm(quota: u64, members: &[ListedMember], all: &[Status]) -> Next {
-    if let Some(large) = all.iter().map(|status| status.db_size).max().filter(|size| *size >= quota)
+pub(crate) fn clear_alarm(quota: u64, members: &[ListedMember], statuses: &[Status]) -> Next {
+    // The next write would raise the alarm again.
+    let largest = statuses.iter().map(|status| status.db_size).max();
+    if let Some(largest) = largest
+        && largest >= quota
     {
         return Next::Refused(format!(
             "a database is still {} MB, and the quota is {} MB",
-            large / 1_000_000,
+            largest / 1_000_000,
             quota / 1_000_000
         ));
     }
-    let raised: BTreeSet<_> = all.iter().flat_map(Status::raised_alarms).collect();
+    let raised: BTreeSet<_> = statuses.iter().flat_map(Status::raised_alarms).collect();
     let raised = raised.into_iter().filter(|(_, alarm)| *alarm == Alarm::NoSpace);
-    finish(members, &all[0], raised.map(|(id, alarm)| alarm.disarm(id)).collect())
+    finish(members, &statuses[0], raised.map(|(id, alarm)| alarm.disarm(id)).collect())
 }
 
 fn disarm_inherited(members: &[ListedMember], status: &Status) -> Next {
@@ -512,7 +597,8 @@ mod tests {
     fn changes_are_idempotent() {
         let members =
             [listed("a", "infra0", false), listed("b", "infra1", false), listed("c", "new", true)];
-        let (member, peer_url) = ("new".to_owned(), "https://new:2380".to_owned());
+        let member = "new".to_owned();
+        let peer_url = "https://new:2380".to_owned();
         let urls = |names: &[&str]| names.iter().map(|n| format!("https://{n}:2380")).collect();
         let add = |others: &[&str]| Change::AddLearner {
             member: member.clone(),
@@ -565,33 +651,39 @@ mod tests {
             ),
         ];
         for (change, expected) in table {
-            let mut all = [status("a"), status("a")];
-            all[1].header.member_id = "b".into();
-            assert_eq!(path(&change.next(&members, &all)), expected, "{change}");
+            let mut statuses = [status("a"), status("a")];
+            statuses[1].header.member_id = "b".into();
+            assert_eq!(path(&change.next(&members, &statuses)), expected, "{change}");
         }
     }
 
     #[test]
     fn downgrade_waits_for_all_members() {
         let members = [listed("a", "infra0", false), listed("b", "infra1", false)];
-        let at = |version: &str, storage: &str, to: &str| Status {
+        let reporting = |version: &str, storage: &str, to: &str| Status {
             version: version.into(),
             storage_version: storage.into(),
             downgrade_info: pb::DowngradeInfo { target_version: to.into() },
             ..status("a")
         };
         let change = Change::EnableDowngrade { to: "3.6".into() };
-        for (all, expected) in [
-            (vec![at("3.7.4", "3.7.0", ""), at("3.7.4", "3.7.0", "")], "Downgrade"),
-            (vec![at("3.7.4", "3.7.0", "3.6.0"), at("3.7.4", "3.6.0", "3.6.0")], "not yet"),
-            (vec![at("3.7.4", "3.6.0", "3.6.0"), at("3.7.4", "3.6.0", "3.6.0")], "done"),
+        for (statuses, expected) in [
+            (vec![reporting("3.7.4", "3.7.0", ""), reporting("3.7.4", "3.7.0", "")], "Downgrade"),
+            (
+                vec![reporting("3.7.4", "3.7.0", "3.6.0"), reporting("3.7.4", "3.6.0", "3.6.0")],
+                "not yet",
+            ),
+            (
+                vec![reporting("3.7.4", "3.6.0", "3.6.0"), reporting("3.7.4", "3.6.0", "3.6.0")],
+                "done",
+            ),
             // The members have just been upgraded.
-            (vec![at("3.7.4", "3.6.0", ""), at("3.7.4", "3.6.0", "")], "not yet"),
+            (vec![reporting("3.7.4", "3.6.0", ""), reporting("3.7.4", "3.6.0", "")], "not yet"),
             // Only this member was upgraded to 3.7.
-            (vec![at("3.7.4", "3.6.0", ""), at("3.6.17", "3.6.0", "")], "done"),
-            (vec![at("3.7.4", "3.7.0", "")], "not yet"),
+            (vec![reporting("3.7.4", "3.6.0", ""), reporting("3.6.17", "3.6.0", "")], "done"),
+            (vec![reporting("3.7.4", "3.7.0", "")], "not yet"),
         ] {
-            assert_eq!(path(&change.next(&members, &all)), expected, "{all:?}");
+            assert_eq!(path(&change.next(&members, &statuses)), expected, "{statuses:?}");
         }
     }
 

@@ -48,8 +48,8 @@ impl Metrics {
 
 /// The value of a label in `To="a",le="0.1"}`.
 fn labeled<'l>(labels: &'l str, label: &str) -> Option<&'l str> {
-    let mut each = labels.trim_end_matches('}').split(',');
-    each.find_map(|one| one.strip_prefix(label)?.strip_prefix("=\"")?.strip_suffix('"'))
+    let mut pairs = labels.trim_end_matches('}').split(',');
+    pairs.find_map(|pair| pair.strip_prefix(label)?.strip_prefix("=\"")?.strip_suffix('"'))
 }
 
 impl Period<'_> {
@@ -75,17 +75,22 @@ impl Period<'_> {
 
     /// Returns a histogram metric, optionally filtered by a label.
     pub fn histogram(&self, metric: &str, label: Option<(&str, &str)>) -> Histogram {
-        let name = format!("{metric}_bucket{{");
-        let buckets =
-            self.now.0.range(name.clone()..).take_while(|(key, _)| key.starts_with(&name));
-        let buckets = buckets.filter(|(key, _)| {
-            label.is_none_or(|(label, value)| labeled(&key[name.len()..], label) == Some(value))
-        });
-        let bucket = |(key, _): (&String, &f64)| {
-            Some((labeled(&key[name.len()..], "le")?.parse().ok()?, self.count(key)))
-        };
-        let mut buckets: Vec<(f64, f64)> = buckets.filter_map(bucket).collect();
-        buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let prefix = format!("{metric}_bucket{{");
+        let Metrics(series) = self.now;
+        let mut buckets: Vec<(f64, f64)> = Vec::new();
+        // The keys are sorted, so those with the prefix are adjacent.
+        for (key, _) in series.range(prefix.clone()..) {
+            let Some(labels) = key.strip_prefix(&prefix) else { break };
+            if let Some((label, wanted)) = label
+                && labeled(labels, label) != Some(wanted)
+            {
+                continue;
+            }
+            if let Some(bound) = labeled(labels, "le").and_then(|bound| bound.parse().ok()) {
+                buckets.push((bound, self.count(key)));
+            }
+        }
+        buckets.sort_by(|(bound, _), (other_bound, _)| bound.total_cmp(other_bound));
         Histogram { buckets }
     }
 }
@@ -121,7 +126,8 @@ mod tests {
 
     #[test]
     fn period_starts_at_process_start_or_earlier_scrape() {
-        let (before, now) = (metrics(7, [90, 97, 100, 100]), metrics(7, [90, 97, 199, 200]));
+        let before = metrics(7, [90, 97, 100, 100]);
+        let now = metrics(7, [90, 97, 199, 200]);
         let whole = Period { now: &now, before: None };
         let last = Period { now: &now, before: Some(&before) };
         assert_eq!((whole.count("x_total"), last.count("x_total")), (200.0, 100.0));

@@ -179,8 +179,8 @@ impl Credentials {
 
     /// Builds a request from `host` to the member at `endpoint`.
     pub fn ask(&self, host: &Host, call: Call, endpoint: &str) -> Ask {
-        let (endpoint, credentials) = (endpoint.to_owned(), self.clone());
-        let request = json!(Request { call, endpoint, credentials });
+        let request =
+            json!(Request { call, endpoint: endpoint.to_owned(), credentials: self.clone() });
         Ask { host: host.clone(), query: Query::Api { request } }
     }
 }

@@ -1,7 +1,7 @@
 //! What a member reports about itself, as probes, checks, waits and `adopt` all read it.
 
 use quorate_engine::quorum::MemberView;
-use quorate_engine::world::{Op, Query, Reply, Step};
+use quorate_engine::world::{Host, Op, Query, Reply, Step};
 use serde::Deserialize as _;
 
 use super::requests::{self, Call, MemberList, NO_LEADER, Request, Status};
@@ -34,7 +34,10 @@ impl Response {
 
     /// Checks that the member is healthy: it has a leader, and serves a linearizable read.
     pub fn health(&self) -> Result<(), String> {
-        self.status.as_ref()?.leader.as_ref().ok_or(NO_LEADER)?;
+        let status = self.status.as_ref()?;
+        if status.leader.is_none() {
+            return Err(NO_LEADER.to_owned());
+        }
         requests::health(Some(&self.read_reply))
     }
 
@@ -68,17 +71,50 @@ pub(crate) struct Poll<'r> {
     pub lacks_file: bool,
 }
 
+/// A request to etcd, the host that sent it, and its reply.
+struct AnsweredCall<'h, 'r> {
+    request: Request,
+    host: &'h Host,
+    reply: &'r Reply,
+}
+
+impl AnsweredCall<'_, '_> {
+    /// Combines the replies that this call's member gave to this call's host.
+    fn response_of_member(&self, calls: &[Self]) -> Response {
+        Response::of(|wanted| {
+            for other in calls {
+                let is_same_route =
+                    other.request.endpoint == self.request.endpoint && other.host == self.host;
+                // A response has one member list, whether it is linearizable or not.
+                let call = match other.request.call {
+                    Call::Members => Call::LocalMembers,
+                    call => call,
+                };
+                if is_same_route && call == wanted {
+                    return other.reply.clone();
+                }
+            }
+            Reply::Absent
+        })
+    }
+}
+
 impl<'r> Poll<'r> {
     pub fn of(step: &Step, replies: &'r [Reply]) -> Poll<'r> {
-        let (mut poll, mut calls) = (Poll::default(), Vec::new());
+        let mut poll = Poll::default();
+        let mut calls = Vec::new();
         let Op::Await { asks, .. } = &step.op else { return poll };
         for (ask, reply) in asks.iter().zip(replies) {
             match (&ask.query, reply) {
                 (Query::Api { request }, _) => {
-                    calls.extend(Request::deserialize(request).map(|of| (of, &ask.host, reply)))
+                    if let Ok(request) = Request::deserialize(request) {
+                        calls.push(AnsweredCall { request, host: &ask.host, reply });
+                    }
                 }
                 (Query::Http { .. }, _) => poll.metrics.push(reply),
-                (Query::MissingMount { .. }, Reply::Value(of)) => poll.missing_mount = of.as_str(),
+                (Query::MissingMount { .. }, Reply::Value(mount)) => {
+                    poll.missing_mount = mount.as_str()
+                }
                 (Query::Unmet(_), Reply::Value(why)) => {
                     poll.peer_failures.extend(why.as_str().map(|why| format!("{} {why}", ask.host)))
                 }
@@ -88,14 +124,10 @@ impl<'r> Poll<'r> {
                 _ => {}
             }
         }
-        for (Request { call, endpoint, .. }, host, reply) in &calls {
-            let reply_to = |call| {
-                let local = |of| if of == Call::Members { Call::LocalMembers } else { of };
-                let mut own = calls.iter().filter(|of| of.0.endpoint == *endpoint && of.1 == *host);
-                own.find(|of| local(of.0.call) == call).map_or(Reply::Absent, |of| of.2.clone())
-            };
+        for answered in &calls {
+            let AnsweredCall { request: Request { call, endpoint, .. }, host, reply } = answered;
             match (call, requests::success_body(reply)) {
-                (Call::Status, _) => poll.members.push(Response::of(reply_to)),
+                (Call::Status, _) => poll.members.push(answered.response_of_member(&calls)),
                 (Call::Metrics, _) => poll.metrics.push(reply),
                 (Call::PeerProbe, Err(why)) if **reply != Reply::Absent => {
                     poll.peer_failures.push(format!("{host} cannot connect to {endpoint}: {why}"))

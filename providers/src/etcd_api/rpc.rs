@@ -1,4 +1,7 @@
 //! The gRPC methods that Quorate calls, as defined in etcd's `api/etcdserverpb/rpc.proto`.
+//!
+//! The prost code is generated from an excerpt of that file and checked in, so that the build needs
+//! no `protoc`.
 
 use prost::Message as _;
 
@@ -25,26 +28,39 @@ pub(crate) enum Rpc {
 
 impl Rpc {
     /// Tests for the role `root`. etcd checks it first, and then rejects the future revision
-    /// without reading any data. The request needs no quorum.
+    /// without reading any data. The request needs no quorum and writes nothing, whereas `UserGet`
+    /// and `AuthStatus` go through Raft.
     pub const PERMISSIONS: Rpc = Rpc::HashKv(pb::HashKvRequest { revision: i64::MAX });
 
     /// Returns the path of the method and the encoded request.
     pub fn encode(&self) -> (&'static str, Vec<u8>) {
         match self {
-            Rpc::Range(it) => ("/etcdserverpb.KV/Range", it.encode_to_vec()),
-            Rpc::Compact(it) => ("/etcdserverpb.KV/Compact", it.encode_to_vec()),
-            Rpc::MemberAdd(it) => ("/etcdserverpb.Cluster/MemberAdd", it.encode_to_vec()),
-            Rpc::MemberRemove(it) => ("/etcdserverpb.Cluster/MemberRemove", it.encode_to_vec()),
-            Rpc::MemberUpdate(it) => ("/etcdserverpb.Cluster/MemberUpdate", it.encode_to_vec()),
-            Rpc::MemberList(it) => ("/etcdserverpb.Cluster/MemberList", it.encode_to_vec()),
-            Rpc::MemberPromote(it) => ("/etcdserverpb.Cluster/MemberPromote", it.encode_to_vec()),
-            Rpc::Alarm(it) => ("/etcdserverpb.Maintenance/Alarm", it.encode_to_vec()),
+            Rpc::Range(request) => ("/etcdserverpb.KV/Range", request.encode_to_vec()),
+            Rpc::Compact(request) => ("/etcdserverpb.KV/Compact", request.encode_to_vec()),
+            Rpc::MemberAdd(request) => ("/etcdserverpb.Cluster/MemberAdd", request.encode_to_vec()),
+            Rpc::MemberRemove(request) => {
+                ("/etcdserverpb.Cluster/MemberRemove", request.encode_to_vec())
+            }
+            Rpc::MemberUpdate(request) => {
+                ("/etcdserverpb.Cluster/MemberUpdate", request.encode_to_vec())
+            }
+            Rpc::MemberList(request) => {
+                ("/etcdserverpb.Cluster/MemberList", request.encode_to_vec())
+            }
+            Rpc::MemberPromote(request) => {
+                ("/etcdserverpb.Cluster/MemberPromote", request.encode_to_vec())
+            }
+            Rpc::Alarm(request) => ("/etcdserverpb.Maintenance/Alarm", request.encode_to_vec()),
             Rpc::Status => ("/etcdserverpb.Maintenance/Status", Vec::new()),
             Rpc::Defragment => ("/etcdserverpb.Maintenance/Defragment", Vec::new()),
-            Rpc::HashKv(it) => ("/etcdserverpb.Maintenance/HashKV", it.encode_to_vec()),
+            Rpc::HashKv(request) => ("/etcdserverpb.Maintenance/HashKV", request.encode_to_vec()),
             Rpc::Snapshot => ("/etcdserverpb.Maintenance/Snapshot", Vec::new()),
-            Rpc::MoveLeader(it) => ("/etcdserverpb.Maintenance/MoveLeader", it.encode_to_vec()),
-            Rpc::Downgrade(it) => ("/etcdserverpb.Maintenance/Downgrade", it.encode_to_vec()),
+            Rpc::MoveLeader(request) => {
+                ("/etcdserverpb.Maintenance/MoveLeader", request.encode_to_vec())
+            }
+            Rpc::Downgrade(request) => {
+                ("/etcdserverpb.Maintenance/Downgrade", request.encode_to_vec())
+            }
         }
     }
 }

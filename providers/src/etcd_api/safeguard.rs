@@ -19,7 +19,8 @@ const EMPTY_V2_STORE: &str = "Stay on etcd 3.5, with `enable-v2 = \"true\"` in `
     keys that you need to the v3 API. List them with `ETCDCTL_API=2 etcdctl ls`, and delete each with \
     `ETCDCTL_API=2 etcdctl rm --recursive`. Then upgrade.";
 
-/// Fails if the voters' data differs.
+/// Fails if the voters' data differs. That includes a difference without a majority, although no
+/// member is then proven wrong: each restarted member would fail etcd's startup check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CompareData {
     /// The members whose data may differ, because the plan discards it.
@@ -69,22 +70,25 @@ impl Session<'_> {
         for url in urls {
             if let Ok(mut list) = requests::members(Some(&ask(Call::Members, url.clone()).await)) {
                 list.members.retain(|member| !member.is_learner);
-                voters.extend(
-                    list.members.iter().map(|of| (of.name.clone(), of.client_url().into())),
-                );
+                for voter in &list.members {
+                    voters.push((voter.name.clone(), voter.client_url().to_owned()));
+                }
                 break;
             }
         }
-        let all = Comparison::of(&voters, None, ask).await;
-        if all.differs(&task.ignored) {
-            return Err(all.mismatch(&task.addrs));
+        let comparison = Comparison::of(&voters, None, ask).await;
+        if comparison.differs(&task.ignored) {
+            return Err(comparison.mismatch(&task.addrs));
         }
-        let unlisted = voters.is_empty().then(|| "No member returned the member list.".to_owned());
-        let mut warning = unlisted.or(all.gaps(&task.down));
+        let mut warning = if voters.is_empty() {
+            Some("No member returned the member list.".to_owned())
+        } else {
+            comparison.gaps(&task.down)
+        };
         if let Some(snapshot) = &task.snapshot {
-            let hash = all.confirmed(&snapshot.member);
-            self.save(snapshot, hash).await?;
-            if hash.is_none() {
+            let confirmed_hash = comparison.confirmed(&snapshot.member);
+            self.save(snapshot, confirmed_hash).await?;
+            if confirmed_hash.is_none() {
                 warning =
                     Some(format!("The snapshot is unconfirmed. {}", warning.unwrap_or_default()));
             }
@@ -93,13 +97,14 @@ impl Session<'_> {
     }
 
     async fn save(&self, task: &SaveSnapshot, hash: Option<DataHash>) -> Result<(), WorldError> {
-        let ([ca, cert, key], login) = (self.credentials.files(), self.caller.login.as_deref());
+        let [ca, cert, key] = self.credentials.files();
+        let login = self.caller.login.as_deref();
         let variables = [
             format!("to={}", task.directory),
             format!("data={}", task.data_dir),
             format!(
                 "hashkv={}",
-                hash.map(|of| serde_json::json!(of).to_string()).unwrap_or_default()
+                hash.map(|hash| serde_json::json!(hash).to_string()).unwrap_or_default()
             ),
             format!("ETCDCTL_ENDPOINTS={}", task.client_url),
             format!("ETCDCTL_CACERT={ca}"),
@@ -110,16 +115,18 @@ impl Session<'_> {
         let run = format!("export {}\n{}", sh::join(variables), include_str!("snapshot.sh"));
         let password = login.map_or("", |login| &login.password);
         let failure = tool::run(self.caller, &task.tools.script("etcdctl", &run), password).await?;
-        let detail =
-            failure.map(|why| format!("Saving a snapshot of {} failed:\n{why}", task.member));
-        detail
-            .map_or(Ok(()), |detail| Err(error::world("Cannot save snapshot", detail, NO_SNAPSHOT)))
+        let Some(why) = failure else { return Ok(()) };
+        let detail = format!("Saving a snapshot of {} failed:\n{why}", task.member);
+        Err(error::world("Cannot save snapshot", detail, NO_SNAPSHOT))
     }
 
     pub(super) async fn check_v2_store(&self, task: &CheckV2Store) -> Result<Reply, WorldError> {
         let CheckV2Store { member, user, data_dir, wal_dir, tools } = task;
-        let as_user = ["setpriv", "--reuid", user, "--regid", user, "--clear-groups"];
-        let as_user = sh::join(as_user.into_iter().filter(|_| user != "root"));
+        let as_user = if user == "root" {
+            String::new()
+        } else {
+            sh::join(["setpriv", "--reuid", user, "--regid", user, "--clear-groups"])
+        };
         let wal_dir = wal_dir.iter().flat_map(|path| ["--wal-dir", path]);
         let flags = sh::join(["--data-dir", data_dir].into_iter().chain(wal_dir));
         let run = format!("run() {{ {as_user} \"$1\" check v2store {flags}; }}");
@@ -128,9 +135,8 @@ impl Session<'_> {
                 let detail = format!("{member} has v2 keys, so it would not start as etcd 3.6.");
                 Err(error::world("The v2 store is not empty", detail, EMPTY_V2_STORE))
             }
-            other => Ok(done(
-                other.map(|why| format!("The v2 store of {member} was not checked: {why}")),
-            )),
+            Some(why) => Ok(done(Some(format!("The v2 store of {member} was not checked: {why}")))),
+            None => Ok(Reply::Done),
         }
     }
 }

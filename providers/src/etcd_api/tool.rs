@@ -33,7 +33,8 @@ impl Tools {
 
     /// Returns a script that passes the path of a tool to the function `run` in `definitions`.
     pub fn script(&self, tool: &str, definitions: &str) -> String {
-        let (directory, image) = (sh::quote(&self.directory), sh::quote(&self.image));
+        let directory = sh::quote(&self.directory);
+        let image = sh::quote(&self.image);
         let find = include_str!("tool.sh");
         format!("tool={tool} directory={directory} image={image}\n{definitions}\n{PATHS}{find}")
     }
@@ -58,6 +59,8 @@ pub(super) async fn run(
     let failed =
         |why| error::world("Cannot run a command", format!("{}: {why}.", caller.host), HELP);
     let output = output.await.map_err(failed)?;
-    Ok((!output.status.success())
-        .then(|| error::last_lines(&String::from_utf8_lossy(&output.stderr))))
+    if output.status.success() {
+        return Ok(None);
+    }
+    Ok(Some(error::last_lines(&String::from_utf8_lossy(&output.stderr))))
 }

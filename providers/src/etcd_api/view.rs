@@ -52,5 +52,6 @@ pub(crate) fn metric(metrics: Option<&Reply>, name: &str) -> Option<f64> {
     let Some(Reply::Http { status: 200, body }) = metrics else { return None };
     let text = String::from_utf8_lossy(body);
     let mut lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines.find(|(key, _)| *key == name)?.1.parse().ok()
+    let (_, value) = lines.find(|(key, _)| *key == name)?;
+    value.parse().ok()
 }
