@@ -15,26 +15,38 @@ pub(crate) fn by_cluster<'p>(
     clusters: &[Arc<ObservedCluster>],
     clients: impl Iterator<Item = &'p ScheduledObject<'p>>,
 ) -> Vec<Vec<&'p ScheduledObject<'p>>> {
-    let (mut by_url, mut by_module) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<usize>>::new());
-    for (number, cluster) in clusters.iter().enumerate() {
+    let mut cluster_by_url = BTreeMap::new();
+    let mut clusters_by_module: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
+    for (index, cluster) in clusters.iter().enumerate() {
         for (addr, member) in &cluster.members {
-            let urls =
-                member.existing.iter().chain(&member.configured).filter_map(probe::client_url);
-            by_url.extend(urls.map(|url| (url, number)));
-            by_module.entry(&addr.module).or_default().insert(number);
+            let objects = member.existing.iter().chain(&member.configured);
+            for url in objects.filter_map(probe::client_url) {
+                cluster_by_url.insert(url, index);
+            }
+            clusters_by_module.entry(&addr.module).or_default().insert(index);
         }
     }
-    let (mut all, none) = (vec![Vec::new(); clusters.len() + 1], BTreeSet::from([clusters.len()]));
+
+    let mut groups = vec![Vec::new(); clusters.len()];
+    let mut without_cluster = Vec::new();
     for client in clients {
-        let urls =
-            client.before.iter().chain(&client.after).flat_map(|of| attrs::texts(of, "endpoints"));
-        let serving: BTreeSet<usize> = urls.filter_map(|url| by_url.get(&url).copied()).collect();
-        let fallback = by_module.get(&client.addr.module).filter(|_| !has_literal_members(client));
-        let fallback = fallback.unwrap_or(&none);
-        let numbers = if serving.is_empty() { fallback } else { &serving };
-        numbers.iter().for_each(|number| all[*number].push(client));
+        let objects = client.before.iter().chain(&client.after);
+        let endpoints = objects.flat_map(|object| attrs::texts(object, "endpoints"));
+        let mut indexes: BTreeSet<usize> =
+            endpoints.filter_map(|url| cluster_by_url.get(&url).copied()).collect();
+        // Literal members were never in the state, so the members in the module are not theirs.
+        if indexes.is_empty() && !has_literal_members(client) {
+            indexes = clusters_by_module.get(&client.addr.module).cloned().unwrap_or_default();
+        }
+        if indexes.is_empty() {
+            without_cluster.push(client);
+        }
+        for index in indexes {
+            groups[index].push(client);
+        }
     }
-    all
+    groups.push(without_cluster);
+    groups
 }
 
 /// Returns true for the resource type of a member.

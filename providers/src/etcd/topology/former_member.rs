@@ -50,8 +50,9 @@ impl FormerMember<'_> {
 
     /// Returns true if the member tells the host of `peer` that it has a leader.
     async fn is_serving(&self, look: &dyn Look, peer: &MemberHost) -> bool {
-        let at = Location { credentials: peer.credentials.clone(), ..self.at.clone() };
-        let reply = in_one_round_trip(look, &peer.host, |ask| at.call(Call::Status, ask)).await;
+        let location = Location { credentials: peer.credentials.clone(), ..self.at.clone() };
+        let reply =
+            in_one_round_trip(look, &peer.host, |ask| location.call(Call::Status, ask)).await;
         let Ok(Status { header, leader, .. }) = etcd_api::status(reply.as_ref().ok()) else {
             return false;
         };
@@ -152,8 +153,8 @@ fn was_peer_of(former: &ClusterObject, member: &InstanceAddr, peer_url: &Text) -
     if original.module == member.module {
         return true;
     }
-    let key = probe::member_key(&former.attrs);
-    key.is_some_and(|key| key.peers.values().any(|url| url == peer_url))
+    let Some(key) = probe::member_key(&former.attrs) else { return false };
+    key.peers.values().any(|url| url == peer_url)
 }
 
 async fn find<'m>(

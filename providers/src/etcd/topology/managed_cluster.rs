@@ -52,12 +52,15 @@ pub(crate) fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
 
 /// Returns the members in the state.
 pub(crate) fn recorded(state: &State, registry: &Registry) -> Members {
-    let stored = state.objects.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-    let members = stored.map(|(addr, stored)| {
-        let stored = stored.value(addr, registry);
-        (addr.clone(), ObservedMember { existing: stored, ..state.recorded_member(addr) })
-    });
-    members.collect()
+    let mut members = Members::new();
+    for (addr, object) in state.objects.iter() {
+        if registry.membership(addr).is_some() {
+            let existing = object.value(addr, registry);
+            members
+                .insert(addr.clone(), ObservedMember { existing, ..state.recorded_member(addr) });
+        }
+    }
+    members
 }
 
 /// Groups members into clusters, and returns the only one that `targets` select.
@@ -68,20 +71,26 @@ pub(crate) fn select(
 ) -> Result<ManagedCluster, Diagnostic> {
     let mut clusters: BTreeMap<String, Candidate> = BTreeMap::new();
     for group in group_into_clusters(members, &|addr| registry.membership(addr)) {
-        let others = || members.keys().filter(|of| !group.members.contains_key(of));
+        let outsiders = || members.keys().filter(|addr| !group.members.contains_key(addr));
         let names: BTreeSet<String> =
-            group.members.keys().map(|addr| name(addr, others())).collect();
+            group.members.keys().map(|addr| name(addr, outsiders())).collect();
+        // Groups with the same name are merged, because `-target` cannot tell them apart.
         let cluster = clusters.entry(names.first().cloned().unwrap_or_default()).or_default();
         cluster.names.extend(names);
-        cluster.recorded += usize::from(group.members.values().any(|member| member.id.is_some()));
-        cluster.is_selected |= group.members.keys().any(|addr| is_selected(addr, targets));
-        let members = group.members.iter();
-        cluster
-            .members
-            .extend(members.filter_map(|(addr, of)| known(addr, of.existing.as_ref(), of)));
+        if group.members.values().any(|member| member.id.is_some()) {
+            cluster.groups_with_ids += 1;
+        }
+        if group.members.keys().any(|addr| is_selected(addr, targets)) {
+            cluster.is_selected = true;
+        }
+        for (addr, member) in group.members.iter() {
+            cluster.members.extend(known(addr, member.existing.as_ref(), member));
+        }
     }
     clusters.retain(|_, cluster| cluster.is_selected);
-    if let Some((name, _)) = clusters.iter().find(|(_, cluster)| cluster.recorded > 1) {
+    // Recorded IDs prove that the merged groups are separate clusters, which a command must not
+    // treat as one.
+    if let Some((name, _)) = clusters.iter().find(|(_, cluster)| cluster.groups_with_ids > 1) {
         let detail = format!("{name} contains more than one cluster. Nothing was changed.");
         let help = "Move the members of each cluster to a resource block of their own.";
         return Err(Diagnostic::error("Multiple clusters", detail).help(help));
@@ -96,7 +105,7 @@ struct Candidate {
     names: BTreeSet<String>,
     members: Vec<KnownMember>,
     /// How many of their clusters have a recorded ID.
-    recorded: usize,
+    groups_with_ids: usize,
     is_selected: bool,
 }
 
@@ -106,50 +115,44 @@ pub(crate) fn known(
     object: Option<&Value>,
     member: &ObservedMember,
 ) -> Option<KnownMember> {
-    let mut known = KnownMember::of(addr, object?)?;
-    known.identity.id.clone_from(&member.id);
-    Some(known)
+    let mut with_ids = KnownMember::of(addr, object?)?;
+    with_ids.identity.id.clone_from(&member.id);
+    Some(with_ids)
 }
 
 fn only_cluster(
     clusters: BTreeMap<String, Candidate>,
     targets: &[Target],
 ) -> Result<ManagedCluster, Diagnostic> {
-    let names: Vec<&String> = clusters.keys().collect();
-    let list = names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-    let mut all = clusters.into_iter();
-    match (all.next(), all.next()) {
-        (Some((name, Candidate { names, members, .. })), None) => {
-            let parse = |name: &String| {
-                name.parse().map_err(|_| Diagnostic::bug("Invalid address", name.clone()))
-            };
-            let targets = names.iter().map(parse).collect::<Result<_, _>>()?;
-            Ok(ManagedCluster { name: parse(&name)?, targets, members })
-        }
-        (None, _) => {
-            let selected = if targets.is_empty() { "" } else { " that -target selects" };
-            let detail = format!("The state contains no etcd members{selected}.");
-            let help =
-                "Create a cluster with `quorate apply`, or rebuild one with `quorate restore`.";
-            Err(Diagnostic::error("No cluster found", detail).help(help))
-        }
-        _ => {
-            let detail = format!("There is more than one cluster: {list}.");
-            let help = "Select one with -target=NAME.";
-            Err(Diagnostic::error("Multiple clusters", detail).help(help))
-        }
+    if clusters.len() > 1 {
+        let names: Vec<&str> = clusters.keys().map(String::as_str).collect();
+        let detail = format!("There is more than one cluster: {}.", names.join(", "));
+        let help = "Select one with -target=NAME.";
+        return Err(Diagnostic::error("Multiple clusters", detail).help(help));
     }
+    let Some((name, Candidate { names, members, .. })) = clusters.into_iter().next() else {
+        let selected = if targets.is_empty() { "" } else { " that -target selects" };
+        let detail = format!("The state contains no etcd members{selected}.");
+        let help = "Create a cluster with `quorate apply`, or rebuild one with `quorate restore`.";
+        return Err(Diagnostic::error("No cluster found", detail).help(help));
+    };
+    let parse =
+        |name: &String| name.parse().map_err(|_| Diagnostic::bug("Invalid address", name.clone()));
+    let targets = names.iter().map(parse).collect::<Result<_, _>>()?;
+    Ok(ManagedCluster { name: parse(&name)?, targets, members })
 }
 
 /// Returns a member's module, or its resource block if the module is the root module or also
-/// contains members of `other` clusters.
-fn name<'a>(addr: &InstanceAddr, mut other: impl Iterator<Item = &'a InstanceAddr>) -> String {
+/// contains `outsiders`, which are members of other clusters.
+fn name<'a>(addr: &InstanceAddr, mut outsiders: impl Iterator<Item = &'a InstanceAddr>) -> String {
     let shares_module = |other: &InstanceAddr| {
         let is_sibling = other.module == addr.module && other.block.name == addr.block.name;
         other.module.0.starts_with(&addr.module.0) && !is_sibling
     };
-    match addr.module.0.is_empty() || other.any(shares_module) {
-        true => InstanceAddr { key: None, ..addr.clone() }.to_string(),
-        false => addr.module.to_string(),
+    let is_in_root_module = addr.module.0.is_empty();
+    if is_in_root_module || outsiders.any(shares_module) {
+        InstanceAddr { key: None, ..addr.clone() }.to_string()
+    } else {
+        addr.module.to_string()
     }
 }

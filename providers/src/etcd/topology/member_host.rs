@@ -102,32 +102,25 @@ impl MemberHost {
         let runner = runner::of(member);
         let flags = runner.known_flags(member).unwrap_or_default();
         let guard_drop_in = runner::bootstrap_guard::ask(member, &host).map(|ask| ask.query);
+        let is_compacted_by_kubernetes = matches!(runner.kind(), RunnerKind::Kubelet);
+        let has_auto_compaction =
+            flags.get("auto-compaction-retention").is_some_and(|period| period != "0");
         Some(MemberHost {
             metrics: metrics_query(&host, &credentials, |name| flags.get(name).cloned()),
             name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
             is_simulated: files::is_simulated(member),
-            user: systemd::user_of(member).filter(|user| !["root", "0"].contains(&&**user)),
+            user: systemd::user_of(member).filter(|user| user != "root" && user != "0"),
             identity: probe::identity(member),
             peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
             endpoint: probe::client_url(member),
             credentials,
             data_dir,
-            certificates: match Certificates::read(member) {
-                Ok(Certificates { ca_file, cert_file, peer_cert_file, peer_ca_file, .. }) => {
-                    [ca_file, cert_file]
-                        .into_iter()
-                        .chain(peer_cert_file)
-                        .chain(peer_ca_file)
-                        .collect()
-                }
-                Err(_) => kubeadm_certificates(&Inputs::of(member).certificates_dir()?),
-            },
+            certificates: certificate_files(member)?,
             log: runner.log(member).ok()?,
             lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
             guard_drop_in,
             firewall_unit: Lifecycle::of(member).firewall().map(|firewall| firewall.unit),
-            expects_compaction: matches!(runner.kind(), RunnerKind::Kubelet)
-                || flags.get("auto-compaction-retention").is_some_and(|period| period != "0"),
+            expects_compaction: is_compacted_by_kubernetes || has_auto_compaction,
             wal_dir,
             heartbeat: heartbeat(flags.get(HEARTBEAT).map(String::as_str)),
             ..MemberHost::unknown(host)
@@ -169,7 +162,9 @@ impl MemberHost {
             return true;
         }
         let block = |member: &MemberHost| member.addr.clone().map(|addr| (addr.module, addr.block));
-        block(self) == block(other) && !self.peers.is_disjoint(&other.peers)
+        // One resource block can hold the members of several clusters.
+        let share_a_peer = !self.peers.is_disjoint(&other.peers);
+        block(self) == block(other) && share_a_peer
     }
 
     /// Returns true if the member has been part of a recorded cluster, and so should have data. A
@@ -187,6 +182,17 @@ impl MemberHost {
     }
 }
 
+/// Returns the paths of a member's certificates: those that it names, or else kubeadm's.
+fn certificate_files(member: &Value) -> Option<Vec<String>> {
+    let Ok(certificates) = Certificates::read(member) else {
+        return Some(kubeadm_certificates(&Inputs::of(member).certificates_dir()?));
+    };
+    let mut paths = vec![certificates.ca_file, certificates.cert_file];
+    paths.extend(certificates.peer_cert_file);
+    paths.extend(certificates.peer_ca_file);
+    Some(paths)
+}
+
 /// Returns the query for the metrics of a member whose client URL serves no HTTP.
 pub(crate) fn metrics_query(
     host: &Host,
@@ -195,8 +201,9 @@ pub(crate) fn metrics_query(
 ) -> Option<Query> {
     let urls = flag("listen-metrics-urls").or_else(|| flag("listen-client-http-urls"))?;
     // The certificate is valid for the advertised address, but not for the wildcard address.
-    let own = flag("advertise-client-urls")?;
-    let url = urls.split(',').next()?.replace("//0.0.0.0:", &format!("//{}:", host_of(&own)));
+    let advertised = flag("advertise-client-urls")?;
+    let url =
+        urls.split(',').next()?.replace("//0.0.0.0:", &format!("//{}:", host_of(&advertised)));
     Some(credentials.ask(host, Call::Metrics, &url).query)
 }
 

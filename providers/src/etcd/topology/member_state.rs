@@ -22,16 +22,23 @@ pub(crate) struct Location {
 impl Location {
     /// Sends a request to the member. A failed request is more informative than a closed port.
     pub fn call(&self, call: Call, ask: &mut Ask<'_>) -> Reply {
-        let queries = self.endpoints.iter().map(|at| self.credentials.ask(&self.host, call, at));
-        let rank = |reply: &Reply| (matches!(reply, Reply::Message(_)), *reply != Reply::Absent);
-        queries.map(|of| ask(of.query)).max_by_key(rank).unwrap_or(Reply::Absent)
+        let mut replies = Vec::new();
+        for endpoint in &self.endpoints {
+            replies.push(ask(self.credentials.ask(&self.host, call, endpoint).query));
+        }
+        let informativeness = |reply: &Reply| match reply {
+            Reply::Message(_) => 2,
+            Reply::Absent => 0,
+            _ => 1,
+        };
+        replies.into_iter().max_by_key(informativeness).unwrap_or(Reply::Absent)
     }
 
     /// Reads the IDs in the write-ahead log, which identify the data of a stopped member.
     pub fn id_of_data(&self, ask: &mut Ask<'_>) -> Option<MemberIds> {
         let path = self.wal_dir.clone()?;
         let Reply::Listing { files, .. } = ask(Query::Listing { path }) else { return None };
-        files.iter().find_map(|of| wal::member_id(&of.head))
+        files.iter().find_map(|file| wal::member_id(&file.head))
     }
 
     /// Returns the data directory and the WAL directory.
@@ -54,18 +61,23 @@ pub(crate) struct MemberState {
 }
 
 impl MemberState {
-    pub fn read(at: &Location, ask: &mut Ask<'_>) -> MemberState {
-        let mount = |path: &String| match ask(Query::MissingMount { path: path.clone() }) {
-            Reply::Value(mount) => mount.as_str().map(str::to_owned),
-            _ => None,
-        };
-        let data = Query::Directory { path: format!("{}/member", at.data_dir) };
-        MemberState {
-            missing_mount: at.storage().map(mount).fold(None, Option::or),
-            api: Response::of(|call| at.call(call, ask)),
-            is_stopped: !at.endpoints.is_empty()
-                && ask(data_dir::lock(&at.data_dir)) == Reply::Processes(Vec::new()),
-            has_data: ask(data) != Reply::Absent,
+    pub fn read(location: &Location, ask: &mut Ask<'_>) -> MemberState {
+        let mut missing_mount = None;
+        for path in location.storage() {
+            let reply = ask(Query::MissingMount { path: path.clone() });
+            if missing_mount.is_none()
+                && let Reply::Value(mount) = reply
+            {
+                missing_mount = mount.as_str().map(str::to_owned);
+            }
         }
+        let api = Response::of(|call| location.call(call, ask));
+        // A failed query proves nothing, so only a definite reply counts as stopped or as empty.
+        let runs_etcd = !location.endpoints.is_empty();
+        let is_stopped =
+            runs_etcd && ask(data_dir::lock(&location.data_dir)) == Reply::Processes(Vec::new());
+        let member_dir = Query::Directory { path: format!("{}/member", location.data_dir) };
+        let has_data = ask(member_dir) != Reply::Absent;
+        MemberState { api, is_stopped, has_data, missing_mount }
     }
 }

@@ -63,7 +63,7 @@ pub(crate) async fn observe(
 ) -> Result<Observation, WorldError> {
     let endpoints = match &member.endpoint {
         Some(endpoint) => vec![endpoint.clone()],
-        None => own_endpoints(look, &member.host).await?,
+        None => possible_endpoints(look, &member.host).await?,
     };
     in_one_round_trip(look, &member.host, |ask| Observation::read(member, &endpoints, ask)).await
 }
@@ -71,31 +71,32 @@ pub(crate) async fn observe(
 impl Observation {
     fn read(member: &MemberHost, endpoints: &[String], ask: &mut Ask<'_>) -> Observation {
         let MemberHost { host, credentials, data_dir, wal_dir, .. } = member.clone();
-        let at = Location { host, endpoints: endpoints.to_vec(), credentials, data_dir, wal_dir };
-        let state = MemberState::read(&at, ask);
+        let location =
+            Location { host, endpoints: endpoints.to_vec(), credentials, data_dir, wal_dir };
+        let state = MemberState::read(&location, ask);
         // A learner serves only its status, which some releases deny too.
-        let replies = [state.api.status_reply.clone(), at.call(Call::Permissions, ask)];
-        let data = format!("{}/member", member.data_dir);
-        let owned =
-            [data.clone(), format!("{data}/snap")].into_iter().chain(member.wal_dir.clone());
-        let guard = member.guard_drop_in.clone().map(&mut *ask);
+        let mut denials =
+            vec![state.api.status_reply.clone(), location.call(Call::Permissions, ask)];
+        denials.retain(|reply| Denial::of(reply).is_some());
+        let has_ineffective_drop_in = match &member.guard_drop_in {
+            Some(query) => !bootstrap_guard::is_effective(&ask(query.clone())),
+            None => false,
+        };
+        let runs_as_root = member.user.is_none();
         Observation {
             member: member.clone(),
             state,
-            missing_tools: check(&member.host, &tools(member.user.is_none()), ask),
+            missing_tools: check(&member.host, &tools(runs_as_root), ask),
             firewall: member.firewall_unit.clone().map(|name| ask(Query::Unit { name })),
-            denials: replies.into_iter().filter(|of| Denial::of(of).is_some()).collect(),
-            lacks_bootstrap_guard: member.lacks_bootstrap_guard
-                || guard.is_some_and(|reply| !bootstrap_guard::is_effective(&reply)),
-            disks: at.storage().filter_map(|path| disk(path, ask)).collect(),
+            denials,
+            lacks_bootstrap_guard: member.lacks_bootstrap_guard || has_ineffective_drop_in,
+            disks: location.storage().filter_map(|path| disk(path, ask)).collect(),
             snapshot_disk: member.snapshot_dir.as_ref().and_then(|path| disk(path, ask)),
-            other_owners: owned
-                .filter_map(|path| other_owner(path, member.user.clone()?, ask))
-                .collect(),
+            other_owners: other_owners(member, ask),
             certificates: member
                 .certificates
                 .iter()
-                .filter_map(|of| Expiry::read(of, ask))
+                .filter_map(|path| Expiry::read(path, ask))
                 .collect(),
         }
     }
@@ -114,20 +115,32 @@ fn disk(path: &str, ask: &mut Ask<'_>) -> Option<(String, Disk)> {
     Some((path.to_owned(), disk))
 }
 
-fn other_owner(path: String, user: String, ask: &mut Ask<'_>) -> Option<(String, String)> {
-    let Reply::Value(owner) = ask(Query::OtherOwner { path: path.clone(), user }) else {
-        return None;
-    };
-    Some((path, owner.as_str()?.to_owned()))
+/// Returns the data directories that belong to another user than the member's, with that user.
+fn other_owners(member: &MemberHost, ask: &mut Ask<'_>) -> Vec<(String, String)> {
+    // Root can write anywhere.
+    let Some(user) = &member.user else { return Vec::new() };
+    let member_dir = format!("{}/member", member.data_dir);
+    let mut paths = vec![member_dir.clone(), format!("{member_dir}/snap")];
+    paths.extend(member.wal_dir.clone());
+    let mut owners = Vec::new();
+    for path in paths {
+        let reply = ask(Query::OtherOwner { path: path.clone(), user: user.clone() });
+        if let Reply::Value(owner) = reply
+            && let Some(owner) = owner.as_str()
+        {
+            owners.push((path, owner.to_owned()));
+        }
+    }
+    owners
 }
 
 /// Returns the URLs that a member might listen on, for a host that is not in the state.
-async fn own_endpoints(look: &dyn Look, host: &Host) -> Result<Vec<String>, WorldError> {
-    let own = match ask_one(look, host, Query::Facts).await? {
+async fn possible_endpoints(look: &dyn Look, host: &Host) -> Result<Vec<String>, WorldError> {
+    let host_addresses = match ask_one(look, host, Query::Facts).await? {
         Reply::Value(facts) => attrs::texts(&facts, "addresses"),
         _ => Vec::new(),
     };
-    let all = std::iter::once("127.0.0.1".to_owned()).chain(own);
+    let addresses = std::iter::once("127.0.0.1".to_owned()).chain(host_addresses);
     let port = Ports::default().client;
-    Ok(all.filter_map(|at| Some(https(at.parse().ok()?, port))).collect())
+    Ok(addresses.filter_map(|address| Some(https(address.parse().ok()?, port))).collect())
 }

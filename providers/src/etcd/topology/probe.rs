@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::quorum::{MemberIdentity, MemberKey, MemberView, ProbeResult};
+use quorate_engine::quorum::{MemberIdentity, MemberIds, MemberKey, MemberView, ProbeResult};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
 
@@ -26,29 +26,28 @@ use crate::tls::bundle;
 
 /// Returns the key that identifies a member, or `None` if its attributes are unknown.
 pub(crate) fn member_key(object: &Value) -> Option<MemberKey> {
-    let (name, (address, network)) = (Inputs::of(object).name()?, member::network(object).ok()?);
+    let name = Inputs::of(object).name()?;
+    let (address, network) = member::network(object).ok()?;
     let port = member::ports(object).ok()?.peer;
-    let url = |at: &str| Text::from(url(at, port));
+    let peer_url = |host: &str| Text::from(url(host, port));
     // Some addresses may not be known yet.
     let peers = attrs::text_map(object, Names::<Inputs>::cluster).into_iter();
-    let peers = peers.map(|(name, at)| (name.into(), url(&at))).collect();
-    Some(MemberKey { name: name.into(), peer_url: url(&network.peer_host(address)), peers })
+    let peers = peers.map(|(name, host)| (name.into(), peer_url(&host))).collect();
+    Some(MemberKey { name: name.into(), peer_url: peer_url(&network.peer_host(address)), peers })
 }
 
 /// Returns the identity of a member object in the state, without its recorded IDs.
 pub(crate) fn identity(object: &Value) -> MemberIdentity {
-    member_key(object).map_or_else(MemberIdentity::default, |key| MemberIdentity {
-        name: key.name,
-        stored_url: Some(key.peer_url),
-        ..MemberIdentity::default()
-    })
+    let Some(key) = member_key(object) else { return MemberIdentity::default() };
+    MemberIdentity { name: key.name, stored_url: Some(key.peer_url), ..MemberIdentity::default() }
 }
 
 /// Returns where a member runs, or `None` if that is unknown.
 pub(crate) fn location(object: &Value) -> Option<Location> {
+    let endpoint = if files::is_simulated(object) { None } else { client_url(object) };
     Some(Location {
         host: attrs::host(object).ok()?,
-        endpoints: Vec::from_iter(client_url(object).filter(|_| !files::is_simulated(object))),
+        endpoints: endpoint.into_iter().collect(),
         credentials: credentials(object),
         data_dir: member::data_dir(object).ok()?,
         wal_dir: runner::wal_path(object).ok(),
@@ -66,46 +65,118 @@ pub(crate) fn ask_for_metrics(object: &Value) -> Option<Ask> {
 /// bootstrapped with, including itself, if known.
 pub(crate) fn read(
     object: &Value,
-    at: &Location,
+    location: &Location,
     initial_size: Option<usize>,
     ask: &mut exchange::Ask<'_>,
 ) -> (ProbeResult, MemberState) {
-    let own = MemberState::read(at, ask);
-    let content = data_dir::ask_for_content(&at.data_dir, at.wal_dir.clone().unwrap_or_default());
-    let [log, snap] = content.map(&mut *ask);
-    let cas = Query::File { path: at.credentials.ca_file.clone(), content: WantContent::Always };
-    let [cas, metrics] = [Some(cas), ask_for_metrics(object).map(|of| of.query)]
-        .map(|query| query.filter(|_| !at.endpoints.is_empty()).map(&mut *ask));
-    let metrics = metrics.as_ref().filter(|_| !own.is_stopped);
-    let follows = metric(metrics, "etcd_server_has_leader").map(|has_leader| has_leader == 1.0);
-    let failed = |why: &str, has_leader| {
-        let trusted_until = trusted_until(metrics.and(cas.as_ref()));
-        ProbeResult::QueryFailed { why: why.into(), trusted_until, has_leader }
-    };
-    let down = ProbeResult::Down(at.id_of_data(ask));
-    let is_silent = own.api.status_reply == Reply::Absent && follows != Some(true);
-    let result = match (&own.api.view(), &own.missing_mount) {
-        (Ok(view), _) => ProbeResult::Responding(MemberView {
-            cluster_version: cluster_version(metrics).unwrap_or_default(),
-            ..view.clone()
-        }),
-        (_, Some(path)) => ProbeResult::Unmounted(path.as_str().into()),
-        _ if !own.has_data => ProbeResult::NoData,
-        _ if files::is_simulated(object) => ProbeResult::Simulated,
-        _ if is_silent && is_empty(&log, &snap) => ProbeResult::NoData,
-        _ if own.is_stopped => down,
-        _ if initial_size.is_some_and(|count| never_had_a_quorum(count, metrics)) => {
-            ProbeResult::WaitingForPeers
+    let evidence = Evidence::read(object, location, ask);
+    let result = evidence.conclude(files::is_simulated(object), initial_size);
+    (result, evidence.state)
+}
+
+/// Everything that a host reports in a probe of its member.
+struct Evidence {
+    state: MemberState,
+    /// True if the data directory only has what etcd creates when it starts without its data.
+    has_empty_data: bool,
+    /// The member's CA bundle.
+    ca_file: Option<Reply>,
+    /// The reply of the metrics listener, unless the member is stopped.
+    metrics: Option<Reply>,
+    /// The IDs in the write-ahead log.
+    ids_of_data: Option<MemberIds>,
+}
+
+impl Evidence {
+    fn read(object: &Value, location: &Location, ask: &mut exchange::Ask<'_>) -> Evidence {
+        let state = MemberState::read(location, ask);
+        let wal_dir = location.wal_dir.clone().unwrap_or_default();
+        let [log, snap] = data_dir::ask_for_content(&location.data_dir, wal_dir).map(&mut *ask);
+        let mut ca_file = None;
+        let mut metrics = None;
+        if !location.endpoints.is_empty() {
+            let path = location.credentials.ca_file.clone();
+            ca_file = Some(ask(Query::File { path, content: WantContent::Always }));
+            metrics = ask_for_metrics(object).map(|request| ask(request.query));
         }
-        // Without metrics the member's state is unknown, so assume that it votes.
-        (Err(why), _) if follows == Some(true) || is_from_server(&own.api.status_reply) => {
-            failed(why, follows != Some(false))
+        // Metrics are served without authentication on loopback, as kubeadm's probes need. Any
+        // local user can listen there while the member is stopped, so they count only while a
+        // process locks its database.
+        if state.is_stopped {
+            metrics = None;
+        }
+        let ids_of_data = location.id_of_data(ask);
+        Evidence { state, has_empty_data: is_empty(&log, &snap), ca_file, metrics, ids_of_data }
+    }
+
+    /// Decides the member's condition. Each case relies on the earlier ones not applying.
+    fn conclude(&self, is_simulated: bool, initial_size: Option<usize>) -> ProbeResult {
+        let metrics = self.metrics.as_ref();
+        let why = match self.state.api.view() {
+            Ok(view) => {
+                let cluster_version = cluster_version(metrics).unwrap_or_default();
+                return ProbeResult::Responding(MemberView { cluster_version, ..view });
+            }
+            Err(why) => why,
+        };
+        // A bare mount point looks like lost data, although the disk still has it.
+        if let Some(path) = &self.state.missing_mount {
+            return ProbeResult::Unmounted(path.as_str().into());
+        }
+        if !self.state.has_data {
+            return ProbeResult::NoData;
+        }
+        if is_simulated {
+            return ProbeResult::Simulated;
+        }
+        // A start without data leaves a `member` directory behind, which holds nothing.
+        if self.has_empty_data && self.is_silent() {
+            return ProbeResult::NoData;
+        }
+        // Whatever answers on the ports of a stopped member is not that member.
+        if self.state.is_stopped {
+            return ProbeResult::Down(self.ids_of_data.clone());
+        }
+        if initial_size.is_some_and(|size| never_had_a_quorum(size, metrics)) {
+            return ProbeResult::WaitingForPeers;
+        }
+        self.conclude_from_failed_query(&why)
+    }
+
+    /// Decides whether a member that has data, but returned no status, is running. One that is
+    /// wrongly taken to be down would be restarted although quorum may depend on it.
+    fn conclude_from_failed_query(&self, why: &str) -> ProbeResult {
+        let running = |has_leader| {
+            let ca_file = if self.metrics.is_some() { self.ca_file.as_ref() } else { None };
+            let trusted_until = trusted_until(ca_file);
+            ProbeResult::QueryFailed { why: why.into(), trusted_until, has_leader }
+        };
+        let has_leader = self.has_leader();
+        // It still votes even if it rejects queries, as it does with an expired certificate.
+        if has_leader == Some(true) {
+            return running(true);
+        }
+        if is_from_server(&self.state.api.status_reply) {
+            // Without metrics the member's state is unknown, so assume that it votes.
+            return running(has_leader.unwrap_or(true));
         }
         // A stopped member refuses connections, whereas a slow member still votes.
-        (Err(why), _) if matches!(metrics, Some(Reply::Failed(_))) => failed(why, false),
-        _ => down,
-    };
-    (result, own)
+        let is_slow = matches!(self.metrics, Some(Reply::Failed(_)));
+        if is_slow {
+            return running(false);
+        }
+        ProbeResult::Down(self.ids_of_data.clone())
+    }
+
+    /// Returns whether the member has a leader according to its metrics, or `None` without them.
+    fn has_leader(&self) -> Option<bool> {
+        metric(self.metrics.as_ref(), "etcd_server_has_leader").map(|gauge| gauge == 1.0)
+    }
+
+    /// Returns true if the client port is closed, and the metrics show no leader either.
+    fn is_silent(&self) -> bool {
+        self.state.api.status_reply == Reply::Absent && self.has_leader() != Some(true)
+    }
 }
 
 /// Returns true if a reply shows that a member runs: a response, a gRPC error, a TLS alert or an
@@ -151,11 +222,18 @@ fn trusted_until(ca_file: Option<&Reply>) -> i64 {
 /// Returns the TLS files used to query etcd from the member's host. Without a health check
 /// certificate, this is the peer or the server certificate, as `query_with_peer_cert` selects.
 pub(crate) fn credentials(object: &Value) -> Credentials {
-    let own = Certificates::of(object);
-    let peer = own.peer_cert_file().zip(own.peer_key_file());
-    let peer = peer.filter(|_| own.query_with_peer_cert() == Some(true));
-    if let (Some(ca_file), Some((cert_file, key_file))) =
-        (own.ca_file(), peer.or_else(|| own.cert_file().zip(own.key_file())))
+    let certificates = Certificates::of(object);
+    // An adopted server certificate often lacks `clientAuth`, so the peer certificate is preferred
+    // if both have the same CA.
+    let prefers_peer_cert = certificates.query_with_peer_cert() == Some(true);
+    let (cert_file, key_file) = match (certificates.peer_cert_file(), certificates.peer_key_file())
+    {
+        (Some(cert_file), Some(key_file)) if prefers_peer_cert => (Some(cert_file), Some(key_file)),
+        _ => (certificates.cert_file(), certificates.key_file()),
+    };
+    if let Some(ca_file) = certificates.ca_file()
+        && let Some(cert_file) = cert_file
+        && let Some(key_file) = key_file
     {
         return Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false };
     }
@@ -199,10 +277,10 @@ pub(crate) fn missing_data_mount(name: &str, path: &str, host: &Host) -> Diagnos
 pub(crate) fn exited(
     name: &str,
     addr: Option<&InstanceAddr>,
-    words: &str,
+    last_message: &str,
     advice: Option<&Advice>,
 ) -> Diagnostic {
-    let detail = format!("{name} is no longer running. {words}.");
+    let detail = format!("{name} is no longer running. {last_message}.");
     let finding = Diagnostic::finding("etcd member has exited", detail);
     finding.maybe_help(advice.map(|advice| match advice {
         Advice::DamagedData => format!("{advice}{}", rebuild_command(addr)),

@@ -13,15 +13,26 @@ use quorate_engine::world::{Query, Reply};
 
 use super::exchange::Ask;
 use crate::attrs;
+use crate::attrs::typed::Names;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 
 /// Returns the queries for the other members and the member's own names, if the member is new.
 fn queries(object: &Value) -> Vec<Query> {
-    let (inputs, is_new) = (Inputs::of(object), Lifecycle::of(object).client_url().is_none());
-    let others = inputs.cluster().into_iter().flatten();
-    let others = others.filter(|(name, _)| Some(name) != inputs.name().as_ref()).map(|(_, at)| at);
-    let all = BTreeSet::from_iter(others.chain(inputs.dns_name()).chain(inputs.peer_dns_name()));
-    all.into_iter().filter(|_| is_new).map(|to| Query::SourceAddress { to }).collect()
+    let is_new = Lifecycle::of(object).client_url().is_none();
+    if !is_new {
+        return Vec::new();
+    }
+    let inputs = Inputs::of(object);
+    let member_name = inputs.name();
+    let mut destinations = BTreeSet::new();
+    for (name, host) in inputs.cluster().into_iter().flatten() {
+        if Some(&name) != member_name.as_ref() {
+            destinations.insert(host);
+        }
+    }
+    destinations.extend(inputs.dns_name());
+    destinations.extend(inputs.peer_dns_name());
+    destinations.into_iter().map(|to| Query::SourceAddress { to }).collect()
 }
 
 /// Parses a reply. Returns `Some(None)` for a name that does not resolve.
@@ -32,30 +43,48 @@ pub(crate) fn source(reply: &Reply) -> Option<Option<IpAddr>> {
 
 /// Returns a warning for the first problem.
 pub(crate) fn warning(object: &Value, ask: &mut Ask<'_>) -> Option<Diagnostic> {
-    let routes = Vec::from_iter(queries(object).into_iter().map(|of| (of.clone(), ask(of))));
-    let (name, (address, network)) = (member::name(object).ok()?, member::network(object).ok()?);
-    let skips = |flag: &String| flag.ends_with("peer-skip-client-san-verification");
-    let is_checked = !attrs::text_map(object, "extra_args").keys().any(skips);
-    let sans = Lifecycle::of(object).peer_sans().filter(|_| is_checked);
-    let lacks = |source: IpAddr| {
-        source != network.peer_address.unwrap_or(address)
-            && source != address
-            && sans.as_ref().is_some_and(|sans| sans.iter().all(|san| san.parse() != Ok(source)))
-    };
-    routes.into_iter().rev().find_map(|(query, reply)| {
-        let Query::SourceAddress { to } = query else { return None };
-        let Some(source) = source(&reply)?.filter(|source| !source.is_loopback()) else {
+    let routes: Vec<(Query, Reply)> =
+        queries(object).into_iter().map(|query| (query.clone(), ask(query))).collect();
+    let name = member::name(object).ok()?;
+    let (address, network) = member::network(object).ok()?;
+    let member_addresses = [address, network.peer_address.unwrap_or(address)];
+    for (query, reply) in routes.into_iter().rev() {
+        let Query::SourceAddress { to } = query else { continue };
+        // A failed query shows nothing.
+        let Some(resolved) = source(&reply) else { continue };
+        let Some(source) = resolved.filter(|source| !source.is_loopback()) else {
             let detail = format!("On the host of {name}, {to} is unknown or a loopback address.");
             let help = "Make the name resolve to its member's address, in DNS or /etc/hosts.";
             return Some(Diagnostic::warning("Member name does not resolve", detail).help(help));
         };
-        let is_own = [&network.dns_name, &network.peer_dns_name].contains(&&Some(to.clone()));
-        let detail = format!(
-            "The connections of {name} to {to} leave from {source}, which is not in its peer \
-             certificate. etcd rejects them unless reverse DNS maps {source} to a name that is."
-        );
-        let help = format!("Add {source} to `member_sans` of {name}, or change the host's routes.");
-        let warning = Diagnostic::warning("Peers may reject the new member", detail).help(help);
-        (!is_own && lacks(source)).then_some(warning)
-    })
+        // The member's own names only have to resolve.
+        let is_own_name =
+            network.dns_name.as_ref() == Some(&to) || network.peer_dns_name.as_ref() == Some(&to);
+        if is_own_name || member_addresses.contains(&source) {
+            continue;
+        }
+        // This is only a warning: reverse DNS or NAT can make etcd accept the connection, and the
+        // host cannot see either.
+        if fails_san_verification(object, source) {
+            let detail = format!(
+                "The connections of {name} to {to} leave from {source}, which is not in its peer \
+                 certificate. etcd rejects them unless reverse DNS maps {source} to a name that is."
+            );
+            let help =
+                format!("Add {source} to `member_sans` of {name}, or change the host's routes.");
+            return Some(Diagnostic::warning("Peers may reject the new member", detail).help(help));
+        }
+    }
+    None
+}
+
+/// Returns true if peers verify source addresses, and the member's peer certificate is known to
+/// lack this one.
+fn fails_san_verification(object: &Value, source: IpAddr) -> bool {
+    let extra_args = attrs::text_map(object, Names::<Inputs>::extra_args);
+    if extra_args.keys().any(|flag| flag.ends_with("peer-skip-client-san-verification")) {
+        return false;
+    }
+    let Some(sans) = Lifecycle::of(object).peer_sans() else { return false };
+    sans.iter().all(|san| san.parse() != Ok(source))
 }
