@@ -19,45 +19,74 @@ const RENEW: &str = "Run `quorate apply` to renew it. Schedule a weekly apply to
 
 /// Reads the API servers' `pki_certificate` objects from their hosts, where kubeadm may have
 /// renewed them. The expiry is `None` if the certificate cannot be read.
-pub(super) async fn of_api_servers(look: &dyn Look, all: &[Value]) -> Vec<(Host, Option<Expiry>)> {
-    let own = all.iter().filter(|of| attrs::text(of, "profile") == Some("apiserver-etcd-client"));
+pub(super) async fn of_api_servers(
+    look: &dyn Look,
+    certificates: &[Value],
+) -> Vec<(Host, Option<Expiry>)> {
+    let client_certificates = certificates
+        .iter()
+        .filter(|object| attrs::text(object, "profile") == Some("apiserver-etcd-client"));
     let read = async |object| {
-        let (host, path) = (attrs::host(object).ok()?, attrs::text(object, "cert_path")?);
+        let host = attrs::host(object).ok()?;
+        let path = attrs::text(object, "cert_path")?;
         let expiry = in_one_round_trip(look, &host, |ask| Expiry::read(path, ask)).await;
         Some((host, expiry.ok().flatten()))
     };
-    join_all(own.map(read)).await.into_iter().flatten().collect()
+    join_all(client_certificates.map(read)).await.into_iter().flatten().collect()
 }
 
 pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
     let problem = |Expiry { path, not_after }: &Expiry, owner: &str| {
-        let left = age(Some(not_after - view.now).filter(|of| (0..DAYS_LEFT * DAY).contains(of))?);
+        let seconds_left = not_after - view.now;
+        if !(0..DAYS_LEFT * DAY).contains(&seconds_left) {
+            return None;
+        }
+        let left = age(seconds_left);
         let detail = format!("{path} of {owner} expires in {left}. Connections will then fail.");
         Some(Problem::new("Certificate expires soon", detail, RENEW))
     };
-    let members = view.each_host(|own| {
-        problem(own.certificates.iter().min_by_key(|of| of.not_after)?, &own.member.name)
+    let mut problems = view.each_host(|observed| {
+        let earliest = observed.certificates.iter().min_by_key(|expiry| expiry.not_after)?;
+        problem(earliest, &observed.member.name)
     });
-    let api_servers =
-        view.api_servers.iter().filter_map(|(host, of)| problem(of.as_ref()?, &host.name));
-    members.into_iter().chain(api_servers).collect()
+    for (host, expiry) in &view.api_servers {
+        if let Some(expiry) = expiry {
+            problems.extend(problem(expiry, &host.name));
+        }
+    }
+    problems
 }
 
 pub(super) fn expired(view: &View<'_>) -> Vec<Problem> {
-    let all = view.api_servers.iter().filter_map(|(host, expiry)| Some((host, expiry.as_ref()?)));
-    let all = all.filter(|(_, expiry)| expiry.not_after < view.now);
-    let details = all.map(|(host, Expiry { path, .. })| format!("{path} of {host} has expired."));
-    details.map(|detail| Problem::new("API server certificate expired", detail, RENEW)).collect()
+    let mut problems = Vec::new();
+    for (host, expiry) in &view.api_servers {
+        if let Some(Expiry { path, not_after }) = expiry
+            && *not_after < view.now
+        {
+            let detail = format!("{path} of {host} has expired.");
+            problems.push(Problem::new("API server certificate expired", detail, RENEW));
+        }
+    }
+    problems
 }
 
 /// Reports the control plane nodes whose keys or etcd client certificate could not be read.
 pub(super) fn not_checked(view: &View<'_>) -> Vec<Problem> {
-    let hosts = view.api_servers.iter().filter(|of| of.1.is_none()).map(|of| of.0.clone());
-    let hosts = hosts.chain(view.control_planes.iter().flat_map(|of| of.unread()));
+    let mut names = BTreeSet::new();
+    for (host, expiry) in &view.api_servers {
+        if expiry.is_none() {
+            names.insert(host.name.clone());
+        }
+    }
+    for control_plane in &view.control_planes {
+        for host in control_plane.unread() {
+            names.insert(host.name);
+        }
+    }
     let problem = |host| {
         let detail = format!("Cannot read the keys or the etcd client certificate of {host}.");
         let help = "Run `quorate plan`, which reports an unreachable host or a missing file.";
         Problem::new("Control plane node not checked", detail, help)
     };
-    BTreeSet::from_iter(hosts.map(|host| host.name)).into_iter().map(problem).collect()
+    names.into_iter().map(problem).collect()
 }

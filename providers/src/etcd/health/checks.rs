@@ -69,7 +69,7 @@ pub const CHECKS: &[Check] = &[
         severity: Failure,
         in_plan: false,
         meaning: "The cluster has a [split brain](disaster-recovery.md#resolve-a-split-brain).",
-        run: |view| Vec::from_iter(cluster::split_brain(view.clusters)),
+        run: |view| cluster::split_brain(view.clusters).into_iter().collect(),
     },
     Check {
         name: "former_member_serving",
@@ -93,7 +93,10 @@ pub const CHECKS: &[Check] = &[
         in_plan: false,
         meaning: "The cluster does not list a member that was configured at the last apply.",
         run: |view| {
-            view.clusters.iter().flat_map(|of| cluster::missing_members(of, view.hosts)).collect()
+            view.clusters
+                .iter()
+                .flat_map(|status| cluster::missing_members(status, view.hosts))
+                .collect()
         },
     },
     Check {
@@ -260,14 +263,14 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: true,
         meaning: "A host lacks a [tool](requirements.md#hosts) that an apply or a restore needs.",
-        run: |view| view.each_host(|own| own.missing_tools.clone().map(Problem::from)),
+        run: |view| view.each_host(|observed| observed.missing_tools.clone().map(Problem::from)),
     },
     Check {
         name: "nearly_full",
         severity: Warning,
         in_plan: false,
         meaning: "The database has reached 80% of its [quota](compaction-and-defragmentation.md).",
-        run: |view| view.each_scrape(|of| of.fullest()),
+        run: |view| view.each_scrape(|metrics| metrics.fullest()),
     },
     Check {
         name: "slow_disk",
@@ -275,7 +278,7 @@ pub const CHECKS: &[Check] = &[
         in_plan: false,
         meaning: "A member has high [disk latency](#disk-latency), which slows the cluster \
                   whenever that member is the leader.",
-        run: |view| view.each_scrape(|of| of.slow_disks()),
+        run: |view| view.each_scrape(|metrics| metrics.slow_disks()),
     },
     Check {
         name: "frequent_elections",
@@ -283,35 +286,35 @@ pub const CHECKS: &[Check] = &[
         in_plan: false,
         meaning: "Leader elections are frequent. Check disk latency, peer latency, CPU starvation \
                   and swapping.",
-        run: |view| view.each_scrape(|of| of.elections()),
+        run: |view| view.each_scrape(|metrics| metrics.elections()),
     },
     Check {
         name: "late_heartbeats",
         severity: Warning,
         in_plan: false,
         meaning: "The leader sends heartbeats late, although its disk is not slow.",
-        run: |view| view.each_scrape(|of| of.late_leaders()),
+        run: |view| view.each_scrape(|metrics| metrics.late_leaders()),
     },
     Check {
         name: "high_peer_latency",
         severity: Warning,
         in_plan: false,
         meaning: "[Peer latency](#tune-for-high-network-latency) exceeds the heartbeat interval.",
-        run: |view| view.each_scrape(|of| of.high_latency()),
+        run: |view| view.each_scrape(|metrics| metrics.high_latency()),
     },
     Check {
         name: "member_lagging",
         severity: Warning,
         in_plan: false,
         meaning: "A member lags by thousands of unapplied entries.",
-        run: |view| view.each_scrape(|of| of.lagging()),
+        run: |view| view.each_scrape(|metrics| metrics.lagging()),
     },
     Check {
         name: "unsafe_release",
         severity: Warning,
         in_plan: false,
         meaning: "The etcd release has a known data corruption bug. [Upgrade](upgrade.md).",
-        run: |view| view.each_scrape(|of| of.unsafe_releases()),
+        run: |view| view.each_scrape(|metrics| metrics.unsafe_releases()),
     },
     Check {
         name: "certificate_expiring",
@@ -328,7 +331,10 @@ pub const CHECKS: &[Check] = &[
         meaning: "The state lacks the current [keys of the control \
                   plane](kubernetes.md#keep-the-keys-of-the-control-plane).",
         run: |view| {
-            view.control_planes.iter().filter_map(|of| Some(of.uncaptured()?.into())).collect()
+            view.control_planes
+                .iter()
+                .filter_map(|control_plane| Some(control_plane.uncaptured()?.into()))
+                .collect()
         },
     },
     Check {

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{self, ClusterRecord, Standing};
+use quorate_engine::quorum::{ClusterId, majority};
+use quorate_engine::value::Value;
 
+use super::diagnosis::DAY;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
 use super::view::View;
@@ -22,60 +24,114 @@ const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their
     the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
 
 pub(super) fn quorum_lost(view: &View<'_>) -> Vec<Problem> {
-    let all = view.observations.iter().map(|of| &of.member).filter(|member| member.has_served());
-    let is_first =
-        |(at, own): &(usize, &MemberHost)| !all.clone().take(*at).any(|of| of.is_peer_of(own));
-    all.clone().enumerate().filter(is_first).filter_map(|(_, own)| outage(view, own)).collect()
+    // A member that has never served has had no quorum to lose.
+    let members = view.observations.iter().map(|observed| &observed.member);
+    let members: Vec<&MemberHost> = members.filter(|member| member.has_served()).collect();
+    let mut problems = Vec::new();
+    for (index, member) in members.iter().enumerate() {
+        let is_first_of_cluster =
+            !members[..index].iter().any(|earlier| earlier.is_peer_of(member));
+        if is_first_of_cluster {
+            problems.extend(outage(view, member));
+        }
+    }
+    problems
 }
 
-/// Reports a cluster in which no voter is known to serve, and a majority is unreachable or known
-/// not to. Failed queries prove nothing, and neither does a network that reaches no host.
+/// Reports a cluster in which no voter is known to serve, and so many are unreachable or known
+/// not to that the rest is no majority. Failed queries prove nothing, and neither does a network
+/// that reaches no host.
 fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
-    let own = view.hosts.iter().filter(|of| of.is_peer_of(witness) && of.peers.contains(&of.name));
-    let condition = |member: &MemberHost| {
-        let condition = match view.observation(member) {
-            None => "its host is unreachable",
-            Some(own) if own.state.api.following().is_some() => return None,
-            Some(own) if own.state.api.status.is_ok() => "runs without quorum",
-            Some(own) if own.has_lost_data() => "has no data",
-            Some(own) if own.state.is_stopped && !member.is_changing => "is not running",
-            Some(_) => return None,
-        };
-        Some(format!("\n  - {}: {condition}", member.name))
-    };
-    let rows = Vec::from_iter(own.clone().filter_map(condition));
-    if own.clone().any(|of| view.is_serving(of)) || rows.len() * 2 < witness.peers.len() {
+    let is_configured = |member: &MemberHost| member.peers.contains(&member.name);
+    let members: Vec<&MemberHost> = view
+        .hosts
+        .iter()
+        .filter(|member| member.is_peer_of(witness) && is_configured(member))
+        .collect();
+    if members.iter().any(|member| view.is_serving(member)) {
         return None;
     }
-    let empty = own.filter_map(|of| view.observation(of)).filter(|of| of.has_lost_data());
-    let help = if empty.count() >= witness.peers.len() { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
+    let mut rows = Vec::new();
+    for member in &members {
+        if let Some(why) = why_not_serving(view, member) {
+            rows.push(format!("\n  - {}: {why}", member.name));
+        }
+    }
+    let size = witness.peers.len();
+    let may_be_serving = size.saturating_sub(rows.len());
+    if may_be_serving >= majority(size) {
+        return None;
+    }
+    // A snapshot is older than any member's data, so it is advised only if no member has any.
+    let observations = members.iter().filter_map(|member| view.observation(member));
+    let without_data = observations.filter(|observed| observed.has_lost_data()).count();
+    let help = if without_data >= size { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
     let detail = format!("None of these members is known to accept writes:{}", rows.concat());
     Some(Problem::new("No reachable member has quorum", detail, help).seen_by(witness))
 }
 
+/// Returns `None` if the member has a leader, or if its condition is unknown.
+fn why_not_serving(view: &View<'_>, member: &MemberHost) -> Option<&'static str> {
+    let Some(observed) = view.observation(member) else { return Some("its host is unreachable") };
+    if let Ok(status) = &observed.state.api.status {
+        return if status.leader.is_some() { None } else { Some("runs without quorum") };
+    }
+    if observed.has_lost_data() {
+        return Some("has no data");
+    }
+    // After an unfinished change, the member may run in another directory than the one checked.
+    if observed.state.is_stopped && !member.is_changing {
+        return Some("is not running");
+    }
+    None
+}
+
 /// Only a plan reports this, because `status` has the same facts in its table of members.
 pub(super) fn members_unhealthy(view: &View<'_>) -> Vec<Problem> {
-    let problem = |object| {
-        let own = view.observations.iter().filter(|of| cluster::has_member(object, &of.member));
-        let first = own.clone().find_map(|of| of.state.api.status.as_ref().ok());
-        let rows = own.clone().filter(|of| of.denials.is_empty()).filter_map(|of| {
-            let health = of.state.api.health();
-            let why = match (&of.state.api.status, &health) {
-                (Ok(own), _) if own.header.cluster_id != first?.header.cluster_id => {
-                    "reports another cluster ID than its peers"
-                }
-                (_, Err(why)) => why,
-                _ if of.state.api.is_learner() => "has joined as a learner, and does not vote yet",
-                _ => return None,
-            };
-            Some((&of.member, format!("{} {why}.", of.member.name)))
-        });
-        let (members, rows): (Vec<_>, Vec<_>) = rows.unzip();
-        let help =
-            "Run `quorate status` for details. A member that just started needs a few seconds.";
-        Some(Problem::new("Unhealthy members", rows.join("\n"), help).seen_by(members.first()?))
-    };
-    view.recorded.iter().filter(|_| view.clusters.is_empty()).filter_map(problem).collect()
+    let is_for_status = !view.clusters.is_empty();
+    if is_for_status {
+        return Vec::new();
+    }
+    view.recorded.iter().filter_map(|object| unhealthy_members_of(view, object)).collect()
+}
+
+/// Returns the observations of the members of an `etcd_cluster` object.
+fn observed_members<'v>(view: &'v View<'_>, object: &Value) -> Vec<&'v Observation> {
+    view.observations
+        .iter()
+        .filter(|observed| cluster::has_member(object, &observed.member))
+        .collect()
+}
+
+fn unhealthy_members_of(view: &View<'_>, object: &Value) -> Option<Problem> {
+    let members = observed_members(view, object);
+    let first_status = members.iter().find_map(|observed| observed.state.api.status.as_ref().ok());
+    let mut witness = None;
+    let mut rows = Vec::new();
+    for Observation { member, state, denials, .. } in members {
+        // A denial says nothing about health, and `permissions_missing` reports it.
+        if !denials.is_empty() {
+            continue;
+        }
+        let is_in_other_cluster = match (&state.api.status, first_status) {
+            (Ok(status), Some(first)) => status.header.cluster_id != first.header.cluster_id,
+            _ => false,
+        };
+        let why = if is_in_other_cluster {
+            "reports another cluster ID than its peers".to_owned()
+        } else if let Err(why) = state.api.health() {
+            why
+        } else if state.api.is_learner() {
+            "has joined as a learner, and does not vote yet".to_owned()
+        } else {
+            continue;
+        };
+        witness.get_or_insert(member);
+        rows.push(format!("{} {why}.", member.name));
+    }
+    let witness = witness?;
+    let help = "Run `quorate status` for details. A member that just started needs a few seconds.";
+    Some(Problem::new("Unhealthy members", rows.join("\n"), help).seen_by(witness))
 }
 
 pub(super) fn alarm(view: &View<'_>, alarm: Alarm) -> Vec<Problem> {
@@ -84,56 +140,67 @@ pub(super) fn alarm(view: &View<'_>, alarm: Alarm) -> Vec<Problem> {
 
 /// Each host may have its own client certificate, and so its own user.
 pub(super) fn permissions_missing(view: &View<'_>) -> Vec<Problem> {
-    let mut denied = view.observations.iter().filter(|of| !of.denials.is_empty());
-    let finding = Denial::finding(denied.clone().flat_map(|of| &of.denials)).map(Problem::from);
-    Vec::from_iter(finding.zip(denied.next()).map(|(problem, of)| problem.seen_by(&of.member)))
+    let Some(first_denied) = view.observations.iter().find(|observed| !observed.denials.is_empty())
+    else {
+        return Vec::new();
+    };
+    let denials = view.observations.iter().flat_map(|observed| &observed.denials);
+    let Some(finding) = Denial::finding(denials) else { return Vec::new() };
+    vec![Problem::from(finding).seen_by(&first_denied.member)]
 }
 
 /// The cluster is matched by its members, because one that bootstrapped again may have another ID.
 pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
     let problem = |object| {
-        let own = view.observations.iter().filter(|of| cluster::has_member(object, &of.member));
-        let revisions =
-            own.filter_map(|of| Some((of.state.api.following()?.header.revision, &of.member)));
-        let (now, witness) = revisions.max_by_key(|(revision, _)| *revision)?;
+        // A member may lag, so only the highest revision among those that have a leader counts.
+        let revisions = observed_members(view, object).into_iter().filter_map(|observed| {
+            Some((observed.state.api.following()?.header.revision, &observed.member))
+        });
+        let (current, witness) = revisions.max_by_key(|(revision, _)| *revision)?;
         let recorded = u64::try_from(ClusterAttrs::of(object).revision()?).ok()?;
+        if current >= recorded {
+            return None;
+        }
         let detail = format!(
-            "The cluster is at revision {now}, but the state has recorded revision {recorded}. Its \
-             data was lost or replaced outside Quorate, and watches can miss changes."
+            "The cluster is at revision {current}, but the state has recorded revision {recorded}. \
+             Its data was lost or replaced outside Quorate, and watches can miss changes."
         );
         let help = "Check that the data disks are mounted. To continue from a snapshot with a \
                     higher revision, run `quorate restore FILE`.";
-        let problem = Problem::new("The revision went backwards", detail, help);
-        (now < recorded).then(|| problem.seen_by(witness))
+        Some(Problem::new("The revision went backwards", detail, help).seen_by(witness))
     };
     view.recorded.iter().filter_map(problem).collect()
 }
 
-pub(super) fn member_never_started(own: &Observation, _: &Status) -> Vec<Problem> {
+pub(super) fn member_never_started(observed: &Observation, _: &Status) -> Vec<Problem> {
     let problem = |member: &ListedMember| {
-        let (id, url) = (&member.id, member.peer_url());
-        let counts = match member.is_learner {
-            true => "No other learner can be added while it is listed.",
-            false => "It counts toward quorum, so the cluster tolerates one failure fewer.",
+        let id = &member.id;
+        let url = member.peer_url();
+        let consequence = if member.is_learner {
+            "No other learner can be added while it is listed."
+        } else {
+            "It counts toward quorum, so the cluster tolerates one failure fewer."
         };
-        let detail = format!("Member {id} at {url} is listed but has never started. {counts}");
+        let detail = format!("Member {id} at {url} is listed but has never started. {consequence}");
         let advice = Advice::NeverStarted(id.to_string());
         Problem::new("Member was added but never started", detail, advice.to_string())
     };
-    let listed = own.state.api.list.iter().flat_map(|list| &list.members);
+    let listed = observed.state.api.list.iter().flat_map(|list| &list.members);
     // An initial member has its name from the beginning, and may since have left the configuration.
-    let unconfigured = listed.filter(|of| !own.member.peers.contains(&of.name));
-    unconfigured.filter(|of| of.client_urls.is_empty()).map(problem).collect()
+    let unconfigured = listed.filter(|member| !observed.member.peers.contains(&member.name));
+    unconfigured.filter(|member| member.client_urls.is_empty()).map(problem).collect()
 }
 
 /// Any member may report it, because those that already run etcd 3.5 cannot.
 pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
     view.each_cluster(|_, Status { header, .. }| {
-        let all = view.observations.iter().filter_map(|of| of.state.api.following());
-        let own = all.filter(|of| of.header.cluster_id == header.cluster_id);
+        let statuses =
+            view.observations.iter().filter_map(|observed| observed.state.api.following());
+        let statuses = statuses.filter(|status| status.header.cluster_id == header.cluster_id);
         // The mode ends by itself soon after the last member runs the target version.
-        let is_behind = |of: &&Status| of.downgrade().and_then(minor_of) < minor_of(&of.version);
-        let target = own.filter(is_behind).find_map(Status::downgrade)?;
+        let runs_newer_than_target =
+            |status: &&Status| status.downgrade().and_then(minor_of) < minor_of(&status.version);
+        let target = statuses.filter(runs_newer_than_target).find_map(Status::downgrade)?;
         let detail =
             format!("The cluster is being downgraded to etcd {target}, so no member can join.");
         let help = "Run `quorate apply`. It finishes the downgrade if that version is configured, \
@@ -147,15 +214,21 @@ pub(super) fn snapshots_failing(view: &View<'_>) -> Vec<Problem> {
     hosts.filter_map(|host| Some(host.finding.clone()?.into())).collect()
 }
 
-/// A weekly job may miss one run.
+/// The days without a proven restore that are reported. A weekly job may miss one run.
+const UNPROVEN_DAYS: i64 = 15;
+
 pub(super) fn restore_unproven(view: &View<'_>) -> Vec<Problem> {
     let problem = |cluster: &ClusterStatus| {
-        let first = cluster.snapshots.iter().filter_map(|host| host.since).min();
-        let since = cluster.proven_restore.map(|(at, _)| at).or(first).unwrap_or(view.now);
-        let detail = match view.now.saturating_sub(since) / 86_400 {
-            _ if cluster.has_failed_restore => "The last test of a backup failed.".to_owned(),
-            days @ 15.. => format!("No backup has been proven to restore for {days} days."),
-            _ => return None,
+        let scheduled_since = cluster.snapshots.iter().filter_map(|host| host.since).min();
+        let last_proof = cluster.proven_restore.map(|(time, _)| time);
+        let unproven_since = last_proof.or(scheduled_since).unwrap_or(view.now);
+        let days = view.now.saturating_sub(unproven_since) / DAY;
+        let detail = if cluster.has_failed_restore {
+            "The last test of a backup failed.".to_owned()
+        } else if days >= UNPROVEN_DAYS {
+            format!("No backup has been proven to restore for {days} days.")
+        } else {
+            return None;
         };
         Some(Problem::new(
             "Backups are not proven",
@@ -226,39 +299,54 @@ fn recorded_id(member: &MemberHost) -> &str {
 /// Detects a split brain: two clusters list the same client URL, because members of the old cluster
 /// came back after a restore.
 pub(super) fn split_brain(clusters: &[ClusterStatus]) -> Option<Problem> {
-    let urls = |cluster: &ClusterStatus| -> BTreeSet<String> {
-        let members = cluster.members.iter().filter(|_| cluster.id.is_some());
-        members.map(|member| member.client_url.clone()).filter(|url| !url.is_empty()).collect()
-    };
-    let (one, other) = clusters.iter().enumerate().find_map(|(index, one)| {
-        let mut others = clusters[..index].iter();
-        Some((one, others.find(|other| !urls(one).is_disjoint(&urls(other)))?))
-    })?;
-    let id = |cluster: &ClusterStatus| cluster.id.clone().unwrap_or_default();
+    let (id, other_id) = clusters_sharing_a_url(clusters)?;
     let detail = format!(
-        "Clusters {} and {} list the same client URLs. Clients may be writing to both.",
-        id(one),
-        id(other)
+        "Clusters {id} and {other_id} list the same client URLs. Clients may be writing to both."
     );
     let help = "Run `quorate restore` to see each cluster's revision and, once you approve, \
                 reunite the members. No other command changes them until then.";
     Some(Problem::new("Split brain detected", detail, help))
 }
 
+fn clusters_sharing_a_url(clusters: &[ClusterStatus]) -> Option<(&ClusterId, &ClusterId)> {
+    let mut earlier: Vec<(&ClusterId, BTreeSet<&String>)> = Vec::new();
+    for cluster in clusters {
+        // The members whose cluster is unknown are not a second cluster.
+        let Some(id) = &cluster.id else { continue };
+        let urls = cluster.members.iter().map(|member| &member.client_url);
+        let urls: BTreeSet<&String> = urls.filter(|url| !url.is_empty()).collect();
+        for (other_id, other_urls) in &earlier {
+            if !urls.is_disjoint(other_urls) {
+                return Some((id, *other_id));
+            }
+        }
+        earlier.push((id, urls));
+    }
+    None
+}
+
 /// Reports the configured members that the cluster does not list.
 pub(super) fn missing_members(cluster: &ClusterStatus, hosts: &[MemberHost]) -> Vec<Problem> {
     // A member has no name before its first start, so it could be any configured member.
     let has_unnamed = cluster.members.iter().any(|member| member.name.is_empty());
-    let Some(id) = cluster.id.as_ref().filter(|_| !has_unnamed) else { return Vec::new() };
-    let own = hosts.iter().filter(|host| cluster.members.iter().any(|member| host.is_of(member)));
+    if has_unnamed {
+        return Vec::new();
+    }
+    let Some(id) = &cluster.id else { return Vec::new() };
+    let member_hosts =
+        hosts.iter().filter(|host| cluster.members.iter().any(|member| host.is_of(member)));
     // Another cluster on a member's host is not expected to list the configured members.
-    let own = own.filter(|host| matches!(host.standing(id), Standing::Current | Standing::Unknown));
+    let member_hosts = member_hosts
+        .filter(|host| matches!(host.standing(id), Standing::Current | Standing::Unknown));
     // A renamed member that keeps its existing configuration could also be any of them.
-    if own.clone().any(|host| !host.peers.contains(&host.name)) {
+    if member_hosts.clone().any(|host| !host.peers.contains(&host.name)) {
         return Vec::new();
     }
     // The record of a member that the last apply skipped may still name a removed peer.
-    let configured = own.map(|host| host.peers.clone()).reduce(|a, b| &a & &b).unwrap_or_default();
+    let configured = member_hosts
+        .map(|host| host.peers.clone())
+        .reduce(|common, peers| &common & &peers)
+        .unwrap_or_default();
     let finding = |name: &String| {
         let detail = format!("{name} is configured, but it is not a member of cluster {id}.");
         let help = "Run `quorate plan` to see how it is added, or remove it from `members`.";

@@ -1,4 +1,5 @@
 //! Short timeouts for `status`, so that one dead host does not delay the report on the others.
+//! Commands that change hosts wait longer.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -79,13 +80,24 @@ impl<'l> WithDeadline<'l> {
 #[async_trait::async_trait]
 impl Look for WithDeadline<'_> {
     async fn ask(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
-        self.contacted().get(host).cloned().transpose()?;
+        if let Some(Err(first_failure)) = self.contacted().get(host) {
+            return Err(first_failure.clone());
+        }
         let (calls, scripted): (Vec<_>, Vec<_>) =
             queries.iter().cloned().partition(is_service_query);
         let calls = join_all(calls.into_iter().map(|query| self.call(host, query)));
-        let (called, printed) = tokio::join!(calls, self.run_script(host, scripted));
-        let (mut called, mut printed) = (called.into_iter(), printed?.into_iter().map(Ok));
-        let next = |query| if is_service_query(query) { called.next() } else { printed.next() };
-        queries.iter().filter_map(next).collect()
+        let (call_replies, script_replies) = tokio::join!(calls, self.run_script(host, scripted));
+        let mut call_replies = call_replies.into_iter();
+        let mut script_replies = script_replies?.into_iter();
+        // Merge the replies into the order of the queries.
+        let mut replies = Vec::new();
+        for query in &queries {
+            if is_service_query(query) {
+                replies.extend(call_replies.next().transpose()?);
+            } else {
+                replies.extend(script_replies.next());
+            }
+        }
+        Ok(replies)
     }
 }

@@ -69,29 +69,29 @@ pub(super) async fn measure<'c>(
     now: i64,
     between: Option<Duration>,
 ) -> Vec<ClusterMetrics<'c>> {
-    let known = clusters.iter().filter(|cluster| cluster.id.is_some());
-    let all = known.map(async |cluster: &'c ClusterStatus| {
-        let ask = async || cluster.scrape(look, vantages).await;
+    let identified = clusters.iter().filter(|cluster| cluster.id.is_some());
+    let measurements = identified.map(async |cluster: &'c ClusterStatus| {
+        let scrape = async || cluster.scrape(look, vantages).await;
         let mut before = BTreeMap::new();
         if let Some(between) = between {
-            before = ask().await;
+            before = scrape().await;
             sleep(between).await;
         }
-        let mut latest = ask().await;
+        let mut latest = scrape().await;
         let measured = cluster.members.iter().filter_map(|status| {
-            let own = vantages.iter().find(|vantage| vantage.is_of(status));
+            let host = vantages.iter().find(|vantage| vantage.is_of(status));
             Some(MemberMetrics {
                 status,
                 now: latest.remove(&status.id)?,
                 before: before.remove(&status.id),
-                heartbeat: own.map_or(0.1, |own| own.heartbeat.as_secs_f64()),
+                heartbeat: host.map_or(0.1, |host| host.heartbeat.as_secs_f64()),
             })
         });
         let members = measured.collect();
         let between = between.map(|between| between.as_secs_f64());
         ClusterMetrics { cluster, members, now, between }
     });
-    join_all(all).await
+    join_all(measurements).await
 }
 
 /// Returns the members that started too recently for their latency and elections to be evaluated.
@@ -131,22 +131,42 @@ impl Clocks {
 /// Reports the clocks that differ from the median by more than `limit`.
 fn skewed_clocks(mut clocks: Vec<(i64, String)>, limit: Duration) -> Vec<Problem> {
     clocks.sort();
-    let Some((median, other)) = clocks.get(clocks.len().saturating_sub(1) / 2).cloned() else {
+    let Some((median, median_name)) = clocks.get(clocks.len().saturating_sub(1) / 2).cloned()
+    else {
         return Vec::new();
     };
     let limit = i64::try_from(limit.as_millis()).unwrap_or(i64::MAX);
-    let wrong = clocks.into_iter().filter(|(clock, _)| (clock - median).abs() > limit);
+    let skewed = clocks.into_iter().filter(|(clock, _)| (clock - median).abs() > limit);
     let finding = |(clock, name): (i64, String)| {
         let side = if clock > median { "ahead of" } else { "behind" };
-        let by = age((clock - median).abs() / 1000);
+        let skew = age((clock - median).abs() / 1000);
         let detail = format!(
-            "The clock of {name} is {by} {side} that of {other}. One of the hosts may reject valid \
-             certificates, and their log timestamps cannot be compared."
+            "The clock of {name} is {skew} {side} that of {median_name}. One of the hosts may \
+             reject valid certificates, and their log timestamps cannot be compared."
         );
         let help = "Run `timedatectl` on that host to check NTP synchronization.";
         Problem::new("Clock skew detected", detail, help).of(&name)
     };
-    wrong.map(finding).collect()
+    skewed.map(finding).collect()
+}
+
+/// At least `least` of `total` writes took longer than `longer_than` seconds.
+struct SlowWrites {
+    least: f64,
+    total: f64,
+    longer_than: f64,
+}
+
+impl SlowWrites {
+    /// Returns the slowest 1% of a histogram's writes, and at least [`MIN_SLOW_SYNCS`], if they
+    /// took `limit` seconds or more.
+    fn find(period: &Period<'_>, metric: &str, limit: f64) -> Option<SlowWrites> {
+        let durations = period.histogram(metric, None);
+        let total = durations.total();
+        let least = MIN_SLOW_SYNCS.max(total / 100.0);
+        let longer_than = durations.exceeded_by(least / total);
+        (longer_than >= limit).then_some(SlowWrites { least, total, longer_than })
+    }
 }
 
 impl ClusterMetrics<'_> {
@@ -176,33 +196,36 @@ impl ClusterMetrics<'_> {
     fn period<'m>(&self, member: &'m MemberMetrics<'_>) -> Option<(Period<'m>, f64)> {
         let period = Period { now: &member.now, before: member.before.as_ref() };
         let seconds = period.seconds(self.now as f64, self.between.unwrap_or_default())?;
-        (self.between.is_some() || seconds >= MIN_UPTIME).then_some((period, seconds))
+        let mostly_reflects_startup = self.between.is_none() && seconds < MIN_UPTIME;
+        if mostly_reflects_startup {
+            return None;
+        }
+        Some((period, seconds))
     }
 
     fn slow_disk(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let (period, seconds) = self.period(member)?;
-        let judge = |metric: &str, limit: f64| {
-            let times = period.histogram(metric, None);
-            let (total, least) = (times.total(), MIN_SLOW_SYNCS.max(times.total() / 100.0));
-            let longer = times.exceeded_by(least / total);
-            (longer >= limit).then_some((least, total, longer))
+        let slow_syncs =
+            SlowWrites::find(&period, "etcd_disk_wal_fsync_duration_seconds", SLOW_SYNC);
+        let slow_commits =
+            SlowWrites::find(&period, "etcd_disk_backend_commit_duration_seconds", SLOW_COMMIT);
+        let (what, slow, wanted) = match (slow_syncs, slow_commits) {
+            (Some(slow), _) => ("WAL fsyncs", slow, 10),
+            (None, Some(slow)) => ("backend commits", slow, 25),
+            (None, None) => return None,
         };
-        let log = judge("etcd_disk_wal_fsync_duration_seconds", SLOW_SYNC);
-        let data = || judge("etcd_disk_backend_commit_duration_seconds", SLOW_COMMIT);
-        let (what, (least, total, longer), wanted) = match log {
-            Some(found) => ("WAL fsyncs", found, 10),
-            None => ("backend commits", data()?, 25),
+        let SlowWrites { least, total, longer_than } = slow;
+        let consequence = if member.status.is_leader {
+            "Late heartbeats from the leader trigger elections, which stall clients."
+        } else {
+            "If it becomes the leader, it will slow down the whole cluster."
         };
         let detail = format!(
             "{} has a slow disk: {} at least {least:.0} of {total:.0} {what} took longer than \
-             {:.0} ms (etcd recommends {wanted} ms). {}",
+             {:.0} ms (etcd recommends {wanted} ms). {consequence}",
             member.label(),
             within(seconds),
-            longer * 1000.0,
-            match member.status.is_leader {
-                true => "Late heartbeats from the leader trigger elections, which stall clients.",
-                false => "If it becomes the leader, it will slow down the whole cluster.",
-            }
+            longer_than * 1000.0,
         );
         let help = "Run `iostat -x 5` on the host to check disk load. etcd needs a dedicated \
                     disk, preferably an SSD.";
@@ -215,10 +238,11 @@ impl ClusterMetrics<'_> {
             Some((period.count("etcd_server_leader_changes_seen_total"), seconds))
         };
         // Every running member sees the same leader changes.
-        let all = self.members.iter().filter_map(changes);
-        let often =
-            all.filter(|(count, seconds)| *count >= MIN_ELECTIONS && count * HOUR > *seconds);
-        let (count, seconds) = often.max_by(|a, b| a.0.total_cmp(&b.0))?;
+        let frequent = self.members.iter().filter_map(changes).filter(|(count, seconds)| {
+            let is_more_than_hourly = count * HOUR > *seconds;
+            *count >= MIN_ELECTIONS && is_more_than_hourly
+        });
+        let (count, seconds) = frequent.max_by(|(count, _), (other, _)| count.total_cmp(other))?;
         let causes = self.slow_disks().into_iter().chain(self.late_leaders());
         let why = match causes.chain(self.high_latency()).find_map(|cause| cause.member) {
             Some(member) => {
@@ -238,7 +262,9 @@ impl ClusterMetrics<'_> {
     fn late_heartbeats(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let (period, seconds) = self.period(member)?;
         let late = period.count("etcd_server_heartbeat_send_failures_total");
-        if late < LATE_HEARTBEATS || late * HOUR < LATE_HEARTBEATS * seconds {
+        // A long uptime collects a few, so the threshold also applies to the number per hour.
+        let is_rare = late * HOUR < LATE_HEARTBEATS * seconds;
+        if late < LATE_HEARTBEATS || is_rare {
             return None;
         }
         let detail = format!(
@@ -263,25 +289,32 @@ impl ClusterMetrics<'_> {
     /// Reports the member with the highest peer latency if it exceeds the heartbeat interval. Both
     /// ends must measure it, because either one may just have been busy.
     pub fn high_latency(&self) -> Option<Problem> {
-        let distance = |a: &MemberMetrics<'_>, b: &MemberMetrics<'_>| {
-            Some(self.round_trip(a, b)?.min(self.round_trip(b, a)?))
-                .filter(|_| a.status.id != b.status.id)
+        let latency = |from: &MemberMetrics<'_>, to: &MemberMetrics<'_>| {
+            if from.status.id == to.status.id {
+                return None;
+            }
+            Some(self.round_trip(from, to)?.min(self.round_trip(to, from)?))
         };
-        let from_all = |member: &MemberMetrics<'_>| -> f64 {
-            self.members.iter().filter_map(|other| distance(member, other)).sum()
+        let total_latency = |member: &MemberMetrics<'_>| -> f64 {
+            self.members.iter().filter_map(|peer| latency(member, peer)).sum()
         };
-        let member = self.members.iter().max_by(|a, b| from_all(a).total_cmp(&from_all(b)))?;
-        let others = self.members.iter().filter_map(|from| Some((distance(member, from)?, from)));
-        let (round_trip, from) = others.max_by(|a, b| a.0.total_cmp(&b.0))?;
+        let member = self
+            .members
+            .iter()
+            .max_by(|left, right| total_latency(left).total_cmp(&total_latency(right)))?;
+        let peers = self.members.iter().filter_map(|peer| Some((latency(member, peer)?, peer)));
+        let (round_trip, farthest_peer) =
+            peers.max_by(|(seconds, _), (other, _)| seconds.total_cmp(other))?;
         if round_trip < member.heartbeat {
             return None;
         }
-        // The bucket bound underestimates the measured time by at most half.
+        // The bucket bound underestimates the measured time by at most half. So this
+        // suggests 1.5 times the bound, in milliseconds, rounded up to a multiple of 10.
         let heartbeat = (round_trip * 150.0).ceil() * 10.0;
         let detail = format!(
             "The round-trip time from {} to {} exceeds {:.0} ms, and the heartbeat interval is \
              {:.0} ms. Slightly higher latency would cause election timeouts.",
-            from.status.name,
+            farthest_peer.status.name,
             member.status.name,
             round_trip * 1000.0,
             member.heartbeat * 1000.0
@@ -296,8 +329,13 @@ impl ClusterMetrics<'_> {
 
     fn nearly_full(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let MemberStatus { name, db_size, alarms, quota, .. } = member.status;
-        let (used, quota) = (*db_size as f64, (*quota)?);
-        if used < NEARLY_FULL * quota as f64 || !alarms.is_empty() {
+        let used = *db_size as f64;
+        let quota = (*quota)?;
+        if used < NEARLY_FULL * quota as f64 {
+            return None;
+        }
+        // An alarm has a finding of its own.
+        if !alarms.is_empty() {
             return None;
         }
         let when = self.full_in(used, quota as f64).map_or_else(String::new, |left| {
@@ -317,18 +355,20 @@ impl ClusterMetrics<'_> {
 
     /// Extrapolates the seconds until the database is full from the first and last snapshot sizes.
     fn full_in(&self, size: f64, quota: f64) -> Option<i64> {
-        let kept = self.cluster.snapshots.iter().max_by_key(|kept| kept.files.len())?;
-        let (first, last) = (kept.files.first()?, kept.files.last()?);
+        let host = self.cluster.snapshots.iter().max_by_key(|host| host.files.len())?;
+        let first = host.files.first()?;
+        let last = host.files.last()?;
         let days = (last.modified - first.modified) as f64 / DAY as f64;
-        let daily = (last.size as f64 - first.size as f64) / days;
-        (days >= 1.0 && daily > 0.0).then(|| ((quota - size).max(0.0) / daily * DAY as f64) as i64)
+        let daily_growth = (last.size as f64 - first.size as f64) / days;
+        (days >= 1.0 && daily_growth > 0.0)
+            .then(|| ((quota - size).max(0.0) / daily_growth * DAY as f64) as i64)
     }
 
     fn behind(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
         let committed =
-            |of: &MemberMetrics<'_>| of.now.value("etcd_server_proposals_committed_total");
-        let last = self.members.iter().filter_map(committed).max_by(f64::total_cmp)?;
-        let behind = last - member.now.value("etcd_server_proposals_applied_total")?;
+            |peer: &MemberMetrics<'_>| peer.now.value("etcd_server_proposals_committed_total");
+        let last_committed = self.members.iter().filter_map(committed).max_by(f64::total_cmp)?;
+        let behind = last_committed - member.now.value("etcd_server_proposals_applied_total")?;
         if behind < MAX_APPLY_LAG {
             return None;
         }

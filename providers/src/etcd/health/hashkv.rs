@@ -7,7 +7,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, Reply};
 
 use super::problem::Problem;
-use super::status::{ClusterStatus, MemberHost};
+use super::status::{ClusterStatus, MemberHost, MemberStatus};
 use crate::advice::Advice;
 use crate::etcd::backup::save::Source;
 use crate::etcd::topology::exchange::ask_one;
@@ -16,7 +16,8 @@ use crate::etcd_api::hashkv::Comparison;
 
 /// The comparison of one cluster's voters. Learners serve no hash.
 pub(super) struct Hashes {
-    all: Comparison,
+    comparison: Comparison,
+    /// The name of a voter that etcd's startup check has stopped.
     stopped: Option<String>,
     /// The members' addresses in the state, by name.
     addrs: BTreeMap<String, String>,
@@ -24,12 +25,13 @@ pub(super) struct Hashes {
 
 /// Returns a voter that etcd's startup check has stopped, and the hash that it has logged.
 pub(super) fn stopped(cluster: &ClusterStatus) -> Option<(String, DataHash)> {
-    cluster.members.iter().filter(|of| of.votes).find_map(|of| match of.exit_log.as_ref()?.1 {
-        Some(Advice::DataDiffers(Some((hash, revision, compact_revision)))) => {
-            Some((of.name.clone(), DataHash { hash, revision, compact_revision }))
+    for voter in cluster.members.iter().filter(|member| member.votes) {
+        let Some((_, Some(advice))) = &voter.exit_log else { continue };
+        if let Advice::DataDiffers(Some((hash, revision, compact_revision))) = *advice {
+            return Some((voter.name.clone(), DataHash { hash, revision, compact_revision }));
         }
-        _ => None,
-    })
+    }
+    None
 }
 
 impl Hashes {
@@ -39,27 +41,43 @@ impl Hashes {
         cluster: &ClusterStatus,
     ) -> Option<Hashes> {
         let MemberHost { host, credentials, .. } = cluster.member_host(hosts)?;
-        let own = hosts.iter().filter(|host| cluster.members.iter().any(|of| host.is_of(of)));
-        let addrs = own.filter_map(|of| Some((of.name.clone(), of.addr.as_ref()?.to_string())));
-        let voters = cluster.members.iter().filter(|of| of.votes);
-        let voters = Vec::from_iter(voters.map(|of| (of.name.clone(), of.client_url.clone())));
+        let mut addrs = BTreeMap::new();
+        for member_host in hosts {
+            let is_in_cluster = cluster.members.iter().any(|member| member_host.is_of(member));
+            if is_in_cluster && let Some(addr) = &member_host.addr {
+                addrs.insert(member_host.name.clone(), addr.to_string());
+            }
+        }
+        let voters = cluster.members.iter().filter(|member| member.votes);
+        let voters: Vec<_> =
+            voters.map(|voter| (voter.name.clone(), voter.client_url.clone())).collect();
         let ask = |call, url: String| async move {
             let query = credentials.ask(host, call, &url).query;
             ask_one(look, host, query).await.unwrap_or_else(|error| Reply::Failed(error.detail))
         };
-        let all = Comparison::of(&voters, stopped(cluster), ask).await;
-        Some(Hashes { all, stopped: stopped(cluster).map(|of| of.0), addrs: addrs.collect() })
+        let comparison = Comparison::of(&voters, stopped(cluster), ask).await;
+        Some(Hashes { comparison, stopped: stopped(cluster).map(|(name, _)| name), addrs })
     }
 
     /// Reports the members whose data differs.
     pub fn mismatch(&self) -> Option<Problem> {
-        let error = self.all.differs(&[]).then(|| self.all.mismatch(&self.addrs))?;
-        let minority = self.all.minority();
-        let first = self.stopped.as_ref().filter(|of| self.all.confirmed(of).is_some()).map(|good| {
+        if !self.comparison.differs(&[]) {
+            return None;
+        }
+        let error = self.comparison.mismatch(&self.addrs);
+        let minority = self.comparison.minority();
+        let mut help = String::new();
+        // etcd's startup check stops the member that starts, even if its peer has the wrong data.
+        if let Some(good) = &self.stopped
+            && self.comparison.confirmed(good).is_some()
+        {
             let bad = minority.join(", ");
-            format!("First stop etcd on {bad}, so that {good} can start. Writes may pause until it has. ")
-        });
-        let help = String::from_iter(first.into_iter().chain(error.help));
+            help = format!(
+                "First stop etcd on {bad}, so that {good} can start. Writes may pause until it \
+                 has. "
+            );
+        }
+        help.extend(error.help);
         let problem = Problem::new(error.summary, error.detail, help);
         Some(if let [only] = &minority[..] { problem.of(only) } else { problem })
     }
@@ -67,7 +85,7 @@ impl Hashes {
     /// Reports the members that were not compared.
     pub fn gaps(&self) -> Option<Problem> {
         let help = "Run `quorate status -hashkv` once all members are healthy.";
-        Some(Problem::new("Data not compared", self.all.gaps(&[])?, help))
+        Some(Problem::new("Data not compared", self.comparison.gaps(&[])?, help))
     }
 }
 
@@ -79,16 +97,23 @@ pub async fn pick_snapshot_source(
     cluster: &ClusterStatus,
 ) -> Option<(Source, Vec<Diagnostic>)> {
     let hashes = Hashes::of(look, hosts, cluster).await?;
-    let healthy = cluster.members.iter().filter(|of| of.is_healthy && of.votes);
-    let usable = healthy.filter(|of| !hashes.all.minority().contains(&of.name));
-    let member =
-        usable.min_by_key(|of| (hashes.all.confirmed(&of.name).is_none(), of.is_leader))?;
-    let own = hosts.iter().find(|host| host.is_of(member));
-    let MemberHost { host, credentials, .. } = own.or(cluster.member_host(hosts))?.clone();
-    let detail = format!("No majority has confirmed the data of {}.", member.name);
-    let unconfirmed =
-        Diagnostic::warning("Snapshot is unconfirmed", detail).maybe_help(hashes.all.gaps(&[]));
-    let mut warnings = Vec::from_iter(hashes.mismatch().map(|of| of.diagnostic));
-    warnings.extend(hashes.all.confirmed(&member.name).is_none().then_some(unconfirmed));
+    let minority = hashes.comparison.minority();
+    let is_unconfirmed =
+        |member: &MemberStatus| hashes.comparison.confirmed(&member.name).is_none();
+    let healthy_voters = cluster.members.iter().filter(|member| member.is_healthy && member.votes);
+    let candidates = healthy_voters.filter(|voter| !minority.contains(&voter.name));
+    let member = candidates.min_by_key(|voter| (is_unconfirmed(voter), voter.is_leader))?;
+    let member_host = hosts.iter().find(|host| host.is_of(member));
+    let MemberHost { host, credentials, .. } = member_host.or(cluster.member_host(hosts))?.clone();
+
+    let mut warnings = Vec::new();
+    if let Some(problem) = hashes.mismatch() {
+        warnings.push(problem.diagnostic);
+    }
+    if is_unconfirmed(member) {
+        let detail = format!("No majority has confirmed the data of {}.", member.name);
+        let warning = Diagnostic::warning("Snapshot is unconfirmed", detail);
+        warnings.push(warning.maybe_help(hashes.comparison.gaps(&[])));
+    }
     Some((Source { host, endpoint: member.client_url.clone(), credentials }, warnings))
 }

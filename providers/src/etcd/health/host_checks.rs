@@ -26,7 +26,7 @@ const FREE_SPACE: &str = "Enlarge the disk, or delete other files on it, such as
 
 /// Describes a file system that has fewer free bytes or inodes than these.
 fn shortage(
-    own: &Observation,
+    observed: &Observation,
     (path, disk): &(String, Disk),
     bytes: u64,
     inodes: u64,
@@ -36,36 +36,49 @@ fn shortage(
         None if disk.free < bytes => format!("{} free", size(disk.free)),
         None => return None,
     };
-    Some(format!("The file system of {path} on {} has {left}.", own.member.host))
+    Some(format!("The file system of {path} on {} has {left}.", observed.member.host))
 }
 
-pub(super) fn disk_full(own: &Observation) -> Option<Problem> {
-    let evidence = own.disks.iter().find_map(|disk| shortage(own, disk, WAL_FILE_BYTES, 1))?;
+pub(super) fn disk_full(observed: &Observation) -> Option<Problem> {
+    let evidence =
+        observed.disks.iter().find_map(|disk| shortage(observed, disk, WAL_FILE_BYTES, 1))?;
     let detail = format!("{evidence} etcd exits when it cannot create its next WAL file of 64 MB.");
     Some(Problem::new("Disk is full", detail, FREE_SPACE))
 }
 
 /// A defragmentation, a snapshot from the leader and a scheduled one each copy the database.
-pub(super) fn disk_nearly_full(own: &Observation) -> Option<Problem> {
-    let copy = own.state.api.status.as_ref().map_or(0, |status| status.db_size);
-    let mut disks = own.disks.iter().filter(|_| disk_full(own).is_none()).chain(&own.snapshot_disk);
-    disks.find_map(|disk| {
-        let is_wal = own.member.wal_dir.as_ref() == Some(&disk.0);
-        let needed = MIN_FREE_BYTES.saturating_add(if is_wal { 0 } else { copy });
-        let evidence = shortage(own, disk, needed, MIN_FREE_INODES)?;
-        let detail =
-            format!("{evidence} Keep {} and {MIN_FREE_INODES} inodes free there.", size(needed));
-        Some(Problem::new("Disk is nearly full", detail, FREE_SPACE))
-    })
+pub(super) fn disk_nearly_full(observed: &Observation) -> Option<Problem> {
+    let database_size = observed.state.api.status.as_ref().map_or(0, |status| status.db_size);
+    let mut disks: Vec<&(String, Disk)> = Vec::new();
+    // A full disk has a finding of its own.
+    if disk_full(observed).is_none() {
+        disks.extend(&observed.disks);
+    }
+    disks.extend(&observed.snapshot_disk);
+    for disk @ (path, _) in disks {
+        let is_wal = observed.member.wal_dir.as_ref() == Some(path);
+        let needed = MIN_FREE_BYTES.saturating_add(if is_wal { 0 } else { database_size });
+        if let Some(evidence) = shortage(observed, disk, needed, MIN_FREE_INODES) {
+            let detail = format!(
+                "{evidence} Keep {} and {MIN_FREE_INODES} inodes free there.",
+                size(needed)
+            );
+            return Some(Problem::new("Disk is nearly full", detail, FREE_SPACE));
+        }
+    }
+    None
 }
 
 /// A member that responds may run as another user than recorded, and an unfinished change may have
 /// given the data to its next user.
-pub(super) fn wrong_owner(own: &Observation) -> Option<Problem> {
-    let MemberHost { name, host, user, next_user, data_dir, wal_dir, .. } = &own.member;
+pub(super) fn wrong_owner(observed: &Observation) -> Option<Problem> {
+    let MemberHost { name, host, user, next_user, data_dir, wal_dir, .. } = &observed.member;
     let (path, owner) =
-        own.other_owners.iter().find(|(_, owner)| Some(owner) != next_user.as_ref())?;
-    let user = user.as_ref().filter(|_| own.state.api.status.is_err())?;
+        observed.other_owners.iter().find(|(_, owner)| Some(owner) != next_user.as_ref())?;
+    if observed.state.api.status.is_ok() {
+        return None;
+    }
+    let user = user.as_ref()?;
     let detail = format!("{name} runs as {user}, but its data in {path} belongs to {owner}.");
     // That user could turn any path within the data directory into a link.
     let wal_dir = wal_dir.as_deref().filter(|dir| below(dir, data_dir).is_none());
@@ -76,57 +89,75 @@ pub(super) fn wrong_owner(own: &Observation) -> Option<Problem> {
 }
 
 /// A static pod starts on a bare mount point, and copies the data from the leader.
-pub(super) fn mount_missing(own: &Observation) -> Option<Problem> {
-    let (name, path) = (&own.member.name, own.state.missing_mount.as_ref()?);
+pub(super) fn mount_missing(observed: &Observation) -> Option<Problem> {
+    let name = &observed.member.name;
+    let path = observed.state.missing_mount.as_ref()?;
     let detail =
         format!("The member data belongs on {path}, which is not mounted on the host of {name}.");
-    let help = match !own.state.has_data {
-        true => "Mount the file system, then run `quorate apply` to start the member. Do not \
-                 replace the member unless the disk is permanently lost."
-            .to_owned(),
-        false => format!(
+    let help = if observed.state.has_data {
+        format!(
             "Mount it, or remove it from /etc/fstab if it is no longer used. If {name} has run \
              without it, the data on that disk is outdated, which Quorate cannot detect after the \
              mount. In that case, rebuild the member once the others are healthy{}",
-            rebuild_command(own.member.addr.as_ref())
-        ),
+            rebuild_command(observed.member.addr.as_ref())
+        )
+    } else {
+        "Mount the file system, then run `quorate apply` to start the member. Do not replace the \
+         member unless the disk is permanently lost."
+            .to_owned()
     };
     Some(Problem::new("Data mount is missing", detail, help))
 }
 
 /// Without quorum, `quorum_lost` reports the missing data, because `apply` cannot repair it.
 pub(super) fn data_missing(view: &View<'_>) -> Vec<Problem> {
-    view.each_host(|own| {
-        let MemberHost { name, host, data_dir, .. } = &own.member;
-        let mut peers = view.hosts.iter().filter(|of| of.is_peer_of(&own.member));
+    view.each_host(|observed| {
+        if !observed.has_lost_data() {
+            return None;
+        }
+        let mut peers = view.hosts.iter().filter(|other| other.is_peer_of(&observed.member));
+        if !peers.any(|peer| view.is_serving(peer)) {
+            return None;
+        }
+        // `apply` would refuse to rebuild the member, so the advice would be wrong.
+        if view.denial_to_join(&observed.member).is_some() {
+            return None;
+        }
+        let MemberHost { name, host, data_dir, .. } = &observed.member;
         let detail =
             format!("{name} cannot start, because {data_dir} on {host} has no member data.");
         let help = "Run `quorate apply` to rebuild the member from the data of its peers.";
-        let can_be_rebuilt =
-            peers.any(|peer| view.is_serving(peer)) && view.denial_to_join(&own.member).is_none();
-        (own.has_lost_data() && can_be_rebuilt)
-            .then(|| Problem::new("Member data is missing", detail, help))
+        Some(Problem::new("Member data is missing", detail, help))
     })
 }
 
 pub(super) fn member_exited(view: &View<'_>) -> Vec<Problem> {
-    view.each_host(|own| {
+    view.each_host(|observed| {
         let mut listed = view.clusters.iter().flat_map(|cluster| &cluster.members);
-        let (logged, advice) = listed.find(|listed| own.member.is_of(listed))?.exit_log.as_ref()?;
-        let MemberHost { name, addr, .. } = &own.member;
+        let (logged, advice) =
+            listed.find(|listed| observed.member.is_of(listed))?.exit_log.as_ref()?;
+        let MemberHost { name, addr, .. } = &observed.member;
         // etcd's own message is misleading if it cannot access its data.
-        let is_explained = mount_missing(own).or_else(|| wrong_owner(own)).is_some();
-        (!is_explained).then(|| probe::exited(name, addr.as_ref(), logged, advice.as_ref()).into())
+        if mount_missing(observed).is_some() || wrong_owner(observed).is_some() {
+            return None;
+        }
+        Some(probe::exited(name, addr.as_ref(), logged, advice.as_ref()).into())
     })
 }
 
-pub(super) fn no_bootstrap_guard(own: &Observation) -> Option<Problem> {
-    let name = &own.member.name;
+pub(super) fn no_bootstrap_guard(observed: &Observation) -> Option<Problem> {
+    if !observed.lacks_bootstrap_guard || !observed.state.has_data {
+        return None;
+    }
+    // During an unfinished change, the host may not match the recorded settings.
+    if observed.member.is_changing {
+        return None;
+    }
+    let name = &observed.member.name;
     let detail = format!("{name} could form a new, empty cluster if it starts without its data.");
     let help = "Run `quorate apply` to add the guard. A member in `keep_existing_config` has to be \
                 removed from that list first.";
-    (own.lacks_bootstrap_guard && own.state.has_data && !own.member.is_changing)
-        .then(|| Problem::new("No bootstrap guard", detail, help))
+    Some(Problem::new("No bootstrap guard", detail, help))
 }
 
 pub(super) fn former_member_serving(returned: &Returned<'_>) -> Option<Problem> {
@@ -167,14 +198,15 @@ pub(super) fn former_member_returned(returned: &Returned<'_>) -> Option<Problem>
     Some(Problem { witness: Some(member.addr.clone()), ..found })
 }
 
-pub(super) fn firewall_stopped(own: &Observation) -> Option<Problem> {
-    let (unit, Reply::Unit(state)) =
-        own.member.firewall_unit.as_ref().zip(own.firewall.as_ref())?
-    else {
+pub(super) fn firewall_stopped(observed: &Observation) -> Option<Problem> {
+    let unit = observed.member.firewall_unit.as_ref()?;
+    let Some(Reply::Unit(state)) = &observed.firewall else { return None };
+    if !matches!(&*state.active, "inactive" | "failed") {
         return None;
-    };
-    let detail =
-        format!("{unit} on {} is {}, so etcd's ports may be open.", own.member.host, state.active);
-    let problem = Problem::new("Firewall is stopped", detail, "Run `quorate apply` to start it.");
-    matches!(&*state.active, "inactive" | "failed").then_some(problem)
+    }
+    let detail = format!(
+        "{unit} on {} is {}, so etcd's ports may be open.",
+        observed.member.host, state.active
+    );
+    Some(Problem::new("Firewall is stopped", detail, "Run `quorate apply` to start it."))
 }

@@ -1,4 +1,7 @@
 //! Derives from a plan what its hosts must provide, so that an apply does not fail halfway.
+//!
+//! A plan must not write, so paths are judged by mount options, owners and modes. A port counts as
+//! open if the kernel resets the connection, so no listener is needed.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +31,13 @@ const FIREWALL: &str = "Open the peer port and the client port between the membe
 const FIREWALL_UNIT_SUFFIX: &str = "-firewall.service";
 
 /// Returns the requirements of a path, which an input can move.
-fn path<const N: usize>(all: [fn(String) -> Requirement; N], at: &str, input: &str) -> Vec<Need> {
+fn path<const N: usize>(
+    requirements: [fn(String) -> Requirement; N],
+    directory: &str,
+    input: &str,
+) -> Vec<Need> {
     let help = format!("Change that on the host, or choose another path with {input}.");
-    all.map(|requirement| (requirement(at.to_owned()), help.clone())).into()
+    requirements.map(|requirement| (requirement(directory.to_owned()), help.clone())).into()
 }
 
 /// Checks the hosts of a configuration with the default inputs, as `quorate init` writes it.
@@ -39,9 +46,13 @@ pub async fn of_defaults(
     hosts: &[(Host, std::net::IpAddr)],
     has_release: bool,
 ) -> Vec<Diagnostic> {
-    let mut needs = path([Writable, Executable, RootOnly], "/opt", "`install_dir`");
-    needs.retain(|_| has_release);
-    needs.extend(path([Writable], DATA_DIR, "`data_dir`").into_iter().chain([tools(!has_release)]));
+    let mut needs = Vec::new();
+    if has_release {
+        needs.extend(path([Writable, Executable, RootOnly], "/opt", "`install_dir`"));
+    }
+    needs.extend(path([Writable], DATA_DIR, "`data_dir`"));
+    let runs_as_root = !has_release;
+    needs.push(tools(runs_as_root));
     needs.extend(hosts.iter().map(|(_, ip)| (Reachable((*ip, 2380).into()), FIREWALL.to_owned())));
     unmet(look, hosts.iter().map(|(host, _)| (host.clone(), needs.clone())).collect()).await
 }
@@ -49,55 +60,77 @@ pub async fn of_defaults(
 /// Checks the hosts of a plan.
 pub(super) async fn of_plan(
     look: &dyn Look,
-    all: &[Proposed<'_>],
+    objects: &[Proposed<'_>],
     removals: &[&Step],
 ) -> Vec<Diagnostic> {
     let mut needs: BTreeMap<Host, Vec<Need>> = BTreeMap::new();
-    let real = all.iter().filter(|of| !files::is_simulated(of.after));
-    let hosted = Vec::from_iter(real.filter_map(|of| Some((attrs::host(of.after).ok()?, of))));
-    for (host, object) in hosted.iter().filter(|(_, of)| !of.steps.is_empty()) {
-        let own = needs.entry(host.clone()).or_default();
-        own.extend(object.steps.iter().flat_map(|step| of_step(object, &step.op)));
-        own.extend(of_object(object, all));
-        own.extend(of_binary(object).into_iter().flatten());
-    }
-    let members = Vec::from_iter(hosted.iter().filter(|(_, of)| is_member(of)));
-    for (host, to) in &members {
-        let mut sources = members.clone();
-        sources.retain(|(_, of)| {
-            of.addr.config() == to.addr.config()
-                && of.addr.module == to.addr.module
-                && (is_new(of) || is_new(to))
-        });
-        if !sources.is_empty()
-            && !stops_firewall(removals, host)
-            && !has_own_firewall(look, host, to).await
-        {
-            let port = member::peer_socket(to.after).map(|at| (Reachable(at), FIREWALL.to_owned()));
-            sources
-                .iter()
-                .for_each(|of| needs.entry(of.0.clone()).or_default().extend(port.clone()));
+    let mut members = Vec::new();
+    for object in objects {
+        if files::is_simulated(object.after) {
+            continue;
+        }
+        let Ok(host) = attrs::host(object.after) else { continue };
+        if !object.steps.is_empty() {
+            let host_needs = needs.entry(host.clone()).or_default();
+            host_needs.extend(object.steps.iter().flat_map(|step| of_step(object, &step.op)));
+            host_needs.extend(of_object(object, objects));
+            host_needs.extend(of_binary(object));
+        }
+        if is_member(object) {
+            members.push((host, object));
         }
     }
-    let disks = members.iter().map(|(host, member)| new_disks::check(look, host, member));
-    let disks: Vec<_> = disks.collect();
+    for (host, destination) in &members {
+        let sources: Vec<_> =
+            members.iter().filter(|(_, source)| is_new_connection(source, destination)).collect();
+        if sources.is_empty() {
+            continue;
+        }
+        // The port cannot be tested while the plan has yet to change the rules in front of it.
+        if stops_firewall(removals, host) || has_own_firewall(look, host, destination).await {
+            continue;
+        }
+        let Some(socket) = member::peer_socket(destination.after) else { continue };
+        for (source_host, _) in sources {
+            needs
+                .entry(source_host.clone())
+                .or_default()
+                .push((Reachable(socket), FIREWALL.to_owned()));
+        }
+    }
+    let disks: Vec<_> =
+        members.iter().map(|(host, member)| new_disks::check(look, host, member)).collect();
     let (mut errors, small_disks) = tokio::join!(unmet(look, needs), join_all(disks));
     errors.extend(small_disks.into_iter().flatten());
     errors
+}
+
+/// Returns true if two members are in the same block, and at least one is new on its host.
+fn is_new_connection(source: &Proposed<'_>, destination: &Proposed<'_>) -> bool {
+    let are_peers = source.addr.config() == destination.addr.config()
+        && source.addr.module == destination.addr.module;
+    are_peers && (is_new(source) || is_new(destination))
 }
 
 fn is_member(object: &Proposed<'_>) -> bool {
     matches!(&*object.addr.block.kind, "etcd_service" | "etcd_static_pod")
 }
 
+/// Returns true if the plan creates a member, or moves it to another host.
 fn is_new(member: &Proposed<'_>) -> bool {
-    !member.steps.is_empty() && member.before.is_none_or(|old| files::is_moved(old, member.after))
+    if member.steps.is_empty() {
+        return false;
+    }
+    match member.before {
+        Some(existing) => files::is_moved(existing, member.after),
+        None => true,
+    }
 }
 
 /// The `clients` firewall admits a new member only once the plan is applied. The join tests it.
-async fn has_own_firewall(look: &dyn Look, host: &Host, of: &Proposed<'_>) -> bool {
+async fn has_own_firewall(look: &dyn Look, host: &Host, member: &Proposed<'_>) -> bool {
     let unit = |object: &Value| Some(Lifecycle::of(object).firewall()?.unit);
-    let Some(name) = unit(of.after).or(of.before.and_then(unit)) else { return false };
+    let Some(name) = unit(member.after).or(member.before.and_then(unit)) else { return false };
     !matches!(ask_one(look, host, Query::Unit { name }).await, Ok(Reply::Absent))
 }
 
@@ -134,59 +167,79 @@ fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
 }
 
 /// Returns what a member needs to run etcd from a new directory. The old one is then removed.
-fn of_binary(member: &Proposed<'_>) -> Option<Vec<Need>> {
-    let dir = |of| Some(parent(&systemd::binary(of)?).to_owned());
-    let old = member.before.filter(|_| !is_new(member)).and_then(dir);
-    let new = dir(member.after).filter(|new| old.as_ref() != Some(new))?;
-    let mut needs = path([Requirement::Searchable], &new, "`install_dir`");
-    needs.retain(|_| systemd::running_user(member.after) != "root");
-    let help = "Removing the old release would delete the new one. Change `install_dir` together \
-                with `etcd_version`, or keep it.";
-    let old = old.filter(|old| old.contains("/etcd-v"));
-    needs.extend(old.map(|old| (Requirement::Distinct(old, new), help.to_owned())));
-    Some(needs)
+fn of_binary(member: &Proposed<'_>) -> Vec<Need> {
+    let binary_dir = |object: &Value| Some(parent(&systemd::binary(object)?).to_owned());
+    let Some(new_dir) = binary_dir(member.after) else { return Vec::new() };
+    let old_dir = if is_new(member) { None } else { member.before.and_then(binary_dir) };
+    if old_dir.as_ref() == Some(&new_dir) {
+        return Vec::new();
+    }
+    let mut needs = Vec::new();
+    if systemd::running_user(member.after) != "root" {
+        needs.extend(path([Requirement::Searchable], &new_dir, "`install_dir`"));
+    }
+    let old_release_dir = old_dir.filter(|dir| dir.contains("/etcd-v"));
+    if let Some(old_dir) = old_release_dir {
+        let help = "Removing the old release would delete the new one. Change `install_dir` \
+                    together with `etcd_version`, or keep it.";
+        needs.push((Requirement::Distinct(old_dir, new_dir), help.to_owned()));
+    }
+    needs
 }
 
 /// Returns what an object needs after the apply: the tools of a member, a firewall or a backup job.
-fn of_object(object: &Proposed<'_>, all: &[Proposed<'_>]) -> Vec<Need> {
-    let steps = || all.iter().flat_map(|of| of.steps);
-    let installs = || steps().any(|step| matches!(step.op, Op::InstallPackages { .. }));
-    let needed_by = |input, names: &str| {
-        vec![(Tools(names.to_owned()), format!("Install that on the host, or remove `{input}`."))]
-    };
-    match BuiltinBlock::of(object.addr) {
-        _ if is_member(object) && is_new(object) => {
-            let clusters = all.iter().filter(|of| {
-                of.addr.module == object.addr.module && &*of.addr.block.kind == "etcd_cluster"
-            });
-            let snapshots = clusters.filter_map(|of| ClusterAttrs::of(of.after).snapshots());
-            let paths = snapshots
-                .flat_map(|of| path([Writable, RootOnly], &of.directory, "`snapshots.directory`"));
-            paths.chain([tools(systemd::running_user(object.after) == "root")]).collect()
-        }
-        Some(BuiltinBlock::FirewallUnit) if !installs() => needed_by("clients", "nft"),
-        Some(BuiltinBlock::S3Configuration) if !installs() => {
-            needed_by("snapshots.s3", "age rclone gzip awk")
-        }
-        _ => Vec::new(),
+fn of_object(object: &Proposed<'_>, objects: &[Proposed<'_>]) -> Vec<Need> {
+    if is_member(object) && is_new(object) {
+        return of_new_member(object, objects);
     }
+    let (input, programs) = match BuiltinBlock::of(object.addr) {
+        Some(BuiltinBlock::FirewallUnit) => ("clients", "nft"),
+        Some(BuiltinBlock::S3Configuration) => ("snapshots.s3", "age rclone gzip awk"),
+        _ => return Vec::new(),
+    };
+    // The packages that the plan installs may provide the programs.
+    let mut steps = objects.iter().flat_map(|planned| planned.steps);
+    if steps.any(|step| matches!(step.op, Op::InstallPackages { .. })) {
+        return Vec::new();
+    }
+    vec![(Tools(programs.to_owned()), format!("Install that on the host, or remove `{input}`."))]
+}
+
+/// Returns what a member needs on a new host: its cluster's snapshot directory, and the tools.
+fn of_new_member(member: &Proposed<'_>, objects: &[Proposed<'_>]) -> Vec<Need> {
+    let mut needs = Vec::new();
+    for object in objects {
+        let is_its_cluster =
+            object.addr.module == member.addr.module && &*object.addr.block.kind == "etcd_cluster";
+        if is_its_cluster && let Some(snapshots) = ClusterAttrs::of(object.after).snapshots() {
+            needs.extend(path([Writable, RootOnly], &snapshots.directory, "`snapshots.directory`"));
+        }
+    }
+    needs.push(tools(systemd::running_user(member.after) == "root"));
+    needs
 }
 
 /// Returns one error for each piece of advice. An unreachable host is reported elsewhere.
 async fn unmet(look: &dyn Look, needs: BTreeMap<Host, Vec<Need>>) -> Vec<Diagnostic> {
-    let hosts = needs.iter().filter(|(_, needs)| !needs.is_empty()).map(|(host, needs)| {
-        in_one_round_trip(look, host, move |ask| {
-            Vec::from_iter(needs.iter().filter_map(|need| check(host, need, ask)))
-        })
-    });
-    let mut errors: Vec<Diagnostic> = Vec::new();
-    for error in join_all(Vec::from_iter(hosts)).await.into_iter().flatten().flatten() {
-        if errors.iter().all(|known| !known.detail.contains(&error.detail)) {
-            match errors.iter_mut().find(|known| known.help == error.help) {
-                Some(known) => known.detail += &format!("\n{}", error.detail),
-                None => errors.push(error),
-            }
+    let mut checks = Vec::new();
+    for (host, host_needs) in &needs {
+        if host_needs.is_empty() {
+            continue;
+        }
+        checks.push(in_one_round_trip(look, host, move |ask| {
+            host_needs.iter().filter_map(|need| check(host, need, ask)).collect::<Vec<_>>()
+        }));
+    }
+    let mut merged: Vec<Diagnostic> = Vec::new();
+    for error in join_all(checks).await.into_iter().filter_map(Result::ok).flatten() {
+        let is_repeated = merged.iter().any(|earlier| earlier.detail.contains(&error.detail));
+        if is_repeated {
+            continue;
+        }
+        match merged.iter_mut().find(|earlier| earlier.help == error.help) {
+            Some(earlier) => earlier.detail += &format!("\n{}", error.detail),
+            None => merged.push(error),
         }
     }
-    errors
+    merged
 }

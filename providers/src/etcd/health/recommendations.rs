@@ -1,7 +1,8 @@
 //! Warns about a setup that is unfit for production.
 //!
 //! These are not findings. Nothing is failing, and backups or compaction may happen where Quorate
-//! cannot see them, so they must not trigger a periodic health check.
+//! cannot see them, so they must not trigger a periodic health check. One that always fails gets
+//! ignored.
 
 use quorate_engine::diag::Diagnostic;
 
@@ -27,14 +28,16 @@ pub(super) fn no_backups(view: &View<'_>) -> Vec<Problem> {
     each(view, |cluster| {
         let id = cluster.id.as_ref()?;
         let mut objects = view.recorded.iter();
-        let own =
-            ClusterAttrs::of(objects.find(|object| cluster.is_described_by(object, view.hosts))?);
+        let object = objects.find(|object| cluster.is_described_by(object, view.hosts))?;
+        if ClusterAttrs::of(object).snapshots().is_some() {
+            return None;
+        }
         let detail = format!(
             "Cluster {id} has no scheduled snapshots. Without another backup, lost or deleted data \
              cannot be restored."
         );
         let help = "Set `snapshots = { schedule = \"daily\" }` in the module block and apply.";
-        own.snapshots().is_none().then(|| Diagnostic::warning("No backups", detail).help(help))
+        Some(Diagnostic::warning("No backups", detail).help(help))
     })
 }
 
@@ -42,10 +45,10 @@ pub(super) fn no_backups(view: &View<'_>) -> Vec<Problem> {
 pub(super) fn no_compaction(view: &View<'_>) -> Vec<Problem> {
     each(view, |cluster| {
         let keeps_history = |member: &&MemberStatus| {
-            view.hosts.iter().any(|host| host.is_of(member) && !host.expects_compaction)
-                && member
-                    .compact_revision
-                    .is_some_and(|compacted| compacted < member.revision.div_ceil(2))
+            let Some(compacted) = member.compact_revision else { return false };
+            let lacks_auto_compaction =
+                view.hosts.iter().any(|host| host.is_of(member) && !host.expects_compaction);
+            lacks_auto_compaction && compacted < member.revision.div_ceil(2)
         };
         let MemberStatus { name, .. } = cluster.members.iter().find(keeps_history)?;
         let detail = format!(

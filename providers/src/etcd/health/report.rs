@@ -21,7 +21,7 @@ use super::view::View;
 use crate::etcd::backup::list::SnapshotLocation;
 use crate::etcd::resource::cluster::{ClusterAttrs, has_member};
 use crate::etcd::topology::former_member::returned;
-use crate::etcd::topology::observation::observe;
+use crate::etcd::topology::observation::{Expiry, Observation, observe};
 use crate::kubeadm::recovery::ObservedControlPlane;
 
 /// What to report on.
@@ -76,33 +76,36 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let ((mut clusters, observations, failed), returned) =
         tokio::join!(survey(look, hosts.clone()), returned(look, &request.former_members, hosts));
     for object in recorded {
-        let location = SnapshotLocation::of(object).filter(|of| of.cluster_id.is_some());
-        if let Some(location) = location
-            && let Some(cluster) =
-                clusters.iter_mut().find(|cluster| cluster.is_described_by(object, hosts))
-        {
-            cluster.snapshots = location.look(look).await.into_iter().flatten().collect();
-            let newest_first = request.backup_tests.iter().rev();
-            let mut tests = newest_first.filter(|test| is_test_of(test, object, hosts));
-            let proof = tests.clone().find_map(|test| test.proof);
-            cluster.proven_restore = proof.map(|proof| (proof.time, proof.seconds));
-            cluster.has_failed_restore = tests.next().is_some_and(|last| last.proof.is_none());
+        let Some(location) = SnapshotLocation::of(object) else { continue };
+        if location.cluster_id.is_none() {
+            continue;
         }
+        let Some(cluster) =
+            clusters.iter_mut().find(|cluster| cluster.is_described_by(object, hosts))
+        else {
+            continue;
+        };
+        cluster.snapshots = location.look(look).await.into_iter().flatten().collect();
+        let tests: Vec<&BackupTest> =
+            request.backup_tests.iter().filter(|test| is_test_of(test, object, hosts)).collect();
+        let last_proof = tests.iter().rev().find_map(|test| test.proof);
+        cluster.proven_restore = last_proof.map(|proof| (proof.time, proof.seconds));
+        cluster.has_failed_restore = tests.last().is_some_and(|last| last.proof.is_none());
     }
-    // Hashing a large database takes minutes, and reading the keys takes several round trips.
-    let compared = clusters.iter().filter(|of| request.hashkv || stopped(of).is_some());
-    let hashes = join_all(Vec::from_iter(compared.map(|of| Hashes::of(patient, hosts, of)))).await;
-    let hashes = hashes.into_iter().flatten().collect();
+    // Hashing a large database takes minutes, and reading the keys takes several round trips, so
+    // both run without the deadline.
+    let compared = clusters.iter().filter(|cluster| request.hashkv || stopped(cluster).is_some());
+    let comparisons: Vec<_> = compared.map(|cluster| Hashes::of(patient, hosts, cluster)).collect();
+    let hashes = join_all(comparisons).await.into_iter().flatten().collect();
     let keys = request.control_planes.iter();
     let (control_planes, metrics, clocks, mut api_servers) = tokio::join!(
-        join_all(keys.map(|of| ObservedControlPlane::read(patient, of, of.clone()))),
+        join_all(keys.map(|object| ObservedControlPlane::read(patient, object, object.clone()))),
         measure(look, hosts, &clusters, *now, request.period),
         Clocks::read(look, hosts),
         super::certificates::of_api_servers(look, &request.certificates)
     );
     api_servers.retain(|(host, expiry)| {
-        let Some(expiry) = expiry else { return hosts.iter().all(|of| of.host != *host) };
-        !observations.iter().any(|of| of.member.host == *host && of.certificates.contains(expiry))
+        !is_reported_with_member(host, expiry.as_ref(), hosts, &observations)
     });
     let view = View {
         hosts,
@@ -117,15 +120,31 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         clocks,
         hashes,
     };
-    let all = CHECKS.iter().flat_map(|check| check.findings(&view));
-    let (recommendations, findings) = all.partition(|of| of.severity == Severity::Recommendation);
+    let results = CHECKS.iter().flat_map(|check| check.findings(&view));
+    let (recommendations, findings) =
+        results.partition(|finding| finding.severity == Severity::Recommendation);
     Report { clusters, failed, findings, recommendations }
+}
+
+/// Returns true if the report on a member already covers an API server's certificate. `expiry` is
+/// `None` if the certificate cannot be read.
+fn is_reported_with_member(
+    host: &Host,
+    expiry: Option<&Expiry>,
+    members: &[MemberHost],
+    observations: &[Observation],
+) -> bool {
+    let Some(expiry) = expiry else { return members.iter().any(|member| member.host == *host) };
+    observations
+        .iter()
+        .any(|observed| observed.member.host == *host && observed.certificates.contains(expiry))
 }
 
 fn with_snapshot_dirs(mut hosts: Vec<MemberHost>, recorded: &[Value]) -> Vec<MemberHost> {
     for host in &mut hosts {
-        let own = recorded.iter().find(|cluster| has_member(cluster, host));
-        host.snapshot_dir = own.and_then(|own| Some(ClusterAttrs::of(own).snapshots()?.directory));
+        let cluster = recorded.iter().find(|cluster| has_member(cluster, host));
+        host.snapshot_dir =
+            cluster.and_then(|cluster| Some(ClusterAttrs::of(cluster).snapshots()?.directory));
     }
     hosts
 }
@@ -161,17 +180,26 @@ impl Checks for PlanChecks {
         failed: &BTreeMap<Host, WorldError>,
         now: i64,
     ) -> Vec<(InstanceAddr, Diagnostic)> {
-        let clusters = objects.iter().filter(|of| &*of.addr.block.kind == "etcd_cluster");
-        let recorded = &Vec::from_iter(clusters.map(|cluster| cluster.attrs.clone()));
-        let hosts = objects.iter().filter_map(MemberHost::recorded).filter(|of| !of.is_simulated);
-        let hosts = &with_snapshot_dirs(hosts.collect(), recorded);
-        let reached = hosts.iter().filter(|of| !failed.contains_key(&of.host));
-        let queries = Vec::from_iter(reached.map(|member| observe(look, member)));
-        let observations = &Vec::from_iter(join_all(queries).await.into_iter().flatten());
+        let clusters = objects.iter().filter(|object| &*object.addr.block.kind == "etcd_cluster");
+        let recorded: Vec<Value> = clusters.map(|cluster| cluster.attrs.clone()).collect();
+        let hosts =
+            objects.iter().filter_map(MemberHost::recorded).filter(|member| !member.is_simulated);
+        let hosts = with_snapshot_dirs(hosts.collect(), &recorded);
+        let reachable = hosts.iter().filter(|member| !failed.contains_key(&member.host));
+        let queries: Vec<_> = reachable.map(|member| observe(look, member)).collect();
+        let observations: Vec<Observation> =
+            join_all(queries).await.into_iter().filter_map(Result::ok).collect();
         let returned = returned(look, former_members, &[]).await;
-        let view = View { hosts, observations, recorded, returned, now, ..View::default() };
+        let view = View {
+            hosts: &hosts,
+            observations: &observations,
+            recorded: &recorded,
+            returned,
+            now,
+            ..View::default()
+        };
         let findings =
-            CHECKS.iter().filter(|check| check.in_plan).flat_map(|of| of.findings(&view));
+            CHECKS.iter().filter(|check| check.in_plan).flat_map(|check| check.findings(&view));
         findings.filter_map(|finding| Some((finding.witness?, finding.diagnostic))).collect()
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! Each host reports its certificates and the local member list, and then queries every listed
 //! member. The view of the host that sees the most healthy members is reported.
+//!
+//! Members are matched as in a plan, but the queries are separate: this report needs other facts,
+//! such as database sizes, alarms and free space.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,14 +122,14 @@ impl ClusterStatus {
 
     /// Returns the Unix time of the latest snapshot on any host.
     pub fn last_snapshot(&self) -> Option<i64> {
-        let all = self.snapshots.iter().flat_map(|kept| &kept.files);
-        let all = all.filter(|file| file.name.starts_with("etcd-"));
-        all.filter(|file| is_complete(&file.head, file.size)).map(|file| file.modified).max()
+        let files = self.snapshots.iter().flat_map(|host| &host.files);
+        let files = files.filter(|file| file.name.starts_with("etcd-"));
+        files.filter(|file| is_complete(&file.head, file.size)).map(|file| file.modified).max()
     }
 
     /// Returns the Unix time of the latest snapshot in the bucket, according to the hosts.
     pub fn last_upload(&self) -> Option<i64> {
-        self.snapshots.iter().filter_map(|kept| kept.uploaded).max()
+        self.snapshots.iter().filter_map(|host| host.uploaded).max()
     }
 
     /// Returns true if this is the current cluster of the members of an `etcd_cluster` object.
@@ -151,13 +154,18 @@ impl ClusterStatus {
             let mut reply = self.member_host(member_hosts)?.ask(look, Call::Metrics, member).await;
             // With `--listen-client-http-urls`, the client URL serves only gRPC.
             if !matches!(reply, Some(Reply::Http { .. })) {
-                let own = member_hosts.iter().find(|own| own.is_of(member))?;
-                reply = look.ask(&own.host, vec![own.metrics.clone()?]).await.ok()?.pop();
+                let member_host =
+                    member_hosts.iter().find(|member_host| member_host.is_of(member))?;
+                reply = look
+                    .ask(&member_host.host, vec![member_host.metrics.clone()?])
+                    .await
+                    .ok()?
+                    .pop();
             }
             Some((member.id.clone(), Metrics::read(reply.as_ref())?))
         };
-        let up = self.members.iter().filter(|member| !member.version.is_empty());
-        join_all(up.map(scrape)).await.into_iter().flatten().collect()
+        let responding = self.members.iter().filter(|member| !member.version.is_empty());
+        join_all(responding.map(scrape)).await.into_iter().flatten().collect()
     }
 
     /// Returns how many more failures the cluster tolerates, or `None` if it has no quorum.
@@ -166,15 +174,24 @@ impl ClusterStatus {
     }
 }
 
+impl MemberStatus {
+    fn add_metrics(&mut self, metrics: &Metrics) {
+        let positive = |name| metrics.value(name).filter(|value| *value > 0.0);
+        let compacted = metrics.value("etcd_debugging_mvcc_compact_revision");
+        self.compact_revision = compacted.map(|revision| revision as u64);
+        self.quota = positive("etcd_server_quota_backend_bytes").map(|bytes| bytes as u64);
+        self.started = positive("process_start_time_seconds").map(|time| time as i64);
+    }
+}
+
 impl MemberHost {
     /// Fills in the settings from the running etcd process, if only the host is known.
     async fn detect(self, look: &dyn Look) -> MemberHost {
+        if self.endpoint.is_some() {
+            return self;
+        }
         // Ignore errors: an unreachable host is queried again later and reported then.
-        let process = match &self.endpoint {
-            None => process::running(look, &self.host).await.ok().flatten(),
-            Some(_) => None,
-        };
-        let Some(process) = process else { return self };
+        let Ok(Some(process)) = process::running(look, &self.host).await else { return self };
         let flag = |name: &str| process.flag(name).map(str::to_owned);
         MemberHost {
             metrics: metrics_query(&self.host, &process.credentials(), flag),
@@ -224,7 +241,7 @@ pub async fn detect_members(look: &dyn Look, member_hosts: Vec<MemberHost>) -> V
 
 /// The result of the first query to a host.
 struct HostReport {
-    own: Observation,
+    observed: Observation,
     /// The listed members as seen from this host.
     members: Vec<MemberStatus>,
     exit_log: Option<(String, Option<Advice>)>,
@@ -241,33 +258,37 @@ impl HostReport {
     /// Returns the member's status from its host and the state alone.
     fn fallback_status(&self) -> MemberStatus {
         MemberStatus {
-            name: self.own.member.name.clone(),
-            client_url: self.own.member.endpoint.clone().unwrap_or_default(),
-            location: Some(self.own.member.location()),
-            error: self.receiving().or_else(|| self.own.state.api.list.clone().err()),
-            certificates: self.own.certificates.clone(),
+            name: self.observed.member.name.clone(),
+            client_url: self.observed.member.endpoint.clone().unwrap_or_default(),
+            location: Some(self.observed.member.location()),
+            error: self.receiving().or_else(|| self.observed.state.api.list.clone().err()),
+            certificates: self.observed.certificates.clone(),
             exit_log: self.exit_log.clone(),
             ..MemberStatus::default()
         }
     }
 
-    /// Returns the cluster that this host lists, with details from the reports in `all`.
+    /// Returns the cluster that this host lists, with details from the other hosts' `reports`.
     fn cluster(
         &self,
         list: &MemberList,
         hosts: &[MemberHost],
-        all: &[HostReport],
+        reports: &[HostReport],
     ) -> ClusterStatus {
-        let (id, mut members) = (&list.header.cluster_id, self.members.clone());
+        let mut members = self.members.clone();
         for (member, host) in members.iter_mut().zip(hosts_of(list, hosts)) {
             member.location = host.map(MemberHost::location);
-            let Some(report) = all.iter().find(|of| of.own.member.is_of(member)) else { continue };
-            member.certificates.clone_from(&report.own.certificates);
+            let Some(report) = reports.iter().find(|report| report.observed.member.is_of(member))
+            else {
+                continue;
+            };
+            member.certificates.clone_from(&report.observed.certificates);
             member.error = report.receiving().or(member.error.take());
             member.exit_log.clone_from(&report.exit_log);
         }
-        members.sort_by(|a, b| a.name.cmp(&b.name));
-        let (id, seen_from) = (Some(id.to_owned()), self.own.member.host.to_string());
+        members.sort_by(|left, right| left.name.cmp(&right.name));
+        let id = Some(list.header.cluster_id.clone());
+        let seen_from = self.observed.member.host.to_string();
         ClusterStatus { id, seen_from, members, ..ClusterStatus::default() }
     }
 }
@@ -276,10 +297,10 @@ impl HostReport {
 fn hosts_of<'h>(list: &MemberList, hosts: &'h [MemberHost]) -> Vec<Option<&'h MemberHost>> {
     let cluster_id = &list.header.cluster_id;
     let entries: Vec<ListEntry<'_>> = list.members.iter().map(Into::into).collect();
-    let own: Vec<_> =
+    let candidates: Vec<_> =
         hosts.iter().filter(|host| host.identity.is_in(cluster_id, &entries)).collect();
-    let owners = match_members(own.iter().map(|host| &host.identity), cluster_id, &entries);
-    owners.into_iter().map(|owner| owner.map(|at| own[at])).collect()
+    let owners = match_members(candidates.iter().map(|host| &host.identity), cluster_id, &entries);
+    owners.into_iter().map(|owner| owner.map(|index| candidates[index])).collect()
 }
 
 /// Queries all hosts, then all members of every cluster found on them.
@@ -308,22 +329,21 @@ pub(super) async fn survey(
     }
     let mut clusters: BTreeMap<ClusterId, ClusterStatus> = BTreeMap::new();
     // A firewall or a partition can hide members from one host, so use the host that sees the most.
-    let mut witnesses = Vec::from_iter(&reports);
-    witnesses.sort_by_key(|of| Reverse(of.members.iter().filter(|it| it.is_healthy).count()));
+    let mut witnesses: Vec<&HostReport> = reports.iter().collect();
+    witnesses.sort_by_key(|report| {
+        Reverse(report.members.iter().filter(|member| member.is_healthy).count())
+    });
     for report in witnesses {
-        let Ok(list) = &report.own.state.api.list else { continue };
+        let Ok(list) = &report.observed.state.api.list else { continue };
         let id = &list.header.cluster_id;
         clusters.entry(id.clone()).or_insert_with(|| report.cluster(list, &member_hosts, &reports));
     }
     for cluster in clusters.values_mut() {
         let metrics = cluster.scrape(look, &member_hosts).await;
         for member in &mut cluster.members {
-            let metric = |name| metrics.get(&member.id)?.value(name);
-            let value = |name| metric(name).filter(|value| *value > 0.0);
-            let compacted = metric("etcd_debugging_mvcc_compact_revision");
-            member.compact_revision = compacted.map(|revision| revision as u64);
-            member.quota = value("etcd_server_quota_backend_bytes").map(|bytes| bytes as u64);
-            member.started = value("process_start_time_seconds").map(|time| time as i64);
+            if let Some(metrics) = metrics.get(&member.id) {
+                member.add_metrics(metrics);
+            }
         }
     }
     // An unreachable member still appears in the member list of its reachable peers.
@@ -333,13 +353,16 @@ pub(super) async fn survey(
     };
     let unreachable = reports
         .iter()
-        .filter(|report| report.own.state.api.list.is_err())
+        .filter(|report| report.observed.state.api.list.is_err())
         .map(HostReport::fallback_status);
     let members: Vec<MemberStatus> = unreachable.filter(|member| !is_listed(member)).collect();
-    let unknown = ClusterStatus { members, ..ClusterStatus::default() };
-    let unknown = Some(unknown).filter(|cluster| !cluster.members.is_empty());
-    let observations = reports.into_iter().map(|report| report.own).collect();
-    (clusters.into_values().chain(unknown).collect(), observations, failed)
+    let mut clusters: Vec<ClusterStatus> = clusters.into_values().collect();
+    // The remaining members form a group without an ID, because their cluster is unknown.
+    if !members.is_empty() {
+        clusters.push(ClusterStatus { members, ..ClusterStatus::default() });
+    }
+    let observations = reports.into_iter().map(|report| report.observed).collect();
+    (clusters, observations, failed)
 }
 
 /// Queries one host. A host that is not in the state gets the identity that it reports.
@@ -347,26 +370,26 @@ async fn query_host(
     look: &dyn Look,
     member_host: &mut MemberHost,
 ) -> Result<HostReport, WorldError> {
-    let own = observe(look, member_host).await?;
-    let Ok(list) = &own.state.api.list else { return query_silent(look, own).await };
+    let observed = observe(look, member_host).await?;
+    let Ok(list) = &observed.state.api.list else { return query_silent(look, observed).await };
     if member_host.peers.is_empty() {
         member_host.identity.id = Some(list.header.ids());
     }
     // Every host queries the members independently, so an unreachable host delays no others.
     let members = query_members(look, member_host, list).await?;
-    Ok(HostReport { own, members, exit_log: None, received: None })
+    Ok(HostReport { observed, members, exit_log: None, received: None })
 }
 
 /// Finds out whether a member that does not respond has exited, or is receiving a snapshot.
-async fn query_silent(look: &dyn Look, own: Observation) -> Result<HostReport, WorldError> {
-    let MemberHost { host, data_dir, log, .. } = &own.member;
-    let both =
+async fn query_silent(look: &dyn Look, observed: Observation) -> Result<HostReport, WorldError> {
+    let MemberHost { host, data_dir, log, .. } = &observed.member;
+    let replies =
         in_one_round_trip(look, host, |ask| (ask(activity::usage(data_dir)), ask(log.clone())));
-    let (received, exit_log) = match both.await? {
+    let (received, exit_log) = match replies.await? {
         (Reply::Usage(usage), _) => (usage.open.map(|(_, size)| size), None),
         (_, logged) => (None, failure_log::last_fatal_message(log, &logged)),
     };
-    Ok(HostReport { own, members: Vec::new(), exit_log, received })
+    Ok(HostReport { observed, members: Vec::new(), exit_log, received })
 }
 
 /// Queries every member of a cluster from one host.
@@ -376,25 +399,30 @@ async fn query_members(
     list: &MemberList,
 ) -> Result<Vec<MemberStatus>, WorldError> {
     let members = in_one_round_trip(look, host, |ask| {
-        Vec::from_iter(list.members.iter().map(|listed| {
-            let mut call =
-                |call| Some(ask(credentials.ask(host, call, listed.client_urls.first()?).query));
-            let response = Response::of(|of| call(of).unwrap_or(Reply::Absent));
-            member(listed, &list.header.cluster_id, response)
-        }))
+        let mut members = Vec::new();
+        for listed in &list.members {
+            let response = Response::of(|call| match listed.client_urls.first() {
+                Some(url) => ask(credentials.ask(host, call, url).query),
+                // The member has never started.
+                None => Reply::Absent,
+            });
+            members.push(member(listed, &list.header.cluster_id, response));
+        }
+        members
     });
     let mut members = members.await?;
     // A learner never campaigns, so it keeps reporting its last leader after quorum is lost.
     if !members.iter().any(|member| member.votes && member.is_healthy) {
         for learner in members.iter_mut().filter(|member| member.is_healthy) {
-            (learner.is_healthy, learner.error) = (false, Some(NO_LEADER.to_owned()));
+            learner.is_healthy = false;
+            learner.error = Some(NO_LEADER.to_owned());
         }
     }
     Ok(members)
 }
 
 fn member(listed: &ListedMember, cluster: &ClusterId, response: Response) -> MemberStatus {
-    let known = MemberStatus {
+    let from_list = MemberStatus {
         id: listed.id.clone(),
         name: listed.name.clone(),
         client_url: listed.client_url().to_owned(),
@@ -404,17 +432,17 @@ fn member(listed: &ListedMember, cluster: &ClusterId, response: Response) -> Mem
     let health = response.health();
     let status = match response.status {
         Err(_) if listed.name.is_empty() => {
-            return MemberStatus { error: Some("has not started yet".to_owned()), ..known };
+            return MemberStatus { error: Some("has not started yet".to_owned()), ..from_list };
         }
         Err(why) => {
             // Some releases deny status requests. That must not be mistaken for a loss of quorum.
             let is_denied = etcd_api::Denial::of(&response.status_reply).is_some();
             let is_healthy = is_denied && etcd_api::health(Some(&response.read_reply)).is_ok();
-            return MemberStatus { error: Some(why), is_healthy, ..known };
+            return MemberStatus { error: Some(why), is_healthy, ..from_list };
         }
         Ok(status) if status.header.cluster_id != *cluster => {
             let error = format!("now belongs to cluster {}", status.header.cluster_id);
-            return MemberStatus { error: Some(error), ..known };
+            return MemberStatus { error: Some(error), ..from_list };
         }
         Ok(status) => status,
     };
@@ -427,6 +455,6 @@ fn member(listed: &ListedMember, cluster: &ClusterId, response: Response) -> Mem
         alarms: status.alarms(),
         error: health.err(),
         version: status.version,
-        ..known
+        ..from_list
     }
 }

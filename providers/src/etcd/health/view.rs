@@ -42,7 +42,9 @@ pub(super) struct View<'a> {
 impl View<'_> {
     /// Runs a check on each member whose host is reachable.
     pub fn each_host(&self, check: impl Fn(&Observation) -> Option<Problem>) -> Vec<Problem> {
-        let problem = |of: &Observation| Some(check(of)?.of(&of.member.name).seen_by(&of.member));
+        let problem = |observed: &Observation| {
+            Some(check(observed)?.of(&observed.member.name).seen_by(&observed.member))
+        };
         self.observations.iter().filter_map(problem).collect()
     }
 
@@ -51,17 +53,27 @@ impl View<'_> {
         &self,
         check: impl Fn(&Observation, &Status) -> P,
     ) -> Vec<Problem> {
-        let all = self.observations.iter();
-        let mut all =
-            Vec::from_iter(all.filter_map(|of| Some((of, of.state.api.status.as_ref().ok()?))));
-        all.sort_by_key(|(of, status)| {
-            (of.state.api.list.is_ok(), status.leader.is_some(), status.header.revision)
+        let mut responding = Vec::new();
+        for observed in self.observations {
+            if let Ok(status) = &observed.state.api.status {
+                responding.push((observed, status));
+            }
+        }
+        responding.sort_by_key(|(observed, status)| {
+            (observed.state.api.list.is_ok(), status.leader.is_some(), status.header.revision)
         });
-        let newest = BTreeMap::from_iter(all.into_iter().map(|of| (&of.1.header.cluster_id, of)));
-        let problems = newest.into_values().flat_map(|(of, status)| {
-            check(of, status).into_iter().map(|problem| problem.seen_by(&of.member))
-        });
-        problems.collect()
+        // The most up-to-date member of a cluster comes last, and so replaces the others.
+        let mut newest = BTreeMap::new();
+        for (observed, status) in responding {
+            newest.insert(&status.header.cluster_id, (observed, status));
+        }
+        let mut problems = Vec::new();
+        for (observed, status) in newest.into_values() {
+            for problem in check(observed, status) {
+                problems.push(problem.seen_by(&observed.member));
+            }
+        }
+        problems
     }
 
     /// Runs a check on the metrics of each cluster.
@@ -76,7 +88,7 @@ impl View<'_> {
     pub fn is_serving(&self, member: &MemberHost) -> bool {
         let mut listed = self.clusters.iter().flat_map(|cluster| &cluster.members);
         listed.any(|listed| member.is_of(listed) && listed.is_healthy)
-            || self.observation(member).is_some_and(|own| own.state.api.proves_quorum())
+            || self.observation(member).is_some_and(|observed| observed.state.api.proves_quorum())
     }
 
     /// Returns the peers of a member that have a leader, each with its status.
@@ -99,13 +111,16 @@ impl View<'_> {
         for (_, status) in self.serving_peers(member) {
             let serving = member.standing(&status.header.cluster_id);
             let action = DataAction::ChangeMembership;
-            denials.push(permit(Standing::Empty, serving, action, Consent::Missing).err()?);
+            match permit(Standing::Empty, serving, action, Consent::Missing) {
+                Ok(_) => return None,
+                Err(denial) => denials.push(denial),
+            }
         }
         denials.into_iter().min()
     }
 
     /// Returns what a member's host reports, or `None` if it is unreachable.
     pub fn observation(&self, member: &MemberHost) -> Option<&Observation> {
-        self.observations.iter().find(|of| of.member.location() == member.location())
+        self.observations.iter().find(|observed| observed.member.location() == member.location())
     }
 }
