@@ -92,7 +92,7 @@ impl RestoreArgs {
         WorkArgs {
             variables: self.variables.clone(),
             options: PlanOptionArgs {
-                target: Vec::from_iter(self.target.clone()),
+                target: self.target.iter().cloned().collect(),
                 ..<_>::default()
             },
             verbose: self.verbose,
@@ -164,32 +164,40 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     };
     let earlier = restoring.record();
     let outcome = runtime.block_on(restoring.run());
-    let (hosts, now) = (&restoring.operator.hosts, restoring.state.state());
+    let hosts = &restoring.operator.hosts;
+    let final_state = restoring.state.state();
     let is_ok = matches!(&outcome, Ok(Some(joined)) if joined.is_complete());
     let condition =
-        runtime.block_on(condition::query(&session.hosts, now, hosts, is_ok, &interrupts));
+        runtime.block_on(condition::query(&session.hosts, final_state, hosts, is_ok, &interrupts));
     runtime.block_on(work.close());
     runtime.shutdown_background();
     downloads::remove_all();
     let last = restoring.record().filter(|record| Some(record) != earlier.as_ref());
     let Restoring { operator, diagnostics, stopped, .. } = restoring;
-    let (next, is_restored) = (operator.next_command(), operator.is_restored);
+    let next = operator.next_command();
+    let is_restored = operator.is_restored;
     context.diagnostics.extend(diagnostics);
-    let unfinished = last.and_then(|last| last.unfinished_error()).map(Diagnostic::as_warning);
-    context
-        .diagnostics
-        .extend_with(unfinished.map(|of| of.help(format!("To resume, run: {next}"))));
+    if let Some(unfinished) = last.and_then(|last| last.unfinished_error()) {
+        context.diagnostics.push(unfinished.as_warning().help(format!("To resume, run: {next}")));
+    }
     context.diagnostics.extend_with(messages::still_stopped(&stopped, &next));
     let joined = outcome.as_ref().ok().and_then(Option::as_ref);
-    joined.map_or(Ok(()), |outcome| reporter.report_outcome(context, work.command, outcome))?;
+    if let Some(outcome) = joined {
+        reporter.report_outcome(context, work.command, outcome)?;
+    }
     new_ca::print_next_steps(context, session, state, &cas)?;
     // Until the restored cluster serves, the errors name the next command.
     if is_restored {
         let page = &mut context.ui.last_page();
         condition::write(page, &condition)?;
-        joined.map_or(Ok(()), |outcome| write_next_command(page, outcome, &next))?;
+        if let Some(outcome) = joined {
+            write_next_command(page, outcome, &next)?;
+        }
     }
-    let exit = outcome.map(|of| of.map_or(Exit::Success, |outcome| finish(context, outcome)));
+    let exit = outcome.map(|joined| match joined {
+        Some(outcome) => finish(context, outcome),
+        None => Exit::Success,
+    });
     if is_restored && (exit.is_err() || context.diagnostics.has_errors()) {
         context.diagnostics.push(messages::only_apply_remains(&next));
     }
@@ -301,8 +309,8 @@ impl Operator for Terminal<'_> {
     }
 
     async fn download(&mut self, host: &Host, snapshot: &Snapshot) -> Result<Snapshot, Stop> {
-        let (hosts, path) = (&self.work.session.hosts, snapshot.path.to_string_lossy());
-        catalog::download_from_host(self.context, hosts, host, &path).await
+        let path = snapshot.path.to_string_lossy();
+        catalog::download_from_host(self.context, &self.work.session.hosts, host, &path).await
     }
 
     async fn back_up(&mut self, member: &KnownMember) -> Result<(), Stop> {
@@ -336,7 +344,8 @@ impl Terminal<'_> {
     /// Returns the command that continues this run. It never includes the snapshot, because
     /// repeating a finished restore would discard all writes made since.
     fn next_command(&self) -> String {
-        let (work, config) = (self.args.work(), &self.work.session.inputs.config);
+        let work = self.args.work();
+        let config = &self.work.session.inputs.config;
         let dir = self.context.chdir.as_deref();
         let command = |command| resume_hint::command(command, false, &work, dir, config, None);
         match &*self.args.powered_off.join(",") {

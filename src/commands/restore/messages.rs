@@ -5,6 +5,7 @@ use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
+use quorate_engine::quorum::majority;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::KnownMember;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
@@ -61,9 +62,12 @@ impl Terminal<'_> {
     /// Counts the changes of objects other than members, or prints them with `-verbose`.
     fn other_changes(&mut self, preview: &Preview) -> Result<Vec<String>, Stop> {
         let registry = &self.work.session.inputs.registry;
-        let others =
-            preview.plan().objects.iter().filter(|of| registry.membership(&of.addr).is_none());
-        let changed = Vec::from_iter(others.filter(|of| !of.change.steps().is_empty()));
+        let others = preview
+            .plan()
+            .objects
+            .iter()
+            .filter(|object| registry.membership(&object.addr).is_none());
+        let changed: Vec<_> = others.filter(|object| !object.change.steps().is_empty()).collect();
         if self.args.verbose {
             for object in changed {
                 self.context.ui.line(format_args!("\n{}:", object.addr))?;
@@ -75,7 +79,8 @@ impl Terminal<'_> {
                     .for_each(printer(self.context));
             }
         } else if !changed.is_empty() {
-            let deleted = changed.iter().filter(|of| of.change.action() == Action::Delete).count();
+            let deleted =
+                changed.iter().filter(|object| object.change.action() == Action::Delete).count();
             let rest = count(changed.len() - deleted, "resource");
             return Ok(vec![format!(
                 "{rest} to add or change, {deleted} to destroy (see -verbose)"
@@ -121,12 +126,13 @@ impl Terminal<'_> {
                 (format!("Resume the restore of {name} from {}", record.since), vec![], None, loss)
             }
         };
-        let now = found
-            .members
-            .revision()
-            .map(|now| format!(" Reachable members are at revision {now}."));
-        let loss =
-            format!("{loss}{} The current data is renamed, not deleted.", now.unwrap_or_default());
+        // The summary never claims that no write is lost: equal revisions do not prove equal
+        // histories.
+        let comparison = match found.members.revision() {
+            Some(revision) => format!(" Reachable members are at revision {revision}."),
+            None => String::new(),
+        };
+        let loss = format!("{loss}{comparison} The current data is renamed, not deleted.");
         ([vec![title], rows].concat(), caution.map(str::to_owned), loss)
     }
 
@@ -149,28 +155,31 @@ impl Terminal<'_> {
     fn member_rows(&self, first: &KnownMember, preview: &Preview, found: &Survey) -> Vec<String> {
         let others = preview.members.iter().filter(|member| member.name != first.name);
         let is_kept = |old: &&KnownMember| preview.members.iter().any(|new| new.addr == old.addr);
-        let (left_out, removed): (Vec<_>, Vec<_>) = (self.cluster.members.iter())
-            .filter(|old| !is_kept(old))
-            .partition(|old| found.members.unreached.contains(&old.host));
+        let dropped = self.cluster.members.iter().filter(|old| !is_kept(old));
+        let (left_out, removed): (Vec<_>, Vec<_>) =
+            dropped.partition(|old| found.members.unreached.contains(&old.host));
         let mut rows =
             vec![format!("1. {} starts alone: 1 voter, tolerates no failures", first.name)];
         let mut voters = 1;
         for (member, number) in others.zip(2..) {
             voters += usize::from(!member.is_learner);
-            let (size, spare) = (count(voters, "voter"), tolerates((voters - 1) / 2));
+            let size = count(voters, "voter");
+            let spare = tolerates(voters - majority(voters));
             rows.push(format!("{number}. {} joins: {size}, {spare}", member.name));
         }
         for (label, members) in [("Removed", removed), ("Unreachable and left out", left_out)] {
-            let names = some_of(members.iter().map(|of| &of.name));
-            rows.extend(members.first().map(|_| format!("{label}: {names}")));
+            if !members.is_empty() {
+                let names = some_of(members.iter().map(|member| &member.name));
+                rows.push(format!("{label}: {names}"));
+            }
         }
         rows
     }
 
     fn version_change(&self, restored: &KnownMember) -> Option<String> {
         let new = restored.release?;
-        let old =
-            self.cluster.members.iter().find_map(|of| of.release.filter(|old| *old != new))?;
+        let mut releases = self.cluster.members.iter().filter_map(|member| member.release);
+        let old = releases.find(|old| *old != new)?;
         Some(match new < old {
             true => format!("This rolls etcd back from {old} to {new}."),
             false => format!("This changes etcd from {old} to {new}."),
@@ -180,9 +189,9 @@ impl Terminal<'_> {
 
 /// Names the clients that the restored cluster rejects, if it gets a new CA.
 fn new_ca(preview: &Preview, found: &Survey) -> Option<String> {
-    let is_generated = |of: &&PlannedObject| {
-        let certificate = of.change.after().and_then(|ca| ca.attr("certificate_pem"));
-        &*of.addr.block.kind == "pki_ca" && certificate.is_some_and(|pem| pem.is_unknown())
+    let is_generated = |object: &&PlannedObject| {
+        let certificate = object.change.after().and_then(|ca| ca.attr("certificate_pem"));
+        &*object.addr.block.kind == "pki_ca" && certificate.is_some_and(|pem| pem.is_unknown())
     };
     preview.plan().objects.iter().find(is_generated)?;
     let servers = match &*names(found.api_servers.iter().map(|server| &server.host)) {
@@ -215,7 +224,8 @@ fn downtime(found: &Survey) -> String {
 
 fn inspection(cluster: &str, space: &[(Host, u64, u64)]) -> Vec<Field> {
     let row = |(host, needed, free): &(Host, u64, u64)| {
-        let (needed, free) = (needed / 1_000_000, free / 1_000_000);
+        let needed = needed / 1_000_000;
+        let free = free / 1_000_000;
         format!("{host} temporarily needs up to {needed} MB, has {free} MB free")
     };
     let title = format!("Inspect the data of the surviving members of {cluster}, on a copy");
@@ -223,10 +233,10 @@ fn inspection(cluster: &str, space: &[(Host, u64, u64)]) -> Vec<Field> {
 }
 
 fn rejoin(cluster: &str, record: &ClusterRecord, found: &Survey, other: Vec<String>) -> Vec<Field> {
-    let rows = found.members.members.iter().map(|of| {
+    let rows = found.members.members.iter().map(|member| {
         let what =
-            if of.must_rejoin(record) { "  is stopped, and its data is renamed" } else { "" };
-        format!("{}  {}{what}", of.known.name, of.status())
+            if member.must_rejoin(record) { "  is stopped, and its data is renamed" } else { "" };
+        format!("{}  {}{what}", member.known.name, member.status())
     });
     let backup = "The stopped members rejoin if they are configured. A snapshot of their data is \
                   saved locally first. To keep that data instead, restore the snapshot afterward.";

@@ -61,18 +61,23 @@ impl ClusterToRestore {
         state: &State,
         targets: &[Target],
     ) -> Result<ClusterToRestore, Diagnostic> {
-        let mut configured = BTreeMap::from_iter(configured_values(inputs, config_graph));
+        let mut configured: BTreeMap<_, _> =
+            configured_values(inputs, config_graph).into_iter().collect();
         configured.retain(|addr, _| addr.block.mode == Mode::Managed);
         let registry = &inputs.registry;
         let Prior { state, moved_from } = Prior::with_renames(state, &configured, registry);
-        let (mut members, mut hosts) =
-            (recorded(&state, registry), BTreeSet::from_iter(state.hosts(registry)));
+        let mut members = recorded(&state, registry);
+        let mut hosts: BTreeSet<Host> = state.hosts(registry).collect();
         let is_recorded = members.keys().any(|addr| is_selected(addr, targets));
         if !is_recorded {
             hosts.extend(configured.values().filter_map(|object| attrs::host(object).ok()));
-            let all = configured.iter().filter(|(addr, _)| registry.membership(addr).is_some());
-            let member = |object| ObservedMember { existing: Some(object), ..<_>::default() };
-            members = all.map(|(addr, of)| (addr.clone(), member(of.clone()))).collect();
+            members.clear();
+            for (addr, object) in &configured {
+                if registry.membership(addr).is_some() {
+                    let existing = Some(object.clone());
+                    members.insert(addr.clone(), ObservedMember { existing, ..Default::default() });
+                }
+            }
         }
         let cluster = ClusterToRestore {
             managed: select(&members, registry, targets)?,
@@ -90,17 +95,21 @@ impl ClusterToRestore {
         list: &'l MemberList,
     ) -> impl Iterator<Item = &'l ListedMember> {
         let entries: Vec<ListEntry<'_>> = list.members.iter().map(Into::into).collect();
-        let known = self.members.iter().map(|member| &member.identity);
-        let owners = match_members(known, &list.header.cluster_id, &entries);
+        let identities = self.members.iter().map(|member| &member.identity);
+        let owners = match_members(identities, &list.header.cluster_id, &entries);
         list.members.iter().zip(owners).filter(|(_, owner)| owner.is_none()).map(|(entry, _)| entry)
     }
 
     /// Returns true if an `etcd_cluster` object describes this cluster.
     pub fn is_described_by(&self, addr: &InstanceAddr, object: &Value) -> bool {
-        let is_own = |url: &String| self.members.iter().any(|own| own.client_url == *url);
-        &*addr.block.kind == "etcd_cluster"
-            && (self.contains(addr)
-                || resource::members(object).iter().any(|of| is_own(&of.client_url)))
+        if &*addr.block.kind != "etcd_cluster" {
+            return false;
+        }
+        if self.contains(addr) {
+            return true;
+        }
+        let has_client_url = |url: &str| self.members.iter().any(|member| member.client_url == url);
+        resource::members(object).iter().any(|described| has_client_url(&described.client_url))
     }
 
     /// Returns the state's record of this cluster.
@@ -123,17 +132,17 @@ impl ClusterToRestore {
     /// Takes the members as a plan has read them: with their secrets, and with the current
     /// connections to their machines. Returns true if a connection differs from the state's.
     pub(super) fn refresh(&mut self, observed: &Observed) -> bool {
+        let Some(observed_members) = &observed.members else { return false };
         let mut has_moved = false;
         for member in &mut self.managed.members {
-            let read = observed.members.as_ref().and_then(|all| all.get(&member.addr));
-            let Some(now) = read.and_then(|of| known(&member.addr, of.recorded.as_ref(), of))
-            else {
+            let Some(read) = observed_members.get(&member.addr) else { continue };
+            let Some(refreshed) = known(&member.addr, read.recorded.as_ref(), read) else {
                 continue;
             };
-            has_moved |= now.host != member.host;
+            has_moved |= refreshed.host != member.host;
             self.hosts.remove(&member.host);
-            self.hosts.insert(now.host.clone());
-            *member = now;
+            self.hosts.insert(refreshed.host.clone());
+            *member = refreshed;
         }
         has_moved
     }
@@ -147,18 +156,26 @@ impl ClusterToRestore {
         restore: &UnfinishedRestore,
     ) -> Vec<Entry> {
         let registry = &run.inputs.registry;
-        let entries = state.objects.iter().filter_map(|(addr, stored)| {
-            let object =
-                stored.value(addr, registry).filter(|of| self.is_described_by(addr, of))?;
-            resource::ClusterAttrs::of(&object).cluster_id()?;
+        let mut entries = Vec::new();
+        for (addr, stored) in &state.objects {
+            let Some(object) = stored.value(addr, registry) else { continue };
+            if !self.is_described_by(addr, &object) {
+                continue;
+            }
+            if resource::ClusterAttrs::of(&object).cluster_id().is_none() {
+                continue;
+            }
+            let Some(resource_type) = registry.find_resource(&addr.block.kind) else { continue };
             let id = resource::ClusterAttrs::cluster_id(restore.cluster_id.to_string());
             let revision = resource::ClusterAttrs::revision(i64::try_from(restore.revision).ok());
-            let ty = registry.find_resource(&addr.block.kind)?.schema().ty();
-            let record = Record::new(&attrs::with(&object, [id, revision]), ty, &*run.env).ok()?;
+            let updated = attrs::with(&object, [id, revision]);
+            let Ok(record) = Record::new(&updated, resource_type.schema().ty(), &*run.env) else {
+                continue;
+            };
             let object = Box::new(Stored { record, ..stored.clone() });
-            Some(Entry::Became { addr: addr.clone(), object })
-        });
-        entries.collect()
+            entries.push(Entry::Became { addr: addr.clone(), object });
+        }
+        entries
     }
 }
 

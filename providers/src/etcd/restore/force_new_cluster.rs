@@ -60,8 +60,14 @@ pub struct Survivor {
     /// The data owner. The copy and etcd run as this user, so that root follows no planted symlink.
     user: String,
     command: Vec<String>,
-    copies: Vec<[String; 2]>,
+    copies: Vec<DirectoryCopy>,
     binaries: Binaries,
+}
+
+#[derive(Debug)]
+struct DirectoryCopy {
+    from: String,
+    to: String,
 }
 
 impl Survivor {
@@ -71,13 +77,19 @@ impl Survivor {
     /// The object lacks required attributes.
     pub fn of(known: &KnownMember) -> Result<Survivor, Refusal> {
         let KnownMember { host, credentials, data_dir, client_url, .. } = known.clone();
-        let (object, name, by) = (&known.object, known.name.to_string(), runner::of(&known.object));
-        let (dir, binaries) =
-            (format!("{}/copy", restore_dir(&data_dir)), by.binaries(object, &host)?);
-        let member = format!("{dir}/member");
-        let log = runner::wal_dir(by, object).filter(|log| !log.is_empty());
-        let log = log.map(|log| [log, format!("{member}/wal")]);
-        let copies = [[format!("{data_dir}/member"), member]].into_iter().chain(log).collect();
+        let object = &known.object;
+        let name = known.name.to_string();
+        let runner = runner::of(object);
+        let binaries = runner.binaries(object, &host)?;
+        let dir = format!("{}/copy", restore_dir(&data_dir));
+        let mut copies =
+            vec![DirectoryCopy { from: format!("{data_dir}/member"), to: format!("{dir}/member") }];
+        // The temporary etcd has no `--wal-dir`, so a separate log goes to the default place.
+        if let Some(wal_dir) = runner::wal_dir(runner, object)
+            && !wal_dir.is_empty()
+        {
+            copies.push(DirectoryCopy { from: wal_dir, to: format!("{dir}/member/wal") });
+        }
         let flags = [
             "--force-new-cluster".to_owned(),
             format!("--name={name}"),
@@ -96,12 +108,13 @@ impl Survivor {
 
     /// Returns the steps that copy the data and start etcd on the copy.
     pub fn start(&self) -> Vec<Step> {
-        let copy = |[from, to]: &[String; 2]| {
+        let copy = |DirectoryCopy { from, to }: &DirectoryCopy| {
             let words = COPY.into_iter().chain([from.as_str(), to.as_str()]);
             steps::run_as(&self.host, &self.user, &words.collect::<Vec<_>>(), COPY_TIMEOUT)
         };
         let directory = ["mkdir", "--parents", "--mode=0700", &self.dir];
         let directory = steps::run_as(&self.host, &self.user, &directory, COPY_TIMEOUT);
+        // An interrupted run may have left its etcd and its copy behind.
         let stop = unit::unit(&self.host, UNIT, UnitVerb::Stop);
         let mut steps = [vec![stop], self.remove(), vec![directory]].concat();
         steps.extend(self.copies.iter().map(copy));
@@ -118,9 +131,11 @@ impl Survivor {
 
     /// Returns the steps that delete the copy.
     pub fn remove(&self) -> Vec<Step> {
-        let (path, what) = (self.dir.clone(), format!("a copy of the data of {}", self.name));
-        let empty = Op::RemoveDir { path: parent(&path).to_owned() };
-        [Op::RemoveTree { path, what }, empty].map(|op| Step::on(&self.host, op)).into()
+        let what = format!("a copy of the data of {}", self.name);
+        vec![
+            Step::on(&self.host, Op::RemoveTree { path: self.dir.clone(), what }),
+            Step::on(&self.host, Op::RemoveDir { path: parent(&self.dir).to_owned() }),
+        ]
     }
 
     /// Returns the path of the copy's database.
@@ -133,10 +148,11 @@ impl Survivor {
     /// # Errors
     /// The host is unreachable.
     pub async fn disk_space(&self, look: &dyn Look) -> Result<(u64, u64), WorldError> {
-        let dirs = self.copies.iter().flat_map(|[from, _]| {
+        let dirs = self.copies.iter().flat_map(|DirectoryCopy { from, .. }| {
             ["", "/snap", "/wal"].map(|within| Query::Listing { path: format!("{from}{within}") })
         });
-        let (mut needed, mut available) = (WAL_BYTES, u64::MAX);
+        let mut needed = WAL_BYTES;
+        let mut available = u64::MAX;
         for reply in look.ask(&self.host, dirs.collect()).await? {
             if let Reply::Listing { files, free } = reply {
                 needed += files.iter().map(|file| file.size).sum::<u64>();
@@ -159,10 +175,13 @@ impl Survivor {
         }
     }
 
+    /// Polls until the temporary etcd has elected itself. Gives up early if waiting cannot help,
+    /// because the cluster is down meanwhile.
     async fn poll(&self, look: &dyn Look) -> Result<Header, WorldError> {
         let query = |call| self.credentials.ask(&self.host, call, &self.endpoint).query;
-        let (mut why, end) = (String::new(), Instant::now() + scaled(START_TIMEOUT));
-        while Instant::now() < end && !etcd_api::is_certificate_error(&why) {
+        let deadline = Instant::now() + scaled(START_TIMEOUT);
+        let mut why = String::new();
+        while Instant::now() < deadline && !etcd_api::is_certificate_error(&why) {
             let read = in_one_round_trip(look, &self.host, |ask| {
                 let unit = ask(Query::Unit { name: UNIT.to_owned() });
                 (unit, ask(query(Call::Status)), ask(query(Call::Permissions)))
@@ -188,9 +207,10 @@ impl Survivor {
             "etcd was started on a copy of the data of {} on {}, but {why}.",
             self.name, self.host
         );
-        let help = match etcd_api::is_certificate_error(&why) {
-            true => RENEW_HELP.to_owned(),
-            false => format!("Check `journalctl --unit={UNIT}` on the host."),
+        let help = if etcd_api::is_certificate_error(&why) {
+            RENEW_HELP.to_owned()
+        } else {
+            format!("Check `journalctl --unit={UNIT}` on the host.")
         };
         Err(error::world("Cannot read the member's data", detail, &help))
     }

@@ -29,10 +29,14 @@ impl ClusterToRestore {
     ) -> ClusterToRestore {
         let mentioned = graph.mentioned_blocks();
         configured.retain(|addr, _| {
-            let node = graph.find(&Node::Block(addr.module.path(), addr.block.clone()));
-            let mut used = node.into_iter().flat_map(|node| mentioned[node].iter());
-            *addr.block.kind == *CLUSTER
-                && used.any(|of| self.targets.iter().any(|t| t.touches(of)))
+            if *addr.block.kind != *CLUSTER {
+                return false;
+            }
+            let block = Node::Block(addr.module.path(), addr.block.clone());
+            let Some(node) = graph.find(&block) else { return false };
+            mentioned[node]
+                .iter()
+                .any(|used| self.targets.iter().any(|target| target.touches(used)))
         });
         self.control_planes = configured;
         self
@@ -42,9 +46,13 @@ impl ClusterToRestore {
 impl<O: Operator> Restoring<'_, O> {
     /// Returns the targets of the members, and the modules of the control planes.
     pub(super) fn targets(&self) -> Vec<Target> {
-        let all = self.cluster.control_planes.keys().filter(|_| !self.request.is_etcd_only);
-        let modules = all.filter_map(|of| of.module.to_string().parse().ok());
-        self.cluster.targets.iter().cloned().chain(modules).collect()
+        let mut targets = self.cluster.targets.clone();
+        if !self.request.is_etcd_only {
+            for control_plane in self.cluster.control_planes.keys() {
+                targets.extend(control_plane.module.to_string().parse::<Target>().ok());
+            }
+        }
+        targets
     }
 
     /// Fails if a control plane would lack a key for the data of `snapshot`, which is downloaded if
@@ -58,10 +66,13 @@ impl<O: Operator> Restoring<'_, O> {
         for (addr, configured) in &self.cluster.control_planes {
             let addr = self.cluster.moved_from.get(addr).unwrap_or(addr);
             let stored = self.state.state().objects.get(addr);
-            let stored = stored.and_then(|of| of.value(addr, &self.run.inputs.registry));
-            let stored = stored.unwrap_or(Value::NULL);
-            let found = ObservedControlPlane::read(&*self.run.world, configured, stored).await;
-            if !found.is_lost() && (is_from_survivor || !found.encrypts()) {
+            let recorded = stored.and_then(|stored| stored.value(addr, &self.run.inputs.registry));
+            let recorded = recorded.unwrap_or(Value::NULL);
+            let found = ObservedControlPlane::read(&*self.run.world, configured, recorded).await;
+            // A control plane that still exists has the keys for a survivor's data, which is its
+            // own. A snapshot may need keys that it has dropped since.
+            let may_lack_keys = found.is_lost() || (!is_from_survivor && found.encrypts());
+            if !may_lack_keys {
                 continue;
             }
             if let Some(host) = snapshot.host.clone() {

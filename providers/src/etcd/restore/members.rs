@@ -28,35 +28,44 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 impl KnownMember {
     /// Returns the source for saving a snapshot from the running member.
     pub fn source(&self) -> Source {
-        let (host, endpoint) = (self.host.clone(), self.client_url.clone());
-        Source { host, endpoint, credentials: self.credentials.clone() }
+        Source {
+            host: self.host.clone(),
+            endpoint: self.client_url.clone(),
+            credentials: self.credentials.clone(),
+        }
     }
 
     async fn observe(&self, look: &dyn Look) -> Result<SurveyedMember, WorldError> {
-        let KnownMember { host, client_url, credentials, data_dir, wal_dir, .. } = self.clone();
-        let (endpoints, wal_dir) = (vec![client_url], Some(wal_dir));
-        let at = Location { host, endpoints, credentials, data_dir, wal_dir };
-        in_one_round_trip(look, &at.host, |ask| self.read(&at, ask)).await
+        let location = Location {
+            host: self.host.clone(),
+            endpoints: vec![self.client_url.clone()],
+            credentials: self.credentials.clone(),
+            data_dir: self.data_dir.clone(),
+            wal_dir: Some(self.wal_dir.clone()),
+        };
+        in_one_round_trip(look, &location.host, |ask| self.read(&location, ask)).await
     }
 
-    fn read(&self, at: &Location, ask: &mut Ask<'_>) -> SurveyedMember {
-        let mut list = |path: &str| match ask(Query::Listing { path: path.to_owned() }) {
-            Reply::Listing { files, free } => {
-                Some((files.iter().map(|of| of.modified).max(), free))
-            }
-            _ => None,
+    fn read(&self, location: &Location, ask: &mut Ask<'_>) -> SurveyedMember {
+        let free_for_data = free_bytes(&self.data_dir, ask);
+        let free_for_staging = free_bytes(parent(STAGING_DIR), ask);
+        let modified = Modified {
+            log: last_modified(&self.wal_dir, ask),
+            database: last_modified(&format!("{}/member/snap", self.data_dir), ask),
         };
-        let written = [&self.wal_dir, &format!("{}/member/snap", self.data_dir)];
-        let restored = Query::Directory { path: restore_dir(&self.data_dir) };
+        let has_foreign_restore_dir =
+            match ask(Query::Directory { path: restore_dir(&self.data_dir) }) {
+                Reply::Directory { owner, .. } => !owner.matches(&self.owner()),
+                _ => false,
+            };
         SurveyedMember {
             known: self.clone(),
-            free_for_data: list(&self.data_dir).map(|(_, free)| free),
-            free_for_staging: list(parent(STAGING_DIR)).map(|(_, free)| free),
-            modified: written.map(|path| list(path).and_then(|(modified, _)| modified)),
-            has_foreign_restore_dir: matches!(ask(restored),
-                Reply::Directory { owner, .. } if !owner.matches(&self.owner())),
-            ids_in_log: at.id_of_data(ask),
-            state: MemberState::read(at, ask),
+            free_for_data,
+            free_for_staging,
+            modified,
+            has_foreign_restore_dir,
+            ids_in_log: location.id_of_data(ask),
+            state: MemberState::read(location, ask),
         }
     }
 
@@ -92,6 +101,27 @@ impl KnownMember {
     }
 }
 
+fn free_bytes(directory: &str, ask: &mut Ask<'_>) -> Option<u64> {
+    match ask(Query::Listing { path: directory.to_owned() }) {
+        Reply::Listing { free, .. } => Some(free),
+        _ => None,
+    }
+}
+
+fn last_modified(directory: &str, ask: &mut Ask<'_>) -> Option<i64> {
+    match ask(Query::Listing { path: directory.to_owned() }) {
+        Reply::Listing { files, .. } => files.iter().map(|file| file.modified).max(),
+        _ => None,
+    }
+}
+
+/// When a member's write-ahead log and database were last modified, in Unix seconds.
+#[derive(Clone, Copy, Debug)]
+struct Modified {
+    log: Option<i64>,
+    database: Option<i64>,
+}
+
 /// The state of a member before a restore, as reported by its host.
 #[derive(Clone, Debug)]
 pub struct SurveyedMember {
@@ -106,8 +136,7 @@ pub struct SurveyedMember {
     pub(super) free_for_data: Option<u64>,
     /// The free bytes for an upload.
     pub(super) free_for_staging: Option<u64>,
-    /// When the write-ahead log and the database were last modified, in Unix seconds.
-    modified: [Option<i64>; 2],
+    modified: Modified,
 }
 
 impl SurveyedMember {
@@ -118,7 +147,9 @@ impl SurveyedMember {
     /// Describes the member's cluster and revision.
     pub fn status(&self) -> String {
         match self.header() {
-            Some(own) => format!("cluster {} at revision {}", own.cluster_id, own.revision),
+            Some(header) => {
+                format!("cluster {} at revision {}", header.cluster_id, header.revision)
+            }
             None => "not responding".to_owned(),
         }
     }
@@ -187,17 +218,21 @@ impl SurveyedMembers {
 
     /// Returns true if a member may have accepted writes since an earlier observation.
     pub(super) fn has_written_since(&self, earlier: &SurveyedMembers) -> bool {
-        let pairs = earlier.members.iter().zip(&self.members);
-        let mut silent = pairs.filter(|(_, now)| now.state.api.status.is_err());
-        self.revision() > earlier.revision()
-            || silent.any(|(before, now)| has_run(before.modified, now.modified))
+        if self.revision() > earlier.revision() {
+            return true;
+        }
+        // A member that does not respond has no revision, but may have run in the meantime.
+        earlier.members.iter().zip(&self.members).any(|(before, after)| {
+            let is_silent = after.state.api.status.is_err();
+            is_silent && has_run(before.modified, after.modified)
+        })
     }
 }
 
 /// Returns true if a member's log and database have both changed. Failed elections change only the
 /// log, and failed starts only the database.
-fn has_run(before: [Option<i64>; 2], now: [Option<i64>; 2]) -> bool {
-    before.iter().zip(now).all(|(before, now)| *before != now)
+fn has_run(before: Modified, after: Modified) -> bool {
+    before.log != after.log && before.database != after.database
 }
 
 /// Queries all members, and reports those that keep the operator waiting.
@@ -231,8 +266,11 @@ mod tests {
 
     #[test]
     fn silent_member_has_written_if_its_log_and_database_changed() {
-        for (now, expected) in [([1, 1], false), ([2, 1], false), ([1, 2], false), ([2, 2], true)] {
-            assert_eq!(has_run([Some(1); 2], now.map(Some)), expected, "{now:?}");
-        }
+        let modified = |log, database| Modified { log: Some(log), database: Some(database) };
+        let before = modified(1, 1);
+        assert!(!has_run(before, modified(1, 1)));
+        assert!(!has_run(before, modified(2, 1)));
+        assert!(!has_run(before, modified(1, 2)));
+        assert!(has_run(before, modified(2, 2)));
     }
 }

@@ -43,14 +43,15 @@ pub(super) fn can_bump_revision(release: EtcdRelease) -> bool {
 /// Computes the ID of a cluster bootstrapped with this token and these peer URLs. (etcd:
 /// `membership.NewClusterFromURLsMap`)
 pub fn cluster_id<'u>(token: &str, peer_urls: impl IntoIterator<Item = &'u str>) -> ClusterId {
-    let identity = |of: &[u8]| -> [u8; 8] {
-        let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, of);
-        hash.as_ref().first_chunk().copied().unwrap_or_default()
-    };
-    let member = |url: &str| identity(format!("{url}{token}").as_bytes());
-    let members: BTreeSet<[u8; 8]> = peer_urls.into_iter().map(member).collect();
-    let all: Vec<u8> = members.into_iter().flatten().collect();
-    format!("{:x}", u64::from_be_bytes(identity(&all))).into()
+    let member_id = |url: &str| truncated_sha1(format!("{url}{token}").as_bytes());
+    let sorted_member_ids: BTreeSet<[u8; 8]> = peer_urls.into_iter().map(member_id).collect();
+    let concatenated: Vec<u8> = sorted_member_ids.into_iter().flatten().collect();
+    format!("{:x}", u64::from_be_bytes(truncated_sha1(&concatenated))).into()
+}
+
+fn truncated_sha1(bytes: &[u8]) -> [u8; 8] {
+    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
+    hash.as_ref().first_chunk().copied().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::plan::{quota, upgrade};
 use crate::etcd::runner;
 use crate::etcd::topology::probe;
-use crate::etcd_api::{self, Call};
+use crate::etcd_api::{self, Call, MemberList};
 use crate::host::files;
 
 /// The bytes that etcd needs for two WAL files.
@@ -27,17 +27,19 @@ const ETCDUTL_HELP: &str = "Run the command again with -etcdutl=FILE, where FILE
 
 /// Fails if a member is on a simulated host.
 pub(super) fn check_hosts_are_real(cluster: &ClusterToRestore) -> Result<(), Diagnostic> {
-    cluster.members.iter().find(|of| files::is_simulated(&of.object)).map_or(Ok(()), |member| {
-        let detail = format!("{} is on a simulated host, where etcd cannot run.", member.name);
-        Err(Diagnostic::error("No member can be restored", detail))
-    })
+    let simulated = cluster.members.iter().find(|member| files::is_simulated(&member.object));
+    let Some(member) = simulated else { return Ok(()) };
+    let detail = format!("{} is on a simulated host, where etcd cannot run.", member.name);
+    Err(Diagnostic::error("No member can be restored", detail))
 }
 
 /// Fails if a member denies access to its status, because it would appear to be down.
 pub(super) fn check_access(observed: &SurveyedMembers) -> Result<(), Diagnostic> {
-    let denial =
-        etcd_api::Denial::finding(observed.members.iter().map(|of| &of.state.api.status_reply));
-    denial.map_or(Ok(()), |finding| Err(Diagnostic { severity: Severity::Error, ..finding }))
+    let replies = observed.members.iter().map(|member| &member.state.api.status_reply);
+    match etcd_api::Denial::finding(replies) {
+        Some(finding) => Err(Diagnostic { severity: Severity::Error, ..finding }),
+        None => Ok(()),
+    }
 }
 
 /// Fails if the command names a member that the cluster does not have, or calls a reachable host
@@ -48,26 +50,36 @@ pub(super) fn check_names(
     found: &SurveyedMembers,
     unfinished: Option<&UnfinishedRestore>,
 ) -> Result<(), Diagnostic> {
-    let mut reached = found.members.iter().map(|member| &member.known.name);
-    if let Some(name) = reached.find(|name| request.powered_off.contains(&***name)) {
-        let detail = format!("The host of {name} is reachable. Nothing was changed.");
-        let help = format!("Remove {name} from -powered-off, or power its host off.");
-        return Err(Diagnostic::error("Host is not powered off", detail).help(help));
+    for member in &found.members {
+        let name = &member.known.name;
+        if request.powered_off.contains(&**name) {
+            let detail = format!("The host of {name} is reachable. Nothing was changed.");
+            let help = format!("Remove {name} from -powered-off, or power its host off.");
+            return Err(Diagnostic::error("Host is not powered off", detail).help(help));
+        }
     }
-    let restored = unfinished.map(|restore| &restore.member.name);
-    let known = cluster.members.iter().map(|member| &member.name).chain(restored);
-    let known = Vec::from_iter(known.map(ToString::to_string));
-    request.excluded_survivors.iter().find(|name| !known.contains(name)).map_or(Ok(()), |name| {
-        let detail = format!("{} has no member {name}. Nothing was changed.", cluster.name);
-        Err(Diagnostic::error("Unknown member", detail).maybe_help(did_you_mean(name, &known)))
-    })
+    let mut names: Vec<String> =
+        cluster.members.iter().map(|member| member.name.to_string()).collect();
+    // The member of an interrupted restore can be excluded even if it is not in the state yet.
+    if let Some(restore) = unfinished {
+        names.push(restore.member.name.to_string());
+    }
+    for name in &request.excluded_survivors {
+        if !names.contains(name) {
+            let detail = format!("{} has no member {name}. Nothing was changed.", cluster.name);
+            let error = Diagnostic::error("Unknown member", detail);
+            return Err(error.maybe_help(did_you_mean(name, &names)));
+        }
+    }
+    Ok(())
 }
 
 /// Fails if a cluster that is not in the state may exist on the hosts.
 pub(super) fn check_hosts_are_empty(found: &SurveyedMembers) -> Result<(), Diagnostic> {
     let used =
         found.members.iter().find(|member| member.state.has_data || member.revision().is_some());
-    let Some(KnownMember { host, address, .. }) = used.map(|of| &of.known) else { return Ok(()) };
+    let Some(member) = used else { return Ok(()) };
+    let KnownMember { host, address, .. } = &member.known;
     let detail = format!(
         "{host} has etcd data or a running member, but the state has no cluster. That data may be \
          newer than any snapshot. Nothing was changed."
@@ -82,6 +94,9 @@ pub(super) fn check_hosts_are_empty(found: &SurveyedMembers) -> Result<(), Diagn
 /// Fails if the members that the restore leaves out could keep a quorum of their own. They are
 /// queried from the other hosts, because a member can be healthy while its host rejects SSH. One
 /// that does not respond may run too, unless the operator says that it is powered off.
+///
+/// A minority may keep running: it cannot accept writes, and refusing would block the recovery
+/// whenever one host has lost SSH.
 pub(super) async fn check_no_split(
     look: &dyn Look,
     cluster: &ClusterToRestore,
@@ -89,33 +104,70 @@ pub(super) async fn check_no_split(
     new: Option<&KnownMember>,
     request: &Request,
 ) -> Result<(), Diagnostic> {
-    let observed = &found.members;
-    let from = Vec::from_iter(observed.members.iter().map(|member| &member.known).chain(new));
-    let lists = observed.members.iter().filter_map(|member| member.state.api.list.as_ref().ok());
-    let unmanaged = lists.clone().flat_map(|list| cluster.unmanaged(list));
-    let unmanaged = unmanaged.filter_map(|of| Some((&*of.name, of.client_urls.first()?)));
-    let unreached = cluster.unreached(observed).filter(|member| !member.is_learner);
-    let left_out =
-        BTreeMap::from_iter(unreached.map(|of| (&*of.name, &of.client_url)).chain(unmanaged));
-    let replies = join_all(left_out.values().map(|url| query_excluded(look, &from, url))).await;
-    let theirs =
-        Vec::from_iter(replies.iter().filter_map(|of| etcd_api::members(of.as_ref()).ok()));
-    let sizes = lists.chain(&theirs).map(|of| of.members.iter().filter(|m| !m.is_learner).count());
-    let quorum =
-        majority(sizes.filter(|size| *size > 0).fold(recorded_voters(cluster, found), usize::min));
-    let [running, silent] = [true, false].map(|runs| {
-        let all = left_out.keys().zip(&replies);
-        Vec::from_iter(all.filter(|(_, reply)| reply.is_some() == runs).map(|(name, _)| *name))
-    });
-    let unconfirmed = silent.iter().filter(|name| !request.powered_off.contains(**name)).count();
-    let (summary, names, condition, then) = if running.len() >= quorum {
-        ("Restore would cause a split brain", running, "are running", String::new())
-    } else if running.len() + unconfirmed >= quorum {
+    let surveyed = &found.members.members;
+    let reached: Vec<&KnownMember> =
+        surveyed.iter().map(|member| &member.known).chain(new).collect();
+    let mut lists: Vec<MemberList> =
+        surveyed.iter().filter_map(|member| member.state.api.list.as_ref().ok()).cloned().collect();
+    let left_out = left_out_members(cluster, &found.members, &lists);
+    let replies = join_all(left_out.values().map(|url| query_excluded(look, &reached, url))).await;
+
+    let mut running = Vec::new();
+    let mut silent = Vec::new();
+    for (name, reply) in left_out.into_keys().zip(&replies) {
+        match reply {
+            Some(_) => running.push(name),
+            None => silent.push(name),
+        }
+    }
+    lists.extend(replies.iter().filter_map(|reply| etcd_api::members(reply.as_ref()).ok()));
+    let quorum = majority(fewest_voters(recorded_voters(cluster, found), &lists));
+
+    if running.len() >= quorum {
+        return Err(split_brain("Restore would cause a split brain", "are running", &running, ""));
+    }
+    let unconfirmed = silent.iter().filter(|name| !request.powered_off.contains(*name)).count();
+    if running.len() + unconfirmed >= quorum {
         let flag = format!(" with -powered-off={}", silent.join(","));
-        ("Restore could cause a split brain", silent, "may still be running", flag)
-    } else {
-        return Ok(());
-    };
+        let summary = "Restore could cause a split brain";
+        return Err(split_brain(summary, "may still be running", &silent, &flag));
+    }
+    Ok(())
+}
+
+/// Returns the client URL, by name, of each member that the restore cannot stop: the voters on
+/// unreachable hosts, and the members in `lists` that are not in the state.
+fn left_out_members(
+    cluster: &ClusterToRestore,
+    found: &SurveyedMembers,
+    lists: &[MemberList],
+) -> BTreeMap<String, String> {
+    let mut client_urls = BTreeMap::new();
+    for voter in cluster.unreached(found).filter(|member| !member.is_learner) {
+        client_urls.insert(voter.name.to_string(), voter.client_url.clone());
+    }
+    for unmanaged in lists.iter().flat_map(|list| cluster.unmanaged(list)) {
+        if let Some(url) = unmanaged.client_urls.first() {
+            client_urls.insert(unmanaged.name.to_string(), url.clone());
+        }
+    }
+    client_urls
+}
+
+/// Returns the lowest number of voters that the state or any member reports. The smallest cluster
+/// has the smallest quorum, so it is the cautious assumption.
+fn fewest_voters(recorded: usize, lists: &[MemberList]) -> usize {
+    let mut fewest = recorded;
+    for list in lists {
+        let voters = list.members.iter().filter(|member| !member.is_learner).count();
+        if voters > 0 {
+            fewest = fewest.min(voters);
+        }
+    }
+    fewest
+}
+
+fn split_brain(summary: &'static str, condition: &str, names: &[String], flag: &str) -> Diagnostic {
     let detail = format!(
         "These members {condition}, but their hosts are unreachable: {}. They could keep a quorum \
          and accept writes beside the restored cluster. No member was stopped.",
@@ -123,22 +175,20 @@ pub(super) async fn check_no_split(
     );
     let help = format!(
         "Repair SSH access to these hosts. If that is impossible, power them off, and run the \
-         command again{then}"
+         command again{flag}"
     );
-    Err(Diagnostic::external(summary, detail).help(help))
+    Diagnostic::external(summary, detail).help(help)
 }
 
 /// Returns the number of voters that the unreachable members' cluster has according to the state.
 /// After a restore, that cluster may consist of only those that are known to have joined it.
 fn recorded_voters(cluster: &ClusterToRestore, found: &Survey) -> usize {
-    let is_restored = |member: &&KnownMember| {
-        found.record.as_ref().is_some_and(|record| has_restored_data(member, record))
-    };
     let voters = cluster.members.iter().filter(|member| !member.is_learner);
-    match cluster.unreached(&found.members).find(is_restored) {
-        Some(_) => voters.filter(is_restored).count(),
-        None => voters.count(),
+    let Some(record) = &found.record else { return voters.count() };
+    if cluster.unreached(&found.members).any(|member| has_restored_data(member, record)) {
+        return voters.filter(|member| has_restored_data(member, record)).count();
     }
+    voters.count()
 }
 
 /// Returns true if the state shows that a member belongs to the cluster of the last restore.
@@ -158,6 +208,7 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     };
     let replies = join_all(from.iter().map(ask)).await.into_iter().flatten();
     let running = replies.filter(probe::is_from_server);
+    // A reply with a member list is preferred, because it shows the size of that member's cluster.
     running.max_by_key(|reply| etcd_api::members(Some(reply)).is_ok())
 }
 
@@ -166,35 +217,14 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
 pub(super) fn choose<'p>(
     cluster: &ClusterToRestore,
     record: Option<&ClusterRecord>,
-    (planned, found): (&'p SurveyedMembers, &SurveyedMembers),
+    planned: &'p SurveyedMembers,
+    found: &SurveyedMembers,
     snapshot: &Snapshot,
-) -> Result<(&'p KnownMember, &'p SurveyedMember), Diagnostic> {
-    let can_start = |candidate: &&SurveyedMember| {
-        let new = &candidate.known;
-        // Approving a restore gives up the data of the cluster's members, but not that of others.
-        let is_member = cluster.members.iter().any(|old| old.address == new.address)
-            || record.is_some_and(|record| record.is_restoring_at(&new.peer_url));
-        let consent = if is_member { Consent::Given } else { Consent::Missing };
-        // Every member stops before its data is replaced.
-        let serving = Standing::Empty;
-        if permit(candidate.standing(record), serving, DataAction::Restore, consent).is_err() {
-            return false;
-        }
-        // Moving a member removes its files from its previous host, where they may be in use.
-        let leaves_data = found.members.iter().any(|old| {
-            old.state.has_data && old.known.addr == new.addr && old.known.address != new.address
-        });
-        !new.is_learner && !leaves_data
-    };
-    let rank = |SurveyedMember { known: new, state, .. }: &&SurveyedMember| {
-        let place = |of: &KnownMember| {
-            (of.addr.clone(), of.peer_url.clone(), of.data_dir.clone(), of.owner())
-        };
-        let has_snapshot = snapshot.host.iter().any(|host| host.connection == new.host.connection);
-        (!has_snapshot, cluster.members.iter().all(|old| place(old) != place(new)), !state.has_data)
-    };
-    let chosen = planned.members.iter().filter(can_start).min_by_key(rank);
-    chosen.map(|member| (&member.known, member)).ok_or_else(|| {
+) -> Result<&'p SurveyedMember, Diagnostic> {
+    let candidates =
+        planned.members.iter().filter(|member| can_be_restored(member, cluster, record, found));
+    let chosen = candidates.min_by_key(|member| Effort::to_restore(member, cluster, snapshot));
+    chosen.ok_or_else(|| {
         let detail = "Every voting member is on a host that is unreachable or has \
                       unknown etcd data, or moves away from a host that still has its data. No \
                       member was changed.";
@@ -205,8 +235,68 @@ pub(super) fn choose<'p>(
     })
 }
 
+/// Returns true if a planned member can become the first voter of the restored cluster.
+fn can_be_restored(
+    candidate: &SurveyedMember,
+    cluster: &ClusterToRestore,
+    record: Option<&ClusterRecord>,
+    found: &SurveyedMembers,
+) -> bool {
+    let new = &candidate.known;
+    if new.is_learner {
+        return false;
+    }
+    // Approving a restore gives up the data of the cluster's members, but not that of others.
+    let is_member = cluster.members.iter().any(|old| old.address == new.address)
+        || record.is_some_and(|record| record.is_restoring_at(&new.peer_url));
+    let consent = if is_member { Consent::Given } else { Consent::Missing };
+    // Every member stops before its data is replaced.
+    let serving = Standing::Empty;
+    if permit(candidate.standing(record), serving, DataAction::Restore, consent).is_err() {
+        return false;
+    }
+    // Moving a member removes its files from its previous host, where they may be in use.
+    let leaves_data_behind = found.members.iter().any(|old| {
+        let has_moved = old.known.addr == new.addr && old.known.address != new.address;
+        has_moved && old.state.has_data
+    });
+    !leaves_data_behind
+}
+
+/// What it takes to restore a member. Less is better, and the fields are compared in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Effort {
+    needs_snapshot_transfer: bool,
+    is_new_or_moved: bool,
+    lacks_data: bool,
+}
+
+impl Effort {
+    fn to_restore(
+        candidate: &SurveyedMember,
+        cluster: &ClusterToRestore,
+        snapshot: &Snapshot,
+    ) -> Effort {
+        let new = &candidate.known;
+        let has_snapshot =
+            snapshot.host.as_ref().is_some_and(|host| host.connection == new.host.connection);
+        let stays_in_place = cluster.members.iter().any(|old| {
+            old.addr == new.addr
+                && old.peer_url == new.peer_url
+                && old.data_dir == new.data_dir
+                && old.owner() == new.owner()
+        });
+        Effort {
+            needs_snapshot_transfer: !has_snapshot,
+            is_new_or_moved: !stays_in_place,
+            lacks_data: !candidate.state.has_data,
+        }
+    }
+}
+
 /// Fails unless the `restored` member can build its data from a snapshot, and all `planned` members
-/// can hold that data.
+/// can hold that data. A snapshot above the quota is refused, because the first write would raise
+/// the NOSPACE alarm.
 pub(super) fn check_snapshot(
     restored: &KnownMember,
     snapshot: &Snapshot,
@@ -214,7 +304,9 @@ pub(super) fn check_snapshot(
     has_etcdutl: bool,
 ) -> Result<(), Diagnostic> {
     check_version(restored, snapshot)?;
-    if let Some(old) = restored.release.filter(|of| !has_etcdutl && !super::can_bump_revision(*of))
+    if !has_etcdutl
+        && let Some(old) = restored.release
+        && !super::can_bump_revision(old)
     {
         let detail = format!(
             "{} runs etcd {old}, whose tools cannot bump the revision. The restored cluster would \
@@ -223,22 +315,24 @@ pub(super) fn check_snapshot(
         );
         return Err(Diagnostic::error("Cannot bump the revision", detail).help(ETCDUTL_HELP));
     }
-    let (size, mut space) = (snapshot.size, Vec::new());
-    for member @ SurveyedMember { known: KnownMember { name, host, object, .. }, .. } in
-        &planned.members
-    {
+    let mut space = Vec::new();
+    for member in &planned.members {
+        let KnownMember { name, host, object, .. } = &member.known;
         if let Some(path) = &member.state.missing_mount {
             return Err(probe::missing_data_mount(name, path, host));
         }
-        quota::check_snapshot(name, &runner::flags_of(object), size)?;
-        let is_staged =
-            *name == restored.name && (snapshot.host.is_none() || snapshot.has_checksum);
-        let staged = if is_staged { size } else { 0 };
-        let needs =
-            [(member.free_for_data, size + staged + WAL_BYTES), (member.free_for_staging, staged)];
-        space.extend(
-            needs.iter().filter_map(|(free, needed)| Some((host.clone(), *needed, (*free)?))),
-        );
+        quota::check_snapshot(name, &runner::flags_of(object), snapshot.size)?;
+        // The copy of a survivor's database, which has no checksum, is read where it is.
+        let is_read_in_place = snapshot.host.is_some() && !snapshot.has_checksum;
+        let is_staged = *name == restored.name && !is_read_in_place;
+        let staged_bytes = if is_staged { snapshot.size } else { 0 };
+        if let Some(free) = member.free_for_data {
+            // The staging directory may be on the same file system as the data.
+            space.push((host.clone(), snapshot.size + staged_bytes + WAL_BYTES, free));
+        }
+        if let Some(free) = member.free_for_staging {
+            space.push((host.clone(), staged_bytes, free));
+        }
     }
     check_disk_space(&space)
 }
@@ -247,7 +341,8 @@ pub(super) fn check_snapshot(
 /// an upgrade. A snapshot does not record its patch release.
 fn check_version(member: &KnownMember, snapshot: &Snapshot) -> Result<(), Diagnostic> {
     let written = snapshot.version.as_deref().and_then(upgrade::minor_of);
-    let Some((release, (major, minor))) = member.release.zip(written) else { return Ok(()) };
+    let Some((major, minor)) = written else { return Ok(()) };
+    let Some(release) = member.release else { return Ok(()) };
     if release.major == major && (minor..=minor.saturating_add(1)).contains(&release.minor) {
         return Ok(());
     }
@@ -262,12 +357,13 @@ fn check_version(member: &KnownMember, snapshot: &Snapshot) -> Result<(), Diagno
     Err(error.next(NextStep::KeepVersion { minor }))
 }
 
-/// Explains a failure in the first phase, which `is_tool` if the test of the restore tool failed.
-pub(super) fn not_prepared(error: WorldError, is_tool: bool) -> WorldError {
+/// Explains a failure in the first phase, which includes the test of the restore tool.
+pub(super) fn not_prepared(error: WorldError, has_tool_failed: bool) -> WorldError {
     let detail = format!("{}\nNo member or API server was stopped.", error.detail.trim_end());
-    let (summary, next) = match is_tool && error.effect == FailureEffect::NotDone {
-        true => ("Cannot run the restore tool", ETCDUTL_HELP),
-        false => ("Cannot prepare the restore", "Fix the cause, and run the command again."),
+    let (summary, next) = if has_tool_failed && error.effect == FailureEffect::NotDone {
+        ("Cannot run the restore tool", ETCDUTL_HELP)
+    } else {
+        ("Cannot prepare the restore", "Fix the cause, and run the command again.")
     };
     let help = error.help.iter().map(String::as_str).chain([next]).collect::<Vec<_>>();
     WorldError { summary, detail, help: Some(help.join("\n")), ..error }
@@ -276,14 +372,15 @@ pub(super) fn not_prepared(error: WorldError, is_tool: bool) -> WorldError {
 /// Returns the error for a restore without a snapshot if the cluster has quorum or is split.
 pub(super) fn recovery_refused(before: &SurveyedMembers) -> Diagnostic {
     if before.is_split() {
-        let each = before
+        let statuses: Vec<String> = before
             .members
             .iter()
-            .map(|member| format!("{}: {}", member.known.name, member.status()));
+            .map(|member| format!("{}: {}", member.known.name, member.status()))
+            .collect();
         let detail = format!(
             "The members form two separate clusters, and the state does not record which to \
              keep:\n{}",
-            each.collect::<Vec<_>>().join("\n")
+            statuses.join("\n")
         );
         let help = "Back up each cluster that has quorum with `quorate snapshot save -host=HOST`. \
                     Then restore the snapshot that you want to keep: quorate restore FILE";
@@ -297,19 +394,21 @@ pub(super) fn recovery_refused(before: &SurveyedMembers) -> Diagnostic {
 
 /// Fails if a host lacks free disk space. Each entry is `(host, needed bytes, free bytes)`.
 pub(super) fn check_disk_space(space: &[(Host, u64, u64)]) -> Result<(), Diagnostic> {
-    let small: Vec<String> = (space.iter())
-        .filter(|(_, needed, free)| free < needed)
-        .map(|(host, needed, free)| {
-            format!("{host} has {} MB free but needs {} MB", free / 1_000_000, needed / 1_000_000)
-        })
-        .collect();
-    if small.is_empty() {
+    let mut shortages = Vec::new();
+    for (host, needed, free) in space {
+        if free < needed {
+            let free = free / 1_000_000;
+            let needed = needed / 1_000_000;
+            shortages.push(format!("{host} has {free} MB free but needs {needed} MB"));
+        }
+    }
+    if shortages.is_empty() {
         return Ok(());
     }
     let detail = format!(
         "The restore writes a copy next to each member's current data and uploads the snapshot \
          to /var/lib, and {}. Nothing was changed.",
-        small.join(", ")
+        shortages.join(", ")
     );
     let help = "Free up disk space. Subdirectories of the data directory that are named \
                 member-TIME hold previous data that no process uses.";

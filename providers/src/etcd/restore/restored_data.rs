@@ -2,6 +2,7 @@
 //!
 //! The etcd user controls the data directory and could plant links there. So files are staged in a
 //! root-owned directory, and every command that writes to the data directory runs as its owner.
+//! The cost is disk space for one snapshot in `/var/lib`.
 
 use std::time::Duration;
 
@@ -35,8 +36,8 @@ pub(super) fn restore_dir(data_dir: &str) -> String {
 
 /// Returns the step that removes a directory of temporary files.
 pub(super) fn remove(host: &Host, path: &str) -> Step {
-    let (path, what) = (path.to_owned(), "temporary restore files".to_owned());
-    Step::on(host, Op::RemoveTree { path, what })
+    let what = "temporary restore files".to_owned();
+    Step::on(host, Op::RemoveTree { path: path.to_owned(), what })
 }
 
 /// The steps that build the data beside the member's current data.
@@ -114,9 +115,14 @@ impl<'a> RestoredData<'a> {
             "--skip-hash-check",
         ]);
         let mut work = transfer;
-        work.extend(runner::of(object).directories(object, host).map_err(|of| of.diagnostic)?);
-        work.extend(found.has_foreign_restore_dir.then(|| remove(host, &restore_dir(data_dir))));
+        let directories = runner::of(object).directories(object, host);
+        work.extend(directories.map_err(|refusal| refusal.diagnostic)?);
+        // The tool runs as the member's user, who could not write there.
+        if found.has_foreign_restore_dir {
+            work.push(remove(host, &restore_dir(data_dir)));
+        }
         work.extend([remove(host, &partial), remove(host, &self.built), restore]);
+        // Only complete data gets the name from which an interrupted restore resumes.
         work.push(self.rename(&partial, &self.built));
         let unstage = vec![remove(host, STAGING_DIR)];
         let check_tool = [unstage.clone(), binaries.before, vec![test]].concat();
@@ -132,15 +138,18 @@ impl<'a> RestoredData<'a> {
             return Ok((path, Binaries { before, ..Binaries::default() }));
         }
         // etcdctl can restore up to etcd 3.5. From 3.6, it prints its help and exits with status 0.
-        let name = if release.is_some_and(|of| of.minor < 6) { "etcdctl" } else { "etcdutl" };
-        let binaries = runner::of(object).binaries(object, host).map_err(|of| of.diagnostic)?;
+        let is_before_3_6 = release.is_some_and(|release| release.minor < 6);
+        let name = if is_before_3_6 { "etcdctl" } else { "etcdutl" };
+        let binaries =
+            runner::of(object).binaries(object, host).map_err(|refusal| refusal.diagnostic)?;
         Ok((format!("{}/{name}", binaries.directory), binaries))
     }
 
     /// Returns where the tool reads the snapshot, and the steps that put it there and verify it.
     fn transfer(&self, snapshot: &Snapshot) -> (String, Vec<Step>) {
         let Snapshot { path, size, sha256, .. } = snapshot.clone();
-        let (host, staged) = (&self.member.host, format!("{STAGING_DIR}/snapshot.db"));
+        let host = &self.member.host;
+        let staged = format!("{STAGING_DIR}/snapshot.db");
         let run = |words: &[&str]| steps::run(host, words, RESTORE_TIMEOUT);
         let mut steps = match snapshot.host {
             None => vec![self.upload(&staged, 0o600, LocalFile { path, size, sha256 })],
@@ -151,14 +160,16 @@ impl<'a> RestoredData<'a> {
                 run(&["sh", "-c", VERIFY, &sha256, &staged]),
             ],
         };
-        let (paths, owner) = (vec![staged.clone()], self.owner.clone());
-        steps.push(Step::on(host, Op::Chown { paths, owner, from: None }));
+        let chown =
+            Op::Chown { paths: vec![staged.clone()], owner: self.owner.clone(), from: None };
+        steps.push(Step::on(host, chown));
         (staged, steps)
     }
 
     /// Returns the steps that remove the result of [`RestoredData::build`].
     pub fn discard(&self) -> Vec<Step> {
-        let (host, path) = (&self.member.host, restore_dir(&self.member.data_dir));
+        let host = &self.member.host;
+        let path = restore_dir(&self.member.data_dir);
         let partial = remove(host, &format!("{path}/partial"));
         vec![partial, remove(host, &self.built), Step::on(host, Op::RemoveDir { path })]
     }
@@ -167,15 +178,24 @@ impl<'a> RestoredData<'a> {
     /// into its place. They can be repeated until that move has happened.
     pub fn swap(&self) -> Vec<Step> {
         let KnownMember { host, data_dir, wal_dir, .. } = self.member;
-        let (from, to) = (format!("{}/member", self.built), format!("{data_dir}/member"));
-        let (mut steps, default_wal) = (self.member.set_aside(), format!("{to}/wal"));
+        let from = format!("{}/member", self.built);
+        let to = format!("{data_dir}/member");
+        let default_wal = format!("{to}/wal");
+        let mut steps = self.member.set_aside();
         if *wal_dir == default_wal {
-            return [steps, vec![self.rename(&from, &to)]].concat();
+            steps.push(self.rename(&from, &to));
+            return steps;
         }
         // The owner of the data may not be allowed to create the WAL directory.
-        let (path, owner, group) = (wal_dir.clone(), self.owner.clone(), self.owner.clone());
+        let make_wal_dir = Op::MakeDir {
+            path: wal_dir.clone(),
+            mode: 0o700,
+            owner: self.owner.clone(),
+            group: self.owner.clone(),
+        };
+        // The log is copied before the rename, which marks the swap as done.
         steps.extend([
-            Step::on(host, Op::MakeDir { path, mode: 0o700, owner, group }),
+            Step::on(host, make_wal_dir),
             self.run(&[
                 "cp",
                 "--archive",
@@ -195,15 +215,18 @@ impl<'a> RestoredData<'a> {
         let paths =
             [self.built.clone(), format!("{}/member", self.built), format!("{data_dir}/member")];
         let replies = look.ask(host, paths.map(|path| Query::Directory { path }).into()).await?;
-        Ok(match &replies[..] {
-            [_, Reply::Directory { .. }, current] => {
-                Some(Progress { is_swapped: false, has_data: *current != Reply::Absent })
-            }
-            [Reply::Directory { .. }, Reply::Absent, Reply::Directory { .. }] => {
-                Some(Progress { is_swapped: true, has_data: true })
-            }
-            _ => None,
-        })
+        let [built_dir, built_data, current_data] = &replies[..] else { return Ok(None) };
+        let exists = |reply: &Reply| matches!(reply, Reply::Directory { .. });
+        if exists(built_data) {
+            // A failed query does not show that the member has no data.
+            let has_data = *current_data != Reply::Absent;
+            return Ok(Some(Progress { is_swapped: false, has_data }));
+        }
+        // The swap moves the data out of the directory that was built, and leaves that empty.
+        if exists(built_dir) && *built_data == Reply::Absent && exists(current_data) {
+            return Ok(Some(Progress { is_swapped: true, has_data: true }));
+        }
+        Ok(None)
     }
 
     fn upload(&self, path: &str, mode: u32, file: LocalFile) -> Step {

@@ -4,6 +4,12 @@
 //! 2. Install that member's files and build its data, while the cluster still serves.
 //! 3. Switch to that member ([`super::switch`]). An interrupted switch resumes from its record.
 //! 4. Make an ordinary plan, and apply it. That also rebuilds a lost Kubernetes control plane.
+//!
+//! Talos and OpenShift restore one member too. The snapshot is uploaded once, and the planner only
+//! has to start one member. The cost is a single copy of the data until the first join. Restoring
+//! all members at once was rejected, because its interruptions needed a decision table of their
+//! own. So was bootstrapping an empty cluster first: nodes stop their pods when an API server
+//! returns an empty database.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +24,7 @@ use quorate_engine::world::{Host, LocalFile, Step};
 
 use super::operator::{Operator, Origin, Preview, Proposal};
 use super::restored_data::{Build, RestoredData};
+use super::steps::Planned;
 use super::{ClusterToRestore, KnownMember, SurveyedMembers, cluster_id, observe_members};
 use super::{preflight, settings};
 use crate::etcd::backup::snapshot_file::Snapshot;
@@ -60,6 +67,13 @@ pub struct Request {
     pub is_etcd_only: bool,
 }
 
+impl Request {
+    /// Returns true if the operator has given up the data of this member.
+    pub(super) fn excludes(&self, name: &str) -> bool {
+        self.excluded_survivors.contains(name)
+    }
+}
+
 /// One run of `quorate restore`.
 pub struct Restoring<'a, O> {
     /// The configuration and the hosts.
@@ -87,13 +101,16 @@ impl<O: Operator> Restoring<'_, O> {
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
         preflight::check_hosts_are_real(&self.cluster)?;
         let mut found = self.survey_with(&*self.run.events).await;
-        self.stopped = found.api_servers.iter().filter(|of| of.is_stopped).cloned().collect();
+        self.stopped =
+            found.api_servers.iter().filter(|server| server.is_stopped).cloned().collect();
         let unfinished = found.unfinished_restore().cloned();
         preflight::check_access(&found.members)?;
         preflight::check_names(&self.request, &self.cluster, &found.members, unfinished.as_ref())?;
         if !self.cluster.is_recorded && unfinished.is_none() {
             preflight::check_hosts_are_empty(&found.members)?;
         }
+        // If the recorded cluster serves, the members of any other cluster rejoin it, and nothing
+        // needs to be restored.
         let kept = self.cluster_to_keep(&found);
         if kept.is_some() && self.add_former_members().await {
             found = self.survey().await;
@@ -106,24 +123,22 @@ impl<O: Operator> Restoring<'_, O> {
             self.operator.restored(id)?;
             return self.join().await.map(Some);
         }
-        let serving = found.members.serving();
-        let restored = match (self.request.snapshot.clone(), unfinished) {
-            (Some(snapshot), _) => {
-                let (preview, found) = self.preview(found).await?;
-                self.replace(None, snapshot, &preview, &found).await?
-            }
-            (None, Some(unfinished)) => {
-                let Some(restored) = self.resume(unfinished, found).await? else { return Ok(None) };
-                restored
-            }
-            (None, _) if serving.is_empty() => {
-                let (preview, found) = self.preview(found).await?;
-                self.recover(&preview, &found).await?
-            }
-            (None, _) if !self.stopped.is_empty() => {
-                return self.abandon(&found).await.map(|()| None);
-            }
-            (None, _) => return Err(preflight::recovery_refused(&found.members).into()),
+        let has_quorum = !found.members.serving().is_empty();
+        let restored = if let Some(snapshot) = self.request.snapshot.clone() {
+            let (preview, found) = self.preview(found).await?;
+            self.replace(None, snapshot, &preview, &found).await?
+        } else if let Some(unfinished) = unfinished {
+            let Some(restored) = self.resume(unfinished, found).await? else { return Ok(None) };
+            restored
+        } else if !has_quorum {
+            let (preview, found) = self.preview(found).await?;
+            self.recover(&preview, &found).await?
+        } else if !self.stopped.is_empty() {
+            // The cluster serves, but an earlier run has left API servers stopped.
+            self.abandon(&found).await?;
+            return Ok(None);
+        } else {
+            return Err(preflight::recovery_refused(&found.members).into());
         };
         self.operator.restored(&restored)?;
         self.join().await.map(Some)
@@ -159,15 +174,18 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     async fn survey_with(&self, events: &dyn Events) -> Survey {
-        let (look, members, state) = (&*self.run.world, &self.cluster.members, self.state.state());
-        let used = Vec::from_iter(members.iter().map(|m| (m.host.clone(), m.client_url.clone())));
-        let hosts = Vec::from_iter(self.cluster.hosts.iter().cloned());
+        let look = &*self.run.world;
+        let members = &self.cluster.members;
+        let used: Vec<(Host, String)> =
+            members.iter().map(|member| (member.host.clone(), member.client_url.clone())).collect();
+        let hosts: Vec<Host> = self.cluster.hosts.iter().cloned().collect();
         let (members, mut api_servers) = tokio::join!(
             observe_members(look, members, events),
             api_servers::find(look, &hosts, &used)
         );
         let record = self.record();
-        let mut others = state.clusters.iter().filter(|other| Some(*other) != record.as_ref());
+        let clusters = &self.state.state().clusters;
+        let mut others = clusters.iter().filter(|other| Some(*other) != record.as_ref());
         if others.any(|other| other.unfinished_restore().is_some()) {
             // Other API servers may have been stopped for the restore of another cluster.
             api_servers.retain(|server| server.uses(&used));
@@ -177,9 +195,10 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Plans the whole cluster, so that errors in the configuration are found before any change.
     pub(super) async fn preview(&mut self, found: Survey) -> Result<(Preview, Survey), O::Error> {
-        let (planning, observed) = self.plan_restored(self.targets()).await?;
-        let planned = planning.plan.objects.iter().filter(|of| self.is_member(of));
-        let members = planned.filter_map(|of| KnownMember::of(&of.addr, of.change.after()?));
+        let Planned { planning, observed } = self.plan_restored(self.targets()).await?;
+        let planned = planning.plan.objects.iter().filter(|object| self.is_member(object));
+        let members =
+            planned.filter_map(|object| KnownMember::of(&object.addr, object.change.after()?));
         let preview = Preview { members: members.collect(), planning };
         // The plan recognizes machines that have new addresses.
         let has_moved = self.cluster.refresh(&observed);
@@ -198,10 +217,12 @@ impl<O: Operator> Restoring<'_, O> {
         found: &Survey,
         version: Option<&str>,
     ) -> Result<(), O::Error> {
-        let (inputs, state) = (self.run.inputs, self.state.state());
-        let pki = settings::Pki::of(inputs, state, !found.members.serving().is_empty());
-        let errors = settings::pending(inputs, &pki, &self.cluster, &preview.members, version);
-        errors.into_iter().for_each(|error| self.diagnostics.push(error));
+        let inputs = self.run.inputs;
+        let is_serving = !found.members.serving().is_empty();
+        let pki = settings::Pki::of(inputs, self.state.state(), is_serving);
+        for error in settings::pending(inputs, &pki, &self.cluster, &preview.members, version) {
+            self.diagnostics.push(error);
+        }
         Ok(self.diagnostics.reported()?)
     }
 
@@ -215,45 +236,45 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<ClusterId, O::Error> {
         self.check_settings(preview, found, snapshot.version.as_deref())?;
         self.check_no_split(found, None).await?;
-        let warnings = self.check_keys(&mut snapshot, survivor.is_some()).await?;
-        warnings.into_iter().for_each(|warning| self.operator.warn(warning));
-        let hosts = observe_members(&*self.run.world, &preview.members, &IgnoreEvents).await;
+        for warning in self.check_keys(&mut snapshot, survivor.is_some()).await? {
+            self.operator.warn(warning);
+        }
+
+        let planned = observe_members(&*self.run.world, &preview.members, &IgnoreEvents).await;
         let record = self.record();
-        let (member, host) =
-            preflight::choose(&self.cluster, record.as_ref(), (&hosts, &found.members), &snapshot)?;
-        let is_elsewhere =
-            |on: &Host| on.connection != member.host.connection || host.has_foreign_restore_dir;
-        if let Some(from) = snapshot.host.clone().filter(is_elsewhere) {
-            snapshot = self.operator.download(&from, &snapshot).await?;
+        let chosen =
+            preflight::choose(&self.cluster, record.as_ref(), &planned, &found.members, &snapshot)?;
+        let member = &chosen.known;
+        if let Some(source) = snapshot.host.clone() {
+            let is_on_other_host = source.connection != member.host.connection;
+            // The build deletes another user's restore directory, with any survivor's copy in it.
+            if is_on_other_host || chosen.has_foreign_restore_dir {
+                snapshot = self.operator.download(&source, &snapshot).await?;
+            }
         }
         let etcdutl = self.request.etcdutl.clone();
-        preflight::check_snapshot(member, &snapshot, &hosts, etcdutl.is_some())?;
+        preflight::check_snapshot(member, &snapshot, &planned, etcdutl.is_some())?;
+
         let (restore, token) =
             self.new_restore(member, &snapshot, preview, found, survivor.is_some());
         let data = RestoredData::of(member, restore.revision);
-        let build = data.build(&snapshot, &token, etcdutl, host)?;
+        let build = data.build(&snapshot, &token, etcdutl, chosen)?;
         let inputs = self.inputs_of(member, preview);
         let install = inputs.iter().flat_map(|object| object.change.steps()).cloned();
         let switch = self.switch_steps(member, &data.swap(), preview, found);
-        let steps = Vec::from_iter(install.chain(build.steps()).chain(switch));
-        let origin =
-            match found.members.members.iter().find(|member| Some(&*member.known.name) == survivor)
-            {
-                Some(survivor) => Origin::Survivor(
-                    &survivor.known.name,
-                    survivor.standing(record.as_ref()),
-                    &snapshot,
-                ),
-                None => Origin::Snapshot(&snapshot),
-            };
+        let steps: Vec<Step> = install.chain(build.steps()).chain(switch).collect();
+        let origin = origin_of(&snapshot, survivor, found, record.as_ref());
         self.approve(&Proposal::Replace { origin, member, steps: &steps, preview }, found).await?;
+
         let result = async {
-            self.install(inputs.iter().map(|of| of.addr.clone().into()).collect()).await?;
+            self.install(inputs.iter().map(|object| object.addr.clone().into()).collect()).await?;
             self.build(member, build).await?;
             self.switch(member, data.swap(), &restore, found).await
         };
         let result = result.await;
-        if self.state.state().cluster(&restore.cluster_id).is_none() {
+        // Once the restore is in the state, the next run resumes from the data that was built.
+        let is_recorded = self.state.state().cluster(&restore.cluster_id).is_some();
+        if !is_recorded {
             self.clean_up(data.discard()).await?;
         }
         result
@@ -269,19 +290,20 @@ impl<O: Operator> Restoring<'_, O> {
         is_from_survivor: bool,
     ) -> (UnfinishedRestore, String) {
         let inputs = self.run.inputs;
-        let earlier = self.record().map(|record| record.restored_revision());
-        let known = earlier.into_iter().chain(found.members.revision());
+        // Clients must never see a revision twice, so the cluster starts above all that are known.
+        let restored = self.record().map_or(0, |record| record.restored_revision());
+        let reported = found.members.revision().unwrap_or(0);
         let checked = super::cluster::checked_revision(self.state.state(), &inputs.registry);
-        let highest = known.fold(snapshot.revision.max(checked), u64::max);
+        let highest = snapshot.revision.max(restored).max(reported).max(checked);
         let revision = highest.saturating_add(REVISION_MARGIN);
         // A new token keeps the previous members from communicating with the restored ones.
         let token = format!("restore-{revision}-{}", inputs.now);
-        let all = self.cluster.members.iter().chain(&preview.members);
+        let old_and_new_members = self.cluster.members.iter().chain(&preview.members);
         let restore = UnfinishedRestore {
             cluster_id: cluster_id(&token, [&*member.peer_url]),
             since: rfc3339(inputs.now),
             revision,
-            peer_urls: all.map(|member| member.peer_url.clone()).collect(),
+            peer_urls: old_and_new_members.map(|member| member.peer_url.clone()).collect(),
             member: RestoredMember {
                 name: member.name.clone(),
                 peer_url: member.peer_url.clone(),
@@ -296,13 +318,19 @@ impl<O: Operator> Restoring<'_, O> {
     /// Returns the changes on a member's host that need no running member, such as those of its
     /// binaries, certificates and firewall rules.
     fn inputs_of<'p>(&self, member: &KnownMember, preview: &'p Preview) -> Vec<&'p PlannedObject> {
-        let (mut later, mut inputs) = (BTreeSet::new(), Vec::new());
+        let mut members_and_dependents = BTreeSet::new();
+        let mut inputs = Vec::new();
         // The plan lists each object after its dependencies.
         for (object, source) in preview.plan().objects.iter().zip(&preview.planning.sources) {
-            let is_there = object.host().and_then(Host::from_value).as_ref() == Some(&member.host);
-            if self.is_member(object) || !source.depends_on.is_disjoint(&later) {
-                later.insert(object.addr.config());
-            } else if is_there && object.change.planned().is_some_and(|of| !of.steps.is_empty()) {
+            let depends_on_member = !source.depends_on.is_disjoint(&members_and_dependents);
+            if self.is_member(object) || depends_on_member {
+                members_and_dependents.insert(object.addr.config());
+                continue;
+            }
+            let is_on_host =
+                object.host().and_then(Host::from_value).as_ref() == Some(&member.host);
+            let has_steps = object.change.planned().is_some_and(|change| !change.steps.is_empty());
+            if is_on_host && has_steps {
                 inputs.push(object);
             }
         }
@@ -323,12 +351,12 @@ impl<O: Operator> Restoring<'_, O> {
         let host = std::slice::from_ref(&member.host);
         self.run.world.lock(host, self.state.holder()).await.map_err(Halt::World)?;
         let mut failed = self.on_hosts(build.check_tool, Stop::Finish).await?;
-        let is_tool = !failed.is_empty();
-        if !is_tool {
+        let has_tool_failed = !failed.is_empty();
+        if !has_tool_failed {
             failed = self.on_hosts(build.work, Stop::Finish).await?;
         }
         failed.extend(self.on_hosts(build.release_tool, Stop::Finish).await?);
-        self.report(failed, |error| preflight::not_prepared(error, is_tool))
+        self.report(failed, |error| preflight::not_prepared(error, has_tool_failed))
     }
 
     /// Continues an interrupted switch with the data that it has built, so it needs no snapshot.
@@ -338,34 +366,46 @@ impl<O: Operator> Restoring<'_, O> {
         restore: UnfinishedRestore,
         found: Survey,
     ) -> Result<Option<ClusterId>, O::Error> {
-        let own = restore.member.clone();
+        let interrupted = &restore.member;
         let (preview, found) = self.preview(found).await?;
         let restored = self.record().unwrap_or_default().restored();
         let serving = found.members.standings_of_serving(&restored);
-        let mut resumable = None;
+        let restored_cluster_serves = serving.contains(&Standing::Current);
+        let other_cluster_serves = serving.iter().any(|standing| *standing != Standing::Current);
+
         // The flag may be left from the first run, and must not discard the writes made since.
-        let serves = serving.contains(&Standing::Current);
-        if serves || !self.request.excluded_survivors.contains(&*own.name) {
-            let is_own = |of: &&KnownMember| of.peer_url == own.peer_url && !of.is_learner;
-            let member = preview.members.iter().find(is_own).ok_or_else(|| unavailable(&own))?;
-            self.check_settings(&preview, &found, own.version.as_deref())?;
+        let is_given_up = self.request.excludes(&interrupted.name) && !restored_cluster_serves;
+        let mut resumable = None;
+        if !is_given_up {
+            let member = preview
+                .members
+                .iter()
+                .find(|member| member.peer_url == interrupted.peer_url && !member.is_learner)
+                .ok_or_else(|| unavailable(interrupted))?;
+            self.check_settings(&preview, &found, interrupted.version.as_deref())?;
             let data = RestoredData::of(member, restore.revision);
             let progress = data.progress(&*self.run.world).await.map_err(Halt::World)?;
-            resumable = Some((member, data, progress.ok_or_else(|| unavailable(&own))?));
+            let progress = progress.ok_or_else(|| unavailable(interrupted))?;
+            // Until it is set aside, a survivor's data may become newer than its copy.
+            let may_be_outdated = interrupted.is_from_survivor && progress.has_data;
+            if progress.is_swapped {
+                // The member may have accepted writes, so its data is never replaced again.
+                resumable = Some((member, Vec::new()));
+            } else if !other_cluster_serves && !may_be_outdated {
+                resumable = Some((member, data.swap()));
+            }
         }
-        let is_replaced = serving.iter().all(|standing| *standing == Standing::Current);
-        let (member, swap): (_, Vec<Step>) = match resumable {
-            // The member may have accepted writes.
-            Some((member, _, progress)) if progress.is_swapped => (member, Vec::new()),
-            _ if !is_replaced && found.members.is_split() => {
+
+        let Some((member, swap)) = resumable else {
+            if !other_cluster_serves {
+                return self.recover(&preview, &found).await.map(Some);
+            }
+            if found.members.is_split() {
                 return Err(preflight::recovery_refused(&found.members).into());
             }
-            _ if !is_replaced => return self.abandon(&found).await.map(|()| None),
-            // Until it is set aside, a survivor's data may become newer than its copy.
-            Some((member, data, progress)) if !(own.is_from_survivor && progress.has_data) => {
-                (member, data.swap())
-            }
-            _ => return self.recover(&preview, &found).await.map(Some),
+            // The previous cluster is back, and may have writes that the built data lacks.
+            self.abandon(&found).await?;
+            return Ok(None);
         };
         self.check_no_split(&found, None).await?;
         let steps = &self.switch_steps(member, &swap, &preview, &found);
@@ -381,9 +421,13 @@ impl<O: Operator> Restoring<'_, O> {
         self.survey_again(found).await?;
         self.start_servers().await?;
         self.forget_restore()?;
-        let is_needed = self.record().is_some_and(|record| record.unfinished_restore().is_some());
-        let members = found.members.members.iter().filter(|_| !is_needed);
-        self.clean_up(members.flat_map(|of| of.known.remove_restore_files()).collect()).await
+        // An earlier restore may still be unfinished, and needs its files to resume.
+        if self.record().is_some_and(|record| record.unfinished_restore().is_some()) {
+            return self.clean_up(Vec::new()).await;
+        }
+        let members = found.members.members.iter();
+        self.clean_up(members.flat_map(|member| member.known.remove_restore_files()).collect())
+            .await
     }
 
     /// `new` is a member that is not in the state yet, but already has its certificates.
@@ -399,33 +443,59 @@ impl<O: Operator> Restoring<'_, O> {
     /// to do, so this fails if the cluster has changed since.
     pub(super) async fn survey_again(&self, found: &Survey) -> Result<Survey, Diagnostic> {
         let survey = self.survey().await;
-        let (now, before) = (&survey.members, &found.members);
-        // The member of an interrupted restore may finish starting at any time.
-        let starting =
-            survey.record.as_ref().filter(|record| record.unfinished_restore().is_some());
-        let starting = starting.map(ClusterRecord::restored);
-        let is_expected = |id: &ClusterId| {
-            starting.as_ref().is_some_and(|restored| restored.standing(id) == Standing::Current)
-        };
-        let change = if now.unreached != before.unreached {
-            "Hosts became reachable or unreachable"
-        } else if self.request.snapshot.is_some() {
-            return Ok(survey);
-        } else if !(&now.serving() ^ &before.serving()).into_iter().all(is_expected) {
-            "The cluster gained or lost quorum"
-        } else if starting.is_none() && now.serving().is_empty() && now.has_written_since(before) {
-            "The surviving members may have accepted writes"
-        } else {
-            return Ok(survey);
-        };
+        let Some(change) = self.change_since(found, &survey) else { return Ok(survey) };
         let detail = format!("{change} since the restore was planned. No member was stopped.");
         let help = "Check `quorate status` before you run the command again.";
         Err(Diagnostic::external("Plan is stale", detail).help(help))
     }
 
+    /// Describes a change between two surveys that invalidates what the operator has approved.
+    fn change_since(&self, approved: &Survey, latest: &Survey) -> Option<&'static str> {
+        let before = &approved.members;
+        let after = &latest.members;
+        if after.unreached != before.unreached {
+            return Some("Hosts became reachable or unreachable");
+        }
+        // The operator has chosen the data, whatever condition the cluster is in.
+        if self.request.snapshot.is_some() {
+            return None;
+        }
+        // The member of an interrupted restore may finish starting at any time.
+        let starting = match &latest.record {
+            Some(record) if record.unfinished_restore().is_some() => Some(record.restored()),
+            _ => None,
+        };
+        let is_starting = |id: &ClusterId| {
+            starting.as_ref().is_some_and(|restored| restored.standing(id) == Standing::Current)
+        };
+        let serving = after.serving();
+        if serving.symmetric_difference(&before.serving()).any(|id| !is_starting(id)) {
+            return Some("The cluster gained or lost quorum");
+        }
+        // If quorum came and went, the copy of a survivor's data lacks the writes made meanwhile.
+        if starting.is_none() && serving.is_empty() && after.has_written_since(before) {
+            return Some("The surviving members may have accepted writes");
+        }
+        None
+    }
+
     /// Returns the state's record of this cluster.
     pub fn record(&self) -> Option<ClusterRecord> {
         self.cluster.record(self.state.state(), &self.run.inputs.registry).cloned()
+    }
+}
+
+/// Returns where a snapshot comes from, given the name of the `survivor` whose copy it may be.
+fn origin_of<'a>(
+    snapshot: &'a Snapshot,
+    survivor: Option<&str>,
+    found: &'a Survey,
+    record: Option<&ClusterRecord>,
+) -> Origin<'a> {
+    let members = &found.members.members;
+    match members.iter().find(|member| Some(&*member.known.name) == survivor) {
+        Some(member) => Origin::Survivor(&member.known.name, member.standing(record), snapshot),
+        None => Origin::Snapshot(snapshot),
     }
 }
 

@@ -1,7 +1,8 @@
-//! A restore changes no setting, because it has none of the checks of a rolling change.
+//! A restore changes no setting, because it has none of the checks of a rolling change. The
+//! verifier therefore need not model it.
 //!
-//! A value is pending until a member in the state has it. So after an interrupted rollout, both the
-//! previous and the new value are accepted.
+//! A value is pending until a member in the state has it. So after an interrupted rollout, which
+//! may have caused the outage, both the previous and the new value are accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,30 +50,35 @@ pub(super) fn pending(
     planned: &[KnownMember],
     version: Option<&str>,
 ) -> Vec<Diagnostic> {
-    let recorded = Vec::from_iter(cluster.members.iter().filter(|_| cluster.is_recorded));
-    let in_state = |member: &KnownMember| recorded.iter().find(|of| of.addr == member.addr);
-    // A new member may have settings of its own. If all are new, only certificate paths may differ.
-    let fallback = recorded.first().filter(|_| planned.iter().all(|of| in_state(of).is_none()));
+    // Without a state, there is nothing to compare with.
+    if !cluster.is_recorded {
+        return Vec::new();
+    }
+    let recorded = &cluster.members;
+    let in_state = |member: &KnownMember| recorded.iter().find(|old| old.addr == member.addr);
+    let are_all_new = planned.iter().all(|member| in_state(member).is_none());
+    // One error for each input of the module, however many members and attributes it affects.
     let mut errors = BTreeMap::new();
     for member in planned {
-        let Some(before) = in_state(member).or(fallback) else { continue };
+        let is_new = in_state(member).is_none();
+        // A new member may have settings of its own. If all are new, only certificate paths may
+        // differ.
+        let before = if are_all_new { recorded.first() } else { in_state(member) };
+        let Some(before) = before else { continue };
         let runner = runner::of(&member.object);
-        let all =
+        let settings =
             runner.inputs().into_iter().chain([runner.version_attr(), CAS, PEER_CAS, REVOKED]);
-        let schema = runner.schema();
-        let is_own_path = |name: &str| {
-            in_state(member).is_none()
-                && (name.ends_with("cert_file") || name.ends_with("key_file"))
-                && attrs::is_empty(&before.object, name) == attrs::is_empty(&member.object, name)
-        };
-        for name in all.filter(|name| !MAY_DIFFER.contains(name) && !is_own_path(name)) {
-            let same = schema.attrs.iter().find(|attr| attr.name == name).map(|attr| attr.same);
-            let has_it = |of: &&KnownMember| {
-                let both = of.object.attr(name).zip(member.object.attr(name));
-                both.zip(same).is_none_or(|((old, new), same)| same(old, new))
-                    || is_allowed(name, of, member, version, pki)
-            };
-            if !recorded.iter().any(has_it) {
+        for name in settings {
+            if MAY_DIFFER.contains(&name) {
+                continue;
+            }
+            if is_new && is_only_certificate_path(name, before, member) {
+                continue;
+            }
+            let is_applied = recorded.iter().any(|old| {
+                is_unchanged(name, old, member) || is_allowed(name, old, member, version, pki)
+            });
+            if !is_applied {
                 errors.entry(module_inputs(name)).or_insert(revert(inputs, name, before, member));
             }
         }
@@ -83,6 +89,22 @@ pub(super) fn pending(
     errors.into_values().collect()
 }
 
+/// Returns true for the path of a certificate or key that both members have, or both lack. Whether
+/// a member has the file at all, such as a peer certificate, is a setting.
+fn is_only_certificate_path(name: &str, recorded: &KnownMember, planned: &KnownMember) -> bool {
+    let is_path = name.ends_with("cert_file") || name.ends_with("key_file");
+    is_path && attrs::is_empty(&recorded.object, name) == attrs::is_empty(&planned.object, name)
+}
+
+/// Compares an attribute as the schema does. One that a member or the schema lacks is unchanged.
+fn is_unchanged(name: &str, recorded: &KnownMember, planned: &KnownMember) -> bool {
+    let schema = runner::of(&planned.object).schema();
+    let Some(attribute) = schema.attrs.iter().find(|attr| attr.name == name) else { return true };
+    let Some(old) = recorded.object.attr(name) else { return true };
+    let Some(new) = planned.object.attr(name) else { return true };
+    (attribute.same)(old, new)
+}
+
 /// Returns true if a member may have an attribute's planned value in place of its recorded one.
 fn is_allowed(
     name: &str,
@@ -91,7 +113,8 @@ fn is_allowed(
     version: Option<&str>,
     pki: &Pki,
 ) -> bool {
-    let (old, new) = (&recorded.object, &planned.object);
+    let old = &recorded.object;
+    let new = &planned.object;
     match name {
         // A member that keeps its existing configuration still records a CA that an apply has
         // deleted, and no revert brings that CA back.
@@ -102,19 +125,33 @@ fn is_allowed(
         _ if attrs::any_unknown(new, &[name]) || attrs::same(old, new, &[name]) => true,
         FLAGS => flags(old) == flags(new),
         _ if name == runner::of(new).version_attr() => {
-            let Some((before, after)) = recorded.release.zip(planned.release) else {
-                return attrs::is_empty(old, name) || attrs::is_empty(new, name);
-            };
-            let wrote_data = version.and_then(upgrade::minor_of) == Some(upgrade::minor(after));
-            // A new host gets the patch release that its distribution has now.
-            let is_packaged = systemd::binary(new).as_deref() == Some(systemd::PACKAGED_BINARY);
-            match upgrade::minor(before) == upgrade::minor(after) {
-                true => before == after || is_packaged || wrote_data && after.patch < before.patch,
-                false => wrote_data,
-            }
+            is_version_allowed(name, recorded, planned, version)
         }
         _ => false,
     }
+}
+
+/// Returns true if a member's release, which the attribute `name` selects, may change. A restore
+/// can return to the version that wrote its data, which is how an upgrade is rolled back.
+fn is_version_allowed(
+    name: &str,
+    recorded: &KnownMember,
+    planned: &KnownMember,
+    data_version: Option<&str>,
+) -> bool {
+    // Without two releases to compare, only an attribute that was or becomes unset may differ.
+    let is_unset =
+        attrs::is_empty(&recorded.object, name) || attrs::is_empty(&planned.object, name);
+    let Some(before) = recorded.release else { return is_unset };
+    let Some(after) = planned.release else { return is_unset };
+    let wrote_data = data_version.and_then(upgrade::minor_of) == Some(upgrade::minor(after));
+    if upgrade::minor(before) != upgrade::minor(after) {
+        return wrote_data;
+    }
+    // A new host gets the patch release that its distribution has now.
+    let is_packaged = systemd::binary(&planned.object).as_deref() == Some(systemd::PACKAGED_BINARY);
+    let is_patch_rollback = wrote_data && after.patch < before.patch;
+    before == after || is_packaged || is_patch_rollback
 }
 
 fn issuer_name(member: &Value) -> Option<String> {
@@ -143,21 +180,24 @@ impl Pki {
     /// While the cluster `is_serving`, a CA without its key counts too: it can be rotated, and new
     /// certificates would cut a member off before the switch.
     pub fn of(inputs: &Inputs, state: &State, is_serving: bool) -> Pki {
-        let all = |kind| state.values_of(kind, &inputs.registry).into_iter();
-        let usable = all("pki_ca").filter_map(|ca| {
+        let mut usable = Vec::new();
+        let mut names = BTreeSet::new();
+        for ca in state.values_of("pki_ca", &inputs.registry) {
+            let name = attrs::text(&ca, "common_name");
+            names.extend(name.map(str::to_owned));
+            let Some(pem) = attrs::text(&ca, "certificate_pem") else { continue };
             let has_key = attrs::text(&ca, "sealed_key").is_some();
-            let pem = attrs::text(&ca, "certificate_pem").filter(|_| has_key || is_serving)?;
-            let name = attrs::text(&ca, "common_name").unwrap_or_default();
-            (bundle::latest_expiry(pem)? > inputs.now).then(|| (name.to_owned(), pem.to_owned()))
-        });
-        let issuer = |of: Value| bundle::digest(attrs::text(of.attr("ca")?, "certificate_pem")?);
-        Pki {
-            usable: usable.collect(),
-            names: all("pki_ca")
-                .filter_map(|ca| Some(attrs::text(&ca, "common_name")?.to_owned()))
-                .collect(),
-            issuers: all("pki_certificate").filter_map(issuer).collect(),
+            let is_valid = bundle::latest_expiry(pem).is_some_and(|expiry| expiry > inputs.now);
+            if is_valid && (has_key || is_serving) {
+                usable.push((name.unwrap_or_default().to_owned(), pem.to_owned()));
+            }
         }
+        let issuer_digest = |certificate: Value| {
+            bundle::digest(attrs::text(certificate.attr("ca")?, "certificate_pem")?)
+        };
+        let certificates = state.values_of("pki_certificate", &inputs.registry);
+        let issuers = certificates.into_iter().filter_map(issuer_digest).collect();
+        Pki { usable, issuers, names }
     }
 
     /// Returns true if a member trusts a CA besides its issuer that is no longer in the state.
@@ -172,18 +212,26 @@ impl Pki {
 
     /// Refuses the step of a CA rotation that moves the new CA first, so that it is the issuer.
     fn pending_issuer(&self, inputs: &Inputs, member: &KnownMember) -> Option<Diagnostic> {
-        let (mut value, cas) =
-            (attrs::texts(&member.object, CA_NAMES), attrs::text(&member.object, CAS)?);
-        let has_issued = |name: &String| {
-            let mut own =
-                self.usable.iter().filter(|(of, pem)| of == name && bundle::holds(cas, pem));
-            own.any(|(_, pem)| bundle::digest(pem).is_some_and(|of| self.issuers.contains(&of)))
-        };
-        let issuer = value.iter().position(has_issued).filter(|at| *at > 0)?;
-        value[..=issuer].rotate_right(1);
+        let cas = attrs::text(&member.object, CAS)?;
+        let mut ca_names = attrs::texts(&member.object, CA_NAMES);
+        let issuer = ca_names.iter().position(|name| self.has_issued(name, cas))?;
+        if issuer == 0 {
+            return None;
+        }
+        // The advice moves the CA that has issued the current certificates back to the front.
+        ca_names[..=issuer].rotate_right(1);
         let (argument, span) = written_at(inputs, CA_NAMES, member);
-        let error = refusal(argument, &format!("  {argument} = {value:?}")).at(span);
-        Some(error.next(NextStep::ApplyFirst { argument, value }))
+        let error = refusal(argument, &format!("  {argument} = {ca_names:?}")).at(span);
+        Some(error.next(NextStep::ApplyFirst { argument, value: ca_names }))
+    }
+
+    /// Returns true if a usable CA with this name is in `cas`, and has issued a certificate.
+    fn has_issued(&self, name: &str, cas: &str) -> bool {
+        self.usable
+            .iter()
+            .filter(|(common_name, pem)| common_name == name && bundle::holds(cas, pem))
+            .filter_map(|(_, pem)| bundle::digest(pem))
+            .any(|digest| self.issuers.contains(&digest))
     }
 }
 
@@ -203,21 +251,29 @@ fn module_inputs(attribute: &'static str) -> Vec<&'static str> {
 fn written_at(
     inputs: &Inputs,
     name: &'static str,
-    of: &KnownMember,
+    member: &KnownMember,
 ) -> (&'static str, Option<Span>) {
-    let (modules, path) = (&inputs.config.modules, of.addr.module.path());
-    let mut calls = modules.iter().flat_map(|(at, module)| {
-        module.calls.values().filter(|call| at.child(call.name.clone()) == path)
+    let modules = &inputs.config.modules;
+    let path = member.addr.module.path();
+    let mut calls = modules.iter().flat_map(|(parent, module)| {
+        module.calls.values().filter(|call| parent.child(call.name.clone()) == path)
     });
     let Some(call) = calls.find(|call| call.is_builtin()) else {
-        let block = modules.get(&path).and_then(|module| module.blocks.get(&of.addr.block));
+        // The user has written the member's block, so the argument has the attribute's name.
+        let block = modules.get(&path).and_then(|module| module.blocks.get(&member.addr.block));
         return (name, block.map(|block| block.span));
     };
-    let names = module_inputs(name);
-    let set = names.iter().find_map(|name| Some((*name, Some(call.arguments.get(*name)?.0))));
-    set.unwrap_or((names.first().unwrap_or(&name), Some(call.span)))
+    let arguments = module_inputs(name);
+    for &argument in &arguments {
+        if let Some((span, _)) = call.arguments.get(argument) {
+            return (argument, Some(*span));
+        }
+    }
+    (arguments.first().copied().unwrap_or(name), Some(call.span))
 }
 
+/// Returns the error for a pending change, with the value to revert to unless that is a secret or
+/// a certificate.
 fn revert(
     inputs: &Inputs,
     name: &'static str,
@@ -233,17 +289,25 @@ fn revert(
         ("package_versions" | "kubernetes_version", _, Some(value)) => {
             format!("  {argument}, so that the members keep the {name} {value}")
         }
-        _ if name == FLAGS => {
-            let (old, new) = (flags(&before.object), flags(&after.object));
-            let changed = old.iter().filter(|(flag, value)| new.get(*flag) != Some(value));
-            let added = new.keys().filter(|flag| !old.contains_key(*flag));
-            let lines = changed.map(|(flag, value)| format!("  {flag} = {value:?}"));
-            Vec::from_iter(lines.chain(added.map(|flag| format!("  remove {flag}")))).join("\n")
-        }
+        _ if name == FLAGS => flags_to_revert(&flags(&before.object), &flags(&after.object)),
         (_, _, Some(value)) => format!("  {argument} = {value}"),
     };
     let step = NextStep::Revert { attribute: name, member: before.name.to_string() };
     refusal(argument, &lines).at(span).next(step)
+}
+
+/// Returns one line for each edit that turns the `new` flags back into the `old` ones.
+fn flags_to_revert(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> String {
+    let mut lines = Vec::new();
+    for (flag, value) in old {
+        if new.get(flag) != Some(value) {
+            lines.push(format!("  {flag} = {value:?}"));
+        }
+    }
+    for flag in new.keys().filter(|flag| !old.contains_key(*flag)) {
+        lines.push(format!("  remove {flag}"));
+    }
+    lines.join("\n")
 }
 
 fn refusal(argument: &str, lines: &str) -> Diagnostic {

@@ -18,7 +18,11 @@ use crate::etcd::wait;
 /// The name under which the journal records steps that are not part of a plan.
 pub const OPERATION: &str = "restore";
 
-type Planned = (Planning, Observed);
+/// A plan, and the observations that it rests on.
+pub(super) struct Planned {
+    pub planning: Planning,
+    pub observed: Observed,
+}
 
 impl<O: Operator> Restoring<'_, O> {
     /// Asks for approval, and locks the members' hosts. Then records the pending renames, because
@@ -29,7 +33,8 @@ impl<O: Operator> Restoring<'_, O> {
         found: &Survey,
     ) -> Result<(), O::Error> {
         self.operator.approve(proposal, found)?;
-        let hosts = Vec::from_iter(found.members.members.iter().map(|of| of.known.host.clone()));
+        let hosts: Vec<Host> =
+            found.members.members.iter().map(|member| member.known.host.clone()).collect();
         self.run.world.lock(&hosts, self.state.holder()).await.map_err(Halt::World)?;
         let moves = std::mem::take(&mut self.cluster.moved_from).into_iter();
         let moves = in_order(moves.map(|(to, from)| (from, to)).collect()).into_iter();
@@ -41,50 +46,73 @@ impl<O: Operator> Restoring<'_, O> {
         &mut self,
         targets: Vec<Target>,
     ) -> Result<Planned, O::Error> {
-        let (extent, restore) = (Extent::Only(targets), self.cluster.targets.clone());
-        self.plan(PlanOptions { extent, restore, ..PlanOptions::default() }).await
+        let restore = self.cluster.targets.clone();
+        self.plan(PlanOptions { extent: Extent::Only(targets), restore, ..PlanOptions::default() })
+            .await
     }
 
     /// Joins the other members to the restored one, with an ordinary plan.
+    ///
+    /// That plan has no prompt of its own. It can be made only once the restored member serves, and
+    /// a prompt would leave a single voter running. The first prompt has named the members.
     pub(super) async fn join(&mut self) -> Result<Outcome, O::Error> {
         let extent = Extent::Only(self.targets());
         let planned = self.plan(PlanOptions { extent, ..PlanOptions::default() }).await?;
         let plan = self.revalidate(planned).await?;
-        plan.plan().unreached.iter().for_each(|of| self.diagnostics.push(of.error.diagnostic()));
+        for host in &plan.plan().unreached {
+            self.diagnostics.push(host.error.diagnostic());
+        }
         Ok(self.apply(plan).await)
     }
 
     async fn plan(&mut self, options: PlanOptions) -> Result<Planned, O::Error> {
         let mut found = Diagnostics::default();
         let result = self.operator.plan(self.state.state(), &options, &mut found).await;
-        let (mut planning, observed) = result.inspect_err(|_| {
-            // Advice to run this command would hide the warning that says how to unblock it.
-            found.retain(|of| {
-                of.severity == Severity::Error || of.next_step() != Some(&NextStep::Restore)
-            });
-            let modules =
-                self.cluster.control_planes.keys().filter(|of| !self.cluster.contains(of));
-            for error in found.iter().cloned() {
-                let is_about =
-                    |of: &_| error.address.iter().any(|at| at.starts_with(&format!("{of}.")));
-                let is_optional =
-                    modules.clone().any(|of| is_about(&of.module)) && !options.restore.is_empty();
-                self.diagnostics.push(if is_optional { or_only_etcd(error) } else { error });
+        let (mut planning, observed) = match result {
+            Ok(planned) => planned,
+            Err(error) => {
+                self.report_failed_plan(&found, &options);
+                return Err(error);
             }
-        })?;
+        };
         // The restore resolves the members' existing problems, and the user gave no `-target`.
         found.retain(|warning| observed.remarks.iter().all(|(_, remark)| remark != warning));
         planning.plan.warnings.retain(|warning| Some(warning) != options.warning().as_ref());
         planning.plan.warnings.extend(found.iter().cloned());
-        Ok((planning, observed))
+        Ok(Planned { planning, observed })
     }
 
-    pub(super) async fn revalidate(
-        &mut self,
-        (planning, observed): Planned,
-    ) -> Result<Revalidated, O::Error> {
-        let (graph, config) = (self.run.config_graph, &self.run.inputs.config);
-        let schedule = schedule(&planning, graph, config, self.state.state())?;
+    fn report_failed_plan(&mut self, found: &Diagnostics, options: &PlanOptions) {
+        let is_before_joins = !options.restore.is_empty();
+        for diagnostic in found.iter().cloned() {
+            // Advice to run this command would hide the warning that says how to unblock it.
+            let advises_restore = diagnostic.next_step() == Some(&NextStep::Restore);
+            if advises_restore && diagnostic.severity != Severity::Error {
+                continue;
+            }
+            // A problem of a control plane must not block the recovery of etcd.
+            if is_before_joins && self.is_about_control_plane(&diagnostic) {
+                self.diagnostics.push(or_only_etcd(diagnostic));
+            } else {
+                self.diagnostics.push(diagnostic);
+            }
+        }
+    }
+
+    /// Returns true if a diagnostic is about a module that `-etcd-only` leaves out.
+    fn is_about_control_plane(&self, diagnostic: &Diagnostic) -> bool {
+        let Some(address) = &diagnostic.address else { return false };
+        self.cluster
+            .control_planes
+            .keys()
+            .filter(|control_plane| !self.cluster.contains(control_plane))
+            .any(|control_plane| address.starts_with(&format!("{}.", control_plane.module)))
+    }
+
+    pub(super) async fn revalidate(&mut self, planned: Planned) -> Result<Revalidated, O::Error> {
+        let Planned { planning, observed } = planned;
+        let config = &self.run.inputs.config;
+        let schedule = schedule(&planning, self.run.config_graph, config, self.state.state())?;
         let plan = revalidate(&self.run, (planning, schedule), &observed, self.state).await;
         Ok(plan.map_err(|rejection| rejection.report(&mut self.diagnostics))?)
     }
@@ -99,8 +127,12 @@ impl<O: Operator> Restoring<'_, O> {
         let outcome = self.apply(plan).await;
         let is_complete = outcome.is_complete();
         let failed = outcome.failed.into_iter().map(|(_, why)| why).chain(outcome.unhealthy);
-        failed.chain(outcome.output_errors).for_each(|why| self.diagnostics.push(why));
-        outcome.store_error.map_or(Ok(()), |error| Err(Halt::from(error)))?;
+        for error in failed.chain(outcome.output_errors) {
+            self.diagnostics.push(error);
+        }
+        if let Some(error) = outcome.store_error {
+            return Err(Halt::from(error).into());
+        }
         self.diagnostics.reported()?;
         if is_complete { Ok(()) } else { Err(Halt::Interrupted.into()) }
     }
@@ -143,11 +175,14 @@ impl<O: Operator> Restoring<'_, O> {
         failed: Vec<(Host, Halt)>,
         explain: impl Fn(WorldError) -> WorldError,
     ) -> Result<(), O::Error> {
-        let errors = failed.into_iter().map(|(_, halt)| match halt {
-            Halt::World(error) => self.diagnostics.error(explain(error).diagnostic()).into(),
-            other => other.into(),
-        });
-        errors.collect::<Vec<O::Error>>().pop().map_or(Ok(()), Err)
+        let mut result = Ok(());
+        for (_, halt) in failed {
+            result = Err(match halt {
+                Halt::World(error) => self.diagnostics.error(explain(error).diagnostic()).into(),
+                other => other.into(),
+            });
+        }
+        result
     }
 
     /// Removes temporary files, and ends the operation. A failed removal is only a warning.

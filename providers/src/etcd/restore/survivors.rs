@@ -1,5 +1,8 @@
 //! Chooses the data to recover after quorum loss: that of the survivor with the highest revision.
 //! A member whose revision is unknown may have the highest, so only the operator can rule it out.
+//!
+//! The length of the log is not a guide, because etcd discards the entries that it does not know to
+//! be committed.
 
 use quorate_engine::apply::{Halt, Stop};
 use quorate_engine::diag::{Diagnostic, NextStep};
@@ -8,7 +11,9 @@ use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing, is_split};
 
 use super::force_new_cluster::Survivor;
-use super::{KnownMember, Operator, Preview, Proposal, Restoring, Survey, preflight};
+use super::{
+    KnownMember, Operator, Preview, Proposal, Restoring, Survey, SurveyedMember, preflight,
+};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd_api::Header;
 
@@ -22,7 +27,8 @@ impl<O: Operator> Restoring<'_, O> {
         self.check_settings(preview, found, None)?;
         self.check_no_split(found, None).await?;
         let members = self.survivors(found)?;
-        let (mut survivors, mut space) = (Vec::new(), Vec::new());
+        let mut survivors = Vec::new();
+        let mut space = Vec::new();
         for member in &members {
             let survivor = Survivor::of(member).map_err(|refusal| refusal.diagnostic)?;
             let (needed, free) =
@@ -33,58 +39,86 @@ impl<O: Operator> Restoring<'_, O> {
         preflight::check_disk_space(&space)?;
         self.approve(&Proposal::ReadSurvivors { survivors: &members, space: &space }, found)
             .await?;
-        let result = async {
-            let (newest, snapshot) = self.copy_newest(&survivors).await?;
-            self.check_learners(found, snapshot.revision)?;
-            let others = survivors.iter().filter(|other| other.host != newest.host);
-            self.clean_up(others.flat_map(Survivor::remove).collect()).await?;
-            self.replace(Some(&newest.name), snapshot, preview, found).await
-        };
-        let result = result.await;
+        let result = self.restore_newest(&survivors, preview, found).await;
         if result.is_err() {
             self.clean_up(survivors.iter().flat_map(Survivor::remove).collect()).await?;
         }
         result
     }
 
-    /// Returns the voters that have data and that the operator has not excluded.
+    async fn restore_newest(
+        &mut self,
+        survivors: &[Survivor],
+        preview: &Preview,
+        found: &Survey,
+    ) -> Result<ClusterId, O::Error> {
+        let (newest, snapshot) = self.copy_newest(survivors).await?;
+        self.check_learners(found, snapshot.revision)?;
+        let others = survivors.iter().filter(|other| other.host != newest.host);
+        self.clean_up(others.flat_map(Survivor::remove).collect()).await?;
+        self.replace(Some(&newest.name), snapshot, preview, found).await
+    }
+
+    /// Returns the voters that have data and that the operator has not excluded. Fails if the data
+    /// of another member is out of reach, because it may be the newest.
     fn survivors<'s>(&mut self, found: &'s Survey) -> Result<Vec<&'s KnownMember>, O::Error> {
-        let counts = |of: &KnownMember| !self.request.excluded_survivors.contains(&*of.name);
-        let mut unreached = self.cluster.unreached(&found.members).filter(|of| counts(of));
-        if let Some(member) = unreached.find(|of| !self.request.powered_off.contains(&*of.name)) {
-            return Err(unreadable(&member.name, "Its host is unreachable.", "").into());
+        for member in self.cluster.unreached(&found.members) {
+            let is_given_up = self.request.excludes(&member.name)
+                || self.request.powered_off.contains(&*member.name);
+            if !is_given_up {
+                return Err(unreadable(&member.name, "Its host is unreachable.", "").into());
+            }
         }
-        let reached = found.members.members.iter().filter(|member| counts(&member.known));
-        // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
-        let voters = reached.clone().filter(|member| !member.is_learner());
-        let survivors = Vec::from_iter(voters.filter(|of| of.state.has_data).map(|of| &of.known));
-        for of in reached {
-            let why = match &of.state.missing_mount {
-                Some(path) => format!("{path} is not mounted."),
-                None if of.state.has_data || of.is_learner() || survivors.is_empty() => continue,
-                // After a reboot, a disk that was mounted by hand looks like a lost one.
-                None => format!("{} has no member data. Is its disk mounted?", of.known.data_dir),
-            };
-            self.diagnostics.push(unreadable(&of.known.name, &why, ""));
+        let mut survivors = Vec::new();
+        let mut candidates = Vec::new();
+        for member in &found.members.members {
+            if self.request.excludes(&member.known.name) {
+                continue;
+            }
+            candidates.push(member);
+            // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
+            if member.state.has_data && !member.is_learner() {
+                survivors.push(&member.known);
+            }
+        }
+        for member in candidates {
+            let KnownMember { name, data_dir, .. } = &member.known;
+            let is_empty_voter = !member.state.has_data && !member.is_learner();
+            if let Some(path) = &member.state.missing_mount {
+                self.diagnostics.push(unreadable(name, &format!("{path} is not mounted."), ""));
+            } else if is_empty_voter && !survivors.is_empty() {
+                // After a reboot, a disk that was mounted by hand looks like a lost one. Using
+                // another member's data would discard the writes on that disk.
+                let why = format!("{data_dir} has no member data. Is its disk mounted?");
+                self.diagnostics.push(unreadable(name, &why, ""));
+            }
         }
         self.diagnostics.reported()?;
-        let detail = "No voting member that is reachable and not excluded has data.";
-        let help = "Bring a host with member data back online. If all are lost, restore from a \
-                    snapshot: quorate restore SNAPSHOT";
-        let none = Diagnostic::error("No surviving data", detail).help(help);
-        let none = none.next(NextStep::RestoreSnapshot);
-        if survivors.is_empty() { Err(none.into()) } else { Ok(survivors) }
+        if survivors.is_empty() {
+            let detail = "No voting member that is reachable and not excluded has data.";
+            let help = "Bring a host with member data back online. If all are lost, restore from a \
+                        snapshot: quorate restore SNAPSHOT";
+            let error = Diagnostic::error("No surviving data", detail).help(help);
+            return Err(error.next(NextStep::RestoreSnapshot).into());
+        }
+        Ok(survivors)
     }
 
     /// Fails if a learner may have a higher revision than the newest voter.
     fn check_learners(&self, found: &Survey, newest: u64) -> Result<(), Diagnostic> {
-        let learners =
-            found.members.members.iter().filter(|of| of.is_learner() && of.state.has_data);
-        let mut newer = learners.filter(|of| of.revision().is_none_or(|own| own > newest));
-        let learner = newer.find(|of| !self.request.excluded_survivors.contains(&*of.known.name));
-        let Some(KnownMember { name, host, data_dir, .. }) = learner.map(|of| &of.known) else {
-            return Ok(());
+        let may_be_newer = |member: &SurveyedMember| match member.revision() {
+            Some(revision) => revision > newest,
+            None => true,
         };
+        let newer_learner = found
+            .members
+            .members
+            .iter()
+            .filter(|member| member.is_learner() && member.state.has_data)
+            .filter(|learner| !self.request.excludes(&learner.known.name))
+            .find(|learner| may_be_newer(learner));
+        let Some(learner) = newer_learner else { return Ok(()) };
+        let KnownMember { name, host, data_dir, .. } = &learner.known;
         let detail = format!(
             "The learner {name} may have newer data than the voters, which are at revision \
              {newest}. No member was changed."
@@ -104,20 +138,28 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<(&'s Survivor, Snapshot), O::Error> {
         let start = survivors.iter().flat_map(Survivor::start).collect();
         let mut failed = self.on_hosts(start, Stop::Finish).await?;
-        let started = survivors.iter().filter(|of| failed.iter().all(|(host, _)| *host != of.host));
-        let status = async |of: &'s Survivor| (of, of.wait_for_status(&self.run).await);
+        let has_failed =
+            |survivor: &Survivor| failed.iter().any(|(host, _)| *host == survivor.host);
+        let started: Vec<&Survivor> =
+            survivors.iter().filter(|survivor| !has_failed(survivor)).collect();
+        let waits = started.iter().map(|survivor| survivor.wait_for_status(&self.run));
+        let statuses = join_all(waits).await;
         let mut read = Vec::new();
-        for (survivor, status) in join_all(started.map(status)).await {
+        for (survivor, status) in started.into_iter().zip(statuses) {
             match status {
                 Ok(status) => read.push((survivor, status)),
                 Err(halt) => failed.push((survivor.host.clone(), halt)),
             }
         }
+        // The temporary members are stopped even after a failure or a first interrupt.
         let stop = survivors.iter().flat_map(Survivor::stop).collect();
         failed.extend(self.on_hosts(stop, Stop::Abort).await?);
+        // Any survivor that was not read may have the newest data, so each is an error.
         for survivor in survivors {
-            let Some(at) = failed.iter().position(|of| of.0 == survivor.host) else { continue };
-            match failed.remove(at).1 {
+            let first_failure = failed.iter().position(|(host, _)| *host == survivor.host);
+            let Some(index) = first_failure else { continue };
+            let (_, halt) = failed.remove(index);
+            match halt {
                 Halt::World(error) => {
                     let advice = error.help.unwrap_or_default();
                     self.diagnostics.push(unreadable(&survivor.name, &error.detail, &advice));
@@ -138,20 +180,26 @@ fn newest<'s>(
     read: &[(&'s Survivor, Header)],
     record: Option<&ClusterRecord>,
 ) -> Result<&'s Survivor, Diagnostic> {
+    // `max_by_key` returns the last of equals, so the reversal prefers the first survivor.
     let highest = read.iter().rev().max_by_key(|(_, status)| status.revision);
-    let (newest, own) = highest.ok_or_else(|| Diagnostic::bug("No survivor", "None was read."))?;
-    let others = read.iter().filter(|(_, status)| is_split([&status.cluster_id, &own.cluster_id]));
-    let names = Vec::from_iter(others.map(|(other, _)| other.name.clone()));
+    let Some((newest, newest_status)) = highest else {
+        return Err(Diagnostic::bug("No survivor", "None was read."));
+    };
+    let names: Vec<String> = read
+        .iter()
+        .filter(|(_, status)| is_split([&status.cluster_id, &newest_status.cluster_id]))
+        .map(|(other, _)| other.name.clone())
+        .collect();
     if names.is_empty() {
         return Ok(newest);
     }
-    let row = |(of, Header { cluster_id, revision, .. }): &(&Survivor, Header)| {
+    let row = |(survivor, Header { cluster_id, revision, .. }): &(&Survivor, Header)| {
         let standing = match record.map(|record| record.standing(cluster_id)) {
             Some(Standing::Current) => ", which the state records",
             Some(Standing::Superseded) => ", from before a restore",
             _ => "",
         };
-        format!("\n  - {}: cluster {cluster_id} at revision {revision}{standing}", of.name)
+        format!("\n  - {}: cluster {cluster_id} at revision {revision}{standing}", survivor.name)
     };
     let rows: String = read.iter().map(row).collect();
     let detail = format!("Quorate cannot tell which data is right:{rows}\nNo member was changed.");

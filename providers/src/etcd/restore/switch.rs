@@ -24,14 +24,17 @@ impl<O: Operator> Restoring<'_, O> {
         preview: &Preview,
         found: &Survey,
     ) -> Vec<Step> {
-        let own = preview.plan().objects.iter().filter(|object| object.addr == member.addr);
-        let servers = found.api_servers.iter();
-        (servers.clone().flat_map(ApiServer::stop))
-            .chain(stop_members(member, found))
-            .chain(swap.iter().chain(own.flat_map(|object| object.change.steps())).cloned())
-            .chain(servers.flat_map(ApiServer::start))
-            .chain(others(member, found).flat_map(KnownMember::set_aside))
-            .collect()
+        let mut steps: Vec<Step> = found.api_servers.iter().flat_map(ApiServer::stop).collect();
+        steps.extend(stop_members(member, found));
+        steps.extend_from_slice(swap);
+        for object in &preview.plan().objects {
+            if object.addr == member.addr {
+                steps.extend(object.change.steps().into_iter().cloned());
+            }
+        }
+        steps.extend(found.api_servers.iter().flat_map(ApiServer::start));
+        steps.extend(others(member, found).flat_map(KnownMember::set_aside));
+        steps
     }
 
     /// Makes `member` the cluster, with the data that `swap` moves into place. Returns the ID
@@ -44,35 +47,40 @@ impl<O: Operator> Restoring<'_, O> {
         found: &Survey,
     ) -> Result<ClusterId, O::Error> {
         let planned = self.plan_restored(vec![member.addr.clone().into()]).await?;
-        let unreached =
-            planned.0.plan.unreached.iter().find(|of| of.objects.contains(&member.addr));
-        unreached.map_or(Ok(()), |host| Err(host.error.diagnostic()))?;
+        let unreached = &planned.planning.plan.unreached;
+        if let Some(host) = unreached.iter().find(|host| host.objects.contains(&member.addr)) {
+            return Err(host.error.diagnostic().into());
+        }
         let start = self.revalidate(planned).await?;
         // Building the data can take hours, so the cluster is checked afterward.
-        let now = self.survey_again(found).await?;
-        self.check_no_split(&now, Some(member)).await?;
+        let latest = self.survey_again(found).await?;
+        self.check_no_split(&latest, Some(member)).await?;
         // This record keeps other plans from starting the previous members.
         let record = self.record().unwrap_or_default().with_restore(restore);
         self.save(vec![Entry::Cluster(Box::new(record.clone()))])?;
-        if let Err(error) = self.stop_servers(now.api_servers.clone()).await {
+        if let Err(error) = self.stop_servers(latest.api_servers.clone()).await {
             // Unless an earlier run has stopped members, the cluster is intact.
-            if now.unfinished_restore().is_none() {
+            if latest.unfinished_restore().is_none() {
                 self.start_servers().await?;
                 self.forget_restore()?;
             }
             return Err(error);
         }
-        self.on_all_hosts(stop_members(member, &now)).await?;
+        self.on_all_hosts(stop_members(member, &latest)).await?;
         self.on_all_hosts(swap).await?;
         self.apply_completely(start).await?;
         let restored = record.restored();
         let ids = self.check_restored(member, &restored).await?;
+        // All API servers start now, even those that use only other members. Waiting for the joins
+        // would leave work that `apply` cannot finish.
         self.start_servers().await?;
-        // A host that fails here keeps superseded data, which the plan that joins it sets aside.
-        let set_aside = others(member, &now).flat_map(KnownMember::set_aside).collect();
+        // Until the restored member serves, the other members' data is the fallback. Once that is
+        // renamed, no apply can start them as the previous cluster. A host that fails here keeps
+        // superseded data, which the plan that joins it sets aside.
+        let set_aside = others(member, &latest).flat_map(KnownMember::set_aside).collect();
         self.on_hosts(set_aside, Stop::Abort).await?;
         self.record_restored(member, ids, restore, restored)?;
-        let members = others(member, &now).chain([member]);
+        let members = others(member, &latest).chain([member]);
         self.clean_up(members.flat_map(KnownMember::remove_restore_files).collect()).await?;
         Ok(restore.cluster_id.clone())
     }
@@ -104,6 +112,9 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     /// Stops the members that have the data of another cluster, and sets that data aside.
+    ///
+    /// They may have accepted writes, so this needs the operator's approval and is not left to
+    /// `apply`.
     pub(super) async fn rejoin(
         &mut self,
         record: &ClusterRecord,
@@ -112,15 +123,18 @@ impl<O: Operator> Restoring<'_, O> {
         let (preview, found) = self.preview(found).await?;
         self.check_settings(&preview, &found, None)?;
         self.approve(&Proposal::Rejoin { record, preview: &preview }, &found).await?;
-        let now = self.survey_again(&found).await?;
-        let foreign = now.members.members.iter().filter(|member| member.must_rejoin(record));
+        let latest = self.survey_again(&found).await?;
+        let foreign = latest.members.members.iter().filter(|member| member.must_rejoin(record));
         // Back up the other cluster first, because clients may have written to it.
         if let Some(newest) = foreign.clone().max_by_key(|member| member.revision()) {
             self.operator.back_up(&newest.known).await?;
         }
-        let foreign = Vec::from_iter(foreign.map(|member| &member.known));
-        let mut servers = now.api_servers.clone();
-        servers.retain(|of| of.is_stopped || foreign.iter().any(|member| member.host == of.host));
+        let foreign: Vec<&KnownMember> = foreign.map(|member| &member.known).collect();
+        let mut servers = latest.api_servers.clone();
+        // Those that an earlier run has left stopped are included, so that they start again.
+        servers.retain(|server| {
+            server.is_stopped || foreign.iter().any(|member| member.host == server.host)
+        });
         self.stop_servers(servers).await?;
         self.on_all_hosts(foreign.iter().flat_map(|member| member.stop()).collect()).await?;
         self.start_servers().await?;
@@ -164,7 +178,10 @@ impl<O: Operator> Restoring<'_, O> {
         self.stopped = servers;
         self.on_all_hosts(self.stopped.iter().flat_map(ApiServer::stop).collect()).await?;
         let exits = self.stopped.iter().map(|server| server.wait_for_exit(&*self.run.world));
-        Ok(join_all(exits).await.into_iter().try_for_each(|exit| exit.map_err(Halt::World))?)
+        for exit in join_all(exits).await {
+            exit.map_err(Halt::World)?;
+        }
+        Ok(())
     }
 
     pub(super) async fn start_servers(&mut self) -> Result<(), O::Error> {
@@ -176,13 +193,21 @@ impl<O: Operator> Restoring<'_, O> {
 }
 
 /// Returns the reachable members that are not on the restored member's host.
-fn others<'s>(own: &'s KnownMember, found: &'s Survey) -> impl Iterator<Item = &'s KnownMember> {
-    found.members.members.iter().map(|of| &of.known).filter(|of| of.address != own.address)
+fn others<'s>(
+    restored: &'s KnownMember,
+    found: &'s Survey,
+) -> impl Iterator<Item = &'s KnownMember> {
+    let reached = found.members.members.iter().map(|member| &member.known);
+    reached.filter(|member| member.address != restored.address)
 }
 
 /// Returns the steps that stop every reachable member, and any on the restored member's host.
-fn stop_members(own: &KnownMember, found: &Survey) -> Vec<Step> {
-    let known = found.members.members.iter().map(|of| &of.known);
-    let new = known.clone().all(|of| of.address != own.address).then_some(own);
-    known.chain(new).flat_map(KnownMember::stop).collect()
+fn stop_members(restored: &KnownMember, found: &Survey) -> Vec<Step> {
+    let reached = &found.members.members;
+    let mut steps: Vec<Step> = reached.iter().flat_map(|member| member.known.stop()).collect();
+    let is_on_new_host = reached.iter().all(|member| member.known.address != restored.address);
+    if is_on_new_host {
+        steps.extend(restored.stop());
+    }
+    steps
 }
