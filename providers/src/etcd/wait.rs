@@ -1,4 +1,9 @@
 //! Steps that wait for a condition on the members, such as quorum or health.
+//!
+//! A timeout counts the time without progress, and each measure of progress counts only in its
+//! phase (see [`super::activity`]). Timeouts that scale with the database were rejected, because
+//! the speed of the link is unknown. So were the growth of the data directory and the applied index
+//! as measures, because a broken member of a busy cluster shows those too.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -134,15 +139,17 @@ impl fmt::Display for Condition {
 
 impl Condition {
     fn step(&self, host: &Host, asks: Vec<Ask>, limit: Duration) -> Step {
-        let (condition, what) = (json!(self), self.to_string());
+        let condition = json!(self);
+        let what = self.to_string();
         Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })
     }
 }
 
 /// Replaces the timeout of each wait with the member's `wait_timeout`, if that is set.
 pub(super) fn set_timeouts<'s>(member: &Value, steps: impl IntoIterator<Item = &'s mut Step>) {
+    let Some(timeout) = wait_timeout(member) else { return };
     for step in steps {
-        if let (Op::Await { limit, .. }, Some(timeout)) = (&mut step.op, wait_timeout(member)) {
+        if let Op::Await { limit, .. } = &mut step.op {
             *limit = timeout;
         }
     }
@@ -174,11 +181,12 @@ impl Endpoints {
 
     /// Queries each member for its view of the cluster.
     fn wait(&self, condition: &Condition) -> Step {
-        let both = |url: &String| {
+        let status_and_list = |url: &String| {
             [Call::Status, Call::LocalMembers]
                 .map(|call| self.credentials.ask(&self.host, call, url))
         };
-        condition.step(&self.host, self.urls.iter().flat_map(both).collect(), QUORUM_TIMEOUT)
+        let asks = self.urls.iter().flat_map(status_and_list).collect();
+        condition.step(&self.host, asks, QUORUM_TIMEOUT)
     }
 }
 
@@ -207,29 +215,36 @@ impl Probe {
     /// `None` for the only member of a cluster.
     pub fn until_safe_to_restart(
         &self,
-        all: &Endpoints,
+        endpoints: &Endpoints,
         change: &MemberChange,
         cluster: Option<&Cluster>,
     ) -> Option<Step> {
-        let is_down =
-            !cluster.and_then(|all| all.find(&change.member)).is_some_and(|own| own.has_leader);
-        let (change, cluster) = (change.clone(), cluster.map(|cluster| cluster.id.clone()));
-        let mut step = all.wait(&Condition::QuorumWithout { change, cluster, is_down });
+        if endpoints.urls.len() <= 1 {
+            return None;
+        }
+        let listed = cluster.and_then(|cluster| cluster.find(&change.member));
+        let is_up = listed.is_some_and(|member| member.has_leader);
+        let mut step = endpoints.wait(&Condition::QuorumWithout {
+            change: change.clone(),
+            cluster: cluster.map(|cluster| cluster.id.clone()),
+            is_down: !is_up,
+        });
         // A member that rejects queries may still vote. Only its metrics show that.
-        let metrics = self.health_url.as_ref().and_then(|url| url.strip_suffix("/health"));
-        if let (Op::Await { asks, .. }, Some(url)) = (&mut step.op, metrics) {
-            let query = Query::Http { url: format!("{url}/metrics") };
+        if let Some(base_url) = self.health_url.as_ref().and_then(|url| url.strip_suffix("/health"))
+            && let Op::Await { asks, .. } = &mut step.op
+        {
+            let query = Query::Http { url: format!("{base_url}/metrics") };
             asks.push(Ask { host: self.host.clone(), query });
         }
-        (all.urls.len() > 1).then_some(step)
+        Some(step)
     }
 
-    /// Waits until a new member is running and has a leader.
+    /// Waits until a new member is running and serves a linearizable read.
     pub fn until_healthy(self) -> Step {
         self.until(&Condition::Healthy { member: self.name.clone(), old: None, was: None })
     }
 
-    /// Waits until the member has restarted, no longer runs the `old` release, has a leader, and
+    /// Waits until the member has restarted, no longer runs the `old` release, is healthy, and
     /// matches the identity in `was`.
     pub fn until_restarted(self, old: Option<EtcdRelease>, was: Option<Identity>) -> Step {
         let old = old.map(|old| old.to_string());
@@ -238,7 +253,8 @@ impl Probe {
 
     /// Verifies that the member uses its configured data directory.
     pub fn verify_data_dir(&self) -> Step {
-        let (member, data_dir) = (self.name.clone(), self.data_dir.clone());
+        let member = self.name.clone();
+        let data_dir = self.data_dir.clone();
         let asks = vec![Ask { host: self.host.clone(), query: data_dir::lock(&data_dir) }];
         Condition::UsesDataDir { member, data_dir }.step(&self.host, asks, QUORUM_TIMEOUT)
     }
@@ -254,6 +270,9 @@ impl Probe {
     }
 
     /// Lets the member finish loading its data, receiving a snapshot or catching up.
+    ///
+    /// After an interrupted run, nothing shows whether a voter under systemd runs its current
+    /// files. It therefore restarts anyway, and this wait keeps it from losing its work.
     pub fn until_idle(self) -> Step {
         let idle = Condition::Idle { member: self.name.clone() };
         self.with_progress(idle.step(&self.host, self.activity(), STALL_TIMEOUT))
@@ -273,16 +292,20 @@ impl Probe {
     }
 
     fn until(&self, condition: &Condition) -> Step {
-        let calls = [Call::Status, Call::Health].into_iter();
-        let calls = calls.filter(|_| !matches!(condition, Condition::Started { .. }));
-        let calls =
-            calls.map(|call| self.credentials.ask(&self.host, call, &self.client_url).query);
-        let queries = [self.process.clone()].into_iter().chain(calls).chain([self.log.clone()]);
-        let asks = queries.map(|query| Ask { host: self.host.clone(), query });
-        let is_to_serve = matches!(condition, Condition::Healthy { .. });
-        let asks = asks.chain(is_to_serve.then(|| self.as_peer.clone()));
-        let step = condition.step(&self.host, asks.collect(), RESTART_TIMEOUT);
-        if matches!(condition, Condition::Started { .. }) { step } else { self.with_progress(step) }
+        let on_host = |query: Query| Ask { host: self.host.clone(), query };
+        let process = on_host(self.process.clone());
+        let log = on_host(self.log.clone());
+        // Without quorum a member serves no requests, so only its process shows that it started.
+        if matches!(condition, Condition::Started { .. }) {
+            return condition.step(&self.host, vec![process, log], RESTART_TIMEOUT);
+        }
+        let request =
+            |call| on_host(self.credentials.ask(&self.host, call, &self.client_url).query);
+        let mut asks = vec![process, request(Call::Status), request(Call::Health), log];
+        if matches!(condition, Condition::Healthy { .. }) {
+            asks.push(self.as_peer.clone());
+        }
+        self.with_progress(condition.step(&self.host, asks, RESTART_TIMEOUT))
     }
 }
 
@@ -314,10 +337,13 @@ pub(super) fn until_mounted(host: &Host, path: &str) -> Step {
 
 /// Waits for the file systems of the directories that a member moves to on its current host.
 pub(super) fn until_new_dirs_are_mounted(prior: &Value, next: &Value) -> Vec<Step> {
-    let host = attrs::host(next).ok().filter(|_| !files::is_moved(prior, next));
-    let old = storage_dirs(prior);
-    let new = storage_dirs(next).into_iter().filter(|dir| !old.contains(dir));
-    new.filter_map(|dir| Some(until_mounted(host.as_ref()?, &dir))).collect()
+    if files::is_moved(prior, next) {
+        return Vec::new();
+    }
+    let Ok(host) = attrs::host(next) else { return Vec::new() };
+    let old_dirs = storage_dirs(prior);
+    let new_dirs = storage_dirs(next).into_iter().filter(|dir| !old_dirs.contains(dir));
+    new_dirs.map(|dir| until_mounted(&host, &dir)).collect()
 }
 
 /// Waits until a new member has written its log to `path`. `log` queries its error messages.
@@ -347,92 +373,145 @@ pub(super) fn until_accepted(host: &Host, member: &str, asks: Vec<Ask>) -> Step 
     Condition::Accepted { member: member.to_owned() }.step(host, asks, QUORUM_TIMEOUT)
 }
 
-/// Evaluates a step of [`until_accepted`]. Returns `None` for other steps.
+/// Evaluates a step of [`until_accepted`] or [`until_mounted`]. Returns `None` for other steps.
 pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     let Op::Await { condition, .. } = &step.op else { return None };
-    let condition = Condition::deserialize(condition).ok()?;
-    matches!(condition, Condition::Accepted { .. } | Condition::Mounted { .. })
-        .then(|| awaited(step, replies))
+    match Condition::deserialize(condition) {
+        Ok(Condition::Accepted { .. } | Condition::Mounted { .. }) => Some(awaited(step, replies)),
+        _ => None,
+    }
 }
 
 fn accepts_connections(member: &str, poll: &Poll<'_>) -> WaitStatus {
-    // A denial comes after a successful handshake.
-    let mut own = poll.members.iter().filter(|of| etcd_api::Denial::of(&of.status_reply).is_none());
-    let as_client = own.find_map(|of| Some(format!("{member} {}", of.status.as_ref().err()?)));
-    match as_client.or(accepts_peers(poll).err()).filter(|_| !poll.lacks_file) {
-        None => WaitStatus::Met,
-        Some(why) if etcd_api::is_certificate_error(&why) => WaitStatus::Failed(why),
-        Some(why) => WaitStatus::Pending(why),
+    // The step has queried the backup of a file that has none, so there is nothing to verify.
+    if poll.lacks_file {
+        return WaitStatus::Met;
     }
+    match accepts_clients(member, poll).and_then(|()| accepts_peers(poll)) {
+        Ok(()) => WaitStatus::Met,
+        // etcd loads its certificates at every handshake, so waiting would not help.
+        Err(why) if etcd_api::is_certificate_error(&why) => WaitStatus::Failed(why),
+        Err(why) => WaitStatus::Pending(why),
+    }
+}
+
+fn accepts_clients(member: &str, poll: &Poll<'_>) -> Result<(), String> {
+    for response in &poll.members {
+        // A denial comes after a successful handshake.
+        if etcd_api::Denial::of(&response.status_reply).is_some() {
+            continue;
+        }
+        if let Err(why) = &response.status {
+            return Err(format!("{member} {why}"));
+        }
+    }
+    Ok(())
 }
 
 /// Evaluates these waits outside a plan of objects.
 pub(super) const CONDITIONS: Conditions = Conditions { status: awaited, activity: activity::of };
 
-/// Evaluates the condition of a wait step against the replies.
+/// Evaluates the condition of a wait step against the replies. The result is `Pending` if the
+/// condition may still come true, and `Failed` if waiting cannot help.
 pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
-    let poll = &Poll::of(step, replies);
-    let found = match Condition::deserialize(condition) {
+    let condition = match Condition::deserialize(condition) {
+        Ok(condition) => condition,
         Err(error) => return WaitStatus::Failed(format!("cannot parse the condition: {error}")),
-        Ok(Condition::NoLeader { member }) if has_leader(poll) => {
-            return WaitStatus::Failed(format!(
-                "the cluster of {member} has formed since the plan was made"
-            ));
-        }
-        Ok(Condition::NoLeader { .. }) => Ok(()),
-        Ok(Condition::Mounted { .. }) => {
-            poll.missing_mount.map_or(Ok(()), |path| Err(format!("{path} is not mounted")))
-        }
-        Ok(Condition::Formed) => poll.members.iter().try_for_each(|of| {
-            let status = of.status.clone().map_err(|why| format!("a member {why}"))?;
-            status.leader.map(drop).ok_or_else(|| "a member has no leader".to_owned())
-        }),
-        Ok(Condition::PortsOpen) => accepts_peers(poll),
-        Ok(Condition::LogWritten) if poll.has_wal => Ok(()),
-        Ok(Condition::LogWritten) => Err("etcd has not started".to_owned()),
-        Ok(Condition::Accepted { member }) => return accepts_connections(&member, poll),
-        Ok(Condition::QuorumWithout { change, cluster, is_down }) => {
-            let awaited = has_quorum_without(&change, cluster.as_ref(), is_down, poll);
-            return failure_log::explained(awaited, step, replies);
-        }
-        Ok(Condition::SameMembers { .. }) => match cluster_condition(poll, None) {
-            ClusterCondition::MemberListMismatch(lists) => Err(disagreement(&lists)),
-            _ => Ok(()),
-        },
-        Ok(Condition::Idle { .. }) => {
-            return activity::of(replies).map_or(WaitStatus::Met, |it| WaitStatus::Busy(it.what));
-        }
-        Ok(Condition::Exited { .. }) => match poll.process {
-            Some(Reply::Processes(numbers)) if numbers.is_empty() => Ok(()),
-            _ => Err("etcd is still running".to_owned()),
-        },
-        Ok(Condition::ClusterVersion { minor }) => return check_cluster_version(&minor, poll),
-        Ok(Condition::UsesDataDir { member, data_dir }) => match poll.process {
-            Some(Reply::Processes(numbers)) if !numbers.is_empty() => Ok(()),
-            _ => return WaitStatus::Failed(wrong_data_dir(&member, &data_dir)),
-        },
-        Ok(Condition::Healthy { old, was, .. }) => {
-            let healthy = healthy(old.as_deref(), poll);
-            match was.zip(healthy.as_ref().ok()).and_then(|(was, now)| was.mismatch(now)) {
-                Some(why) => return WaitStatus::Failed(why),
-                None => healthy.map(drop),
-            }
-        }
-        Ok(Condition::Responds { .. }) => responding(poll).map(drop),
-        Ok(Condition::Started { .. } | Condition::Guarded) => runs(poll),
     };
-    let awaited = found.map_or_else(WaitStatus::Pending, |()| WaitStatus::Met);
-    failure_log::explained(awaited, step, replies)
+    let poll = &Poll::of(step, replies);
+    // The member's log, if the step has queried it, may say why a condition does not hold yet.
+    let explained = |status| failure_log::explained(status, step, replies);
+    let met_or_pending = |check: Result<(), String>| match check {
+        Ok(()) => explained(WaitStatus::Met),
+        Err(why) => explained(WaitStatus::Pending(why)),
+    };
+    match condition {
+        Condition::NoLeader { member } if has_leader(poll) => WaitStatus::Failed(format!(
+            "the cluster of {member} has formed since the plan was made"
+        )),
+        Condition::NoLeader { .. } => explained(WaitStatus::Met),
+        Condition::Mounted { .. } => met_or_pending(is_mounted(poll)),
+        Condition::Formed => met_or_pending(all_are_up(poll)),
+        Condition::PortsOpen => met_or_pending(accepts_peers(poll)),
+        Condition::LogWritten => met_or_pending(has_written_log(poll)),
+        Condition::Accepted { member } => accepts_connections(&member, poll),
+        Condition::QuorumWithout { change, cluster, is_down } => {
+            explained(has_quorum_without(&change, cluster.as_ref(), is_down, poll))
+        }
+        Condition::SameMembers { .. } => met_or_pending(lists_agree(poll)),
+        Condition::Idle { .. } => match activity::of(replies) {
+            Some(activity) => WaitStatus::Busy(activity.what),
+            None => WaitStatus::Met,
+        },
+        Condition::Exited { .. } => met_or_pending(has_exited(poll)),
+        Condition::ClusterVersion { minor } => check_cluster_version(&minor, poll),
+        Condition::UsesDataDir { member, data_dir } => match poll.process {
+            Some(Reply::Processes(holders)) if !holders.is_empty() => explained(WaitStatus::Met),
+            _ => WaitStatus::Failed(wrong_data_dir(&member, &data_dir)),
+        },
+        Condition::Healthy { old, was, .. } => {
+            let health = healthy(old.as_deref(), poll);
+            // etcd reports itself healthy on any data, and a single member accepts writes at once.
+            if let Ok(response) = &health
+                && let Some(identity) = was
+                && let Some(why) = identity.mismatch(response)
+            {
+                return WaitStatus::Failed(why);
+            }
+            met_or_pending(health.map(drop))
+        }
+        Condition::Responds { .. } => met_or_pending(responding(poll).map(drop)),
+        Condition::Started { .. } | Condition::Guarded => met_or_pending(runs(poll)),
+    }
+}
+
+fn is_mounted(poll: &Poll<'_>) -> Result<(), String> {
+    match poll.missing_mount {
+        Some(path) => Err(format!("{path} is not mounted")),
+        None => Ok(()),
+    }
+}
+
+fn all_are_up(poll: &Poll<'_>) -> Result<(), String> {
+    for response in &poll.members {
+        let status = response.status.as_ref().map_err(|why| format!("a member {why}"))?;
+        if status.leader.is_none() {
+            return Err("a member has no leader".to_owned());
+        }
+    }
+    Ok(())
+}
+
+fn has_written_log(poll: &Poll<'_>) -> Result<(), String> {
+    if poll.has_wal { Ok(()) } else { Err("etcd has not started".to_owned()) }
+}
+
+fn lists_agree(poll: &Poll<'_>) -> Result<(), String> {
+    match cluster_condition(poll, None) {
+        ClusterCondition::MemberListMismatch(lists) => Err(disagreement(&lists)),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that the host reports no process. A failed query does not show that.
+fn has_exited(poll: &Poll<'_>) -> Result<(), String> {
+    match poll.process {
+        Some(Reply::Processes(numbers)) if numbers.is_empty() => Ok(()),
+        _ => Err("etcd is still running".to_owned()),
+    }
 }
 
 fn check_cluster_version(minor: &str, poll: &Poll<'_>) -> WaitStatus {
-    let versions = Vec::from_iter(poll.metrics.iter().filter_map(|of| cluster_version(Some(of))));
+    let versions: Vec<_> =
+        poll.metrics.iter().filter_map(|metrics| cluster_version(Some(metrics))).collect();
+    if versions.is_empty() {
+        return WaitStatus::Pending("no other member reports it".to_owned());
+    }
     match versions.iter().find(|version| &***version != minor) {
         Some(version) => WaitStatus::Failed(format!(
             "the cluster version has risen to {version}, so etcd {minor} can no longer start"
         )),
-        None if versions.is_empty() => WaitStatus::Pending("no other member reports it".to_owned()),
         None => WaitStatus::Met,
     }
 }
@@ -446,47 +525,62 @@ fn has_quorum_without(
     poll: &Poll<'_>,
 ) -> WaitStatus {
     let is_restart = change.kind == MemberChangeKind::Restart;
-    let mut replies = poll.members.iter().flat_map(|of| [&of.status_reply, &of.list_reply]);
-    let has_failures = replies.any(|reply| matches!(reply, Reply::Failed(_)));
+    let has_failed_queries = poll
+        .members
+        .iter()
+        .flat_map(|response| [&response.status_reply, &response.list_reply])
+        .any(|reply| matches!(reply, Reply::Failed(_)));
     // A failed query does not show that a member is down. Neither does its closed metrics port
     // alone, which the restart may be about to open.
-    let is_voting = match poll.metrics.first() {
+    let may_be_voting = match poll.metrics.first() {
         Some(Reply::Failed(_)) => true,
-        Some(Reply::Absent) | None => has_failures && is_restart && !was_down,
+        Some(Reply::Absent) | None => has_failed_queries && is_restart && !was_down,
         Some(_) => has_leader(poll),
     };
     match cluster_condition(poll, cluster) {
         ClusterCondition::Running(mut cluster) => {
-            let own = cluster.members.iter_mut().filter(|member| member.name == change.member);
-            own.for_each(|member| member.has_leader |= is_voting);
+            // A member that is down may always restart, so one that may vote must count as up.
+            for member in &mut cluster.members {
+                if member.name == change.member && may_be_voting {
+                    member.has_leader = true;
+                }
+            }
             match cluster.after(change) {
-                Err(UnsafeChange::NotListed { .. }) if !is_voting => WaitStatus::Met,
-                Err(reason) => WaitStatus::Pending(reason.to_string()),
                 Ok(_) => WaitStatus::Met,
+                // The quorum cannot depend on a member that is neither listed nor voting.
+                Err(UnsafeChange::NotListed { .. }) if !may_be_voting => WaitStatus::Met,
+                Err(reason) => WaitStatus::Pending(reason.to_string()),
             }
         }
         ClusterCondition::MemberListMismatch(lists) => WaitStatus::Pending(disagreement(&lists)),
         // Starting a member that is down is always safe.
-        _ if is_restart && (!is_voting || change.is_recovery && was_down) => WaitStatus::Met,
+        _ if is_restart && !may_be_voting => WaitStatus::Met,
+        // The plan found the member without a leader, and this restart may help it to reconnect.
+        _ if is_restart && change.is_recovery && was_down => WaitStatus::Met,
         _ => WaitStatus::Pending("no member is reachable".to_owned()),
     }
 }
 
 fn has_leader(poll: &Poll<'_>) -> bool {
-    poll.metrics.iter().any(|of| metric(Some(of), "etcd_server_has_leader") == Some(1.0))
+    poll.metrics.iter().any(|metrics| metric(Some(metrics), "etcd_server_has_leader") == Some(1.0))
 }
 
 /// Derives the cluster's condition from the members that respond, with this cluster ID if given.
 fn cluster_condition(poll: &Poll<'_>, id: Option<&ClusterId>) -> ClusterCondition {
-    let views = poll.members.iter().flat_map(Response::view);
-    let reports =
-        views.filter(|view| !is_split(id.into_iter().chain([&view.cluster_id]))).map(|view| {
-            let own = view.members.iter().find(|member| member.id == view.member_id);
-            let name = own.map_or_else(|| Text::from(&*view.member_id), |own| own.name.clone());
-            let identity = MemberIdentity { name, ..Default::default() };
-            MemberReport { identity, probe: Some(ProbeResult::Responding(view)) }
-        });
-    ClusterCondition::of(&Vec::from_iter(reports))
+    let mut reports = Vec::new();
+    for view in poll.members.iter().flat_map(Response::view) {
+        let is_of_other_cluster = id.is_some_and(|id| is_split([id, &view.cluster_id]));
+        if is_of_other_cluster {
+            continue;
+        }
+        let name = match view.members.iter().find(|member| member.id == view.member_id) {
+            Some(listed) => listed.name.clone(),
+            None => Text::from(&*view.member_id),
+        };
+        let identity = MemberIdentity { name, ..Default::default() };
+        reports.push(MemberReport { identity, probe: Some(ProbeResult::Responding(view)) });
+    }
+    ClusterCondition::of(&reports)
 }
 
 /// Describes differing member lists: `infra0 lists infra0, infra1; infra1 lists infra1`.
@@ -517,26 +611,30 @@ impl Identity {
 
     /// Describes how a restarted member's identity or data changed. Health alone does not show
     /// this.
-    fn mismatch(&self, now: &Response) -> Option<String> {
+    fn mismatch(&self, response: &Response) -> Option<String> {
         // The member has served a linearizable read by now, so its revision is current.
-        let now = etcd_api::header(Some(&now.read_reply))
-            .or(etcd_api::header(Some(&now.status_reply)))?;
+        let header = etcd_api::header(Some(&response.read_reply))
+            .or(etcd_api::header(Some(&response.status_reply)))?;
         let Identity { cluster, id, revision } = self;
-        if is_split([&now.cluster_id, cluster]) {
-            Some(format!("its cluster ID changed from {cluster} to {}", now.cluster_id))
-        } else if now.member_id != *id {
-            Some(format!("its member ID changed from {id} to {}", now.member_id))
-        } else {
-            let reached = now.revision;
-            (reached < *revision)
-                .then(|| format!("its revision dropped from {revision} to {reached}"))
+        if is_split([&header.cluster_id, cluster]) {
+            return Some(format!("its cluster ID changed from {cluster} to {}", header.cluster_id));
         }
+        if header.member_id != *id {
+            return Some(format!("its member ID changed from {id} to {}", header.member_id));
+        }
+        if header.revision < *revision {
+            return Some(format!("its revision dropped from {revision} to {}", header.revision));
+        }
+        None
     }
 }
 
 /// Checks that a peer can open a new connection. Existing connections would hide a failure.
 fn accepts_peers(poll: &Poll<'_>) -> Result<(), String> {
-    poll.peer_failures.first().map_or(Ok(()), |why| Err(format!("a peer connection failed: {why}")))
+    match poll.peer_failures.first() {
+        Some(why) => Err(format!("a peer connection failed: {why}")),
+        None => Ok(()),
+    }
 }
 
 /// Checks that the member's process is running.
@@ -551,17 +649,24 @@ fn runs(poll: &Poll<'_>) -> Result<(), String> {
 
 fn responding<'p>(poll: &'p Poll<'_>) -> Result<&'p Response, String> {
     runs(poll)?;
-    let own = poll.members.first().ok_or("etcd was not queried")?;
-    own.status.as_ref().map(|_| own).map_err(|why| format!("etcd {why}"))
+    let response = poll.members.first().ok_or("etcd was not queried")?;
+    match &response.status {
+        Ok(_) => Ok(response),
+        Err(why) => Err(format!("etcd {why}")),
+    }
 }
 
+/// Checks that the member no longer runs the `old` release, serves reads, and accepts its peers.
 fn healthy<'p>(old: Option<&str>, poll: &'p Poll<'_>) -> Result<&'p Response, String> {
-    let own = responding(poll)?;
-    if let Some(old) = old.filter(|old| own.status.iter().any(|now| now.version == *old)) {
+    let response = responding(poll)?;
+    if let Some(old) = old
+        && response.status.as_ref().is_ok_and(|status| status.version == *old)
+    {
         return Err(format!("etcd {old} is still running"));
     }
-    own.health().map_err(|why| format!("etcd {why}"))?;
-    accepts_peers(poll).map(|()| own)
+    response.health().map_err(|why| format!("etcd {why}"))?;
+    accepts_peers(poll)?;
+    Ok(response)
 }
 
 #[cfg(test)]
@@ -608,7 +713,8 @@ mod tests {
             let change = MemberChange { is_recovery, ..restart };
             let is_open = |was_down, metrics: Option<&Reply>| {
                 let members = vec![Response::of(|_| failed.clone()); 3];
-                let poll = Poll { members, metrics: Vec::from_iter(metrics), ..Poll::default() };
+                let metrics = metrics.into_iter().collect();
+                let poll = Poll { members, metrics, ..Poll::default() };
                 has_quorum_without(&change, Some(&"c".into()), was_down, &poll) == WaitStatus::Met
             };
             assert!(!is_open(false, Some(&failed)) && !is_open(false, None));
