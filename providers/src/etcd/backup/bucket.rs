@@ -1,4 +1,7 @@
 //! Lists and reads the snapshots that `modules/etcd-snapshots/s3.hcl` uploads to a bucket.
+//!
+//! The snapshots are not signed. The hosts would hold the signing key beside the bucket's
+//! credentials, so a signature would only exclude other writers, as a bucket policy does.
 
 use std::io::{self, Read};
 
@@ -11,7 +14,8 @@ use super::source::{CatalogEntry, SnapshotSource, Upload};
 use crate::attrs::typed::Names;
 use crate::etcd::resource::cluster::{ClusterAttrs, S3};
 
-/// The operator's credentials for a bucket.
+/// The operator's credentials for a bucket. They come from the environment, not from the state, so
+/// they can be read-only, and still work after the hosts' credentials are revoked.
 pub struct AccessKey {
     /// The access key ID.
     pub id: String,
@@ -55,20 +59,23 @@ impl Bucket {
     }
 
     /// Warns if the snapshots are encrypted for none of the operator's public keys.
-    pub fn check_recipients(&self, own: &[String]) -> Option<Diagnostic> {
-        let (first, all) = (own.first()?, self.0.recipients.as_ref()?);
+    pub fn check_recipients(&self, operator_keys: &[String]) -> Option<Diagnostic> {
+        let first = operator_keys.first()?;
+        let recipients = self.0.recipients.as_ref()?;
+        if operator_keys.iter().any(|key| recipients.contains(key)) {
+            return None;
+        }
         let detail = format!("The snapshots in {} are not encrypted for {first}.", self.url());
         let help = "Add that key to `snapshots.s3.recipients`, or make sure that the owner of one of \
                     them runs `quorate snapshot verify latest`.";
-        let warning = Diagnostic::warning("You cannot decrypt the backups", detail).help(help);
-        own.iter().all(|key| !all.contains(key)).then_some(warning)
+        Some(Diagnostic::warning("You cannot decrypt the backups", detail).help(help))
     }
 
     /// Parses a name of the form `etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
     #[cfg_attr(not(feature = "remote-state"), allow(dead_code))]
     fn entry(&self, name: &str, size: u64, stored: i64) -> Option<CatalogEntry> {
         let parts = name.split('?').next()?.strip_prefix("etcd-")?.strip_suffix(".db.gz.age")?;
-        let [time, cluster_id, revision] = Vec::from_iter(parts.split('-')).try_into().ok()?;
+        let [time, cluster_id, revision] = parts.split('-').collect::<Vec<_>>().try_into().ok()?;
         u64::from_str_radix(cluster_id, 16).ok()?;
         Some(CatalogEntry {
             source: SnapshotSource::Bucket(self.url() + name),
@@ -142,8 +149,9 @@ mod client {
                 self.store(key)?.list_with_delimiter(Some(&Path::from(&*self.0.prefix))).await;
             let objects = listed.map_err(io::Error::other)?.objects.into_iter();
             Ok(objects
-                .filter_map(|at| {
-                    self.entry(at.location.filename()?, at.size, at.last_modified.timestamp())
+                .filter_map(|object| {
+                    let name = object.location.filename()?;
+                    self.entry(name, object.size, object.last_modified.timestamp())
                 })
                 .collect())
         }
@@ -156,12 +164,14 @@ mod client {
         pub async fn open(&self, key: &AccessKey, name: &str) -> io::Result<Opened> {
             let (file, version) = name.split_once("?versionId=").unzip();
             let path = Path::from(format!("{}/{}", self.0.prefix, file.unwrap_or(name)));
-            let (store, options) = (self.store(key)?, GetOptions::new().with_version(version));
+            let store = self.store(key)?;
+            let options = GetOptions::new().with_version(version);
             let meta = store.get_opts(&path, options.clone().with_head(true)).await?.meta;
             let entry = self.entry(name, meta.size, meta.last_modified.timestamp());
             // The content must be that to which the server's time belongs.
-            let (options, unread) =
-                (options.with_if_match(meta.e_tag.filter(|_| version.is_none())), 0..meta.size);
+            let e_tag = if version.is_none() { meta.e_tag } else { None };
+            let options = options.with_if_match(e_tag);
+            let unread = 0..meta.size;
             Ok((
                 entry.ok_or(io::ErrorKind::NotFound)?,
                 Box::new(Object { store, path, options, unread }),
@@ -211,8 +221,13 @@ mod tests {
 
     #[test]
     fn only_names_of_the_snapshot_job_are_listed() {
-        let (bucket, prefix, region) = ("b".into(), "p/q".into(), "eu-west-1".into());
-        let bucket = Bucket(S3 { bucket, prefix, region, endpoint: None, recipients: None });
+        let bucket = Bucket(S3 {
+            bucket: "b".into(),
+            prefix: "p/q".into(),
+            region: "eu-west-1".into(),
+            endpoint: None,
+            recipients: None,
+        });
         assert_eq!(bucket.address(), "https://s3.eu-west-1.amazonaws.com/b/p/q");
         let name = "etcd-19700101T000100Z-cdf8-r152.db.gz.age";
         let entry = bucket.entry(name, 7, 0).unwrap();

@@ -84,7 +84,7 @@ pub fn decrypt<'a>(
     if plain.header().is_none() {
         copy(source, plain.by_ref().take(1), &mut io::sink())?;
     }
-    let manifest = plain.header().and_then(|of| serde_json::from_slice(of.comment()?).ok());
+    let manifest = plain.header().and_then(|header| serde_json::from_slice(header.comment()?).ok());
     Ok((manifest.ok_or_else(|| corrupt(source))?, Box::new(plain)))
 }
 
@@ -156,11 +156,12 @@ mod tests {
         let manifest = r#"{"url":"","cluster_id":"","revision":1,"sha256":""}"#;
         let mut gzip = GzBuilder::new().comment(manifest).write(Vec::new(), Compression::none());
         gzip.write_all(&content).unwrap();
-        let (gzip, recipient) =
-            (gzip.finish().unwrap(), own.recipient.parse::<age::x25519::Recipient>().unwrap());
+        let gzip = gzip.finish().unwrap();
+        let recipient = own.recipient.parse::<age::x25519::Recipient>().unwrap();
         let encrypt = |bytes: &[u8]| age::encrypt(&recipient, bytes).unwrap();
         let read = |object: &mut dyn Read, identity: &str| {
-            let (identity, mut file) = (Unsealer::with_identities(identity).unwrap(), Vec::new());
+            let identity = Unsealer::with_identities(identity).unwrap();
+            let mut file = Vec::new();
             let read = decrypt(&SnapshotSource::Latest, object, &identity)
                 .and_then(|(_, plain)| copy(&SnapshotSource::Latest, plain, &mut file));
             read.map(|()| file).map_err(|error| error.summary)

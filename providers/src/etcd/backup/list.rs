@@ -55,9 +55,14 @@ impl SnapshotLocation {
         let unscheduled = |directory| Snapshots { directory, unit: String::new() };
         let Snapshots { directory, unit } =
             cluster.snapshots().or(cluster.snapshot_before_changes().map(unscheduled))?;
-        let members = object.attr("members")?.entries()?.values().filter(|of| !is_simulated(of));
-        let hosts = Vec::from_iter(members.filter_map(|member| attrs::host(member).ok()));
-        hosts.first()?;
+        let members = object.attr("members")?.entries()?.values();
+        let hosts: Vec<Host> = members
+            .filter(|member| !is_simulated(member))
+            .filter_map(|member| attrs::host(member).ok())
+            .collect();
+        if hosts.is_empty() {
+            return None;
+        }
         let cluster_id = cluster.snapshots().and(cluster.cluster_id());
         let has_bucket = cluster.snapshots_s3().is_some();
         Some(SnapshotLocation { cluster_id, hosts, directory, unit, has_bucket })
@@ -70,7 +75,8 @@ impl SnapshotLocation {
 
     /// Returns the snapshots on all hosts with their revisions, and warnings about the hosts.
     pub async fn catalog(&self, hosts: &Hosts) -> (Vec<CatalogEntry>, Vec<Diagnostic>) {
-        let (mut entries, mut warnings) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut warnings = Vec::new();
         for (host, found) in self.hosts.iter().zip(self.look(hosts).await) {
             match found {
                 Ok(found) => {
@@ -90,8 +96,8 @@ impl SnapshotLocation {
         found: &HostSnapshots,
     ) -> Vec<CatalogEntry> {
         let HostSnapshots { files, hashes, .. } = found;
-        let paths =
-            Vec::from_iter(files.iter().map(|of| format!("{}/{}", self.directory, of.name)));
+        let paths: Vec<String> =
+            files.iter().map(|file| format!("{}/{}", self.directory, file.name)).collect();
         let mut revisions = remote::revisions(hosts, host, &paths).await.into_iter();
         let entry = |(file, path): (&ListedFile, String)| CatalogEntry {
             saved: timestamp_in_name(path.as_ref()).unwrap_or(file.modified),
@@ -114,19 +120,24 @@ impl SnapshotLocation {
             ([&self.directory, STAMPS].map(|path| files(ask(listing(path)))), units)
         });
         let ([mut files, stamps], [timer, service]) = read.await?;
-        let modified = |name| files.iter().find(|of| of.name == name).map(|of| of.modified);
-        let (since, uploaded) =
-            (modified(FIRST_SUCCESS), modified(LAST_UPLOAD).filter(|_| self.has_bucket));
-        let hashes =
-            files.iter().map(|of| of.name.clone()).filter(|of| of.ends_with(".hashkv")).collect();
+        let modified = |name| files.iter().find(|file| file.name == name).map(|file| file.modified);
+        let since = modified(FIRST_SUCCESS);
+        let uploaded = if self.has_bucket { modified(LAST_UPLOAD) } else { None };
+        let names = files.iter().map(|file| file.name.clone());
+        let hashes = names.filter(|name| name.ends_with(".hashkv")).collect();
         files.retain(|file| file.name.ends_with(".db"));
         files.sort_by_key(|file| file.modified);
         let stamp = format!("stamp-{}.timer", self.unit);
         let due = stamps.into_iter().find(|file| file.name == stamp);
-        let last = files.iter().rfind(|of| of.name.starts_with("etcd-")).map(|file| file.modified);
-        let missed = due.zip(last).is_some_and(|(due, last)| last < due.modified);
-        let failure =
-            timer.zip(service).and_then(|(timer, job)| failure(missed, state(&timer), state(&job)));
+        let last = files.iter().rfind(|file| file.name.starts_with("etcd-"));
+        let missed = match (due, last) {
+            (Some(due), Some(last)) => last.modified < due.modified,
+            _ => false,
+        };
+        let failure = match (timer, service) {
+            (Some(timer), Some(job)) => failure(missed, state(&timer), state(&job)),
+            _ => None,
+        };
         let finding = failure.map(|why| failure_finding(host, &self.unit, why));
         Ok(HostSnapshots { files, hashes, since, uploaded, finding })
     }
@@ -135,8 +146,9 @@ impl SnapshotLocation {
 /// Returns the hash that a majority reported just before a snapshot on a host, if any did.
 pub async fn confirmed_hash(look: &dyn Look, host: &Host, snapshot: &str) -> Option<DataHash> {
     let (directory, name) = snapshot.rsplit_once('/')?;
-    let (path, content) = (format!("{directory}/.{name}.hashkv"), WantContent::Always);
-    let Ok(Reply::File(file)) = ask_one(look, host, Query::File { path, content }).await else {
+    let path = format!("{directory}/.{name}.hashkv");
+    let query = Query::File { path, content: WantContent::Always };
+    let Ok(Reply::File(file)) = ask_one(look, host, query).await else {
         return None;
     };
     serde_json::from_slice(&file.content?).ok()

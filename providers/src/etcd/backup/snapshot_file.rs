@@ -93,7 +93,8 @@ impl Snapshot {
         let revision = revision
             .map_err(|error| corrupt(&format!("is not a readable etcd database: {error}")))?;
         let version = version(&database).unwrap_or_default();
-        let (path, saved) = (path.to_owned(), timestamp_in_name(path));
+        let saved = timestamp_in_name(path);
+        let path = path.to_owned();
         Ok(Snapshot { path, host: None, size, sha256, revision, saved, version, has_checksum })
     }
 

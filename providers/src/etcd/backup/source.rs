@@ -69,9 +69,12 @@ impl CatalogEntry {
     pub fn misdating(&self) -> Option<String> {
         let stored = self.upload.as_ref()?.stored;
         let allowed = -CLOCK_SKEW..=UPLOAD_TIME;
-        let (source, [claimed, actual]) = (&self.source, [self.saved, stored].map(rfc3339));
-        (!allowed.contains(&(stored - self.saved)))
-            .then(|| format!("{source} claims to be from {claimed}, but was stored at {actual}."))
+        if allowed.contains(&(stored - self.saved)) {
+            return None;
+        }
+        let claimed = rfc3339(self.saved);
+        let actual = rfc3339(stored);
+        Some(format!("{} claims to be from {claimed}, but was stored at {actual}.", self.source))
     }
 }
 

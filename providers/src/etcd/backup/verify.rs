@@ -1,6 +1,9 @@
 //! Proves that a snapshot restores: checks its pages, restores it on a member's host, starts a
 //! temporary etcd from the result, and compares its keys with the hash from the time of the backup.
 //! The file is untrusted, so all of that runs as the member's user, in the member's sandbox.
+//!
+//! The checksum and `snapshot status` alone would accept a value that was wrong before it was
+//! saved, so the hash is the one that a majority of the members reported.
 
 use std::time::{Duration, Instant};
 
@@ -89,7 +92,8 @@ impl Verification {
     /// # Errors
     /// Fails if the state does not identify the binaries.
     pub fn on_host_of(member: &Value) -> Result<Verification, Refusal> {
-        let (host, runner) = (attrs::host(member)?, runner::of(member));
+        let host = attrs::host(member)?;
+        let runner = runner::of(member);
         let binaries = runner.binaries(member, &host)?;
         let minor = attrs::text(member, runner.version_attr()).and_then(upgrade::minor_of);
         let tool = if minor.is_some_and(|minor| minor < (3, 6)) { "etcdctl" } else { "etcdutl" };
@@ -113,10 +117,12 @@ impl Verification {
     /// member. The keys of an adopted member that runs as root may belong to another user.
     fn unit(&self) -> String {
         let quote = |word: &String| format!("{word:?}").replace('%', "%%").replace('$', "$$");
-        let (tool, etcd) =
-            (quote(&self.tool), Vec::from_iter(self.etcd.iter().map(quote)).join(" "));
-        let (user, seconds) = (self.user.escape_default(), scaled(TIMEOUT).as_secs());
-        let (common, lifetime) = (sandbox::COMMON, 2 * seconds);
+        let tool = quote(&self.tool);
+        let etcd = self.etcd.iter().map(quote).collect::<Vec<_>>().join(" ");
+        let user = self.user.escape_default();
+        let seconds = scaled(TIMEOUT).as_secs();
+        let lifetime = 2 * seconds;
+        let common = sandbox::COMMON;
         let capabilities = if self.user == "root" { "CAP_DAC_READ_SEARCH" } else { "" };
         let own = format!(
             "--data-dir={DIRECTORY}/data --initial-cluster=default={PEER_URL} \
@@ -139,12 +145,18 @@ impl Verification {
     ///
     /// # Errors
     /// Fails if the host is unreachable or has too little space.
-    pub async fn check_space(&self, hosts: &dyn Look, of: &Snapshot) -> Result<(), Diagnostic> {
+    pub async fn check_space(
+        &self,
+        hosts: &dyn Look,
+        snapshot: &Snapshot,
+    ) -> Result<(), Diagnostic> {
         let replies = hosts.ask(&self.host, vec![Query::Listing { path: "/var/lib".into() }]).await;
-        let needed = 3 * of.size + WAL_BYTES;
+        let needed = 3 * snapshot.size + WAL_BYTES;
         match replies.map_err(|error| error.diagnostic())?.first() {
             Some(Reply::Listing { free, .. }) if *free < needed => {
-                let (host, free, needed) = (&self.host, size(*free), size(needed));
+                let host = &self.host;
+                let free = size(*free);
+                let needed = size(needed);
                 let detail = format!(
                     "{host} has {free} free in /var/lib, but needs {needed}. Nothing was changed."
                 );
@@ -226,8 +238,9 @@ impl Verification {
 
     async fn count(&self, hosts: &dyn Look, started: Instant) -> Result<(u64, u64), WorldError> {
         let metrics = self.credentials.ask(&self.host, Call::Metrics, &self.endpoint).query;
-        let (unit, end) = (Query::Unit { name: UNIT.to_owned() }, Instant::now() + scaled(TIMEOUT));
-        while Instant::now() < end {
+        let unit = Query::Unit { name: UNIT.to_owned() };
+        let deadline = Instant::now() + scaled(TIMEOUT);
+        while Instant::now() < deadline {
             let both = in_one_round_trip(hosts, &self.host, |ask| {
                 (ask(metrics.clone()), ask(unit.clone()))
             });

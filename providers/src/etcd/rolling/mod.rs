@@ -3,6 +3,8 @@
 //!
 //! Before a member stops, the state records its *incarnation*: the boot ID of its host, or the ID
 //! of its process. Another incarnation proves the restart, also to a run that resumes this one.
+//! Health alone does not: a member stays healthy for a moment after `systemctl reboot`, so the next
+//! host would go down too.
 
 mod plan;
 mod preflight;
@@ -62,9 +64,11 @@ impl Plan {
         registry: &Registry,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), E> {
-        let (world, state) = (runner.world, runner.state.state());
+        let world = runner.world;
+        let state = runner.state.state();
         // A reboot clears the lock in /run. The transport takes it again when it reconnects.
-        let hosts: Vec<Host> = Vec::from_iter(BTreeSet::from_iter(state.hosts(registry)));
+        let hosts: BTreeSet<Host> = state.hosts(registry).collect();
+        let hosts: Vec<Host> = hosts.into_iter().collect();
         world.lock(&hosts, runner.state.holder()).await.map_err(Halt::World)?;
         let probe = || plan::probe_members(world, state, registry);
         check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
@@ -131,7 +135,8 @@ async fn reboot(
 ) -> Result<(), Halt> {
     match runner.in_order(&[command], Stop::Finish, &mut report).await {
         // A reboot may close the connection before the result arrives. So does a failure of SSH,
-        // after which the host may never reboot.
+        // after which the host may never reboot. The command is not sent again, because the quorum
+        // check is old by then. The run stops, and the next one repeats that check.
         Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {
             turn::require_shutdown(&turn.host, &mut proof);
         }

@@ -44,10 +44,14 @@ type Members = BTreeMap<InstanceAddr, ObservedMember>;
 /// Probes all members in the state.
 pub(super) async fn probe_members(look: &dyn Look, state: &State, registry: &Registry) -> Members {
     let probes = state.objects.iter().map(async |(addr, stored)| {
-        let (membership, object) = (registry.membership(addr)?, stored.value(addr, registry)?);
+        let membership = registry.membership(addr)?;
+        let object = stored.value(addr, registry)?;
         let queries = membership.look(&object).into_iter().map(|ask| ask.query).collect();
         let replies = look.ask(&attrs::host(&object).ok()?, queries).await;
-        let probe = replies.ok().map(|replies| membership.probe_result(addr, &object, &replies).0);
+        let probe = replies.ok().map(|replies| {
+            let (probe, _) = membership.probe_result(addr, &object, &replies);
+            probe
+        });
         let member = ObservedMember {
             existing: Some(object.clone()),
             configured: Some(object),
@@ -91,13 +95,17 @@ pub async fn plan(
     let own = || all.iter().filter(|member| cluster.contains(member.addr));
     let is_named = |name: &Text| request.members.is_empty() || request.members.contains(name);
     let selected: Vec<_> = own().filter(|member| is_named(&member.known.name)).collect();
-    let hosts = Vec::from_iter(BTreeSet::from_iter(state.hosts(registry)));
-    let pending: Vec<_> = selected.iter().copied().filter(|one| !one.is_done(&record)).collect();
+    let hosts: BTreeSet<Host> = state.hosts(registry).collect();
+    let hosts: Vec<Host> = hosts.into_iter().collect();
+    let pending: Vec<_> =
+        selected.iter().copied().filter(|member| !member.is_done(&record)).collect();
     preflight::check_members(look, &hosts, &pending, &request).await?;
 
-    let used = all.iter().map(|one| (one.known.host.clone(), one.known.client_url.clone()));
+    let used =
+        all.iter().map(|member| (member.known.host.clone(), member.known.client_url.clone()));
     let servers = api_servers::find(look, &hosts, &used.collect::<Vec<_>>()).await;
-    let control_planes = servers.iter().filter(|server| !server.is_stopped).map(|s| &s.host);
+    let control_planes =
+        servers.iter().filter(|server| !server.is_stopped).map(|server| &server.host);
     let planner =
         Planner { all: &all, control_planes: control_planes.collect(), request: &request, record };
     let rollout = rollout(&selected)?;
@@ -124,11 +132,17 @@ fn health_check<'a>(
     turns: &[Turn],
 ) -> Result<Vec<Step>, Refusal> {
     let is_last = |name: &Text| turns.last().is_some_and(|turn| turn.member == *name);
-    let others = members.filter(|one| !is_last(&one.known.name)).flat_map(Candidate::listed);
-    others.filter(|one| one.listed.is_serving()).map(|one| one.until_healthy()).collect()
+    let others = members.filter(|member| !is_last(&member.known.name)).flat_map(Candidate::listed);
+    others
+        .filter(|member| member.listed.is_serving())
+        .map(|member| member.until_healthy())
+        .collect()
 }
 
 /// Returns the record of an earlier run if this one resumes it, or else a new record.
+///
+/// A run is resumed only with the same arguments, and for a limited time. Otherwise, the next
+/// month's run would skip the hosts that the failed one had patched.
 fn record(earlier: Option<&Checkpoint>, request: &Request, now: i64) -> Checkpoint {
     let before = request.reboot.as_ref().and_then(|reboot| reboot.before.as_ref());
     let arguments = sha256_hex(serde_json::json!([request.members, before]).to_string().as_bytes());
@@ -144,7 +158,9 @@ async fn candidates<'a>(
     clusters: &'a [ObservedCluster],
     request: &Request,
 ) -> Vec<Candidate<'a>> {
-    let members = clusters.iter().flat_map(|of| of.members.iter().map(move |member| (of, member)));
+    let members = clusters
+        .iter()
+        .flat_map(|cluster| cluster.members.iter().map(move |member| (cluster, member)));
     let candidates = members.map(async |(cluster, (addr, observed))| {
         let known = KnownMember::of(addr, observed.existing.as_ref()?)?;
         let method = Method::of(&known.object, request.reboot.as_ref()).ok()?;
@@ -166,18 +182,20 @@ impl Candidate<'_> {
     }
 
     fn is_done(&self, record: &Checkpoint) -> bool {
-        let both = record.previous.get(&self.known.name).zip(self.incarnation.as_ref());
-        both.is_some_and(|(previous, now)| previous != now)
+        let Some(previous) = record.previous.get(&self.known.name) else { return false };
+        let Some(current) = &self.incarnation else { return false };
+        previous != current
     }
 
     fn listed(&self) -> Result<ListedObject<'_>, Refusal> {
-        let (cluster, object, name) = (self.cluster, &self.known.object, &self.known.name);
+        let cluster = self.cluster;
+        let KnownMember { object, name, .. } = &self.known;
         let unknown = || unknown_status(&format!("{name} cannot be restarted"), cluster);
         cluster.running().ok_or_else(unknown)?;
         let not_listed = || preflight::not_running(name, "not in the member list");
         let listed = self.observed.listed.as_ref().ok_or_else(not_listed)?;
-        let (addr, probe) = (self.addr, self.observed.probe.as_ref());
-        Ok(ListedObject { addr, object, probe, listed, cluster })
+        let probe = self.observed.probe.as_ref();
+        Ok(ListedObject { addr: self.addr, object, probe, listed, cluster })
     }
 }
 
@@ -188,7 +206,7 @@ fn rollout(members: &[&Candidate<'_>]) -> Result<Rollout, Refusal> {
     };
     let changes = members.iter().enumerate().map(change).collect::<Result<_, Refusal>>()?;
     let mut before =
-        members.first().and_then(|one| one.cluster.running()).cloned().unwrap_or_default();
+        members.first().and_then(|member| member.cluster.running()).cloned().unwrap_or_default();
     // Unlike an apply, a restart does not remove members that never started.
     before.members.iter_mut().for_each(|member| member.is_abandoned = false);
     Rollout::of(before.clone(), changes).map_err(|(object, why)| {
@@ -206,13 +224,17 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     fn turn(&self, member: &Candidate<'_>) -> Result<Turn, Refusal> {
-        let (host, reboot) = (&member.known.host, self.request.reboot.as_ref());
+        let host = &member.known.host;
+        let reboot = self.request.reboot.as_ref();
         let is_done = member.is_done(&self.record);
-        let (mut gates, mut data_checks, mut verify) = (Vec::new(), Vec::new(), Vec::new());
+        let mut gates = Vec::new();
+        let mut data_checks = Vec::new();
+        let mut verify = Vec::new();
         let control_plane = self.control_planes.iter().find(|other| other.name == host.name);
-        let all = &self.control_planes;
         // This wait is the longest, so it precedes the quorum checks.
-        gates.extend(control_plane.and_then(|own| restart::until_another_is_ready(own, all)));
+        if let Some(node) = control_plane {
+            gates.extend(restart::until_another_is_ready(node, &self.control_planes));
+        }
         let mut restarts = BTreeMap::new();
         for affected in self.affected(member, is_done)? {
             restarts.insert(affected.addr.clone(), affected.change());
@@ -220,7 +242,7 @@ impl Planner<'_> {
             data_checks.push(affected.verify_data_dir()?);
             verify.push(affected.until_healthy()?);
         }
-        verify.extend(control_plane.map(|own| restart::until_ready(own)));
+        verify.extend(control_plane.map(|node| restart::until_ready(node)));
         let mut prepare = [gates.clone(), data_checks].concat();
         if let Some(command) = reboot.and_then(|reboot| reboot.before.as_ref()) {
             prepare.extend([before_command(host, command)].into_iter().chain(gates));

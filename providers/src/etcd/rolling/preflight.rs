@@ -46,8 +46,9 @@ pub(super) async fn check_members(
     request: &Request,
 ) -> Result<(), Refusal> {
     members.iter().try_for_each(|member| check_running(member))?;
-    let hosts = hosts.iter().filter(|_| request.reboot.is_some());
-    let clients = join_all(hosts.map(|host| look.ask(host, vec![Query::SshClient]))).await;
+    let hosts_to_ask = if request.reboot.is_some() { hosts } else { &[] };
+    let clients =
+        join_all(hosts_to_ask.iter().map(|host| look.ask(host, vec![Query::SshClient]))).await;
     let clients: Vec<Reply> = clients.into_iter().flatten().flatten().collect();
     for member in members {
         let unit = systemd::unit_of(&member.known.object);
@@ -75,6 +76,9 @@ pub(super) async fn check_members(
 }
 
 /// Returns true if one of the addresses in a host's facts is among `clients`.
+///
+/// The source address of the SSH connections identifies a bastion. Reading `ProxyJump` instead
+/// would miss `ProxyCommand`, and a bastion that is known by its public address.
 fn is_among(clients: &[Reply], facts: &Reply) -> bool {
     let Reply::Value(facts) = facts else { return false };
     let mut addresses = facts.attr("addresses").into_iter().flat_map(Value::parts);
@@ -98,7 +102,8 @@ fn check_not_needed(
     Err(refused("Host cannot be rebooted", &why, help))
 }
 
-/// Refuses a member without a process. Only a plan can tell whether starting it is safe.
+/// Refuses a member without a process. Only a plan can tell whether starting it is safe, because
+/// its data may be missing or predate a restore.
 pub(super) fn check_running(member: &Candidate<'_>) -> Result<(), Refusal> {
     let condition = match (&member.observed.probe, &member.incarnation) {
         (Some(ProbeResult::Responding(_) | ProbeResult::QueryFailed { .. }), Some(_)) => {
@@ -117,7 +122,8 @@ pub(super) fn not_running(name: &str, condition: &str) -> Refusal {
 }
 
 pub(super) fn shared_host(member: &Candidate<'_>, other: &Candidate<'_>) -> Refusal {
-    let (member, other) = (&member.known.name, &other.known.name);
+    let member = &member.known.name;
+    let other = &other.known.name;
     let why = format!("{member} and {other} run on the same machine and would stop together");
     refused("Host cannot be rebooted", &why, "Move one of these members to another host.")
 }

@@ -60,8 +60,11 @@ pub struct Turn {
 impl Turn {
     /// Returns the steps for approval. `PID` stands for the process ID at the time of the turn.
     pub fn steps(&self) -> Vec<Step> {
+        if self.is_done {
+            return self.verify.clone();
+        }
         let restart = self.prepare.iter().cloned().chain(self.method.steps(&self.host, "PID"));
-        restart.filter(|_| !self.is_done).chain(self.verify.clone()).collect()
+        restart.chain(self.verify.clone()).collect()
     }
 }
 
@@ -72,12 +75,14 @@ pub(super) enum Method {
     Reboot(Duration),
     /// systemd restarts this unit. Without a unit, the process is terminated and the kubelet starts
     /// it again: unlike moving the manifest, this leaves nothing to undo after an interruption.
+    /// An annotation would restart it too, but the next plan would see that as drift.
     Process { unit: Option<String>, data_dir: String },
 }
 
 impl Method {
     pub fn of(object: &Value, reboot: Option<&Reboot>) -> Result<Method, Refusal> {
-        let (unit, data_dir) = (systemd::unit_of(object), member::data_dir(object)?);
+        let unit = systemd::unit_of(object);
+        let data_dir = member::data_dir(object)?;
         let process = Method::Process { unit: unit.map(str::to_owned), data_dir };
         Ok(reboot.map_or(process, |reboot| Method::Reboot(reboot.timeout)))
     }
@@ -110,7 +115,8 @@ impl Method {
             Method::Reboot(limit) => (format!("{host} is back with a new boot ID"), *limit),
             Method::Process { .. } => ("a new etcd process runs".to_owned(), PROCESS_TIMEOUT),
         };
-        let (condition, asks) = (json!({ ENDED: previous }), vec![steps::ask(host, self.query())]);
+        let condition = json!({ ENDED: previous });
+        let asks = vec![steps::ask(host, self.query())];
         [restart, Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })]
     }
 }
@@ -176,9 +182,9 @@ impl ListedObject<'_> {
 
     /// Returns the quorum check and the leadership transfer.
     pub fn gate(&self) -> Result<Vec<Step>, Refusal> {
-        let (on, at) = (self.queries()?, ClusterAtTurn::of(self.cluster, None));
-        let steps = at.map(|at| before_restart(&self.change(), self.listed, &on, &at, Vec::new()));
-        Ok(steps.unwrap_or_default())
+        let probe = self.queries()?;
+        let Some(cluster) = ClusterAtTurn::of(self.cluster, None) else { return Ok(Vec::new()) };
+        Ok(before_restart(&self.change(), self.listed, &probe, &cluster, Vec::new()))
     }
 
     pub fn verify_data_dir(&self) -> Result<Step, Refusal> {
@@ -202,9 +208,10 @@ impl ListedObject<'_> {
 
     /// Builds the health queries without the member's settings, which may be sealed in the state.
     fn queries(&self) -> Result<Probe, Refusal> {
-        let (object, host) = (self.object, attrs::host(self.object)?);
-        let (credentials, client_url) =
-            (probe::credentials(object), probe::client_url(object).unwrap_or_default());
+        let object = self.object;
+        let host = attrs::host(object)?;
+        let credentials = probe::credentials(object);
+        let client_url = probe::client_url(object).unwrap_or_default();
         let as_peer = match probe::peer_credentials(object) {
             Some(peer) => peer.ask(&host, Call::PeerProbe, &self.listed.peer_url),
             None => credentials.ask(&host, Call::Status, &client_url),
@@ -213,10 +220,11 @@ impl ListedObject<'_> {
             Some(name) => Query::Unit { name: name.to_owned() },
             None => data_dir::lock(&member::data_dir(object)?),
         };
-        let (name, log) = (self.listed.name.to_string(), runner::of(object).log(object)?);
+        let name = self.listed.name.to_string();
+        let log = runner::of(object).log(object)?;
         let health_url = Lifecycle::of(object).health_url();
-        let (data_dir, peers) =
-            (member::data_dir(object)?, serving_peers(Some(self.cluster), &name));
+        let data_dir = member::data_dir(object)?;
+        let peers = serving_peers(Some(self.cluster), &name);
         Ok(Probe {
             name,
             client_url,

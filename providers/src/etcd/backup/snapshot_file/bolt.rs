@@ -104,7 +104,8 @@ impl<F: ReadAt> Database<F> {
         let mut page = bucket.0;
         'levels: for _ in 0..MAX_DEPTH {
             let header: [u8; HEADER_LEN as usize] = self.read(page)?;
-            let (kind, count) = (u16_at(&header, 8), u16_at(&header, 10));
+            let kind = u16_at(&header, 8);
+            let count = u16_at(&header, 10);
             for index in (1..=u64::from(count)).rev() {
                 let entry = self.entry(page.saturating_add(index * HEADER_LEN), kind)?;
                 if *entry.key <= *key {
@@ -127,12 +128,14 @@ impl<F: ReadAt> Database<F> {
         limit: usize,
         mut visit: impl FnMut(&[u8]),
     ) -> io::Result<()> {
-        let (mut pages, mut value) = (vec![bucket.0], Vec::new());
+        let mut pages = vec![bucket.0];
+        let mut value = Vec::new();
         // Cycles between pages exhaust the number of elements that the file has room for.
         let mut budget = self.size / HEADER_LEN;
         while let Some(page) = pages.pop() {
             let header: [u8; HEADER_LEN as usize] = self.read(page)?;
-            let (kind, count) = (u16_at(&header, 8), u64::from(u16_at(&header, 10)));
+            let kind = u16_at(&header, 8);
+            let count = u64::from(u16_at(&header, 10));
             budget = budget.checked_sub(count).ok_or_else(corrupt)?;
             let entry = |index| self.entry(page.saturating_add(index * HEADER_LEN), kind);
             let entries = (1..=count).map(entry).collect::<io::Result<Vec<Entry>>>()?;

@@ -1,4 +1,5 @@
 //! Inspects snapshots on a host, by fetching only the few pages that lead to their revisions.
+//! `etcdutl snapshot status` would read the whole file, and is missing on many hosts.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, Read as _, Write as _};
@@ -32,8 +33,8 @@ pub async fn revisions(hosts: &Hosts, host: &Host, paths: &[String]) -> Vec<Opti
 /// A file without a checksum is not hashed either, because the cluster is down while a survivor's
 /// database is inspected. Its `sha256` then covers only its size and revision.
 pub async fn inspect(hosts: &Hosts, host: &Host, path: &str) -> Option<Snapshot> {
-    let details = |of: &Database<RemoteFile<'_>>| {
-        Some((super::revision(of).ok()?, super::version(of).ok()?, of.size))
+    let details = |database: &Database<RemoteFile<'_>>| {
+        Some((super::revision(database).ok()?, super::version(database).ok()?, database.size))
     };
     let (revision, version, used) =
         read(hosts, host, &[path.to_owned()], details).await.pop()??;
@@ -69,13 +70,18 @@ async fn read<T>(
 ) -> Vec<Option<T>> {
     let child = hosts.spawn(host, SCRIPT, [Stdio::piped(), Stdio::null()]).await;
     let Ok(child) = child.map(RefCell::new) else { return Vec::new() };
-    let one = |path: &String| {
+    let read_file = |path: &String| {
+        // Each request to the script is one line.
+        if path.contains('\n') {
+            return None;
+        }
         let file = RemoteFile { child: &child, path, cached: RefCell::default() };
-        read(&Database::open(Some(file).filter(|_| !path.contains('\n'))?).ok()??)
+        read(&Database::open(file).ok()??)
     };
-    let results = paths.iter().map(one).collect();
+    let results = paths.iter().map(read_file).collect();
     // The script exits at the end of its input.
-    let _ = child.into_inner().0.wait();
+    let (mut process, _output) = child.into_inner();
+    let _ = process.wait();
     results
 }
 
@@ -88,7 +94,8 @@ struct RemoteFile<'a> {
 
 impl RemoteFile<'_> {
     fn fetch(&self, block: u64) -> Option<Vec<u8>> {
-        let ((child, output), mut line) = (&mut *self.child.borrow_mut(), String::new());
+        let (child, output) = &mut *self.child.borrow_mut();
+        let mut line = String::new();
         child.stdin.as_mut()?.write_all(format!("{block} {}\n", self.path).as_bytes()).ok()?;
         output.take(2 * BLOCK_SIZE).read_line(&mut line).ok()?;
         BASE64_STANDARD.decode(line.trim_end()).ok()
@@ -98,11 +105,13 @@ impl RemoteFile<'_> {
 impl ReadAt for RemoteFile<'_> {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         for (index, byte) in (0..).zip(buffer) {
-            let at = offset.saturating_add(index);
-            let (mut cached, block) = (self.cached.borrow_mut(), at / BLOCK_SIZE);
+            let position = offset.saturating_add(index);
+            let block = position / BLOCK_SIZE;
+            let mut cached = self.cached.borrow_mut();
             cached.take_if(|(number, _)| *number != block);
             let fetch = || (block, self.fetch(block).unwrap_or_default());
-            let found = cached.get_or_insert_with(fetch).1.get((at % BLOCK_SIZE) as usize);
+            let (_, content) = cached.get_or_insert_with(fetch);
+            let found = content.get((position % BLOCK_SIZE) as usize);
             *byte = *found.ok_or(io::ErrorKind::UnexpectedEof)?;
         }
         Ok(())

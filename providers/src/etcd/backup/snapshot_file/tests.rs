@@ -122,7 +122,8 @@ async fn snapshots_are_inspected_on_a_host() {
         paths.push(dir.path().join(name).display().to_string());
     }
     let connection = r#"{"name":"h","transport":"local"}"#.into();
-    let (hosts, host) = (crate::transport::Hosts::default(), Host { name: "h".into(), connection });
+    let hosts = crate::transport::Hosts::default();
+    let host = Host { name: "h".into(), connection };
     assert_eq!(remote::revisions(&hosts, &host, &paths).await, [None, None, None, Some(152)]);
     let local = Snapshot::read(paths[3].as_ref()).unwrap();
     let expected = Snapshot { host: Some(host.clone()), ..local };
@@ -149,5 +150,5 @@ fn only_current_values_name_encryption_keys() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, include_bytes!("testdata/encrypted.db")).unwrap();
     let keys = Snapshot::read(file.path()).unwrap().encryption_keys().unwrap();
-    assert_eq!(Vec::from_iter(keys), ["aescbc:current", "kms:vault"]);
+    assert_eq!(keys.into_iter().collect::<Vec<_>>(), ["aescbc:current", "kms:vault"]);
 }
