@@ -1,7 +1,8 @@
 //! What a plan assumes about a cluster, and whether that still holds.
 //!
 //! A plan depends on the condition of each member, on its identity and version, and on the member
-//! list. It does not depend on the leader or on the revision.
+//! list. It does not depend on the leader or on the revision: both change in normal operation,
+//! and neither affects the plan's safety.
 
 use std::collections::BTreeSet;
 
@@ -9,16 +10,24 @@ use super::{MemberView, ProbeResult, ViewedMember};
 
 /// Describes how a member differs from the probe result that a plan was made from. Returns `None`
 /// if the plan's assumptions about the member still hold.
-pub fn change_since(planned: &ProbeResult, now: Option<&ProbeResult>) -> Option<String> {
-    let (before, after) = (planned.condition(), now.map_or("unreachable", ProbeResult::condition));
-    if before != after {
-        return Some(format!("was {before} and is now {after}"));
+pub fn change_since(planned: &ProbeResult, current: Option<&ProbeResult>) -> Option<String> {
+    let planned_condition = planned.condition();
+    let Some(current) = current else {
+        return Some(format!("was {planned_condition} and is now unreachable"));
+    };
+    let current_condition = current.condition();
+    if planned_condition != current_condition {
+        return Some(format!("was {planned_condition} and is now {current_condition}"));
     }
-    match (planned, now?) {
+    match (planned, current) {
         (ProbeResult::Responding(before), ProbeResult::Responding(after)) => {
             identity_change(before, after)
         }
-        (ProbeResult::Down(before), ProbeResult::Down(after @ Some(_))) if before != after => {
+        // IDs that can no longer be read are unknown, which does not show that they have changed.
+        (ProbeResult::Down(_), ProbeResult::Down(None)) => None,
+        (ProbeResult::Down(ids_before), ProbeResult::Down(ids_after))
+            if ids_before != ids_after =>
+        {
             Some("is still down, but now has the data of another member or cluster".to_owned())
         }
         _ => None,
@@ -53,21 +62,25 @@ impl ProbeResult {
     }
 }
 
+/// Describes the first difference in who a member is, what it runs, or which members it lists.
 fn identity_change(before: &MemberView, after: &MemberView) -> Option<String> {
-    let facts = |view: &MemberView| {
-        [
-            ("cluster ID", view.cluster_id.to_string()),
-            ("member ID", view.member_id.to_string()),
-            ("version", view.version.to_string()),
-            ("member list", member_list(view)),
-        ]
-    };
-    let mut pairs = facts(before).into_iter().zip(facts(after));
-    let ((fact, before), (_, after)) = pairs.find(|(before, after)| before != after)?;
-    Some(format!("had the {fact} {before} and now has {after}"))
+    let facts = [
+        ("cluster ID", before.cluster_id.to_string(), after.cluster_id.to_string()),
+        ("member ID", before.member_id.to_string(), after.member_id.to_string()),
+        ("version", before.version.to_string(), after.version.to_string()),
+        ("member list", member_list(before), member_list(after)),
+    ];
+    for (fact, planned, current) in facts {
+        if planned != current {
+            return Some(format!("had the {fact} {planned} and now has {current}"));
+        }
+    }
+    None
 }
 
+/// Formats a member list in sorted order, so that another order does not count as a change.
 fn member_list(view: &MemberView) -> String {
-    let entries: BTreeSet<String> = view.members.iter().map(ViewedMember::describe).collect();
-    format!("[{}]", Vec::from_iter(entries).join(", "))
+    let sorted: BTreeSet<String> = view.members.iter().map(ViewedMember::describe).collect();
+    let entries: Vec<String> = sorted.into_iter().collect();
+    format!("[{}]", entries.join(", "))
 }

@@ -3,6 +3,10 @@
 //!
 //! Planning passes every member change through [`Cluster::after`], so the displayed plan is known
 //! to preserve quorum. Apply probes the cluster again before each change and repeats the check.
+//!
+//! Its input is what the cluster reports, not the state or the configuration. The check is not in
+//! the resource types, because none of them sees the whole cluster. It is not in the verifier,
+//! because it also orders the rollout and gates the apply.
 
 mod assumptions;
 mod ids;
@@ -75,7 +79,7 @@ pub struct Member {
 
 impl Member {
     /// Returns true if clients can use the member. With an expired certificate, a member can be
-    /// healthy and still reject all clients.
+    /// up and still reject all clients.
     pub fn is_serving(&self) -> bool {
         self.has_leader && self.is_responding
     }
@@ -112,15 +116,20 @@ pub struct MemberChange {
 impl MemberChange {
     /// Returns a change that requires quorum.
     pub fn new(kind: MemberChangeKind, member: &str, peer_url: &str) -> MemberChange {
-        let (member, peer_url) = (member.into(), peer_url.into());
-        MemberChange { kind, member, peer_url, is_recovery: false, is_learner: false }
+        MemberChange {
+            kind,
+            member: member.into(),
+            peer_url: peer_url.into(),
+            is_recovery: false,
+            is_learner: false,
+        }
     }
 }
 
 /// Why a member change would endanger the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsafeChange {
-    /// Too few voting members would remain healthy for quorum.
+    /// Too few voting members would remain up for quorum.
     #[error(
         "without {member}, {left} of {voters} voting members would be up, but quorum requires \
          {quorum}{}",
@@ -133,7 +142,7 @@ pub enum UnsafeChange {
         left: usize,
         /// The total number of voters after the change.
         voters: usize,
-        /// The number of healthy voters required for quorum.
+        /// The number of voters that must be up for quorum.
         quorum: usize,
         /// The members that are down already.
         down: Vec<Text>,
@@ -152,9 +161,9 @@ pub enum UnsafeChange {
         /// The members that are down.
         down: Vec<Text>,
     },
-    /// A member can join only if all other members are healthy.
+    /// A member can join only if all other voters are up.
     #[error("{member} can join only when all other members are up{}", down_suffix(.down))]
-    UnhealthyMembers {
+    OthersDown {
         /// The member that would join.
         member: Text,
         /// The members that are down.
@@ -193,7 +202,7 @@ impl UnsafeChange {
         match self {
             UnsafeChange::NoQuorum { down, .. }
             | UnsafeChange::QuorumLost { down, .. }
-            | UnsafeChange::UnhealthyMembers { down, .. } => down,
+            | UnsafeChange::OthersDown { down, .. } => down,
             UnsafeChange::NoApi
             | UnsafeChange::LastMember { .. }
             | UnsafeChange::NotListed { .. }
@@ -204,8 +213,8 @@ impl UnsafeChange {
     /// Returns the machine-readable next step that unblocks the change, if there is one.
     pub fn next_step(&self, cluster: &Cluster) -> Option<NextStep> {
         match self {
-            UnsafeChange::NoQuorum { .. } | UnsafeChange::UnhealthyMembers { .. }
-                if cluster.voters_up() < cluster.quorum() =>
+            UnsafeChange::NoQuorum { .. } | UnsafeChange::OthersDown { .. }
+                if cluster.lacks_quorum() =>
             {
                 Some(NextStep::Restore)
             }
@@ -219,13 +228,13 @@ impl UnsafeChange {
     pub fn remediation(&self, cluster: &Cluster) -> &'static str {
         match self {
             // Without quorum, no configuration change can add or remove a member.
-            UnsafeChange::NoQuorum { .. } | UnsafeChange::UnhealthyMembers { .. }
-                if cluster.voters_up() < cluster.quorum() =>
+            UnsafeChange::NoQuorum { .. } | UnsafeChange::OthersDown { .. }
+                if cluster.lacks_quorum() =>
             {
                 REGAIN_QUORUM
             }
             UnsafeChange::QuorumLost { .. } => REGAIN_QUORUM,
-            UnsafeChange::NoQuorum { .. } | UnsafeChange::UnhealthyMembers { .. } => {
+            UnsafeChange::NoQuorum { .. } | UnsafeChange::OthersDown { .. } => {
                 "First bring the members that are down back online; starting a member is always \
                  allowed. If a member's host is permanently lost, remove it from the configuration."
             }
@@ -257,8 +266,8 @@ const REGAIN_QUORUM: &str = "The cluster has lost quorum. Bring the members that
 fn down_suffix(down: &[Text]) -> String {
     match down {
         [] => String::new(),
-        [one] => format!("; {one} is down"),
-        many => format!("; {} are down", many.join(", ")),
+        [name] => format!("; {name} is down"),
+        names => format!("; {} are down", names.join(", ")),
     }
 }
 
@@ -268,7 +277,7 @@ impl Cluster {
         self.members.iter().filter(|member| member.is_voter).count()
     }
 
-    /// Returns the number of healthy voting members required for quorum.
+    /// Returns the number of voting members that must be up for quorum.
     pub fn quorum(&self) -> usize {
         majority(self.voters())
     }
@@ -296,8 +305,9 @@ impl Cluster {
     /// Returns true if the cluster loses quorum while a member is down. This is unavoidable with
     /// one or two voters.
     pub fn loses_quorum_without(&self, name: &str) -> bool {
-        let counts = self.find(name).is_some_and(|member| member.is_voter && member.has_leader);
-        counts && self.voters_up() - 1 < self.quorum()
+        let Some(member) = self.find(name) else { return false };
+        let counts_toward_quorum = member.is_voter && member.has_leader;
+        counts_toward_quorum && self.voters_up() - 1 < self.quorum()
     }
 
     /// Returns the cluster as it will be after a member change.
@@ -305,108 +315,163 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster would lose quorum or the change could not complete.
     pub fn after(&self, change: &MemberChange) -> Result<Cluster, UnsafeChange> {
-        let named = self.members.iter().filter(|member| member.name == change.member);
-        if named.clone().count() > 1 {
-            let entries = named.map(|one| format!("{} at {}", one.id, one.peer_url)).collect();
-            return Err(UnsafeChange::AmbiguousName { member: change.member.clone(), entries });
-        }
+        self.require_unambiguous_name(&change.member)?;
         match change.kind {
-            MemberChangeKind::Join | MemberChangeKind::Leave if self.id.is_empty() => {
-                Err(UnsafeChange::NoApi)
-            }
-            MemberChangeKind::Join
-                if self.unhealthy_voters_except(&change.member).next().is_some() =>
-            {
-                let (member, down) = (change.member.clone(), self.down_except(&change.member));
-                Err(UnsafeChange::UnhealthyMembers { member, down })
-            }
-            MemberChangeKind::Join => Ok(self.with_healthy(change)),
+            MemberChangeKind::Join => self.after_join(change),
             MemberChangeKind::Restart => self.after_restart(change),
             MemberChangeKind::Leave => self.after_leave(change),
         }
     }
 
+    /// Refuses a name that several members have, because the change could hit the wrong one.
+    ///
+    /// Steps do not use IDs instead: a joining member has none when it is planned, and an operator
+    /// must repair such a cluster anyway.
+    fn require_unambiguous_name(&self, name: &Text) -> Result<(), UnsafeChange> {
+        let namesakes = self.members.iter().filter(|member| member.name == *name);
+        let entries: Vec<String> =
+            namesakes.map(|member| format!("{} at {}", member.id, member.peer_url)).collect();
+        if entries.len() > 1 {
+            return Err(UnsafeChange::AmbiguousName { member: name.clone(), entries });
+        }
+        Ok(())
+    }
+
+    fn require_membership_api(&self) -> Result<(), UnsafeChange> {
+        let is_on_simulated_hosts = self.id.is_empty();
+        if is_on_simulated_hosts {
+            return Err(UnsafeChange::NoApi);
+        }
+        Ok(())
+    }
+
+    fn after_join(&self, change: &MemberChange) -> Result<Cluster, UnsafeChange> {
+        self.require_membership_api()?;
+        // etcd adds no member while a voter is down.
+        if !self.other_voters_are_up(&change.member) {
+            return Err(UnsafeChange::OthersDown {
+                member: change.member.clone(),
+                down: self.down_except(&change.member),
+            });
+        }
+        Ok(self.with_member_up(change))
+    }
+
     fn after_restart(&self, change: &MemberChange) -> Result<Cluster, UnsafeChange> {
-        let Some(member) = self.find(&change.member) else {
+        let name = &change.member;
+        let Some(member) = self.find(name) else {
             let listed = self.members.iter().map(|member| member.name.clone()).collect();
-            return Err(UnsafeChange::NotListed { member: change.member.clone(), listed });
+            return Err(UnsafeChange::NotListed { member: name.clone(), listed });
         };
-        if member.is_responding && self.voters_up() < self.quorum() && !change.is_recovery {
-            let up =
-                if self.has_responding_quorum() { self.voters_up() } else { self.responding() };
-            let (voters, down) = (self.voters(), self.down_except(&change.member));
-            return Err(UnsafeChange::QuorumLost { up, voters, down });
+        // Without quorum, the cluster needs every member that still runs. Stopping one can only do
+        // harm, unless the change may help it to reconnect. A member that is down can always start.
+        let stops_survivor = self.lacks_quorum() && member.is_responding;
+        if stops_survivor && !change.is_recovery {
+            return Err(self.quorum_lost(name));
         }
-        let unavoidable =
-            self.voters() <= 2 && self.unhealthy_voters_except(&change.member).next().is_none();
-        if member.has_leader && self.loses_quorum_without(&change.member) && !unavoidable {
-            return Err(self.no_quorum(&change.member, self.voters_up() - 1, self.voters()));
+        // One or two voters lose quorum in any restart, so refusing would forbid every change.
+        let is_pause_unavoidable = self.voters() <= 2 && self.other_voters_are_up(name);
+        if self.loses_quorum_without(name) && !is_pause_unavoidable {
+            return Err(self.no_quorum(name, self.voters_up() - 1, self.voters()));
         }
-        Ok(self.with_healthy(change))
+        Ok(self.with_member_up(change))
     }
 
     fn after_leave(&self, change: &MemberChange) -> Result<Cluster, UnsafeChange> {
-        let mut rest = self.clone();
-        rest.members.retain(|member| member.name != change.member);
-        let is_voter = self.find(&change.member).is_some_and(|member| member.is_voter);
+        self.require_membership_api()?;
+        let name = &change.member;
+        let mut remaining = self.clone();
+        remaining.members.retain(|member| member.name != *name);
+        // Quorum does not depend on a learner, or on a member that has left already.
+        let is_voter = self.find(name).is_some_and(|member| member.is_voter);
         if !is_voter {
-            return Ok(rest);
+            return Ok(remaining);
         }
-        if rest.voters() == 0 {
-            return Err(UnsafeChange::LastMember { member: change.member.clone() });
+        if remaining.voters() == 0 {
+            return Err(UnsafeChange::LastMember { member: name.clone() });
         }
         // The removal needs quorum to commit, and the remaining members need quorum afterwards.
-        if self.voters_up() < self.quorum() || rest.voters_up() < rest.quorum() {
-            return Err(self.no_quorum(&change.member, rest.voters_up(), rest.voters()));
+        if self.lacks_quorum() || remaining.lacks_quorum() {
+            return Err(self.no_quorum(name, remaining.voters_up(), remaining.voters()));
         }
-        Ok(rest)
+        Ok(remaining)
     }
 
     fn no_quorum(&self, member: &Text, left: usize, voters: usize) -> UnsafeChange {
-        let (quorum, down) = (majority(voters), self.down_except(member));
-        UnsafeChange::NoQuorum { member: member.clone(), left, voters, quorum, down }
+        UnsafeChange::NoQuorum {
+            member: member.clone(),
+            left,
+            voters,
+            quorum: majority(voters),
+            down: self.down_except(member),
+        }
     }
 
-    fn unhealthy_voters_except(&self, name: &str) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(move |m| m.is_voter && !m.has_leader && &*m.name != name)
+    fn quorum_lost(&self, member: &Text) -> UnsafeChange {
+        // Survivors have no leader, so the message counts those that respond. If they are a quorum
+        // and still have elected none, that count would suggest that nothing is missing.
+        let up =
+            if self.has_responding_quorum() { self.voters_up() } else { self.voters_responding() };
+        UnsafeChange::QuorumLost { up, voters: self.voters(), down: self.down_except(member) }
+    }
+
+    fn lacks_quorum(&self) -> bool {
+        self.voters_up() < self.quorum()
+    }
+
+    fn voters_except(&self, name: &str) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(move |member| member.is_voter && &*member.name != name)
+    }
+
+    fn other_voters_are_up(&self, name: &str) -> bool {
+        self.voters_except(name).all(|voter| voter.has_leader)
     }
 
     /// Returns the voters, other than `name`, that must be started. Omits voters that respond but
     /// have no leader, because they are only waiting for quorum.
     fn down_except(&self, name: &str) -> Vec<Text> {
-        let down = self.unhealthy_voters_except(name).filter(|member| !member.is_responding);
-        down.map(|member| member.name.clone()).collect()
+        self.voters_except(name)
+            .filter(|voter| !voter.has_leader && !voter.is_responding)
+            .map(|voter| voter.name.clone())
+            .collect()
     }
 
     /// Returns true if a quorum of voting members responds, even if they have no leader yet.
     fn has_responding_quorum(&self) -> bool {
-        self.responding() >= self.quorum()
+        self.voters_responding() >= self.quorum()
     }
 
-    fn responding(&self) -> usize {
+    fn voters_responding(&self) -> usize {
         self.members.iter().filter(|member| member.is_voter && member.is_responding).count()
     }
 
-    fn with_healthy(&self, change: &MemberChange) -> Cluster {
+    /// Predicts the cluster once a member has successfully joined or restarted, so that the next
+    /// change can be checked against it.
+    fn with_member_up(&self, change: &MemberChange) -> Cluster {
+        let member_before = self.find(&change.member).cloned().unwrap_or_default();
         let mut after = self.clone();
         after.members.retain(|member| member.name != change.member);
-        let known = self.find(&change.member).cloned().unwrap_or_default();
+        let is_promoted = change.kind == MemberChangeKind::Join && !change.is_learner;
+        // Leadership is transferred to another voter, if any, before a member stops.
+        let has_other_voters = after.voters() > 0;
         after.members.push(Member {
             name: change.member.clone(),
             peer_url: change.peer_url.clone(),
-            is_voter: known.is_voter || change.kind == MemberChangeKind::Join && !change.is_learner,
+            is_voter: member_before.is_voter || is_promoted,
             is_responding: true,
             is_healthy: true,
             has_leader: true,
-            // Leadership is transferred to another voter, if any, before a member stops.
-            is_leader: known.is_leader && after.voters() == 0,
+            is_leader: member_before.is_leader && !has_other_voters,
             is_abandoned: false,
-            ..known
+            ..member_before
         });
-        after.members.sort_by(|a, b| a.name.cmp(&b.name));
-        if !self.has_responding_quorum() && after.has_responding_quorum() {
+        after.members.sort_by(|left, right| left.name.cmp(&right.name));
+        let regains_quorum = !self.has_responding_quorum() && after.has_responding_quorum();
+        if regains_quorum {
             // Members that were waiting for quorum now have a leader.
-            after.members.iter_mut().for_each(|member| member.has_leader |= member.is_responding);
+            for member in &mut after.members {
+                member.has_leader |= member.is_responding;
+            }
         }
         after
     }

@@ -1,6 +1,6 @@
 //! Derives the condition of a cluster from the probe results of its members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -192,8 +192,11 @@ impl ViewedMember {
     /// Returns true if both entries describe the same member. A member publishes its name only
     /// after its first start, so an empty name matches any name.
     fn agrees_with(&self, other: &ViewedMember) -> bool {
-        (&self.id, &self.peer_url, self.is_voter) == (&other.id, &other.peer_url, other.is_voter)
-            && (self.name == other.name || self.name.is_empty() || other.name.is_empty())
+        let names_agree = self.name == other.name || self.name.is_empty() || other.name.is_empty();
+        self.id == other.id
+            && self.peer_url == other.peer_url
+            && self.is_voter == other.is_voter
+            && names_agree
     }
 }
 
@@ -290,28 +293,34 @@ pub enum ClusterCondition {
 }
 
 impl ObservedCluster {
+    /// Derives the condition of a cluster. If it runs, links each object to its listed member.
     pub(super) fn of(
         mut members: BTreeMap<InstanceAddr, ObservedMember>,
         membership: &MembershipOf<'_>,
     ) -> ObservedCluster {
-        let identified = members.iter_mut().filter_map(|(addr, member)| {
-            Some((MemberIdentity::of(member, membership(addr)?)?, member))
-        });
-        let mut identified: Vec<_> = identified.collect();
-        // The cluster does not wait for a member that never started and is being removed.
-        let awaited = identified.iter().filter(|(_, member)| {
-            member.configured.is_some() || member.probe != Some(ProbeResult::NoData)
-        });
-        let reports = awaited.map(|(identity, member)| MemberReport {
-            identity: identity.clone(),
-            probe: member.probe.clone(),
-        });
-        let mut condition = ClusterCondition::of(&reports.collect::<Vec<_>>());
+        let mut identified = Vec::new();
+        let mut reports = Vec::new();
+        for (addr, member) in &mut members {
+            let Some(membership) = membership(addr) else { continue };
+            let Some(identity) = MemberIdentity::of(member, membership) else { continue };
+            // The cluster does not wait for a member that never started and is being removed.
+            let is_removed_without_data =
+                member.configured.is_none() && member.probe == Some(ProbeResult::NoData);
+            if !is_removed_without_data {
+                reports
+                    .push(MemberReport { identity: identity.clone(), probe: member.probe.clone() });
+            }
+            identified.push((identity, member));
+        }
+        let mut condition = ClusterCondition::of(&reports);
         if let ClusterCondition::Running(cluster) = &mut condition {
             let entries: Vec<ListEntry<'_>> = cluster.members.iter().map(Into::into).collect();
-            let owners = match_members(identified.iter().map(|one| &one.0), &cluster.id, &entries);
-            for (entry, owner) in cluster.members.iter().zip(owners) {
-                owner.into_iter().for_each(|at| identified[at].1.listed = Some(entry.clone()));
+            let identities = identified.iter().map(|(identity, _)| identity);
+            let owners = match_members(identities, &cluster.id, &entries);
+            for (listed, owner) in cluster.members.iter().zip(owners) {
+                let Some(owner) = owner else { continue };
+                let (_, object) = &mut identified[owner];
+                object.listed = Some(listed.clone());
             }
             mark_dropped_initial_members(cluster, &members, membership);
         }
@@ -320,7 +329,8 @@ impl ObservedCluster {
 
     /// Returns true if a member is an object in the state or the configuration.
     pub fn is_managed(&self, member: &Member) -> bool {
-        self.members.values().filter_map(|own| own.listed.as_ref()).any(|own| own.id == member.id)
+        let mut managed = self.members.values().filter_map(|object| object.listed.as_ref());
+        managed.any(|listed| listed.id == member.id)
     }
 
     /// Returns true if no client can have written anything yet, so members can safely be recreated.
@@ -340,42 +350,76 @@ impl ObservedCluster {
     }
 }
 
+/// A member that responded, with the name of its object.
+struct Response<'a> {
+    name: &'a Text,
+    view: &'a MemberView,
+}
+
 impl ClusterCondition {
     /// Derives the condition of a cluster from its members' probe results.
+    ///
+    /// A slow member is not treated as down. A member that is down refuses connections, whereas a
+    /// slow one still votes. Restarting slow members at once would restart all members of an
+    /// overloaded cluster together.
     pub fn of(reports: &[MemberReport]) -> ClusterCondition {
-        let views: Vec<(&MemberReport, &MemberView)> = (reports.iter())
-            .filter_map(|report| Some((report, report.probe.as_ref()?.view()?)))
-            .collect();
-        if let Some(split) = split(&views).or_else(|| member_list_mismatch(&views)) {
+        let responses: Vec<Response<'_>> = reports.iter().filter_map(response).collect();
+        if let Some(split) = split_brain(&responses) {
             return split;
         }
-        let has_leader = views.iter().any(|(_, view)| view.is_up_to_date() && view.is_voter());
-        if let Some(failure) = reports.iter().find_map(query_failure).filter(|_| !has_leader) {
-            // The members may elect a leader as soon as their certificates are renewed, so none
-            // counts as down until then.
+        if let Some(mismatch) = member_list_mismatch(&responses) {
+            return mismatch;
+        }
+        // The members may elect a leader as soon as their certificates are renewed, so none counts
+        // as down until then.
+        let voter_has_leader =
+            responses.iter().any(|Response { view, .. }| view.is_up_to_date() && view.is_voter());
+        if !voter_has_leader && let Some(failure) = reports.iter().find_map(query_failure) {
             return failure;
         }
-        if let Some(condition) = from_views(reports, &views).or_else(|| simulated(reports)) {
-            return condition;
+        if let Some(list) = best_member_list(&responses) {
+            return from_member_list(list, reports, &responses);
         }
-        let names_with = |test: fn(&Option<ProbeResult>) -> bool| -> Vec<Text> {
-            let matching = reports.iter().filter(|report| test(&report.probe));
-            matching.map(|report| report.identity.name.clone()).collect()
-        };
-        let down = names_with(|probe| {
+        if let Some(cluster) = simulated_cluster(reports) {
+            return ClusterCondition::Running(cluster);
+        }
+        without_member_list(reports)
+    }
+}
+
+fn response(report: &MemberReport) -> Option<Response<'_>> {
+    let view = report.probe.as_ref()?.view()?;
+    Some(Response { name: &report.identity.name, view })
+}
+
+/// Derives the condition of a cluster in which no member returned a member list.
+fn without_member_list(reports: &[MemberReport]) -> ClusterCondition {
+    let mut down = Vec::new();
+    let mut unreachable = Vec::new();
+    let mut waiting = Vec::new();
+    for report in reports {
+        let name = report.identity.name.clone();
+        match &report.probe {
+            None => unreachable.push(name),
+            Some(ProbeResult::Down(_) | ProbeResult::Unmounted(_)) => down.push(name),
             // Only a learner responds without a member list.
-            use ProbeResult::{Down, Responding, Unmounted};
-            matches!(probe, Some(Down(_) | Unmounted(_) | Responding(_)))
-        });
-        let unreached = names_with(Option::is_none);
-        let waiting = names_with(|probe| *probe == Some(ProbeResult::WaitingForPeers));
-        // `Bootstrapping` ranks last: down or unreachable members may already have had quorum.
-        match (down.is_empty(), unreached.is_empty(), waiting.is_empty()) {
-            (false, ..) => ClusterCondition::Down(down),
-            (true, false, _) => ClusterCondition::Unknown(unreached),
-            (true, true, false) => ClusterCondition::Bootstrapping(waiting),
-            (true, true, true) => ClusterCondition::NotBootstrapped,
+            Some(ProbeResult::Responding(_)) => down.push(name),
+            Some(ProbeResult::WaitingForPeers) => waiting.push(name),
+            Some(
+                ProbeResult::NoData | ProbeResult::Simulated | ProbeResult::QueryFailed { .. },
+            ) => {}
         }
+    }
+    // The last two conditions allow members to be recreated, so they need proof from every host:
+    // down or unreachable members may already have had quorum.
+    if !down.is_empty() {
+        ClusterCondition::Down(down)
+    } else if !unreachable.is_empty() {
+        ClusterCondition::Unknown(unreachable)
+    } else if !waiting.is_empty() {
+        ClusterCondition::Bootstrapping(waiting)
+    } else {
+        ClusterCondition::NotBootstrapped
     }
 }
 
@@ -383,55 +427,74 @@ impl ClusterCondition {
 /// object, but still count toward the quorum size.
 fn mark_dropped_initial_members(
     cluster: &mut Cluster,
-    peers: &BTreeMap<InstanceAddr, ObservedMember>,
+    objects: &BTreeMap<InstanceAddr, ObservedMember>,
     membership: &MembershipOf<'_>,
 ) {
-    let keys = |object: fn(&ObservedMember) -> &Option<Value>| {
-        peers
-            .iter()
-            .filter_map(move |(addr, peer)| membership(addr)?.member_key(object(peer).as_ref()?))
-    };
-    let (stored, desired) = (keys(|peer| &peer.existing), keys(|peer| &peer.configured));
-    let (stored, desired): (Vec<_>, Vec<_>) = (stored.collect(), desired.collect());
-    let names = |keys: &[MemberKey], url: &Text| {
-        keys.iter().any(|key| key.peer_url == *url || key.peers.values().any(|peer| peer == url))
-    };
-    let is_object =
-        |member: &Member| peers.values().any(|peer| peer.listed.as_ref() == Some(member));
-    for member in cluster.members.iter_mut().filter(|member| member.client_url.is_empty()) {
-        let is_dropped = names(&stored, &member.peer_url) && !names(&desired, &member.peer_url);
-        member.is_abandoned |= is_dropped && !member.has_leader && !is_object(member);
+    let mut existing_urls = BTreeSet::new();
+    let mut configured_urls = BTreeSet::new();
+    for (addr, object) in objects {
+        let Some(membership) = membership(addr) else { continue };
+        existing_urls.extend(peer_urls(object.existing.as_ref(), membership));
+        configured_urls.extend(peer_urls(object.configured.as_ref(), membership));
     }
+    for member in &mut cluster.members {
+        let has_started = !member.client_url.is_empty() || member.has_leader;
+        let has_object = objects.values().any(|object| object.listed.as_ref() == Some(&*member));
+        let is_dropped =
+            existing_urls.contains(&member.peer_url) && !configured_urls.contains(&member.peer_url);
+        if is_dropped && !has_started && !has_object {
+            member.is_abandoned = true;
+        }
+    }
+}
+
+/// Returns the peer URLs of a member and of the peers that it lists, or none if they are unknown.
+fn peer_urls(attrs: Option<&Value>, membership: &dyn Membership) -> Vec<Text> {
+    let Some(key) = attrs.and_then(|attrs| membership.member_key(attrs)) else { return Vec::new() };
+    key.peers.into_values().chain([key.peer_url]).collect()
 }
 
 fn query_failure(report: &MemberReport) -> Option<ClusterCondition> {
     let Some(ProbeResult::QueryFailed { why, trusted_until, .. }) = &report.probe else {
         return None;
     };
-    let (member, why) = (report.identity.name.clone(), why.clone());
-    Some(ClusterCondition::QueryFailed { member, why, trusted_until: *trusted_until })
+    Some(ClusterCondition::QueryFailed {
+        member: report.identity.name.clone(),
+        why: why.clone(),
+        trusted_until: *trusted_until,
+    })
 }
 
-fn split(views: &[(&MemberReport, &MemberView)]) -> Option<ClusterCondition> {
-    if !is_split(views.iter().map(|(_, view)| &view.cluster_id)) {
+fn split_brain(responses: &[Response<'_>]) -> Option<ClusterCondition> {
+    if !is_split(responses.iter().map(|response| &response.view.cluster_id)) {
         return None;
     }
-    let each =
-        views.iter().map(|(report, view)| (report.identity.name.clone(), view.cluster_id.clone()));
-    Some(ClusterCondition::SplitBrain(each.collect()))
+    let mut cluster_ids = BTreeMap::new();
+    for &Response { name, view } in responses {
+        cluster_ids.insert(name.clone(), view.cluster_id.clone());
+    }
+    Some(ClusterCondition::SplitBrain(cluster_ids))
 }
 
 /// Compares the reported member lists. Ignores learners, which return no list, and members without
 /// a leader, whose list may be stale.
-fn member_list_mismatch(views: &[(&MemberReport, &MemberView)]) -> Option<ClusterCondition> {
-    let up_to_date: Vec<_> = views.iter().filter(|(_, view)| view.is_up_to_date()).collect();
-    let contains = |a: &MemberView, b: &MemberView| {
-        b.members.iter().all(|entry| a.members.iter().any(|other| entry.agrees_with(other)))
-    };
-    let differ = up_to_date.iter().any(|(_, a)| up_to_date.iter().any(|(_, b)| !contains(a, b)));
-    let list = |view: &MemberView| view.members.iter().map(|one| one.describe().into()).collect();
-    let each = up_to_date.iter().map(|(report, view)| (report.identity.name.clone(), list(view)));
-    differ.then(|| ClusterCondition::MemberListMismatch(each.collect()))
+///
+/// The lists differ briefly during a membership change, and acting on either could remove one voter
+/// too many. They must agree on IDs, names and peer URLs, so that one forged response cannot cause
+/// a removal.
+fn member_list_mismatch(responses: &[Response<'_>]) -> Option<ClusterCondition> {
+    let up_to_date = || responses.iter().filter(|response| response.view.is_up_to_date());
+    let lists_agree = up_to_date()
+        .all(|response| up_to_date().all(|other| response.view.lists_all_members_of(other.view)));
+    if lists_agree {
+        return None;
+    }
+    let mut lists = BTreeMap::new();
+    for &Response { name, view } in up_to_date() {
+        let entries: Vec<Text> = view.members.iter().map(|entry| entry.describe().into()).collect();
+        lists.insert(name.clone(), entries);
+    }
+    Some(ClusterCondition::MemberListMismatch(lists))
 }
 
 impl MemberView {
@@ -444,75 +507,126 @@ impl MemberView {
     fn is_up_to_date(&self) -> bool {
         self.leader.is_some() && !self.members.is_empty()
     }
+
+    fn lists_all_members_of(&self, other: &MemberView) -> bool {
+        other
+            .members
+            .iter()
+            .all(|entry| self.members.iter().any(|listed| entry.agrees_with(listed)))
+    }
 }
 
-/// Derives the condition from the views of the responding members, if there are any.
-fn from_views(
+/// Returns the first view whose member list is up to date, or else the first that has any list.
+fn best_member_list<'a>(responses: &[Response<'a>]) -> Option<&'a MemberView> {
+    let views = || responses.iter().map(|response| response.view);
+    let up_to_date = views().find(|view| view.is_up_to_date());
+    up_to_date.or_else(|| views().find(|view| !view.members.is_empty()))
+}
+
+/// Returns the running cluster that has the members of `list`, unless a failed query leaves it
+/// unclear which changes are safe.
+fn from_member_list(
+    list: &MemberView,
     reports: &[MemberReport],
-    views: &[(&MemberReport, &MemberView)],
-) -> Option<ClusterCondition> {
-    let lists = views.iter().map(|(_, view)| *view).filter(|view| !view.members.is_empty());
-    let view = lists.min_by_key(|view| !view.is_up_to_date())?;
-    let entries: Vec<ListEntry<'_>> = view.members.iter().map(Into::into).collect();
-    let owners = match_members(reports.iter().map(|of| &of.identity), &view.cluster_id, &entries);
-    let members = view.members.iter().zip(&owners).map(|(listed, owner)| {
-        let own = views.iter().map(|(_, of)| *of).find(|of| of.member_id == listed.id);
-        member(listed, view, owner.map(|at| &reports[at]), own)
-    });
-    let mut cluster = Cluster { id: view.cluster_id.clone(), members: members.collect() };
-    cluster.members.sort_by(|a, b| a.name.cmp(&b.name));
-    // A member whose query failed may belong to another cluster, or quorum may depend on it.
-    let is_unclear = |(at, report): &(usize, &MemberReport)| {
-        !owners.contains(&Some(*at))
-            || !report.probe.as_ref().is_some_and(ProbeResult::has_leader)
-                && cluster.voters_up() < cluster.quorum()
-    };
-    let unclear = reports.iter().enumerate().filter(is_unclear).find_map(|of| query_failure(of.1));
-    Some(unclear.unwrap_or(ClusterCondition::Running(cluster)))
+    responses: &[Response<'_>],
+) -> ClusterCondition {
+    let entries: Vec<ListEntry<'_>> = list.members.iter().map(Into::into).collect();
+    let identities = reports.iter().map(|report| &report.identity);
+    let owners = match_members(identities, &list.cluster_id, &entries);
+
+    let mut members = Vec::new();
+    for (listed, owner) in list.members.iter().zip(&owners) {
+        let report = owner.map(|index| &reports[index]);
+        let response = responses.iter().find(|response| response.view.member_id == listed.id);
+        members.push(member(listed, list, report, response.map(|response| response.view)));
+    }
+    members.sort_by(|left, right| left.name.cmp(&right.name));
+    let cluster = Cluster { id: list.cluster_id.clone(), members };
+
+    for (index, report) in reports.iter().enumerate() {
+        let Some(failure) = query_failure(report) else { continue };
+        // A running member that the others do not list may belong to another cluster.
+        let is_listed = owners.contains(&Some(index));
+        if !is_listed {
+            return failure;
+        }
+        // It may be voting unseen, so quorum may depend on it.
+        let is_counted = report.probe.as_ref().is_some_and(ProbeResult::has_leader);
+        if !is_counted && cluster.lacks_quorum() {
+            return failure;
+        }
+    }
+    ClusterCondition::Running(cluster)
 }
 
-/// Joins an entry of `list` with the report of its object and with the member's `own` response.
+/// Joins an entry of `list` with the `report` of its object, if it has one, and with the member's
+/// `response`, if it gave one.
 fn member(
     listed: &ViewedMember,
     list: &MemberView,
     report: Option<&MemberReport>,
-    own: Option<&MemberView>,
+    response: Option<&MemberView>,
 ) -> Member {
-    // A member that never started has no name, so it takes that of its object.
-    let is_free = |name: &&Text| list.members.iter().all(|other| other.name != **name);
-    let name = Some(&listed.name).filter(|name| !name.is_empty());
-    let name = name.or(report.map(|report| &report.identity.name).filter(is_free));
-    // A member with a leader counts toward quorum even if it rejects queries, for example because
-    // of an expired certificate.
-    let probe = report.and_then(|report| report.probe.as_ref());
-    let is_following = matches!(probe, Some(ProbeResult::QueryFailed { has_leader: true, .. }));
+    let name = member_name(listed, list, report);
+    let has_leader = match response {
+        Some(view) => view.leader.is_some(),
+        // A member can vote although it rejects queries, for example because of an expired
+        // certificate. If it counted as down, it could be restarted at the cost of quorum.
+        None => {
+            let probe = report.and_then(|report| report.probe.as_ref());
+            matches!(probe, Some(ProbeResult::QueryFailed { has_leader: true, .. }))
+        }
+    };
     Member {
         id: listed.id.clone(),
         // A named member may be running even if it has no client URL.
         is_abandoned: name.is_none(),
-        name: name.cloned().unwrap_or_else(|| Text::from(&*listed.id)),
+        name: name.unwrap_or_else(|| Text::from(&*listed.id)),
         peer_url: listed.peer_url.clone(),
         client_url: listed.client_url.clone(),
         is_voter: listed.is_voter,
-        is_responding: own.is_some(),
-        is_healthy: own.is_some_and(|own| own.is_healthy),
-        has_leader: own.map_or(is_following, |own| own.leader.is_some()),
+        is_responding: response.is_some(),
+        is_healthy: response.is_some_and(|view| view.is_healthy),
+        has_leader,
         is_leader: list.leader.as_ref() == Some(&listed.id),
     }
 }
 
-/// Derives the condition for simulated hosts. Every member with data counts as healthy.
-fn simulated(reports: &[MemberReport]) -> Option<ClusterCondition> {
-    let there = reports.iter().filter(|report| report.probe == Some(ProbeResult::Simulated));
-    let members = there.map(|MemberReport { identity, .. }| Member {
-        name: identity.name.clone(),
-        peer_url: identity.stored_url.clone().or(identity.desired_url.clone()).unwrap_or_default(),
-        is_voter: true,
-        is_responding: true,
-        is_healthy: true,
-        has_leader: true,
-        ..Member::default()
-    });
-    let members: Vec<Member> = members.collect();
-    (!members.is_empty()).then(|| ClusterCondition::Running(Cluster { id: "".into(), members }))
+/// Returns the name of an entry of `list`. A member that never started has none, so it takes that
+/// of its object, unless another member has that name: changes refer to members by name.
+fn member_name(
+    listed: &ViewedMember,
+    list: &MemberView,
+    report: Option<&MemberReport>,
+) -> Option<Text> {
+    if !listed.name.is_empty() {
+        return Some(listed.name.clone());
+    }
+    let object_name = &report?.identity.name;
+    let is_taken = list.members.iter().any(|other| other.name == *object_name);
+    if is_taken { None } else { Some(object_name.clone()) }
+}
+
+/// Returns the cluster on simulated hosts, if any has data. Every such member counts as healthy.
+fn simulated_cluster(reports: &[MemberReport]) -> Option<Cluster> {
+    let mut members = Vec::new();
+    for MemberReport { identity, probe } in reports {
+        if *probe != Some(ProbeResult::Simulated) {
+            continue;
+        }
+        let peer_url = identity.stored_url.as_ref().or(identity.desired_url.as_ref());
+        members.push(Member {
+            name: identity.name.clone(),
+            peer_url: peer_url.cloned().unwrap_or_default(),
+            is_voter: true,
+            is_responding: true,
+            is_healthy: true,
+            has_leader: true,
+            ..Member::default()
+        });
+    }
+    if members.is_empty() {
+        return None;
+    }
+    Some(Cluster { id: "".into(), members })
 }

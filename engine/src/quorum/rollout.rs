@@ -1,4 +1,8 @@
 //! Orders the member changes of a running cluster, and computes the cluster after each one.
+//!
+//! The rollout is ordered before the members generate their steps, so each knows who will be in the
+//! cluster at its turn. When members predicted this themselves, one removed a member that had just
+//! rejoined.
 
 use std::collections::BTreeSet;
 
@@ -55,6 +59,9 @@ pub struct Turn {
 }
 
 /// The priority of a member change. Earlier variants run first.
+///
+/// The first three variants order a cluster without quorum. In name order, the last restart would
+/// break the quorum that had just been regained.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     /// Until the cluster regains quorum, restarting a waiting member costs nothing.
@@ -75,7 +82,7 @@ enum Rank {
     Follower,
     /// The leader changes last, so that leadership is transferred only once.
     Leader,
-    /// A healthy member leaves only after its successor has been promoted.
+    /// A member that is up leaves only after its successor has been promoted.
     Leave,
     LeaderLeaves,
 }
@@ -84,7 +91,7 @@ enum Rank {
 struct Ranked {
     rank: Rank,
     /// The current name of the member, or of the member that it replaces.
-    known: Text,
+    current_name: Text,
     owner: Option<ChangeRef>,
     change: MemberChange,
 }
@@ -100,22 +107,21 @@ impl Rollout {
     ) -> Result<Rollout, (usize, UnsafeChange)> {
         let mut stages: Vec<Stage> = Vec::with_capacity(changes.len());
         for (owner, change) in assign_owners(in_order(&before, changes)) {
-            let now = stages.last().map_or(&before, |stage| &stage.after);
-            let after = now.after(&change).map_err(|reason| (owner.object, reason))?;
+            let cluster = stages.last().map_or(&before, |previous| &previous.after);
+            let after = cluster.after(&change).map_err(|reason| (owner.object, reason))?;
             stages.push(Stage { owner, change, after });
         }
         Ok(Rollout { before, stages })
     }
 
     /// Returns an object change's turn. Without member changes, the turn has the initial cluster.
-    pub fn turn(&self, of: ChangeRef) -> Turn {
-        let first = self.stages.iter().position(|stage| stage.owner == of);
-        let earlier = first.and_then(|first| self.stages[..first].last());
-        let own = self.stages.iter().filter(|stage| stage.owner == of);
-        Turn {
-            before: earlier.map_or(&self.before, |stage| &stage.after).clone(),
-            changes: own.map(|stage| stage.change.clone()).collect(),
-        }
+    pub fn turn(&self, owner: ChangeRef) -> Turn {
+        let before = match self.stages.iter().position(|stage| stage.owner == owner) {
+            None | Some(0) => &self.before,
+            Some(first) => &self.stages[first - 1].after,
+        };
+        let stages = self.stages.iter().filter(|stage| stage.owner == owner);
+        Turn { before: before.clone(), changes: stages.map(|stage| stage.change.clone()).collect() }
     }
 }
 
@@ -127,101 +133,158 @@ impl Turn {
     }
 }
 
+/// Sorts the changes by rank, drops duplicates, and adds the removal of abandoned members.
 fn in_order(before: &Cluster, changes: Vec<(ChangeRef, MemberChange)>) -> Vec<Ranked> {
-    let rank = |(owner, change): &(ChangeRef, MemberChange)| {
-        let own = |kind: MemberChangeKind| {
-            let is_own = |(of, change): &&(ChangeRef, MemberChange)| {
-                of.object == owner.object && change.kind == kind
-            };
-            changes.iter().find(is_own).map(|(_, change)| change)
-        };
-        // A successor may have a different name.
-        let (leave, join) = (own(MemberChangeKind::Leave), own(MemberChangeKind::Join));
-        let known = leave.unwrap_or(change).member.clone();
-        let is_replaced = leave.is_some() && join.is_some();
-        let rank = rank(before.find(&known), *owner, change, is_replaced);
-        Ranked { rank, known, owner: Some(*owner), change: change.clone() }
-    };
-    let mut ranked: Vec<Ranked> = changes.iter().map(rank).collect();
+    let mut ranked = Vec::new();
+    for (owner, change) in &changes {
+        ranked.push(Ranked::new(before, *owner, change, &changes));
+    }
+    ranked.sort_by(|left, right| left.key().cmp(&right.key()));
+
     // Two objects can request the same change: one removes a member and the other replaces it.
     let mut requested = BTreeSet::new();
-    ranked.sort_by(|a, b| a.key().cmp(&b.key()));
-    ranked.retain(|of| requested.insert((of.change.kind, of.change.member.clone())));
-    // Members that never started are removed before any other member changes.
-    if let Some(first) = ranked.iter().position(|of| of.rank > Rank::StartDown) {
-        let abandoned = before.members.iter().filter(|member| {
-            member.is_abandoned
-                && !requested.contains(&(MemberChangeKind::Leave, member.name.clone()))
-        });
-        ranked.splice(first..first, abandoned.map(Ranked::remove_abandoned));
+    ranked.retain(|Ranked { change, .. }| requested.insert((change.kind, change.member.clone())));
+
+    // Members that never started are removed before any other member changes. A removal needs
+    // quorum, so it still follows the changes that may regain it.
+    let Some(after_recovery) = ranked.iter().position(|change| change.rank > Rank::StartDown)
+    else {
+        return ranked;
+    };
+    let mut removals = Vec::new();
+    for member in &before.members {
+        let leaves_already = requested.contains(&(MemberChangeKind::Leave, member.name.clone()));
+        if member.is_abandoned && !leaves_already {
+            removals.push(Ranked::remove_abandoned(member));
+        }
     }
+    ranked.splice(after_recovery..after_recovery, removals);
     ranked
 }
 
 impl Ranked {
-    /// Returns the sort key. The successor of a member joins right after that member has left.
+    /// Ranks one of the `requested` changes. An object that both leaves and joins is replaced.
+    fn new(
+        before: &Cluster,
+        owner: ChangeRef,
+        change: &MemberChange,
+        requested: &[(ChangeRef, MemberChange)],
+    ) -> Ranked {
+        let same_object = requested.iter().filter(|(other, _)| other.object == owner.object);
+        let object_changes: Vec<&MemberChange> = same_object.map(|(_, change)| change).collect();
+        let leave = object_changes.iter().find(|change| change.kind == MemberChangeKind::Leave);
+        let joins = object_changes.iter().any(|change| change.kind == MemberChangeKind::Join);
+        let is_replaced = leave.is_some() && joins;
+        // A successor may have a different name.
+        let current_name = match leave {
+            Some(leave) => leave.member.clone(),
+            None => change.member.clone(),
+        };
+        let member = before.find(&current_name);
+        let rank = match change.kind {
+            MemberChangeKind::Leave => rank_leave(member, owner.phase, is_replaced),
+            MemberChangeKind::Restart => rank_restart(member, change, is_replaced),
+            MemberChangeKind::Join => rank_join(member, change, is_replaced),
+        };
+        Ranked { rank, current_name, owner: Some(owner), change: change.clone() }
+    }
+
+    /// Returns the sort key. The successor of a member joins right after that member has left. It
+    /// cannot join first, because a member's files have fixed paths on its host.
     fn key(&self) -> (Rank, &str, bool, Option<ChangeRef>) {
-        (self.rank, &self.known, self.change.kind == MemberChangeKind::Join, self.owner)
+        let is_join = self.change.kind == MemberChangeKind::Join;
+        (self.rank, &self.current_name, is_join, self.owner)
     }
 
     fn remove_abandoned(member: &Member) -> Ranked {
-        let (name, peer_url) = (member.name.clone(), member.peer_url.clone());
-        let change = MemberChange::new(MemberChangeKind::Leave, &name, &peer_url);
-        Ranked { rank: Rank::RemoveDead, known: name, owner: None, change }
+        Ranked {
+            rank: Rank::RemoveDead,
+            current_name: member.name.clone(),
+            owner: None,
+            change: MemberChange::new(MemberChangeKind::Leave, &member.name, &member.peer_url),
+        }
     }
 }
 
 /// Assigns each member change to an object. An object performs all its member changes together, at
 /// the position of its last change, and also takes over earlier changes that have no owner.
 fn assign_owners(ranked: Vec<Ranked>) -> Vec<(ChangeRef, MemberChange)> {
-    let is_last = |at: usize| {
-        let owner = ranked[at].owner;
-        owner.is_some() && ranked[at + 1..].iter().all(|later| later.owner != owner)
-    };
-    let owner: Vec<Option<ChangeRef>> = (0..ranked.len())
-        .map(|at| (at..ranked.len()).find(|later| is_last(*later)).and_then(|at| ranked[at].owner))
-        .collect();
-    let both = owner.into_iter().zip(ranked);
-    both.filter_map(|(owner, ranked)| Some((owner?, ranked.change))).collect()
-}
-
-/// Ranks a member change. `known` is the current member that it changes or replaces.
-fn rank(
-    known: Option<&Member>,
-    owner: ChangeRef,
-    change: &MemberChange,
-    is_replaced: bool,
-) -> Rank {
-    // A learner that leaves or is being replaced serves no purpose and blocks all other joins.
-    let leaves = is_replaced || change.kind == MemberChangeKind::Leave;
-    let healthy = known.is_some_and(|member| member.has_leader && (member.is_voter || !leaves));
-    let is_responding = known.is_some_and(|member| member.is_responding);
-    let changes_url = known.is_some_and(|member| member.peer_url != change.peer_url);
-    let is_leader = known.is_some_and(|member| member.is_leader);
-    let is_learner = known.is_some_and(|member| !member.is_voter);
-    match change.kind {
-        MemberChangeKind::Leave if !healthy && owner.phase == ChangePhase::CreateOrUpdate => {
-            Rank::RemoveLost
+    let mut assigned = Vec::new();
+    let mut seen_owners = BTreeSet::new();
+    let mut performer = None;
+    // Going backward, an owner is first seen at its last change.
+    for Ranked { owner, change, .. } in ranked.into_iter().rev() {
+        if let Some(owner) = owner {
+            let is_last_change = seen_owners.insert(owner);
+            if is_last_change {
+                performer = Some(owner);
+            }
         }
-        MemberChangeKind::Leave if !healthy => Rank::RemoveDead,
-        MemberChangeKind::Restart if !healthy && changes_url => Rank::ChangePeerUrl,
-        MemberChangeKind::Restart if !healthy && is_responding && change.is_recovery => {
-            Rank::RestartWaiting
-        }
-        MemberChangeKind::Restart if !healthy && is_responding => Rank::Follower,
-        MemberChangeKind::Restart if !healthy => Rank::StartDown,
-        MemberChangeKind::Join if is_learner && !is_replaced => Rank::Promote,
-        MemberChangeKind::Join if change.is_learner => Rank::JoinAsLearner,
-        MemberChangeKind::Join if !healthy || !is_replaced => Rank::Join,
-        MemberChangeKind::Leave if !is_replaced && is_leader => Rank::LeaderLeaves,
-        MemberChangeKind::Leave if !is_replaced => Rank::Leave,
-        MemberChangeKind::Restart | MemberChangeKind::Join | MemberChangeKind::Leave
-            if is_leader =>
-        {
-            Rank::Leader
-        }
-        MemberChangeKind::Restart | MemberChangeKind::Join | MemberChangeKind::Leave => {
-            Rank::Follower
+        if let Some(performer) = performer {
+            assigned.push((performer, change));
         }
     }
+    assigned.reverse();
+    assigned
+}
+
+/// Ranks the removal of `member`, which is `None` if the cluster does not list it.
+fn rank_leave(member: Option<&Member>, phase: ChangePhase, is_replaced: bool) -> Rank {
+    let Some(member) = member.filter(|member| is_voter_up(member)) else {
+        return match phase {
+            // The object stays, so its member leaves only to rejoin.
+            ChangePhase::CreateOrUpdate => Rank::RemoveLost,
+            ChangePhase::Removal => Rank::RemoveDead,
+        };
+    };
+    if is_replaced {
+        rank_by_role(member)
+    } else if member.is_leader {
+        Rank::LeaderLeaves
+    } else {
+        Rank::Leave
+    }
+}
+
+/// Ranks the restart of `member`, which is `None` if the cluster does not list it.
+fn rank_restart(member: Option<&Member>, change: &MemberChange, is_replaced: bool) -> Rank {
+    let Some(member) = member else { return Rank::StartDown };
+    let is_up = if is_replaced { is_voter_up(member) } else { member.has_leader };
+    if is_up {
+        return rank_by_role(member);
+    }
+    if member.peer_url != change.peer_url {
+        return Rank::ChangePeerUrl;
+    }
+    if !member.is_responding {
+        return Rank::StartDown;
+    }
+    // The member runs without a leader. Unless the change may help it, it waits for quorum.
+    if change.is_recovery { Rank::RestartWaiting } else { Rank::Follower }
+}
+
+/// Ranks a join. `member` is the listed member that it completes or replaces, if there is one.
+fn rank_join(member: Option<&Member>, change: &MemberChange, is_replaced: bool) -> Rank {
+    let is_listed_as_learner = member.is_some_and(|member| !member.is_voter);
+    if is_listed_as_learner && !is_replaced {
+        return Rank::Promote;
+    }
+    if change.is_learner {
+        return Rank::JoinAsLearner;
+    }
+    match member {
+        // The same rank as the removal, so that no other change comes between the two.
+        Some(member) if is_replaced && is_voter_up(member) => rank_by_role(member),
+        _ => Rank::Join,
+    }
+}
+
+fn rank_by_role(member: &Member) -> Rank {
+    if member.is_leader { Rank::Leader } else { Rank::Follower }
+}
+
+/// Returns true if a member that leaves or is replaced is useful until then. A learner is not, and
+/// blocks all other joins, so it ranks as a member that is down.
+fn is_voter_up(member: &Member) -> bool {
+    member.is_voter && member.has_leader
 }

@@ -185,7 +185,8 @@ fn condition(reports: &[(&str, Option<ProbeResult>)]) -> ClusterCondition {
 
 #[test]
 fn derives_cluster_condition_from_probe_results() {
-    let (no_data, down) = (Some(ProbeResult::NoData), Some(ProbeResult::Down(None)));
+    let no_data = Some(ProbeResult::NoData);
+    let down = Some(ProbeResult::Down(None));
     let names = |names: &[&str]| names.iter().map(|name| Text::from(*name)).collect::<Vec<_>>();
     assert_eq!(
         condition(&[("a", no_data.clone()), ("b", no_data.clone())]),
@@ -278,11 +279,12 @@ fn objects_with_a_common_peer_form_one_cluster() {
     let attrs = |name: &str, all: &str| {
         (!all.is_empty()).then(|| Value::object([("name", name.into()), ("all", all.into())]))
     };
-    let peer = |addr: &str, name: &str, stored: &str, desired: &str| {
-        let (stored, desired) = (attrs(name, stored), attrs(name, desired));
+    let peer = |addr: &str, name: &str, existing: &str, configured: &str| {
+        let existing = attrs(name, existing);
+        let configured = attrs(name, configured);
         (
             addr.parse::<InstanceAddr>().unwrap(),
-            ObservedMember { existing: stored, configured: desired, ..ObservedMember::default() },
+            ObservedMember { existing, configured, ..ObservedMember::default() },
         )
     };
     let groups = |peers: Vec<(InstanceAddr, ObservedMember)>| {
@@ -323,16 +325,16 @@ fn peer_url_changes_only_after_quorum_is_regained() {
     assert!(Rollout::of(cluster("a~ b- c~ d-"), changes).is_err());
 }
 
-/// Objects and entries are written as `ID/NAME/URL`. An object has `+` before a desired URL.
+/// Objects and entries are written as `ID/NAME/URL`. An object has `+` before a configured URL.
 #[test]
 fn objects_match_by_id_then_name_then_peer_url() {
     let parts =
-        |text: &'static str| <[&str; 3]>::try_from(Vec::from_iter(text.split('/'))).unwrap();
+        |text: &'static str| <[&str; 3]>::try_from(text.split('/').collect::<Vec<_>>()).unwrap();
     let object = |text| {
         let [id, name, urls] = parts(text);
-        let (stored, desired) = urls.split_once('+').unwrap_or((urls, ""));
+        let (existing, configured) = urls.split_once('+').unwrap_or((urls, ""));
         let [id, stored_url, desired_url] =
-            [id, stored, desired].map(|text| (!text.is_empty()).then(|| Text::from(text)));
+            [id, existing, configured].map(|text| (!text.is_empty()).then(|| Text::from(text)));
         let id = id
             .map(|member_id| MemberIds { cluster_id: "c".into(), member_id: (*member_id).into() });
         MemberIdentity { id, name: name.into(), stored_url, desired_url }
@@ -385,13 +387,10 @@ fn removed_object_belongs_to_the_cluster_whose_member_list_has_it() {
     let attrs = |name: &str| Some(Value::object([("name", name.into()), ("all", name.into())]));
     for (listed, clusters) in [("a b", 1), ("b", 2)] {
         let removed = ObservedMember { existing: attrs("a"), ..ObservedMember::default() };
-        let (stored, desired, probe) = (attrs("b"), attrs("b"), view("b", "b", listed));
-        let stays = ObservedMember {
-            existing: stored,
-            configured: desired,
-            probe,
-            ..ObservedMember::default()
-        };
+        let existing = attrs("b");
+        let configured = attrs("b");
+        let probe = view("b", "b", listed);
+        let stays = ObservedMember { existing, configured, probe, ..ObservedMember::default() };
         let members = [("m.x[0]", removed), ("m.x[1]", stays)];
         let members = members.map(|(addr, member)| (addr.parse().unwrap(), member)).into();
         assert_eq!(group_into_clusters(&members, &|_| Some(&Names)).len(), clusters, "{listed}");
@@ -414,14 +413,10 @@ fn named_member_is_abandoned_only_if_the_configuration_dropped_it() {
     list.members[1].client_url = "".into();
     for (before, after, expected) in [("a x", "a", true), ("a x", "a x", false), ("a", "a", false)]
     {
-        let (stored, desired) = (attrs(before), attrs(after));
+        let existing = attrs(before);
+        let configured = attrs(after);
         let probe = Some(ProbeResult::Responding(list.clone()));
-        let own = ObservedMember {
-            existing: stored,
-            configured: desired,
-            probe,
-            ..ObservedMember::default()
-        };
+        let own = ObservedMember { existing, configured, probe, ..ObservedMember::default() };
         let all = group_into_clusters(&[("m.a".parse().unwrap(), own)].into(), &|_| Some(&Names));
         let member = all[0].running().unwrap().find("x").unwrap();
         assert_eq!(member.is_abandoned, expected, "{before} to {after}");

@@ -3,7 +3,10 @@
 //! An object is the member whose ID the state records for it. Without such a member, as after a
 //! lost state, an interrupted join or a restore, it is the member with its name, or else the one at
 //! its peer URL. The ID that a host reports for itself is never enough, because a compromised host
-//! could claim to be another member.
+//! could claim to be another member, and get that member removed in its place.
+//!
+//! Matching by name, URL or host in each feature was the largest source of faults. `status` and
+//! `restore` need other facts than a plan and have their own queries, but share this matching.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +19,10 @@ use crate::value::{Text, Value};
 
 /// Returns the address of an object's host, or the host's name if it has no address.
 pub fn host_address(attrs: &Value) -> Option<Text> {
-    let part = |name| attrs.attr("host")?.attr(name)?.as_str();
-    part("address").or_else(|| part("name")).map(Text::from)
+    let host = attrs.attr("host")?;
+    let address = host.attr("address").and_then(Value::as_str);
+    let name = host.attr("name").and_then(Value::as_str);
+    address.or(name).map(Text::from)
 }
 
 /// What the state and the configuration know about which member an object is.
@@ -60,21 +65,26 @@ impl<'a> From<&'a Member> for ListEntry<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
     Id,
-    StoredName,
-    DesiredName,
-    StoredUrl,
-    DesiredUrl,
+    ExistingName,
+    ConfiguredName,
+    ExistingUrl,
+    ConfiguredUrl,
 }
 
 impl MemberIdentity {
     /// Returns the identity of an object, or `None` if its name or address is not known yet.
     pub fn of(member: &ObservedMember, membership: &dyn Membership) -> Option<MemberIdentity> {
-        let [stored, desired] = [&member.existing, &member.configured]
-            .map(|attrs| attrs.as_ref().and_then(|attrs| membership.member_key(attrs)));
-        let name =
-            if member.existing.is_some() { &stored } else { &desired }.as_ref()?.name.clone();
-        let [stored_url, desired_url] = [stored, desired].map(|key| Some(key?.peer_url));
-        Some(MemberIdentity { id: member.id.clone(), name, stored_url, desired_url })
+        let existing = member.existing.as_ref().and_then(|attrs| membership.member_key(attrs));
+        let configured = member.configured.as_ref().and_then(|attrs| membership.member_key(attrs));
+        // The cluster knows an existing member by its existing name, whatever is configured.
+        let naming_key = if member.existing.is_some() { &existing } else { &configured };
+        let name = naming_key.as_ref()?.name.clone();
+        Some(MemberIdentity {
+            id: member.id.clone(),
+            name,
+            stored_url: existing.map(|key| key.peer_url),
+            desired_url: configured.map(|key| key.peer_url),
+        })
     }
 
     /// Returns true if the object belongs to this cluster, by its recorded ID or its peer URL.
@@ -83,17 +93,26 @@ impl MemberIdentity {
             || entries.iter().any(|entry| self.stored_url.as_deref() == Some(entry.peer_url))
     }
 
+    /// Returns the strongest evidence that this object is the entry's member, if there is any.
     fn evidence(&self, cluster_id: &ClusterId, entry: &ListEntry<'_>) -> Option<Evidence> {
-        let has_id = |id: &MemberIds| id.cluster_id == *cluster_id && id.member_id == *entry.id;
-        let has_name = !entry.name.is_empty() && *self.name == *entry.name;
-        let all = [
-            (self.id.as_ref().is_some_and(has_id), Evidence::Id),
-            (has_name && self.stored_url.is_some(), Evidence::StoredName),
-            (has_name, Evidence::DesiredName),
-            (self.stored_url.as_deref() == Some(entry.peer_url), Evidence::StoredUrl),
-            (self.desired_url.as_deref() == Some(entry.peer_url), Evidence::DesiredUrl),
-        ];
-        all.into_iter().find_map(|(holds, evidence)| holds.then_some(evidence))
+        if let Some(recorded) = &self.id
+            && recorded.cluster_id == *cluster_id
+            && recorded.member_id == *entry.id
+        {
+            return Some(Evidence::Id);
+        }
+        // An empty name is unknown, and so is no evidence even if both sides have it.
+        if !entry.name.is_empty() && *self.name == *entry.name {
+            let exists = self.stored_url.is_some();
+            return Some(if exists { Evidence::ExistingName } else { Evidence::ConfiguredName });
+        }
+        if self.stored_url.as_deref() == Some(entry.peer_url) {
+            return Some(Evidence::ExistingUrl);
+        }
+        if self.desired_url.as_deref() == Some(entry.peer_url) {
+            return Some(Evidence::ConfiguredUrl);
+        }
+        None
     }
 }
 
@@ -106,13 +125,20 @@ pub fn match_members<'o>(
 ) -> Vec<Option<usize>> {
     let mut candidates = BTreeSet::new();
     for (object, identity) in objects.into_iter().enumerate() {
-        let each = entries.iter().map(|entry| identity.evidence(cluster_id, entry)).enumerate();
-        candidates.extend(each.filter_map(|(entry, evidence)| Some((evidence?, object, entry))));
+        for (position, entry) in entries.iter().enumerate() {
+            if let Some(evidence) = identity.evidence(cluster_id, entry) {
+                candidates.insert((evidence, object, position));
+            }
+        }
     }
+    // The strongest evidence comes first, so that a name or a URL never takes an entry from the
+    // object that has its ID.
     let mut owners = vec![None; entries.len()];
-    for (_, object, entry) in candidates {
-        if owners[entry].is_none() && !owners.contains(&Some(object)) {
-            owners[entry] = Some(object);
+    for (_evidence, object, position) in candidates {
+        let is_entry_free = owners[position].is_none();
+        let is_object_free = !owners.contains(&Some(object));
+        if is_entry_free && is_object_free {
+            owners[position] = Some(object);
         }
     }
     owners
@@ -136,31 +162,21 @@ pub fn group_into_clusters(
 ) -> Vec<ObservedCluster> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (addr, member) in members {
-        let mut own = Group { members: vec![(addr, member)], ..Group::default() };
-        own.ids.extend(member.id.iter().map(|id| &id.cluster_id));
-        // Members that a restore has left out have an earlier ID of the same record.
-        own.ids.extend(member.cluster_record.iter().flat_map(|record| record.ids()));
-        let attrs = member.existing.iter().chain(&member.configured);
-        for key in attrs.filter_map(|attrs| membership(addr)?.member_key(attrs)) {
-            own.names.insert(key.name);
-            own.listed.extend(key.peers.keys().cloned());
-            own.urls.extend(key.peers.into_values().chain([key.peer_url]));
-        }
-        groups.retain_mut(|group| {
-            let is_apart = group.urls.is_disjoint(&own.urls) && group.ids.is_disjoint(&own.ids);
-            if !is_apart {
-                own.absorb(group);
+        // One object can link several groups that had nothing in common so far.
+        let mut merged = Group::of_object(addr, member, membership);
+        let mut unrelated = Vec::new();
+        for group in groups {
+            if group.shares_url_or_id_with(&merged) {
+                merged.absorb(group);
+            } else {
+                unrelated.push(group);
             }
-            is_apart
-        });
-        groups.push(own);
+        }
+        groups = unrelated;
+        groups.push(merged);
     }
     merge_successors(&mut groups);
-    let owned = |group: Group<'_>| {
-        let members = group.members.into_iter();
-        members.map(|(addr, member)| (addr.clone(), member.clone())).collect()
-    };
-    groups.into_iter().map(|group| ObservedCluster::of(owned(group), membership)).collect()
+    groups.into_iter().map(|group| group.into_cluster(membership)).collect()
 }
 
 /// Returns the block of a member without its resource type, which depends on the module's
@@ -169,9 +185,12 @@ pub(crate) fn block_of(addr: &InstanceAddr) -> (&ModuleInstance, &Text) {
     (&addr.module, &addr.block.name)
 }
 
+/// Objects that are known to belong to one cluster.
 #[derive(Default)]
 struct Group<'p> {
+    /// The cluster IDs that the state records for the members.
     ids: BTreeSet<&'p ClusterId>,
+    /// The peer URLs of the members, and of the peers that they list.
     urls: BTreeSet<Text>,
     /// The names of the members in this group.
     names: BTreeSet<Text>,
@@ -180,54 +199,116 @@ struct Group<'p> {
     members: Vec<(&'p InstanceAddr, &'p ObservedMember)>,
 }
 
-impl Group<'_> {
-    fn absorb(&mut self, other: &mut Self) {
-        self.ids.append(&mut other.ids);
-        self.urls.append(&mut other.urls);
-        self.names.append(&mut other.names);
-        self.listed.append(&mut other.listed);
-        self.members.append(&mut other.members);
+impl<'p> Group<'p> {
+    fn of_object(
+        addr: &'p InstanceAddr,
+        member: &'p ObservedMember,
+        membership: &MembershipOf<'_>,
+    ) -> Group<'p> {
+        let mut group = Group { members: vec![(addr, member)], ..Group::default() };
+        if let Some(recorded) = &member.id {
+            group.ids.insert(&recorded.cluster_id);
+        }
+        // Members that a restore has left out have an earlier ID of the same record.
+        if let Some(record) = &member.cluster_record {
+            group.ids.extend(record.ids());
+        }
+        let Some(membership) = membership(addr) else { return group };
+        for attrs in member.existing.iter().chain(&member.configured) {
+            let Some(key) = membership.member_key(attrs) else { continue };
+            group.names.insert(key.name);
+            group.urls.insert(key.peer_url);
+            for (peer_name, peer_url) in key.peers {
+                group.listed.insert(peer_name);
+                group.urls.insert(peer_url);
+            }
+        }
+        group
+    }
+
+    fn into_cluster(self, membership: &MembershipOf<'_>) -> ObservedCluster {
+        let members = self.members.into_iter().map(|(addr, member)| (addr.clone(), member.clone()));
+        ObservedCluster::of(members.collect(), membership)
+    }
+
+    fn shares_url_or_id_with(&self, other: &Self) -> bool {
+        !self.urls.is_disjoint(&other.urls) || !self.ids.is_disjoint(&other.ids)
+    }
+
+    fn absorb(&mut self, other: Self) {
+        self.ids.extend(other.ids);
+        self.urls.extend(other.urls);
+        self.names.extend(other.names);
+        self.listed.extend(other.listed);
+        self.members.extend(other.members);
     }
 
     /// Returns true if a member of this group lists a member of `other`, possibly at another URL.
     fn lists_member_of(&self, other: &Self) -> bool {
+        // Only the name links restored members to one that returns at a new address, which would
+        // otherwise be taken for a separate cluster.
+        let mut peers_outside = self.listed.difference(&self.names);
+        if peers_outside.any(|name| other.names.contains(name)) {
+            return true;
+        }
         let views = self.members.iter().filter_map(|(_, member)| member.view());
-        let mut entries = views.flat_map(|view| &view.members);
-        self.listed.difference(&self.names).any(|name| other.names.contains(name))
-            || entries.any(|listed| other.urls.contains(&listed.peer_url))
+        let mut reported_members = views.flat_map(|view| &view.members);
+        reported_members.any(|listed| other.urls.contains(&listed.peer_url))
     }
 
+    /// Returns true if the configuration still has a member of this group.
     fn stays(&self) -> bool {
         self.members.iter().any(|(_, member)| member.configured.is_some())
     }
 
+    fn blocks(&self) -> BTreeSet<(&ModuleInstance, &Text)> {
+        self.members.iter().map(|(addr, _)| block_of(addr)).collect()
+    }
+
+    fn has_only_new_members(&self) -> bool {
+        self.members.iter().all(|(_, member)| {
+            // A member whose host was reinstalled also counts as new.
+            member.existing.is_none() || member.probe == Some(ProbeResult::NoData)
+        })
+    }
+
     /// Returns true if this group replaces a removed group in the same block and cluster.
     fn succeeds(&self, removed: &Self) -> bool {
-        let [own, other] = [self, removed]
-            .map(|of| BTreeSet::from_iter(of.members.iter().map(|one| block_of(one.0))));
-        // A member whose host was reinstalled also counts as new.
-        let is_new = |(_, member): &(_, &ObservedMember)| {
-            member.existing.is_none() || member.probe == Some(ProbeResult::NoData)
-        };
-        !own.is_disjoint(&other)
-            && self.stays()
-            && (self.members.iter().all(is_new)
-                || self.lists_member_of(removed)
-                || removed.lists_member_of(self))
+        if !self.stays() || self.blocks().is_disjoint(&removed.blocks()) {
+            return false;
+        }
+        // One block can hold several clusters, so existing members need a link to the removed ones.
+        self.has_only_new_members()
+            || self.lists_member_of(removed)
+            || removed.lists_member_of(self)
     }
 }
 
 /// Merges each group with the group that replaces it. One cluster can have several groups, because
 /// a partially created object lists no peers and forms a group of its own.
 fn merge_successors(groups: &mut Vec<Group<'_>>) {
-    let pair = |groups: &[Group<'_>]| {
-        let mut removed = (0..groups.len()).filter(|old| !groups[*old].stays());
-        removed
-            .find_map(|old| Some((groups.iter().position(|new| new.succeeds(&groups[old]))?, old)))
-    };
-    while let Some((new, old)) = pair(groups) {
-        let mut previous = groups.swap_remove(old);
-        let new = if new == groups.len() { old } else { new };
-        groups[new].absorb(&mut previous);
+    while let Some(Succession { removed, successor }) = find_succession(groups) {
+        let removed_group = groups.swap_remove(removed);
+        // `swap_remove` has moved the last group into the gap.
+        let successor = if successor == groups.len() { removed } else { successor };
+        groups[successor].absorb(removed_group);
     }
+}
+
+/// The indices of a removed group and of the group that replaces it.
+struct Succession {
+    removed: usize,
+    successor: usize,
+}
+
+fn find_succession(groups: &[Group<'_>]) -> Option<Succession> {
+    for (removed, group) in groups.iter().enumerate() {
+        if group.stays() {
+            continue;
+        }
+        if let Some(successor) = groups.iter().position(|other| other.succeeds(group)) {
+            return Some(Succession { removed, successor });
+        }
+    }
+    None
 }
