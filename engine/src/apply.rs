@@ -4,6 +4,9 @@
 //! object and returns the result. Results and intents are flushed to the journal before any
 //! dependent job starts. The coordinator applies state-only changes itself and flushes them in
 //! batches.
+//!
+//! Throughout this module, `job` is a node of the schedule, and `index` is the position of an
+//! object in the plan. A replacement has two jobs with one index.
 
 mod batch;
 mod begin;
@@ -115,9 +118,10 @@ pub struct Outcome {
 impl Outcome {
     /// Returns true if all changes were applied and recorded.
     pub fn is_complete(&self) -> bool {
-        let nothing_left = self.failed.is_empty() && self.skipped.is_empty();
-        let recorded = self.store_error.is_none() && self.output_errors.is_empty();
-        nothing_left && self.in_flight.is_empty() && self.unhealthy.is_empty() && recorded
+        let is_applied =
+            self.failed.is_empty() && self.skipped.is_empty() && self.in_flight.is_empty();
+        let is_recorded = self.store_error.is_none() && self.output_errors.is_empty();
+        is_applied && is_recorded && self.unhealthy.is_empty()
     }
 }
 
@@ -130,9 +134,9 @@ pub async fn apply(
     let Planning { plan, tables, sources, clusters, assumed, lost_hosts, .. } = planning;
     state.note_plan(&plan);
     let evaluator = Evaluator::resume(run.inputs, run.config_graph, tables);
-    let waits = schedule.graph.dependency_counts();
-    let ready = (0..waits.len()).filter(|job| waits[*job] == 0).collect();
-    let count = waits.len();
+    let pending_dependencies = schedule.graph.dependency_counts();
+    let job_count = pending_dependencies.len();
+    let ready = (0..job_count).filter(|job| pending_dependencies[*job] == 0).collect();
     let (intent_sender, intents) = mpsc::unbounded_channel();
     let mut coordinator = Coordinator {
         plan,
@@ -141,9 +145,9 @@ pub async fn apply(
         clusters,
         assumed,
         evaluator,
-        waits,
+        pending_dependencies,
         ready,
-        blocked: vec![false; count],
+        blocked: vec![false; job_count],
         running: JoinSet::new(),
         in_flight: BTreeMap::new(),
         previous: BTreeMap::new(),
@@ -163,6 +167,7 @@ pub async fn apply(
     coordinator.move_objects();
     coordinator.record_lost_hosts(lost_hosts);
     coordinator.drive().await;
+    // The check records member IDs and revisions, which `finish` saves with everything else.
     coordinator.check_health().await;
     coordinator.finish();
     if coordinator.outcome.is_complete() {
@@ -171,9 +176,17 @@ pub async fn apply(
     coordinator.outcome
 }
 
+/// A job whose task has been prepared and has not finished.
+struct InFlight {
+    job: usize,
+    started: Instant,
+}
+
+/// Starts the jobs of a plan, and is the only writer of the state while they run.
 struct Coordinator<'a> {
     run: Run<'a>,
     plan: Plan,
+    /// What each object of the plan was planned from, by index.
     sources: Vec<Source>,
     /// The clusters that have a member on a host that the plan changes.
     clusters: Vec<Arc<ObservedCluster>>,
@@ -182,15 +195,20 @@ struct Coordinator<'a> {
     schedule: Schedule,
     evaluator: Evaluator<'a>,
     state: &'a mut LockedState,
-    waits: Vec<usize>,
+    /// For each job, the number of jobs that it still waits for.
+    pending_dependencies: Vec<usize>,
+    /// The jobs that wait for no other job, and have not started.
     ready: VecDeque<usize>,
+    /// For each job, true if it will never start because a dependency has failed.
     blocked: Vec<bool>,
     running: JoinSet<Done>,
-    in_flight: BTreeMap<usize, (usize, Instant)>,
+    /// The changes in progress, by index.
+    in_flight: BTreeMap<usize, InFlight>,
     /// The state entry of each object before its change started.
     previous: BTreeMap<usize, Previous>,
     /// The state keys of the objects deposed by this run's replacements.
     deposed: BTreeMap<usize, DeposedKey>,
+    /// The journal entries that the next flush writes.
     entries: Vec<Entry>,
     /// The channel on which tasks announce their next steps.
     intent_sender: mpsc::UnboundedSender<Intent>,
@@ -205,19 +223,24 @@ struct Coordinator<'a> {
 const MAX_PENDING_ENTRIES: usize = 1000;
 
 impl Coordinator<'_> {
+    /// Runs jobs until no more can start and all tasks have ended, or until the user aborts.
     async fn drive(&mut self) {
         loop {
             let tasks = self.prepare_ready();
-            let durable = self.flush();
+            // A task starts only once its intent is in the journal. Otherwise a crash could leave
+            // a change on a host that the next run does not know to inspect.
+            let is_durable = self.flush();
             for (task, work) in tasks {
-                match durable {
-                    true => drop(self.running.spawn(task.run(work))),
-                    false => self.requeue(&task),
+                if is_durable {
+                    self.running.spawn(task.run(work));
+                } else {
+                    self.requeue(&task);
                 }
             }
             if self.running.is_empty() {
                 break;
             }
+            // Each branch takes all that has arrived, so that one flush records it together.
             tokio::select! {
                 Some(joined) = self.running.join_next() => {
                     self.task_finished(joined);
@@ -239,10 +262,16 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Completes the ready jobs that need no task, and prepares tasks for the rest.
+    /// Returns true if the user has asked the run to stop.
+    fn is_interrupted(&self) -> bool {
+        *self.run.stop.borrow() != Stop::Run
+    }
+
+    /// Completes the ready jobs that need no task, and prepares tasks for the rest. Jobs that
+    /// cannot start now stay ready.
     fn prepare_ready(&mut self) -> Vec<(Task, Work)> {
         let mut tasks = Vec::new();
-        let mut later = VecDeque::new();
+        let mut postponed = VecDeque::new();
         while let Some(job) = self.ready.pop_front() {
             let Some(index) = self.index_of(job) else {
                 self.evaluate(job);
@@ -250,10 +279,15 @@ impl Coordinator<'_> {
             };
             let object = &self.plan.objects[index];
             let is_no_op = object.change.action() == Action::NoOp;
+            // An import must be recorded even if it changes nothing.
             if is_no_op && object.importing.is_none() {
                 self.release(job);
-            } else if *self.run.stop.borrow() != Stop::Run || self.outcome.store_error.is_some() {
-                later.push_back(job);
+                continue;
+            }
+            // After a failed write, a new change could not be recorded.
+            let may_start_changes = !self.is_interrupted() && self.outcome.store_error.is_none();
+            if !may_start_changes {
+                postponed.push_back(job);
             } else if is_no_op || object.change.is_state_only() {
                 self.apply_state_only(job, index);
                 if self.entries.len() >= MAX_PENDING_ENTRIES {
@@ -262,32 +296,35 @@ impl Coordinator<'_> {
             } else if self.in_flight.len() < self.run.parallelism.max(1) {
                 tasks.extend(self.begin(job, index));
             } else {
-                later.push_back(job);
+                postponed.push_back(job);
             }
         }
-        self.ready = later;
+        self.ready = postponed;
         tasks
     }
 
-    /// Evaluates a value that was unknown at plan time.
+    /// Completes a job that has no object, by evaluating a value that was unknown at plan time.
     fn evaluate(&mut self, job: usize) {
-        if let Job::Value(node, module) = *self.schedule.graph.get(job) {
-            if let Err(diagnostic) = self.evaluator.resolve_each_of_call(node, module) {
-                return self.failed_value(job, diagnostic);
-            }
-            let known =
-                self.evaluator.tables.value(node, module).is_none_or(Value::is_wholly_known);
-            if !known || self.evaluator.needs_revalidation(node, module) {
-                let mut diagnostics = Diagnostics::default();
-                self.evaluator.visit_value(node, module, &mut diagnostics);
-                if let Some(diagnostic) = diagnostics.iter().next() {
-                    return self.failed_value(job, diagnostic.clone());
-                }
+        let Job::Value(node, module) = *self.schedule.graph.get(job) else {
+            // A gate only orders other jobs.
+            return self.release(job);
+        };
+        if let Err(diagnostic) = self.evaluator.resolve_each_of_call(node, module) {
+            return self.failed_value(job, diagnostic);
+        }
+        let planned_value = self.evaluator.tables.value(node, module);
+        let has_unknowns = planned_value.is_some_and(|value| !value.is_wholly_known());
+        if has_unknowns || self.evaluator.needs_revalidation(node, module) {
+            let mut diagnostics = Diagnostics::default();
+            self.evaluator.visit_value(node, module, &mut diagnostics);
+            if let Some(diagnostic) = diagnostics.iter().next() {
+                return self.failed_value(job, diagnostic.clone());
             }
         }
         self.release(job);
     }
 
+    /// Records the failure of a value. Failures are listed by address, so it is given one.
     fn failed_value(&mut self, job: usize, diagnostic: Diagnostic) {
         let Job::Value(node, _) = *self.schedule.graph.get(job) else { return };
         let name = self.run.config_graph.nodes[node].to_string();
@@ -301,19 +338,23 @@ impl Coordinator<'_> {
         self.skip_dependents(job, &addr);
     }
 
+    /// Marks a job as done, and queues the jobs that were waiting only for it.
     fn release(&mut self, job: usize) {
         // Sort by plan order so that a given plan always starts its jobs in the same order.
         let mut dependents: Vec<usize> = self.schedule.graph.dependents(job).collect();
         dependents.sort_unstable();
         for dependent in dependents {
-            self.waits[dependent] -= 1;
-            if self.waits[dependent] > 0 || self.blocked[dependent] {
+            self.pending_dependencies[dependent] -= 1;
+            if self.pending_dependencies[dependent] > 0 || self.blocked[dependent] {
                 continue;
             }
             // The second phase of a replacement takes priority over all other jobs.
-            match self.index_of(job).is_some() && self.index_of(job) == self.index_of(dependent) {
-                true => self.ready.push_front(dependent),
-                false => self.ready.push_back(dependent),
+            let index = self.index_of(job);
+            let is_second_phase = index.is_some() && index == self.index_of(dependent);
+            if is_second_phase {
+                self.ready.push_front(dependent);
+            } else {
+                self.ready.push_back(dependent);
             }
         }
     }

@@ -1,4 +1,6 @@
 //! Runs steps on a host in one round trip, and reports the step and the upload in progress.
+//!
+//! A round trip for each step would give up staging all files before the first is placed.
 
 use std::time::Duration;
 
@@ -16,39 +18,53 @@ pub(super) async fn run(
     steps: &[Step],
     mut report: impl FnMut(Progress<'_>),
 ) -> StepResults {
-    let (tracker, mut unreported) = (Tracker::default(), steps.iter().enumerate().peekable());
-    let mut reach = |position: Position| {
+    let mut unreported = steps.iter().enumerate().peekable();
+    // Several steps can pass between two reports. Each is still reported once, in order.
+    let mut report_up_to = |position: Position| {
         while let Some((_, step)) = unreported.next_if(|(index, _)| *index <= position.done) {
             report(Progress::Started(step));
         }
-        upload(steps, position).map(Progress::Working).into_iter().for_each(&mut report);
+        if let Some(upload) = awaited_upload(steps, position) {
+            report(Progress::Working(upload));
+        }
     };
-    reach(Position::default());
+    report_up_to(Position::default());
+    let tracker = Tracker::default();
     let ops = steps.iter().map(|step| step.op.clone()).collect();
     let mut acting = world.act_tracked(host, ops, tracker.clone());
-    let mut last = Position::default();
+    let mut last_reported = Position::default();
     loop {
         if let Ok(results) = tokio::time::timeout(REPORT_INTERVAL, &mut acting).await {
-            reach(Position { done: results.replies.len(), upload: None });
+            report_up_to(Position { done: results.replies.len(), upload: None });
             return results;
         }
-        let now = tracker.borrow().clone();
-        if std::mem::replace(&mut last, now.clone()) != now {
-            reach(now);
+        let position = tracker.borrow().clone();
+        if position != last_reported {
+            last_reported = position.clone();
+            report_up_to(position);
         }
     }
 }
 
 /// Returns the upload that the current step waits for. A host receives all files of a batch before
 /// it places or validates the first. Until then, the bytes sent only fill buffers.
-fn upload(steps: &[Step], Position { done, upload }: Position) -> Option<Activity> {
-    let (sending, sent) = upload?;
-    let rest = steps.get(done..)?;
-    let is_receiving = matches!(rest.first()?.op, Op::WriteFile { .. } | Op::Validate { .. });
-    rest.iter().filter(|_| is_receiving).find_map(|step| match &step.op {
-        Op::WriteFile { path, content: Content::File(file), .. } if *file == sending => {
-            Some(Activity::transfer(format!("uploading {path}"), sent, Some(file.size)))
+fn awaited_upload(steps: &[Step], Position { done, upload }: Position) -> Option<Activity> {
+    let (sending, bytes_sent) = upload?;
+    let current_step = steps.get(done)?;
+    let is_receiving = matches!(current_step.op, Op::WriteFile { .. } | Op::Validate { .. });
+    if !is_receiving {
+        return None;
+    }
+    for step in &steps[done..] {
+        if let Op::WriteFile { path, content: Content::File(file), .. } = &step.op
+            && *file == sending
+        {
+            return Some(Activity::transfer(
+                format!("uploading {path}"),
+                bytes_sent,
+                Some(file.size),
+            ));
         }
-        _ => None,
-    })
+    }
+    None
 }

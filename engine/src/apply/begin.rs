@@ -5,32 +5,33 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::Coordinator;
 use super::replacement::{Part, Previous};
 use super::stored::{imported, object_store_error};
 use super::task::{Task, Work};
+use super::{Coordinator, InFlight};
 use crate::diag::Diagnostic;
 use crate::event::Event;
 use crate::plan::{Action, ReplaceOrder};
 use crate::quorum::MemberChangeKind;
 use crate::schema::Schema;
 use crate::state::{Entry, Record, Status, StepProgress, Stored};
+use crate::value::Value;
 
 impl Coordinator<'_> {
-    /// Prepares a task. On failure, records the error and returns `None`.
+    /// Prepares a task, and queues the journal entry that must be flushed before it runs. On
+    /// failure, records the error and returns `None`.
     pub(super) fn begin(&mut self, job: usize, index: usize) -> Option<(Task, Work)> {
-        let work = self.resolve_each(index).and_then(|()| self.work(job, index));
-        let journaled = work.and_then(|work| self.journal_intent(job, index, &work).map(|()| work));
-        let work = match journaled {
+        let work = match self.prepare_and_journal(job, index) {
             Ok(work) => work,
             Err(diagnostic) => {
                 self.fail(job, index, diagnostic);
                 return None;
             }
         };
-        let (addr, action) = (self.target(job, index), self.action(job, index));
+        let addr = self.job_addr(job, index);
+        let action = self.action(job, index);
         self.run.events.emit(Event::Started { addr: addr.clone(), action });
-        self.in_flight.insert(index, (job, Instant::now()));
+        self.in_flight.insert(index, InFlight { job, started: Instant::now() });
         let task = Task {
             index,
             addr,
@@ -48,6 +49,12 @@ impl Coordinator<'_> {
         Some((task, work))
     }
 
+    fn prepare_and_journal(&mut self, job: usize, index: usize) -> Result<Work, Diagnostic> {
+        let work = self.prepare(job, index)?;
+        self.journal_intent(job, index, &work)?;
+        Ok(work)
+    }
+
     /// Applies a state-only change. Its journal entry precedes those of its dependents and is
     /// flushed with them.
     pub(super) fn apply_state_only(&mut self, job: usize, index: usize) {
@@ -58,11 +65,12 @@ impl Coordinator<'_> {
             Ok(imported) => self.journal_import(index, imported),
             Err(diagnostic) => return self.fail(job, index, diagnostic),
         }
+        // The object was only imported.
         if action == Action::NoOp {
             return self.release(job);
         }
         self.run.events.emit(Event::Started { addr: addr.clone(), action });
-        let work = self.resolve_each(index).and_then(|()| self.work(job, index));
+        let work = self.prepare(job, index);
         let value = work.and_then(|work| work.run_state_only(&addr, &*self.run.env));
         match value {
             Ok(value) => self.succeeded(job, index, value, started.elapsed()),
@@ -72,13 +80,14 @@ impl Coordinator<'_> {
 
     /// Returns the initial state entry of an object that is being imported.
     fn imported(&self, index: usize) -> Result<Option<Stored>, Diagnostic> {
-        let (registry, env) = (&self.run.inputs.registry, &*self.run.env);
-        imported(&self.plan.objects[index], &self.sources[index], registry, env)
+        let registry = &self.run.inputs.registry;
+        imported(&self.plan.objects[index], &self.sources[index], registry, &*self.run.env)
     }
 
     fn journal_import(&mut self, index: usize, imported: Option<Stored>) {
         let object = &self.plan.objects[index];
-        let (Some(stored), Some(id)) = (imported, object.importing.clone()) else { return };
+        let Some(stored) = imported else { return };
+        let Some(id) = object.importing.clone() else { return };
         let addr = object.addr.clone();
         if let Some(found) = object.change.before().cloned() {
             self.record_described_cluster(index, &found);
@@ -89,76 +98,110 @@ impl Coordinator<'_> {
         self.run.events.emit(Event::Imported { addr, id });
     }
 
-    /// Journals the start of a change, unless the change is state-only.
+    /// Journals the start of a change, unless the change is state-only. Also remembers the entry to
+    /// restore if the change fails without touching its host.
     fn journal_intent(&mut self, job: usize, index: usize, work: &Work) -> Result<(), Diagnostic> {
-        let addr = self.target(job, index);
+        let addr = self.job_addr(job, index);
         let imported = self.imported(index)?;
-        let (known, deposes) = match self.part(job, index) {
+        let previous = match self.part(job, index) {
+            Part::Create(ReplaceOrder::CreateThenDestroy) => Previous::Deposed(self.new_key(&addr)),
             // The state may still have the entry of the replaced object.
-            Part::Create(ReplaceOrder::CreateThenDestroy) => (None, Some(self.new_key(&addr))),
-            Part::Create(ReplaceOrder::DestroyThenCreate) => (None, None),
+            Part::Create(ReplaceOrder::DestroyThenCreate) => Previous::Nothing,
             Part::Whole | Part::Remove(_) => {
-                let stored = || self.state.state().object(&addr).cloned();
-                (imported.clone().or_else(stored), None)
+                match imported.as_ref().or_else(|| self.state.state().object(&addr)) {
+                    Some(stored) => Previous::Object(Box::new(stored.clone())),
+                    None => Previous::Nothing,
+                }
             }
         };
-        let object = match deposes.is_some() || !work.steps().is_empty() {
-            true => self.in_progress_entry(index, self.action(job, index), work, known.as_ref())?,
-            false => None,
+        let deposes = previous.deposed_key();
+        // Even without steps, the old object must be deposed before the new one takes its address.
+        let needs_entry = deposes.is_some() || !work.steps().is_empty();
+        let in_progress = if needs_entry {
+            self.in_progress_entry(index, self.action(job, index), work, previous.object())?
+        } else {
+            None
         };
+        // Nothing can fail from here on, so an error above has left the journal unchanged.
         self.journal_import(index, imported);
-        let Some(object) = object else { return Ok(()) };
-        self.deposed.extend(deposes.map(|key| (index, key)));
-        let previous = match (deposes, known) {
-            (Some(key), _) => Previous::Deposed(key),
-            (None, Some(known)) => Previous::Object(Box::new(known)),
-            (None, None) => Previous::Nothing,
-        };
+        let Some(object) = in_progress else { return Ok(()) };
+        if let Some(key) = deposes {
+            self.deposed.insert(index, key);
+        }
         self.previous.insert(index, previous);
         let work = StepProgress::begin(work.steps(), work.first_batch_len(), self.run.env.now());
         self.entries.push(Entry::Began { addr, object: Box::new(object), work, deposes });
         Ok(())
     }
 
-    /// Returns the state entry to store while the object's change is in progress.
+    /// Returns the state entry to store while the object's change is in progress, or `None` if
+    /// there is neither a `recorded` object nor a new one.
     fn in_progress_entry(
         &self,
         index: usize,
         action: Action,
         work: &Work,
-        stored: Option<&Stored>,
+        recorded: Option<&Stored>,
     ) -> Result<Option<Stored>, Diagnostic> {
-        let status = match (action, stored) {
-            (Action::Delete, _) => Status::Deleting,
-            (Action::Create, _) | (_, None) => Status::Creating,
-            _ => Status::Updating,
-        };
-        let record = |schema: &Schema, after| {
-            let record = Record::partial(after, schema.ty(), &*self.run.env);
-            record.map_err(|error| object_store_error(&self.plan.objects[index].addr, &error))
+        let status = if action == Action::Delete {
+            Status::Deleting
+        } else if action == Action::Create || recorded.is_none() {
+            Status::Creating
+        } else {
+            Status::Updating
         };
         // If an interrupted run started this member, keep that run's state entry until the member
         // restarts: the entry records where the member is running.
         let member_changes = self.plan.objects[index].change.member_changes();
-        let restarts = member_changes.iter().any(|next| next.kind == MemberChangeKind::Restart);
-        if let Some(stored) = stored.filter(|_| status != Status::Creating || restarts) {
-            // Until the change completes, the object may need both its old and new dependencies.
-            let mut object = Stored { status, ..stored.clone() };
-            let next = &self.sources[index].depends_on;
-            if !next.is_subset(&object.depends_on) {
-                Arc::make_mut(&mut object.depends_on).extend(next.iter().cloned());
-            }
-            if let Work::Apply { resource, request } = work
-                && resource.membership().is_some()
-            {
-                object.extend_target(&record(resource.schema(), &request.planned.after)?);
-            }
-            return Ok(Some(object));
+        let restarts = member_changes.iter().any(|change| change.kind == MemberChangeKind::Restart);
+        let keeps_entry = status != Status::Creating || restarts;
+        if keeps_entry && let Some(recorded) = recorded {
+            return self
+                .changing_entry(index, work, Stored { status, ..recorded.clone() })
+                .map(Some);
         }
         let Work::Apply { resource, request } = work else { return Ok(None) };
-        let (schema, depends_on) = (resource.schema(), self.sources[index].depends_on.clone());
-        let record = record(schema, &request.planned.after)?;
-        let cluster_id = self.cluster_joined_by(&self.plan.objects[index].addr);
-        Ok(Some(Stored { status, depends_on, cluster_id, ..Stored::new(record, schema.version) }))
+        let schema = resource.schema();
+        let record = self.partial_record(index, schema, &request.planned.after)?;
+        Ok(Some(Stored {
+            status,
+            depends_on: self.sources[index].depends_on.clone(),
+            cluster_id: self.cluster_joined_by(&self.plan.objects[index].addr),
+            ..Stored::new(record, schema.version)
+        }))
+    }
+
+    /// Adds to an object's existing entry what the next run needs if this change is interrupted.
+    fn changing_entry(
+        &self,
+        index: usize,
+        work: &Work,
+        mut entry: Stored,
+    ) -> Result<Stored, Diagnostic> {
+        // Until the change completes, the object may need both its old and new dependencies.
+        let new_dependencies = &self.sources[index].depends_on;
+        if !new_dependencies.is_subset(&entry.depends_on) {
+            Arc::make_mut(&mut entry.depends_on).extend(new_dependencies.iter().cloned());
+        }
+        // A member may be left with its old or its new attributes, so both are recorded. Otherwise
+        // the next run would have to probe every location that the member might have.
+        if let Work::Apply { resource, request } = work
+            && resource.membership().is_some()
+        {
+            let planned = self.partial_record(index, resource.schema(), &request.planned.after)?;
+            entry.extend_target(&planned);
+        }
+        Ok(entry)
+    }
+
+    /// Returns the record of a planned object, some of whose attributes are not known yet.
+    fn partial_record(
+        &self,
+        index: usize,
+        schema: &Schema,
+        planned: &Value,
+    ) -> Result<Record, Diagnostic> {
+        Record::partial(planned, schema.ty(), &*self.run.env)
+            .map_err(|error| object_store_error(&self.plan.objects[index].addr, &error))
     }
 }

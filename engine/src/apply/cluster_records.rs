@@ -15,6 +15,9 @@ use crate::value::Value;
 impl Coordinator<'_> {
     /// Records the cluster that an object describes, now that all of its members agree on its ID.
     /// The entries precede that of the object, so no interruption leaves the object without them.
+    ///
+    /// The ID is not computed before the first start instead: a bootstrap that is repeated with
+    /// other members has another ID, and either attempt may be the one that forms.
     pub(super) fn record_described_cluster(&mut self, index: usize, object: &Value) {
         let registry = &self.run.inputs.registry;
         let planned = &self.plan.objects[index];
@@ -32,6 +35,7 @@ impl Coordinator<'_> {
                 members.push(member.addr);
             }
         }
+        // The members' record comes first, so that another ID cannot get a second record.
         let recorded = members.iter().find_map(|addr| state.cluster_of(addr));
         match recorded.or(state.cluster(&id)) {
             None if members.is_empty() => return,
@@ -41,8 +45,10 @@ impl Coordinator<'_> {
             Some(record) if is_imported => {
                 self.entries.push(Entry::Cluster(record.imported_as(id.clone()).into()));
             }
+            // The members have data that the record does not count as current.
             Some(_) => return,
         }
+        // Link the members to the record. Their own IDs are known only after the health check.
         for addr in members {
             let Some(stored) = state.objects.get(&addr) else { continue };
             if state.cluster_of(&addr).is_none() {
@@ -61,6 +67,7 @@ impl Coordinator<'_> {
         let state = self.state.state();
         match cluster.record().or(state.cluster(&running.id)) {
             Some(record) if record.standing(&running.id) == Standing::Current => {}
+            // The cluster that responds is not the recorded one, so its IDs must not be adopted.
             Some(_) => return,
             None if is_whole(cluster, &self.run.inputs.registry) => {
                 self.entries.push(Entry::Cluster(ClusterRecord::new(running.id.clone()).into()));

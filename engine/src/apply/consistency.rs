@@ -1,18 +1,28 @@
 //! Checks that values resolved during apply are consistent with the approved plan.
 
+use std::collections::BTreeMap;
+
 use crate::resource::Planned;
-use crate::value::Value;
+use crate::value::{Text, Value};
 use crate::world::Step;
 
 /// Checks that a plan differs from the approved plan only in values that were unknown.
 pub(super) fn check_consistent(planned: &Planned, approved: &Planned) -> Result<(), String> {
-    let [now, then] = [planned, approved].map(all_steps);
-    if now.len() != then.len() {
-        return Err(format!("{} steps instead of the planned {}", now.len(), then.len()));
+    let steps = all_steps(planned);
+    let approved_steps = all_steps(approved);
+    if steps.len() != approved_steps.len() {
+        return Err(format!(
+            "{} steps instead of the planned {}",
+            steps.len(),
+            approved_steps.len()
+        ));
     }
-    for (now, then) in now.into_iter().zip(then) {
-        if !now.completes(then) {
-            return Err(format!("step \"{}\" instead of the planned \"{}\"", now.op, then.op));
+    for (step, approved_step) in steps.into_iter().zip(approved_steps) {
+        if !step.completes(approved_step) {
+            return Err(format!(
+                "step \"{}\" instead of the planned \"{}\"",
+                step.op, approved_step.op
+            ));
         }
     }
     match first_difference(&planned.after, &approved.after, "") {
@@ -28,35 +38,54 @@ fn all_steps(planned: &Planned) -> Vec<&Step> {
 }
 
 /// Returns the path of the first known value that changed.
-fn first_difference(now: &Value, then: &Value, path: &str) -> Option<String> {
-    if then.is_unknown() || now == then {
+fn first_difference(actual: &Value, approved: &Value, path: &str) -> Option<String> {
+    if approved.is_unknown() || actual == approved {
         return None;
     }
-    if let (Value::Set(_), Value::Set(_)) = (now.bare(), then.bare()) {
+    if matches!(actual.bare(), Value::Set(_)) && matches!(approved.bare(), Value::Set(_)) {
         // An unknown element may sort anywhere in the set, or equal another element.
-        return (now.equals(then).as_bool() == Some(false)).then(|| path.to_owned());
+        let is_proven_different = actual.equals(approved).as_bool() == Some(false);
+        return is_proven_different.then(|| path.to_owned());
     }
-    match (now.entries(), then.entries()) {
-        (Some(now), Some(then)) if now.len() == then.len() => {
-            then.iter().find_map(|(name, then)| {
-                let path =
-                    if path.is_empty() { name.to_string() } else { format!("{path}.{name}") };
-                match now.get(name) {
-                    Some(now) => first_difference(now, then, &path),
-                    None => Some(path),
-                }
-            })
+    if let Some(actual_entries) = actual.entries()
+        && let Some(approved_entries) = approved.entries()
+        && actual_entries.len() == approved_entries.len()
+    {
+        return first_different_entry(actual_entries, approved_entries, path);
+    }
+    if let Some(actual_elements) = actual.elements()
+        && let Some(approved_elements) = approved.elements()
+        && actual_elements.len() == approved_elements.len()
+    {
+        return first_different_element(actual_elements, approved_elements, path);
+    }
+    // The values are scalars or have different shapes, so the difference is here.
+    Some(if path.is_empty() { "the object".to_owned() } else { path.to_owned() })
+}
+
+fn first_different_entry(
+    actual: &BTreeMap<Text, Value>,
+    approved: &BTreeMap<Text, Value>,
+    parent: &str,
+) -> Option<String> {
+    for (name, approved_entry) in approved {
+        let path = if parent.is_empty() { name.to_string() } else { format!("{parent}.{name}") };
+        let Some(actual_entry) = actual.get(name) else { return Some(path) };
+        if let Some(difference) = first_difference(actual_entry, approved_entry, &path) {
+            return Some(difference);
         }
-        _ => match (now.elements(), then.elements()) {
-            (Some(now), Some(then)) if now.len() == then.len() => {
-                let mut pairs = now.iter().zip(then).enumerate();
-                pairs.find_map(|(n, (now, then))| {
-                    first_difference(now, then, &format!("{path}[{n}]"))
-                })
-            }
-            _ => Some(if path.is_empty() { "the object".to_owned() } else { path.to_owned() }),
-        },
     }
+    None
+}
+
+fn first_different_element(actual: &[Value], approved: &[Value], parent: &str) -> Option<String> {
+    for (index, (actual_element, approved_element)) in actual.iter().zip(approved).enumerate() {
+        let path = format!("{parent}[{index}]");
+        if let Some(difference) = first_difference(actual_element, approved_element, &path) {
+            return Some(difference);
+        }
+    }
+    None
 }
 
 #[cfg(test)]
@@ -67,9 +96,14 @@ mod tests {
 
     fn planned(content: Content, value: Value) -> Planned {
         let host = Host { name: "h".into(), connection: "{}".into() };
-        let (owner, group) = ("root".to_owned(), "root".to_owned());
-        let (path, expect) = ("/x".to_owned(), Expect::AbsentOrSame);
-        let write = Op::WriteFile { path, mode: 0o600, owner, group, content, expect };
+        let write = Op::WriteFile {
+            path: "/x".to_owned(),
+            mode: 0o600,
+            owner: "root".to_owned(),
+            group: "root".to_owned(),
+            content,
+            expect: Expect::AbsentOrSame,
+        };
         Planned::new(Value::object([("text", value)]), vec![Step::on(&host, write)])
     }
 

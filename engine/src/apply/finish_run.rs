@@ -2,23 +2,30 @@
 
 use std::collections::HashSet;
 
+use super::Coordinator;
 use super::stored::output_store_error;
-use super::{Coordinator, Stop};
 use crate::addr::ModulePath;
 use crate::config_graph::Node;
 use crate::plan::{Action, Extent, Goal, Job, Plan};
 use crate::quorum::MemberChangeKind;
 use crate::state::{Entry, Record, Stored, StoredOutput};
-use crate::value::{Text, Type};
+use crate::value::{Text, Type, Value};
+
+/// The index of the root module among the evaluator's module instances.
+const ROOT_MODULE: usize = 0;
 
 impl Coordinator<'_> {
+    /// Completes the outcome and saves the state. Also runs after a failure or an interrupt, so
+    /// that the changes that did finish are kept.
     pub(super) fn finish(&mut self) {
-        self.outcome.interrupted = *self.run.stop.borrow() != Stop::Run;
-        let aborted = self.in_flight.iter().map(|(index, (job, _))| self.target(*job, *index));
+        self.outcome.interrupted = self.is_interrupted();
+        let aborted =
+            self.in_flight.iter().map(|(index, change)| self.job_addr(change.job, *index));
         self.outcome.in_flight = aborted.collect();
+        // These jobs could have started, so no failed dependency is to blame.
         for job in std::mem::take(&mut self.ready) {
             if let Some(index) = self.index_of(job) {
-                self.outcome.skipped.push((self.target(job, index), None));
+                self.outcome.skipped.push((self.job_addr(job, index), None));
             }
         }
         self.refresh_dependencies();
@@ -30,10 +37,11 @@ impl Coordinator<'_> {
         if self.plan.options.goal != Goal::RenewOnly {
             self.record_outputs();
         }
-        let saved = match self.flush() {
-            true => self.state.fold(),
+        let saved = if self.flush() {
+            self.state.fold()
+        } else {
             // The journal write failed, but the state file may still be writable.
-            false => self.state.save(&self.entries),
+            self.state.save(&self.entries)
         };
         if let Err(error) = saved {
             self.outcome.store_error.get_or_insert(error);
@@ -75,16 +83,21 @@ impl Coordinator<'_> {
 
     /// Ends a rolling restart that stopped at a member which has now been rebuilt or removed.
     fn prune_checkpoints(&mut self) {
+        if !self.outcome.is_complete() {
+            return;
+        }
         let stages = self.plan.rollouts.iter().flat_map(|rollout| &rollout.stages);
-        let left = stages.filter(|of| of.change.kind != MemberChangeKind::Restart);
-        let left = Vec::from_iter(left.map(|stage| &stage.change.member));
-        let ended = self.state.state().maintenance.iter().filter(|(_, work)| {
-            let mut begun = work.checkpoint.iter().flat_map(|of| of.previous.keys());
-            self.outcome.is_complete() && begun.any(|member| left.contains(&member))
-        });
-        let entry =
-            |(name, _): (&Text, _)| Entry::Maintenance { operation: name.clone(), work: None };
-        self.entries.extend(ended.map(entry));
+        let joined_or_left: Vec<&Text> = stages
+            .filter(|stage| stage.change.kind != MemberChangeKind::Restart)
+            .map(|stage| &stage.change.member)
+            .collect();
+        // The record would otherwise outlive the repair, and apply to a new member of that name.
+        for (operation, work) in &self.state.state().maintenance {
+            let Some(checkpoint) = &work.checkpoint else { continue };
+            if checkpoint.previous.keys().any(|member| joined_or_left.contains(&member)) {
+                self.entries.push(Entry::Maintenance { operation: operation.clone(), work: None });
+            }
+        }
     }
 
     /// Updates the recorded dependencies of unchanged objects, whose expressions may now refer to
@@ -92,11 +105,14 @@ impl Coordinator<'_> {
     fn refresh_dependencies(&mut self) {
         for (object, source) in self.plan.objects.iter().zip(&self.sources) {
             let is_unchanged = object.change.action() == Action::NoOp && source.instance.is_some();
-            let stored = self.state.state().objects.get(&object.addr).filter(|_| is_unchanged);
-            if let Some(stored) = stored.filter(|stored| stored.depends_on != source.depends_on) {
-                let stored = Stored { depends_on: source.depends_on.clone(), ..stored.clone() };
-                let (addr, object) = (object.addr.clone(), Box::new(stored));
-                self.entries.push(Entry::Became { addr, object });
+            if !is_unchanged {
+                continue;
+            }
+            let Some(stored) = self.state.state().objects.get(&object.addr) else { continue };
+            if stored.depends_on != source.depends_on {
+                let updated = Stored { depends_on: source.depends_on.clone(), ..stored.clone() };
+                self.entries
+                    .push(Entry::Became { addr: object.addr.clone(), object: Box::new(updated) });
             }
         }
     }
@@ -104,53 +120,65 @@ impl Coordinator<'_> {
     /// Records the outputs that are known now. Outputs that are unknown or depend on a failed
     /// change keep their old values.
     fn record_outputs(&mut self) {
-        let root = ModulePath::default();
-        let stored = &self.state.state().outputs;
-        let mut outputs = stored.clone();
-        let declared = self.run.inputs.config.modules.get(&root).map(|m| &m.outputs);
+        let recorded = &self.state.state().outputs;
+        let root_module = self.run.inputs.config.modules.get(&ModulePath::default());
+        let declared = root_module.map(|module| &module.outputs);
+        let mut outputs = recorded.clone();
         outputs.retain(|name, _| declared.is_some_and(|declared| declared.contains_key(name)));
-        let all = self.plan.options == Goal::Destroy.into();
-        if all && self.outcome.is_complete() {
+        let destroys_everything = self.plan.options == Goal::Destroy.into();
+        if destroys_everything && self.outcome.is_complete() {
             outputs.clear();
         }
         let unresolved = self.unresolved_values();
         for (name, output) in declared.into_iter().flatten() {
-            let node = self.run.config_graph.find(&Node::Output(root.clone(), name.clone()));
-            let node = node.filter(|node| !unresolved.contains(node));
-            let value = node.and_then(|node| self.evaluator.tables.value(node, 0));
-            let Some(value) = value.filter(|value| value.is_wholly_known()) else { continue };
+            let Some(value) = self.known_output(name, &unresolved) else { continue };
             if value.is_null() {
-                drop(outputs.remove(name));
+                outputs.remove(name);
                 continue;
             }
             self.outcome.outputs.insert(name.to_string(), value.clone());
             // A secret is sealed again only if it has changed.
-            let old = stored.get(name);
-            let old = old.and_then(|old| old.record.value_like(&Type::Any, Some(value)).ok());
-            if old.as_ref() == Some(value) {
+            if recorded.get(name).is_some_and(|recorded| has_value(recorded, &value)) {
                 continue;
             }
-            let sensitive = output.sensitive;
-            match Record::new(value, &Type::Any, &*self.run.env) {
+            match Record::new(&value, &Type::Any, &*self.run.env) {
                 Ok(record) => {
-                    drop(outputs.insert(name.clone(), StoredOutput { record, sensitive }))
+                    outputs
+                        .insert(name.clone(), StoredOutput { record, sensitive: output.sensitive });
                 }
                 Err(error) => self.outcome.output_errors.push(output_store_error(name, &error)),
             }
         }
-        if outputs != *stored {
+        if outputs != *recorded {
             self.entries.push(Entry::Outputs { outputs });
         }
     }
 
+    /// Returns the value of a root output if it is final. An `unresolved` output still has its
+    /// planned value, which describes a change that was not made.
+    fn known_output(&self, name: &Text, unresolved: &HashSet<usize>) -> Option<Value> {
+        let node =
+            self.run.config_graph.find(&Node::Output(ModulePath::default(), name.clone()))?;
+        if unresolved.contains(&node) {
+            return None;
+        }
+        let value = self.evaluator.tables.value(node, ROOT_MODULE)?;
+        value.is_wholly_known().then(|| value.clone())
+    }
+
     /// Returns the root module values that depend on failed or skipped changes.
     fn unresolved_values(&self) -> HashSet<usize> {
-        let unresolved =
-            (0..self.blocked.len()).filter(|job| self.blocked[*job] || self.waits[*job] > 0);
-        let values = unresolved.filter_map(|job| match *self.schedule.graph.get(job) {
-            Job::Value(node, 0) => Some(node),
-            _ => None,
-        });
-        values.collect()
+        let mut nodes = HashSet::new();
+        for job in 0..self.blocked.len() {
+            let never_ran = self.blocked[job] || self.pending_dependencies[job] > 0;
+            if never_ran && let Job::Value(node, ROOT_MODULE) = *self.schedule.graph.get(job) {
+                nodes.insert(node);
+            }
+        }
+        nodes
     }
+}
+
+fn has_value(output: &StoredOutput, value: &Value) -> bool {
+    output.record.value_like(&Type::Any, Some(value)).is_ok_and(|recorded| recorded == *value)
 }

@@ -12,11 +12,15 @@ use crate::value::Text;
 impl Coordinator<'_> {
     /// Records the new addresses of moved objects before any change starts.
     pub(super) fn move_objects(&mut self) {
-        let objects = self.plan.objects.iter();
-        let moves =
-            objects.filter_map(|object| Some((object.moved_from.clone()?, object.addr.clone())));
-        let moves = in_order(moves.collect()).into_iter();
-        self.entries.extend(moves.map(|(from, to)| Entry::Moved { from, to }));
+        let mut moves = Vec::new();
+        for object in &self.plan.objects {
+            if let Some(from) = &object.moved_from {
+                moves.push((from.clone(), object.addr.clone()));
+            }
+        }
+        for (from, to) in in_order(moves) {
+            self.entries.push(Entry::Moved { from, to });
+        }
         // A flush error is stored in the outcome and prevents all jobs from starting.
         self.flush();
     }
@@ -37,36 +41,40 @@ impl Coordinator<'_> {
                 Err(error) => self.outcome.store_error = Some(error),
             }
         }
-        let durable = self.outcome.store_error.is_none();
+        let is_durable = self.outcome.store_error.is_none();
         // A change in progress continues while a remote backend is briefly unreachable, because the
-        // remote state already marks the object as changing.
-        if durable || self.state.is_remote() {
-            // Sending fails if the task was aborted.
-            waiters.into_iter().for_each(|waiter| waiter.send(()).unwrap_or_default());
+        // remote state already marks the object as changing. Otherwise the waiters are dropped,
+        // which stops each task before its next step.
+        if is_durable || self.state.is_remote() {
+            for waiter in waiters {
+                // Sending fails if the task was aborted.
+                waiter.send(()).unwrap_or_default();
+            }
         }
-        if !durable {
+        if !is_durable {
             // No more jobs will start, but the results of finished jobs remain valid.
-            self.entries.retain(|e| !matches!(e, Entry::Began { .. }));
+            self.entries.retain(|entry| !matches!(entry, Entry::Began { .. }));
         }
-        durable
+        is_durable
     }
 
     /// Queues a task's next steps for the next journal flush.
     pub(super) fn queue_intent(&mut self, intent: Intent) {
         let Intent { index, begun, done, durable } = intent;
-        if let Some((job, _)) = self.in_flight.get(&index) {
-            let addr = self.target(*job, index);
+        if let Some(change) = self.in_flight.get(&index) {
+            let addr = self.job_addr(change.job, index);
             self.entries.push(Entry::Step { addr, begun, done });
         }
         self.flush_waiters.push(durable);
     }
 
+    /// Takes back a task whose intent could not be journaled, so that it is reported as skipped.
     pub(super) fn requeue(&mut self, task: &Task) {
         if let Some(Previous::Deposed(_)) = self.previous.remove(&task.index) {
             self.deposed.remove(&task.index);
         }
-        if let Some((job, _)) = self.in_flight.remove(&task.index) {
-            self.ready.push_back(job);
+        if let Some(change) = self.in_flight.remove(&task.index) {
+            self.ready.push_back(change.job);
         }
     }
 }

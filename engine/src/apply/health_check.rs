@@ -1,4 +1,7 @@
 //! The last step of an apply: checks the health of each cluster whose hosts were changed.
+//!
+//! Every step can succeed and still leave the cluster broken. A member that was already unhealthy
+//! and was not changed does not fail the check, so that a degraded cluster can still be maintained.
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]
 
@@ -7,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{Coordinator, Stop};
+use super::Coordinator;
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::event::{Event, IgnoreEvents};
@@ -26,54 +29,96 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Why a cluster fails the health check.
+struct Problem {
+    /// The member to attribute the failure to.
+    addr: InstanceAddr,
+    why: String,
+}
+
 impl Coordinator<'_> {
     /// Waits until the affected clusters are healthy. Adds any that stay unhealthy to the outcome.
     pub(super) async fn check_health(&mut self) {
-        let is_running = *self.run.stop.borrow() == Stop::Run;
-        if self.plan.options.goal == Goal::Destroy
-            || !is_running
-            || !self.outcome.is_complete()
-            || !self.flush()
-        {
+        if self.plan.options.goal == Goal::Destroy {
             return;
         }
-        let (started, mut reported) = (Instant::now(), Instant::now());
+        // A failure of this check says that all changes were applied and recorded.
+        if self.is_interrupted() || !self.outcome.is_complete() {
+            return;
+        }
+        // The probes take the members' locations from the state, so it must be up to date.
+        if !self.flush() {
+            return;
+        }
+        let started = Instant::now();
+        let mut last_report = started;
         loop {
             let clusters = self.probe_clusters().await;
-            let problems: Vec<_> = clusters.iter().filter_map(|one| self.problem(one)).collect();
-            let Some((addr, why)) = problems.first().cloned() else {
-                let unidentified = self.probe_unidentified().await;
-                for cluster in clusters.iter().chain(&unidentified) {
-                    self.confirm_members(cluster);
-                }
-                return self.record_revisions(&clusters);
+            let problems: Vec<Problem> =
+                clusters.iter().filter_map(|cluster| self.problem(cluster)).collect();
+            let Some(first_problem) = problems.first() else {
+                return self.record_passed_check(&clusters).await;
             };
-            if started.elapsed() >= scaled(TIMEOUT) || *self.run.stop.borrow() != Stop::Run {
-                self.outcome.unhealthy = problems.iter().map(|(_, why)| unhealthy(why)).collect();
+            if started.elapsed() >= scaled(TIMEOUT) || self.is_interrupted() {
+                self.outcome.unhealthy =
+                    problems.iter().map(|problem| unhealthy(&problem.why)).collect();
                 return;
             }
-            if reported.elapsed() >= REPORT_INTERVAL {
-                reported = Instant::now();
-                self.run.events.emit(Event::Waiting { addr, why, elapsed: started.elapsed() });
+            if last_report.elapsed() >= REPORT_INTERVAL {
+                last_report = Instant::now();
+                self.run.events.emit(Event::Waiting {
+                    addr: first_problem.addr.clone(),
+                    why: first_problem.why.clone(),
+                    elapsed: started.elapsed(),
+                });
             }
             sleep(PROBE_INTERVAL).await;
         }
     }
 
+    /// Records what is known only once the clusters have passed: member IDs and revisions.
+    async fn record_passed_check(&mut self, clusters: &[ObservedCluster]) {
+        let unidentified = self.probe_unidentified().await;
+        for cluster in clusters.iter().chain(&unidentified) {
+            self.confirm_members(cluster);
+        }
+        self.record_revisions(clusters);
+    }
+
     /// Probes the remaining members at the locations now in the state. Skips unchanged members
     /// whose hosts were unreachable at plan time.
     async fn probe_clusters(&self) -> Vec<ObservedCluster> {
-        let (registry, objects) = (&self.run.inputs.registry, &self.state.state().objects);
-        let member = |(addr, before): (&InstanceAddr, &ObservedMember)| {
-            // A member that the plan leaves out keeps its old address in the state.
-            let untouched = || before.existing.clone().filter(|_| !self.is_planned(addr));
-            let attrs =
-                objects.get(addr).map_or_else(untouched, |now| now.value(addr, registry))?;
-            let is_checked = (before.probe.is_some() || self.is_changed(addr))
-                && registry.membership(addr)?.has_api(&attrs);
-            is_checked.then(|| (addr.clone(), self.as_recorded(addr, attrs)))
-        };
-        self.probe(self.assumed.iter().filter_map(member).collect()).await
+        let registry = &self.run.inputs.registry;
+        let mut members = BTreeMap::new();
+        for (addr, at_plan_time) in &self.assumed {
+            let Some(attrs) = self.attrs_after_apply(addr, at_plan_time) else { continue };
+            let was_unreachable = at_plan_time.probe.is_none();
+            if was_unreachable && !self.is_changed(addr) {
+                continue;
+            }
+            let Some(membership) = registry.membership(addr) else { continue };
+            if membership.has_api(&attrs) {
+                members.insert(addr.clone(), self.as_recorded(addr, attrs));
+            }
+        }
+        self.probe(members).await
+    }
+
+    /// Returns a member's attributes, or `None` if it was removed or its record is unreadable.
+    fn attrs_after_apply(
+        &self,
+        addr: &InstanceAddr,
+        at_plan_time: &ObservedMember,
+    ) -> Option<Value> {
+        if let Some(recorded) = self.state.state().objects.get(addr) {
+            return recorded.value(addr, &self.run.inputs.registry);
+        }
+        let was_removed = self.is_planned(addr);
+        if was_removed {
+            return None;
+        }
+        // A member that the plan leaves out keeps its old address in the state.
+        at_plan_time.existing.clone()
     }
 
     fn is_planned(&self, addr: &InstanceAddr) -> bool {
@@ -85,38 +130,47 @@ impl Coordinator<'_> {
         objects.any(|object| object.addr == *addr && !object.change.steps().is_empty())
     }
 
-    /// Returns the member to attribute a failed health check to, and the reason for the failure.
-    fn problem(&self, cluster: &ObservedCluster) -> Option<(InstanceAddr, String)> {
+    /// Returns why a cluster fails the check: it is split, has no quorum, or has a worse member.
+    fn problem(&self, cluster: &ObservedCluster) -> Option<Problem> {
+        // A problem of the whole cluster is attributed to its first member.
         let first = cluster.members.keys().next()?.clone();
         if matches!(cluster.condition, ClusterCondition::SplitBrain(_)) {
-            return Some((first, "the members belong to different clusters".to_owned()));
+            let why = "the members belong to different clusters".to_owned();
+            return Some(Problem { addr: first, why });
         }
         let mut probes = cluster.members.values().filter_map(|member| member.probe.as_ref());
         if !probes.any(ProbeResult::has_leader) {
             let why = format!("the cluster of {first} has no quorum: no member has a leader");
-            return Some((first, why));
+            return Some(Problem { addr: first, why });
         }
-        let mut members = cluster.members.iter();
-        let (addr, member) = members.find(|(addr, member)| self.is_worse(addr, member))?;
-        let condition = member.probe.as_ref().map_or("unreachable", ProbeResult::condition);
-        Some((addr.clone(), format!("{addr} is {condition}")))
+        for (addr, member) in &cluster.members {
+            if self.is_worse(addr, member) {
+                let condition = member.probe.as_ref().map_or("unreachable", ProbeResult::condition);
+                return Some(Problem { addr: addr.clone(), why: format!("{addr} is {condition}") });
+            }
+        }
+        None
     }
 
-    /// Returns true if a member is unhealthy now, and either was healthy before or was changed.
-    fn is_worse(&self, addr: &InstanceAddr, now: &ObservedMember) -> bool {
-        let before = self.assumed.get(addr).and_then(|member| member.probe.as_ref());
-        let holds = |test: fn(&ProbeResult) -> bool| {
-            (before.is_some_and(test), now.probe.as_ref().is_some_and(test))
-        };
-        let is_healthy = |of: &_| matches!(of, ProbeResult::Responding(view) if view.is_healthy);
-        match (holds(is_healthy), holds(ProbeResult::has_leader)) {
-            ((_, true), _) => false,
-            ((true, false), _) | (_, (true, false)) => true,
-            // A member that rejected queries before, as with authentication enabled, is healthy if
-            // it still has a leader.
-            (_, (true, true)) => false,
-            (_, (false, _)) => self.is_changed(addr),
+    /// Returns true if a member is unhealthy now, and the apply may be the cause.
+    fn is_worse(&self, addr: &InstanceAddr, member: &ObservedMember) -> bool {
+        let before = self.assumed.get(addr).and_then(|assumed| assumed.probe.as_ref());
+        let after = member.probe.as_ref();
+        if after.is_some_and(is_healthy) {
+            return false;
         }
+        if before.is_some_and(is_healthy) {
+            return true;
+        }
+        // A member that rejected queries before, as with authentication enabled, only has to stay
+        // up.
+        let was_up = before.is_some_and(ProbeResult::has_leader);
+        if was_up {
+            let is_up = after.is_some_and(ProbeResult::has_leader);
+            return !is_up;
+        }
+        // It was down or did not exist, which is not the fault of an apply that left it alone.
+        self.is_changed(addr)
     }
 
     /// Probes the members of the plan whose current IDs are not recorded. An import changes no
@@ -158,19 +212,28 @@ impl Coordinator<'_> {
     fn record_revisions(&mut self, clusters: &[ObservedCluster]) {
         let registry = &self.run.inputs.registry;
         for cluster in clusters {
-            let blocks: BTreeSet<_> = cluster.members.keys().map(InstanceAddr::config).collect();
-            let objects = self.state.state().objects.iter();
-            let users = objects.filter(|(_, stored)| !stored.depends_on.is_disjoint(&blocks));
-            let entries = users.filter_map(|(addr, stored)| {
-                let resource = registry.find_resource(&addr.block.kind)?;
-                let value = resource.after_health_check(&stored.value(addr, registry)?, cluster)?;
-                let record = Record::new(&value, resource.schema().ty(), &*self.run.env).ok()?;
+            let member_blocks: BTreeSet<_> =
+                cluster.members.keys().map(InstanceAddr::config).collect();
+            for (addr, stored) in &self.state.state().objects {
+                if stored.depends_on.is_disjoint(&member_blocks) {
+                    continue;
+                }
+                let Some(resource) = registry.find_resource(&addr.block.kind) else { continue };
+                let Some(attrs) = stored.value(addr, registry) else { continue };
+                let Some(updated) = resource.after_health_check(&attrs, cluster) else { continue };
+                let Ok(record) = Record::new(&updated, resource.schema().ty(), &*self.run.env)
+                else {
+                    continue;
+                };
                 let object = Box::new(Stored { record, ..stored.clone() });
-                Some(Entry::Became { addr: addr.clone(), object })
-            });
-            self.entries.extend(entries);
+                self.entries.push(Entry::Became { addr: addr.clone(), object });
+            }
         }
     }
+}
+
+fn is_healthy(probe: &ProbeResult) -> bool {
+    matches!(probe, ProbeResult::Responding(view) if view.is_healthy)
 }
 
 fn unhealthy(why: &str) -> Diagnostic {

@@ -13,14 +13,17 @@ use crate::resource::{Planned, RealizeRequest, Resource};
 use crate::value::Value;
 
 impl Coordinator<'_> {
-    /// Evaluates an object's `each.value` if it was unknown at plan time.
-    pub(super) fn resolve_each(&mut self, index: usize) -> Result<(), Diagnostic> {
-        let instance = self.sources[index].instance;
-        instance.map_or(Ok(()), |at| self.evaluator.resolve_each(at))
+    /// Returns the work for an object, with all unknown values resolved.
+    pub(super) fn prepare(&mut self, job: usize, index: usize) -> Result<Work, Diagnostic> {
+        // The object's `each.value` may have been unknown at plan time.
+        if let Some(instance) = self.sources[index].instance {
+            self.evaluator.resolve_each(instance)?;
+        }
+        self.work(job, index)
     }
 
-    /// Returns the work for an object, with all unknown values resolved.
-    pub(super) fn work(&self, job: usize, index: usize) -> Result<Work, Diagnostic> {
+    /// Turns the part of a planned change that a job performs into the work of a task.
+    fn work(&self, job: usize, index: usize) -> Result<Work, Diagnostic> {
         let object = &self.plan.objects[index];
         let kind = &*object.addr.block.kind;
         let registry = &self.run.inputs.registry;
@@ -34,6 +37,7 @@ impl Coordinator<'_> {
                 Ok(Work::Read { data, configured })
             }
             Change::Forget { .. } => Ok(Work::Record(None)),
+            // There is nothing to plan again, so the object is recorded as the plan shows it.
             Change::Update { planned, .. } if request.is_none() => {
                 Ok(Work::Record(Some(planned.after.clone())))
             }
@@ -43,6 +47,7 @@ impl Coordinator<'_> {
             Change::Replace { destroy, .. } if matches!(self.part(job, index), Part::Remove(_)) => {
                 Ok(Work::Delete { steps: destroy.clone(), resource: resource()? })
             }
+            // The successor is a new object, so it has no prior value.
             Change::Replace { planned, .. } => self.replan(index, resource()?, planned, None),
             Change::Create { planned } | Change::Update { planned, .. } => {
                 // After drift, the plan's prior object differs from the one in the state.
@@ -56,6 +61,8 @@ impl Coordinator<'_> {
         }
     }
 
+    /// Evaluates an object's configuration again, now that its dependencies have been applied. An
+    /// object that was planned from the state alone keeps its recorded configuration.
     fn configured(&self, index: usize) -> Result<Configured, Diagnostic> {
         if let Some(recorded) = &self.sources[index].recorded {
             return Ok(recorded.clone());
@@ -64,21 +71,21 @@ impl Coordinator<'_> {
         let instance = self.sources[index].instance.ok_or_else(|| missing_type(addr))?;
         let mut diagnostics = Diagnostics::default();
         let (configured, _) = self.evaluator.configure(instance, &mut diagnostics);
-        let first = diagnostics.iter().next().cloned();
-        let configured = configured.map_err(|_| first.unwrap_or_else(|| missing_type(addr)))?;
-        match configured.raw.is_wholly_known() {
-            true => Ok(configured),
-            false => Err(Diagnostic::bug(
-                "Unknown value during apply",
-                format!(
-                    "The configuration of {addr} is still unknown after its dependencies completed."
-                ),
-            )),
+        let Ok(configured) = configured else {
+            let first_error = diagnostics.iter().next().cloned();
+            return Err(first_error.unwrap_or_else(|| missing_type(addr)));
+        };
+        if !configured.raw.is_wholly_known() {
+            let detail = format!(
+                "The configuration of {addr} is still unknown after its dependencies completed."
+            );
+            return Err(Diagnostic::bug("Unknown value during apply", detail));
         }
+        Ok(configured)
     }
 
     /// Replans an object once all its values are known. The result must be consistent with the
-    /// approved plan.
+    /// approved plan, or a step would run that nobody has reviewed.
     fn replan(
         &self,
         index: usize,
@@ -90,6 +97,7 @@ impl Coordinator<'_> {
         let configured = self.configured(index)?;
         let request = self.sources[index].request.as_ref().ok_or_else(|| missing_type(addr))?;
         let mut planned = request.plan(&*resource, &configured, prior.as_ref(), addr)?;
+        // The approved plan includes the checks of the member that reads this object.
         if let Some(reader) = &self.sources[index].reader {
             planned = reader.protect(planned);
         }

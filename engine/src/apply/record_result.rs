@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use super::Coordinator;
+use tokio::task::JoinError;
+
 use super::replacement::Previous;
 use super::stored::stored;
 use super::task::{Done, Failure};
+use super::{Coordinator, InFlight};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::event::Event;
@@ -14,28 +16,30 @@ use crate::state::{Entry, Origin, Stored};
 use crate::value::Value;
 
 impl Coordinator<'_> {
-    pub(super) fn task_finished(&mut self, joined: Result<Done, tokio::task::JoinError>) {
-        let done = match joined {
+    pub(super) fn task_finished(&mut self, joined: Result<Done, JoinError>) {
+        let Done { index, result } = match joined {
             Ok(done) => done,
-            // The task panicked. The journal still marks its object as changing.
-            Err(error) => {
-                let diagnostic = Diagnostic::bug("Task panicked", error.to_string());
-                let lost: Vec<usize> = self.in_flight.keys().copied().collect();
-                if let [index] = lost[..]
-                    && let Some((job, _)) = self.in_flight.remove(&index)
-                {
-                    self.fail(job, index, diagnostic);
-                }
-                return;
-            }
+            Err(error) => return self.task_panicked(&error),
         };
-        let Some((job, begun)) = self.in_flight.remove(&done.index) else { return };
-        match done.result {
-            Ok(value) => self.succeeded(job, done.index, value, begun.elapsed()),
-            Err(failure) => self.record_failure(job, done.index, failure),
+        let Some(InFlight { job, started }) = self.in_flight.remove(&index) else { return };
+        match result {
+            Ok(value) => self.succeeded(job, index, value, started.elapsed()),
+            Err(failure) => self.record_failure(job, index, failure),
         }
     }
 
+    /// Reports a panic as a failure if only one object can have caused it: the error does not name
+    /// the object. In any case, the journal still marks the object as changing.
+    fn task_panicked(&mut self, error: &JoinError) {
+        if self.in_flight.len() == 1
+            && let Some((index, InFlight { job, .. })) = self.in_flight.pop_first()
+        {
+            self.fail(job, index, Diagnostic::bug("Task panicked", error.to_string()));
+        }
+    }
+
+    /// Records a completed job, and releases its dependents. `value` is the resulting object, or
+    /// `None` if it was removed.
     pub(super) fn succeeded(
         &mut self,
         job: usize,
@@ -43,22 +47,28 @@ impl Coordinator<'_> {
         value: Option<Value>,
         took: Duration,
     ) {
-        let (addr, action) = (self.target(job, index), self.action(job, index));
+        let addr = self.job_addr(job, index);
+        let action = self.action(job, index);
         self.previous.remove(&index);
         if let Some(object) = &value {
             self.record_described_cluster(index, object);
         }
-        let entry = match (&value, action) {
-            (_, Action::Read) => None,
-            (Some(value), _) => match self.updated_entry(index, value) {
-                Ok(entry) => Some(entry),
-                Err(diagnostic) => return self.fail(job, index, diagnostic),
-            },
-            (None, _) => Some(Entry::Gone { addr: addr.clone() }),
-        };
-        self.entries.extend(entry);
-        if let (Some(value), Some(at)) = (value, self.sources[index].instance) {
-            self.evaluator.tables.set_applied(at, value);
+        // The state has no entries for data sources.
+        if action != Action::Read {
+            let entry = match &value {
+                Some(object) => match self.updated_entry(index, object) {
+                    Ok(entry) => entry,
+                    Err(diagnostic) => return self.fail(job, index, diagnostic),
+                },
+                None => Entry::Gone { addr: addr.clone() },
+            };
+            self.entries.push(entry);
+        }
+        // Dependents are evaluated with the real object in place of the planned one.
+        if let Some(object) = value
+            && let Some(instance) = self.sources[index].instance
+        {
+            self.evaluator.tables.set_applied(instance, object);
         }
         self.outcome.done.count(action);
         self.run.events.emit(Event::Finished { addr: addr.clone(), action, took });
@@ -67,11 +77,12 @@ impl Coordinator<'_> {
 
     fn updated_entry(&self, index: usize, value: &Value) -> Result<Entry, Diagnostic> {
         let addr = self.plan.objects[index].addr.clone();
-        let (registry, env) = (&self.run.inputs.registry, &*self.run.env);
-        let stored = stored(&addr, value, &self.sources[index], registry, env)?;
-        let old = self.state.state().objects.get(&addr);
-        let cluster_id = old.and_then(|old| old.cluster_id.clone());
-        let member_id = old.and_then(|old| old.member_id.clone());
+        let registry = &self.run.inputs.registry;
+        let stored = stored(&addr, value, &self.sources[index], registry, &*self.run.env)?;
+        // The IDs are not attributes, so `value` lacks them. The health check updates them.
+        let recorded = self.state.state().objects.get(&addr);
+        let cluster_id = recorded.and_then(|recorded| recorded.cluster_id.clone());
+        let member_id = recorded.and_then(|recorded| recorded.member_id.clone());
         let origin = self.origin(index);
         let reviewed = self.plan.reviewed_values(&addr);
         let object = Box::new(Stored { origin, cluster_id, member_id, reviewed, ..stored });
@@ -82,36 +93,41 @@ impl Coordinator<'_> {
     /// replaced.
     fn origin(&self, index: usize) -> Origin {
         let object = &self.plan.objects[index];
-        let stored = self.state.state().objects.get(&object.addr);
-        match &object.change {
-            Change::Replace { .. } => Origin::Made,
-            _ if object.importing.is_some() => Origin::Imported,
-            _ => stored.map_or(Origin::Made, |stored| stored.origin),
+        if matches!(object.change, Change::Replace { .. }) {
+            return Origin::Made;
         }
+        if object.importing.is_some() {
+            return Origin::Imported;
+        }
+        let recorded = self.state.state().objects.get(&object.addr);
+        recorded.map_or(Origin::Made, |recorded| recorded.origin)
     }
 
-    /// Restores the previous state entry if the change failed before its first step. Otherwise the
-    /// object stays marked as changing, so that the next plan refreshes it.
+    /// Restores the previous state entry if the change failed and left the host as it was.
+    /// Otherwise the object stays marked as changing, so that the next plan refreshes it.
     fn record_failure(&mut self, job: usize, index: usize, failure: Failure) {
         if let Some(previous) = self.previous.remove(&index) {
-            let addr = self.target(job, index);
-            self.entries.push(match previous {
-                _ if failure.touched => {
-                    Entry::Step { addr, begun: failure.begun, done: failure.done }
+            let addr = self.job_addr(job, index);
+            let entry = if failure.touched {
+                Entry::Step { addr, begun: failure.begun, done: failure.done }
+            } else {
+                match previous {
+                    Previous::Object(object) => Entry::Became { addr, object },
+                    Previous::Nothing => Entry::Gone { addr },
+                    Previous::Deposed(key) => {
+                        self.deposed.remove(&index);
+                        Entry::Moved { from: addr.with_deposed(key), to: addr }
+                    }
                 }
-                Previous::Object(object) => Entry::Became { addr, object },
-                Previous::Nothing => Entry::Gone { addr },
-                Previous::Deposed(key) => {
-                    self.deposed.remove(&index);
-                    Entry::Moved { from: addr.with_deposed(key), to: addr }
-                }
-            });
+            };
+            self.entries.push(entry);
         }
         self.fail(job, index, *failure.diagnostic);
     }
 
     pub(super) fn fail(&mut self, job: usize, index: usize, diagnostic: Diagnostic) {
-        let (addr, action) = (self.target(job, index), self.action(job, index));
+        let addr = self.job_addr(job, index);
+        let action = self.action(job, index);
         let diagnostic = diagnostic.about(addr.to_string());
         let event = Event::Failed { addr: addr.clone(), action, diagnostic: diagnostic.clone() };
         self.run.events.emit(event);
@@ -119,26 +135,31 @@ impl Coordinator<'_> {
         self.skip_dependents(job, &addr);
     }
 
-    pub(super) fn skip_dependents(&mut self, job: usize, because: &InstanceAddr) {
-        let failed = self.index_of(job);
-        let mut queue = vec![job];
+    /// Blocks every job that depends on a failed one, even indirectly, and reports each skipped
+    /// change once.
+    pub(super) fn skip_dependents(&mut self, failed_job: usize, because: &InstanceAddr) {
+        let failed_index = self.index_of(failed_job);
+        let mut queue = vec![failed_job];
         while let Some(job) = queue.pop() {
             for dependent in self.schedule.graph.dependents(job) {
-                if std::mem::replace(&mut self.blocked[dependent], true) {
+                if self.blocked[dependent] {
                     continue;
                 }
+                self.blocked[dependent] = true;
                 queue.push(dependent);
-                let index = self.index_of(dependent).filter(|index| failed != Some(*index));
-                let index = index.filter(|index| self.is_skipped_change(dependent, *index));
-                if let Some(index) = index {
-                    let (addr, because) = (self.target(dependent, index), Some(because.clone()));
-                    self.outcome.skipped.push((addr.clone(), because.clone()));
-                    self.run.events.emit(Event::Skipped { addr, because });
+                let Some(index) = self.index_of(dependent) else { continue };
+                // A replacement whose first phase failed is already reported as failed.
+                if failed_index == Some(index) || !self.is_skipped_change(dependent, index) {
+                    continue;
                 }
+                let addr = self.job_addr(dependent, index);
+                self.outcome.skipped.push((addr.clone(), Some(because.clone())));
+                self.run.events.emit(Event::Skipped { addr, because: Some(because.clone()) });
             }
         }
     }
 
+    /// Returns the position in the plan of the object that a job changes, if it changes one.
     pub(super) fn index_of(&self, job: usize) -> Option<usize> {
         match *self.schedule.graph.get(job) {
             Job::Object(index) | Job::Remove(index) => Some(index),
@@ -147,7 +168,7 @@ impl Coordinator<'_> {
     }
 
     /// Returns true if a job that never starts counts as a skipped change. A replacement counts
-    /// once, for its create phase.
+    /// once, for its create phase, unless that is done and has left a deposed object to destroy.
     fn is_skipped_change(&self, job: usize, index: usize) -> bool {
         let creates_object = matches!(self.schedule.graph.get(job), Job::Object(_));
         let changes = self.plan.objects[index].change.action() != Action::NoOp;

@@ -26,13 +26,29 @@ pub(super) enum Previous {
     Deposed(DeposedKey),
 }
 
+impl Previous {
+    pub(super) fn object(&self) -> Option<&Stored> {
+        match self {
+            Previous::Object(object) => Some(object),
+            Previous::Nothing | Previous::Deposed(_) => None,
+        }
+    }
+
+    pub(super) fn deposed_key(&self) -> Option<DeposedKey> {
+        match self {
+            Previous::Deposed(key) => Some(*key),
+            Previous::Nothing | Previous::Object(_) => None,
+        }
+    }
+}
+
 impl Coordinator<'_> {
     pub(super) fn part(&self, job: usize, index: usize) -> Part {
         let change = &self.plan.objects[index].change;
-        let order = match change {
-            Change::Replace { order, .. } if change.has_two_phases() => *order,
-            _ => return Part::Whole,
-        };
+        let Change::Replace { order, .. } = *change else { return Part::Whole };
+        if !change.has_two_phases() {
+            return Part::Whole;
+        }
         match self.schedule.graph.get(job) {
             Job::Remove(_) => Part::Remove(order),
             Job::Object(_) | Job::Value(..) | Job::Gate => Part::Create(order),
@@ -40,12 +56,15 @@ impl Coordinator<'_> {
     }
 
     /// Returns the address of the object that a job changes.
-    pub(super) fn target(&self, job: usize, index: usize) -> InstanceAddr {
+    pub(super) fn job_addr(&self, job: usize, index: usize) -> InstanceAddr {
         let addr = &self.plan.objects[index].addr;
-        match (self.part(job, index), self.deposed.get(&index)) {
-            (Part::Remove(ReplaceOrder::CreateThenDestroy), Some(key)) => addr.with_deposed(*key),
-            _ => addr.clone(),
+        // The new object has taken the address by the time that the old one is destroyed.
+        if self.part(job, index) == Part::Remove(ReplaceOrder::CreateThenDestroy)
+            && let Some(key) = self.deposed.get(&index)
+        {
+            return addr.with_deposed(*key);
         }
+        addr.clone()
     }
 
     /// Returns the action of a job on its object.

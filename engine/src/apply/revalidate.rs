@@ -1,7 +1,8 @@
 //! Locks the hosts of a plan, and checks under these locks that the plan is still safe.
 //!
-//! Hours can pass between plan and apply. [`super::apply`] accepts only a [`Revalidated`] plan, so
-//! no command can skip this step.
+//! Hours can pass between plan and apply, with a saved plan or at an open prompt. So the members
+//! are probed again, and the checks of clocks and of files in use are repeated. [`super::apply`]
+//! accepts only a [`Revalidated`] plan, so no command can skip this step.
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]
 
@@ -54,13 +55,16 @@ pub enum Rejection {
 impl Rejection {
     /// Adds the errors to `diagnostics`.
     pub fn report(self, diagnostics: &mut Diagnostics) -> Reported {
-        let (first, others) = match self {
-            Rejection::Stale(error) => (error, Vec::new()),
-            Rejection::Blocked(first, others) => (first, others),
-        };
-        let reported = diagnostics.error(*first);
-        others.into_iter().for_each(|error| diagnostics.push(error));
-        reported
+        match self {
+            Rejection::Stale(error) => diagnostics.error(*error),
+            Rejection::Blocked(first, others) => {
+                let reported = diagnostics.error(*first);
+                for error in others {
+                    diagnostics.push(error);
+                }
+                reported
+            }
+        }
     }
 }
 
@@ -75,24 +79,29 @@ pub async fn revalidate(
     observed: &Observed,
     state: &LockedState,
 ) -> Result<Revalidated, Rejection> {
-    let (plan, registry) = (&planning.plan, &run.inputs.registry);
+    let plan = &planning.plan;
+    let registry = &run.inputs.registry;
     if plan.changed_hosts().is_empty() {
         return Ok(Revalidated { planning, schedule });
     }
+    // The state lock does not keep out a run with another copy of the state, which could undo any
+    // of the checks below.
     let hosts = hosts_to_lock(plan, state.state(), registry);
     run.world.lock(&hosts, state.holder()).await.map_err(|mut error| {
         error.detail.push_str(" Nothing was changed.");
         Rejection::Blocked(error.diagnostic().into(), Vec::new())
     })?;
     let context = ObserveContext { look: &*run.world, env: &*run.env, events: &IgnoreEvents };
-    let (mut clock_readings, mut errors) = (Observed::default(), Diagnostics::default());
-    let issuing = clock_skew::relevant_hosts(plan, registry, |_| false);
+    let mut clock_readings = Observed::default();
+    let mut errors = Diagnostics::default();
+    let certificate_hosts = clock_skew::relevant_hosts(plan, registry, |_| false);
     let ((), (), assumptions) = tokio::join!(
-        query_clocks(&issuing, context, &mut clock_readings),
+        query_clocks(&certificate_hosts, context, &mut clock_readings),
         files_in_use::check(plan, registry, context.look, &mut errors),
         check_assumptions(run, &planning, observed, state.state(), context),
     );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));
+    // These errors take precedence over a stale plan, which only advises planning again.
     let mut errors = errors.iter().cloned();
     if let Some(first) = errors.next() {
         return Err(Rejection::Blocked(first.into(), errors.collect()));
@@ -109,9 +118,10 @@ async fn check_returned_machines(
     context: ObserveContext<'_>,
 ) -> Result<(), Rejection> {
     for (key, host) in returned_hosts(plan) {
-        let planned = observed.returned.get(key).and_then(|host| host.machine_id.as_ref());
+        let planned_id =
+            observed.returned.get(key).and_then(|returned| returned.machine_id.as_ref());
         let change = match machine_id_of(context.look, &host).await {
-            Ok(found) if found.as_ref() == planned => continue,
+            Ok(found_id) if found_id.as_ref() == planned_id => continue,
             Ok(_) => "has become another machine",
             Err(_) => "has become unreachable",
         };
@@ -124,12 +134,17 @@ async fn check_returned_machines(
 
 /// Returns the lost hosts that a plan changes, each with its key in the state.
 fn returned_hosts(plan: &Plan) -> BTreeSet<(&Text, Host)> {
-    let changed = plan.objects.iter().filter(|object| !object.change.steps().is_empty());
-    let hosts = changed.filter_map(|object| {
-        let (key, _) = object.addr.split_lost_host()?;
-        Some((key, host_of(object)?))
-    });
-    hosts.collect()
+    let mut hosts = BTreeSet::new();
+    for object in &plan.objects {
+        if object.change.steps().is_empty() {
+            continue;
+        }
+        let Some((key, _)) = object.addr.split_lost_host() else { continue };
+        if let Some(host) = host_of(object) {
+            hosts.insert((key, host));
+        }
+    }
+    hosts
 }
 
 fn host_of(object: &PlannedObject) -> Option<Host> {
@@ -159,6 +174,7 @@ fn hosts_to_lock(plan: &Plan, state: &State, registry: &Registry) -> Vec<Host> {
     hosts
 }
 
+/// Probes the members again, and checks that the plan would still be safe for them.
 async fn check_assumptions(
     run: &Run<'_>,
     planning: &Planning,
@@ -166,14 +182,18 @@ async fn check_assumptions(
     state: &State,
     context: ObserveContext<'_>,
 ) -> Result<(), Rejection> {
-    let (assumed, options) = (&planning.assumed, &planning.plan.options);
+    let assumed = &planning.assumed;
+    let options = &planning.plan.options;
     if assumed.is_empty() {
         return Ok(());
     }
     let addrs = assumed.keys().cloned().collect();
-    let (inputs, graph) = (run.inputs, run.config_graph);
+    let inputs = run.inputs;
     let probe = || async {
-        probe_members(inputs, graph, state, options, &addrs, context, observed).await.0
+        let (members, ..) =
+            probe_members(inputs, run.config_graph, state, options, &addrs, context, observed)
+                .await;
+        members
     };
     let members = check_unchanged(assumed, probe).await.map_err(Rejection::Stale)?;
     // Data that has become unreadable is not a change of condition, but the table refuses it.
@@ -209,18 +229,27 @@ pub async fn check_unchanged<F: Future<Output = Members>>(
 type Members = BTreeMap<InstanceAddr, ObservedMember>;
 
 /// Returns an error that lists the members whose condition has changed, if there are any.
-fn stale(assumed: &Members, now: &Members) -> Option<Diagnostic> {
-    let change = |(addr, member): (&InstanceAddr, &ObservedMember)| {
-        let probe = now.get(addr).and_then(|member| member.probe.as_ref());
-        Some(format!("\n  - {addr} {}", change_since(member.probe.as_ref()?, probe)?))
-    };
-    let changes: String = assumed.iter().filter_map(change).collect();
-    let has_data = |members: &Members| {
-        let mut probes = members.values().filter_map(|member| member.probe.as_ref());
-        probes.any(|probe| !matches!(probe, ProbeResult::NoData | ProbeResult::WaitingForPeers))
-    };
-    let verb = if has_data(now) && !has_data(assumed) { "formed" } else { "changed" };
+fn stale(assumed: &Members, current: &Members) -> Option<Diagnostic> {
+    let mut changes = String::new();
+    for (addr, member) in assumed {
+        // The plan assumed nothing about a member whose host was unreachable.
+        let Some(planned_probe) = &member.probe else { continue };
+        let current_probe = current.get(addr).and_then(|member| member.probe.as_ref());
+        if let Some(change) = change_since(planned_probe, current_probe) {
+            changes.push_str(&format!("\n  - {addr} {change}"));
+        }
+    }
+    if changes.is_empty() {
+        return None;
+    }
+    let verb = if has_data(current) && !has_data(assumed) { "formed" } else { "changed" };
     let detail =
         format!("The cluster has {verb} since the plan was made:{changes}\nNothing was changed.");
-    (!changes.is_empty()).then(|| stale_plan_error(detail))
+    Some(stale_plan_error(detail))
+}
+
+/// Returns true if any member that was reached may have data that clients have written.
+fn has_data(members: &Members) -> bool {
+    let mut probes = members.values().filter_map(|member| member.probe.as_ref());
+    probes.any(|probe| !matches!(probe, ProbeResult::NoData | ProbeResult::WaitingForPeers))
 }

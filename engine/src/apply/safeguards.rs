@@ -6,7 +6,10 @@ use crate::event::Event;
 use crate::world::{Reply, Step, WorldError};
 
 impl Coordinator<'_> {
-    /// Returns false if a step fails, and adds `condition` to its error. An interrupt cancels them.
+    /// Runs steps in order. Returns false if one fails, and adds `condition`, a sentence about what
+    /// the run has changed so far, to its error.
+    ///
+    /// An interrupt cancels the steps, and is not a failure: no change starts after it.
     pub(super) async fn run_safeguards(&mut self, steps: &[Step], condition: &str) -> bool {
         for step in steps {
             let Some(host) = &step.host else { continue };
@@ -16,19 +19,21 @@ impl Coordinator<'_> {
                 () = stopped(&mut self.run.stop, Stop::Finish) => break,
                 results = self.run.world.act(host, vec![step.op.clone()]) => results,
             };
-            let warning = |text| Diagnostic::warning("Data not confirmed", text);
-            self.outcome.warnings.extend(warnings(&results.replies).map(warning));
+            for warning in warnings(&results.replies) {
+                self.outcome.warnings.push(Diagnostic::warning("Data not confirmed", warning));
+            }
             if let Some(error) = results.failed {
                 let detail = format!("{}\n{condition}", error.detail);
                 self.outcome.unhealthy.push(WorldError { detail, ..error }.diagnostic());
                 return false;
             }
         }
-        self.outcome.interrupted |= *self.run.stop.borrow() != Stop::Run;
+        self.outcome.interrupted |= self.is_interrupted();
         true
     }
 }
 
+/// Returns the warnings of steps that succeeded, which are the replies that are strings.
 pub(super) fn warnings(replies: &[Reply]) -> impl Iterator<Item = String> {
     replies.iter().filter_map(|reply| match reply {
         Reply::Value(text) => text.as_str().map(str::to_owned),

@@ -74,7 +74,8 @@ impl StepRunner<'_> {
         let mut work = StepProgress { checkpoint, ..StepProgress::begin(steps, 0, self.now) };
         for (index, step) in steps.iter().enumerate() {
             self.check_stop(until)?;
-            (work.done, work.begun) = (index, index + 1);
+            work.done = index;
+            work.begun = index + 1;
             self.journal(Some(work.clone()))?;
             self.run(step, Stop::Abort, &mut report).await?;
         }
@@ -86,8 +87,11 @@ impl StepRunner<'_> {
     /// # Errors
     /// The state cannot be written.
     pub fn save(&mut self, checkpoint: Option<Checkpoint>) -> Result<(), Halt> {
-        let work = StepProgress { checkpoint, ..StepProgress::begin([], 0, self.now) };
-        self.journal(work.checkpoint.is_some().then_some(work))?;
+        let work = checkpoint.map(|checkpoint| StepProgress {
+            checkpoint: Some(checkpoint),
+            ..StepProgress::begin([], 0, self.now)
+        });
+        self.journal(work)?;
         Ok(self.state.fold()?)
     }
 
@@ -103,6 +107,7 @@ impl StepRunner<'_> {
         until: Stop,
         report: impl Fn(&Host, Progress<'_>),
     ) -> Result<Vec<(Host, Halt)>, StoreError> {
+        // The hosts advance independently, so all steps count as started from now on.
         if !steps.is_empty() {
             self.journal(Some(StepProgress::begin(steps, steps.len(), self.now)))?;
         }
@@ -113,13 +118,15 @@ impl StepRunner<'_> {
             }
             Ok(())
         };
-        let hosts = BTreeSet::from_iter(steps.iter().filter_map(|step| step.host.clone()));
+        let hosts: BTreeSet<Host> = steps.iter().filter_map(|step| step.host.clone()).collect();
         let results = join_all(hosts.iter().map(&run_on)).await;
-        Ok(hosts
-            .into_iter()
-            .zip(results)
-            .filter_map(|(host, of)| Some((host, of.err()?)))
-            .collect())
+        let mut unfinished = Vec::new();
+        for (host, result) in hosts.into_iter().zip(results) {
+            if let Err(halt) = result {
+                unfinished.push((host, halt));
+            }
+        }
+        Ok(unfinished)
     }
 
     fn check_stop(&self, until: Stop) -> Result<(), Halt> {
@@ -138,30 +145,47 @@ impl StepRunner<'_> {
         cancel_at: Stop,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
-        let mut stop = self.stop.clone();
         if let Op::Await { .. } = &step.op {
             report(Progress::Started(step));
-            let (look, secrets, shared) = (self.world, Secrets::default(), RefCell::new(report));
-            let status = |replies: &[Reply]| (self.conditions.status)(step, replies);
-            let report = |progress: Progress<'_>| shared.borrow_mut()(progress);
-            let activity = &self.conditions.activity;
-            let wait =
-                Wait { step, look, stop, secrets, allows_reboot: true, status, activity, report };
-            return wait.run().await.map(drop).map_err(|error| match error {
-                WaitError::Interrupted => Halt::Interrupted,
-                WaitError::Failed { error, .. } => Halt::World(error),
-            });
+            return self.wait(step, report).await;
         }
         let Some(host) = &step.host else {
             report(Progress::Started(step));
             return Ok(());
         };
-        tokio::select! {
-            done = batch::run(self.world, host, std::slice::from_ref(step), &mut report) => {
-                safeguards::warnings(&done.replies).map(Progress::Failing).for_each(report);
-                done.failed.map_or(Ok(()), |error| Err(Halt::World(error)))
-            }
-            () = stopped(&mut stop, cancel_at) => Err(Halt::Interrupted),
+        let mut stop = self.stop.clone();
+        let steps = std::slice::from_ref(step);
+        let results = tokio::select! {
+            results = batch::run(self.world, host, steps, &mut report) => results,
+            () = stopped(&mut stop, cancel_at) => return Err(Halt::Interrupted),
+        };
+        for warning in safeguards::warnings(&results.replies) {
+            report(Progress::Failing(warning));
+        }
+        match results.failed {
+            Some(error) => Err(Halt::World(error)),
+            None => Ok(()),
+        }
+    }
+
+    /// Polls the condition of an [`Op::Await`] step.
+    async fn wait(&self, step: &Step, report: impl FnMut(Progress<'_>)) -> Result<(), Halt> {
+        // The poll and the measurements of progress share the callback.
+        let report = RefCell::new(report);
+        let wait = Wait {
+            step,
+            look: self.world,
+            stop: self.stop.clone(),
+            secrets: Secrets::default(),
+            allows_reboot: true,
+            status: |replies: &[Reply]| (self.conditions.status)(step, replies),
+            activity: &self.conditions.activity,
+            report: |progress: Progress<'_>| report.borrow_mut()(progress),
+        };
+        match wait.run().await {
+            Ok(_) => Ok(()),
+            Err(WaitError::Interrupted) => Err(Halt::Interrupted),
+            Err(WaitError::Failed { error, .. }) => Err(Halt::World(error)),
         }
     }
 }

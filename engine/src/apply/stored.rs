@@ -15,9 +15,12 @@ pub(super) fn imported(
     registry: &Registry,
     env: &dyn Env,
 ) -> Result<Option<Stored>, Diagnostic> {
-    let found = object.change.before().filter(|_| object.importing.is_some());
-    let stored = found.map(|found| stored(&object.addr, found, source, registry, env));
-    Ok(stored.transpose()?.map(|stored| Stored { origin: Origin::Imported, ..stored }))
+    if object.importing.is_none() {
+        return Ok(None);
+    }
+    let Some(found) = object.change.before() else { return Ok(None) };
+    let stored = stored(&object.addr, found, source, registry, env)?;
+    Ok(Some(Stored { origin: Origin::Imported, ..stored }))
 }
 
 /// Returns the state entry of an object that is not being changed.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::Stop;
 use super::wait::{Progress, Wait, WaitError, title};
+use super::{Stop, batch};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
@@ -20,7 +20,9 @@ use crate::world::{Act, Ask, FailureEffect, Host, Look, Op, Reply, Step, WorldEr
 /// A request to the coordinator to journal the next steps before they run.
 pub(super) struct Intent {
     pub index: usize,
+    /// The number of steps to record as started.
     pub begun: usize,
+    /// The number of steps that have succeeded.
     pub done: usize,
     /// Receives a message once the journal is synced. The channel is closed if the sync fails.
     pub durable: oneshot::Sender<()>,
@@ -55,7 +57,7 @@ impl Work {
         let computed = steps.take_while(|step| matches!(step.op, Op::Compute { .. })).count();
         let rest = &self.steps()[computed..];
         let host = rest.first().and_then(|step| step.host.as_ref());
-        computed + host.map_or(0, |host| batch(rest, host).len())
+        computed + host.map_or(0, |host| next_batch(rest, host).len())
     }
 
     /// Performs work that has no steps. Returns the object, or `None` if it was removed.
@@ -91,7 +93,7 @@ pub(super) struct Done {
 /// A failed change.
 pub(super) struct Failure {
     pub diagnostic: Box<Diagnostic>,
-    /// True if any step had started.
+    /// True if the host may have been changed.
     pub touched: bool,
     /// The number of steps that had started, including the one that failed.
     pub begun: usize,
@@ -110,7 +112,7 @@ pub(super) struct Task {
     pub events: Arc<dyn Events>,
     pub intent_sender: mpsc::UnboundedSender<Intent>,
     pub stop: watch::Receiver<Stop>,
-    /// True if any step has started.
+    /// True if the host may have been changed.
     pub touched: bool,
     /// True if a step was rejected or timed out, rather than interrupted or cut off from its host.
     pub is_refused: bool,
@@ -121,24 +123,30 @@ pub(super) struct Task {
 }
 
 impl Task {
+    /// Performs the work. A failure says how far the steps got, for the journal.
     pub async fn run(mut self, work: Work) -> Done {
         let result = match work {
             Work::Apply { resource, request } => {
                 self.create_or_update(resource, request).await.map(Some)
             }
             Work::Delete { steps, resource } => {
-                self.steps(&*resource, &Value::NULL, &steps).await.map(|_| None)
+                self.run_steps(&*resource, &Value::NULL, &steps).await.map(|_| None)
             }
             Work::Record(value) => Ok(value),
             Work::Read { data, configured } => self.read(&*data, configured).await.map(Some),
         };
-        let (touched, done) = (self.touched, self.done);
-        let begun = self.begun.min(done + 1);
-        let failure =
-            |diagnostic| Failure { diagnostic: Box::new(diagnostic), touched, begun, done };
-        Done { index: self.index, result: result.map_err(failure) }
+        let result = result.map_err(|diagnostic| Failure {
+            diagnostic: Box::new(diagnostic),
+            touched: self.touched,
+            // The journal counts a whole batch as started, but a batch ends at its failed step.
+            begun: self.begun.min(self.done + 1),
+            done: self.done,
+        });
+        Done { index: self.index, result }
     }
 
+    /// Performs the local computations, such as generating a key, runs the steps with their results
+    /// filled in, and returns the finished object.
     async fn create_or_update(
         &mut self,
         resource: Arc<dyn Resource>,
@@ -146,16 +154,23 @@ impl Task {
     ) -> Result<Value, Diagnostic> {
         let approved = request.planned.steps.clone();
         let rollback = request.planned.rollback.clone();
-        let computes = approved.iter().filter(|step| matches!(step.op, Op::Compute { .. }));
-        computes.for_each(|step| self.report(Progress::Started(step)));
-        let (kind, env) = (resource.clone(), self.env.clone());
+        for step in &approved {
+            if matches!(step.op, Op::Compute { .. }) {
+                self.report(Progress::Started(step));
+            }
+        }
         // Key generation is slow and must not block the coordinator.
-        let realized = tokio::task::spawn_blocking(move || kind.realize(request, &*env)).await;
+        let realize = {
+            let resource = resource.clone();
+            let env = self.env.clone();
+            move || resource.realize(request, &*env)
+        };
+        let realized = tokio::task::spawn_blocking(realize).await;
         let realized =
             realized.map_err(|error| Diagnostic::bug("Task panicked", error.to_string()))?;
         let Realized { after, steps } = realized.map_err(|refusal| refusal.diagnostic)?;
         require_planned_steps(&self.addr, &steps, &approved)?;
-        let replies = match self.steps(&*resource, &after, &steps).await {
+        let replies = match self.run_steps(&*resource, &after, &steps).await {
             Ok(replies) => replies,
             Err(failure) => {
                 return Err(self.roll_back(&*resource, &after, rollback, failure).await);
@@ -167,6 +182,10 @@ impl Task {
 
     /// Rolls back a rejected change if the plan has rollback steps. Returns `failure` with the
     /// rollback result appended.
+    ///
+    /// Relying on a second apply would leave the member down in the meantime. Not every change has
+    /// a rollback: a member cannot start below the cluster version, or with a CA that its peers no
+    /// longer use.
     async fn roll_back(
         &mut self,
         resource: &dyn Resource,
@@ -174,16 +193,27 @@ impl Task {
         rollback: Option<Rollback>,
         mut failure: Diagnostic,
     ) -> Diagnostic {
-        let rollback = rollback.filter(|undo| self.is_refused && undo.covers.contains(&self.done));
-        let Some(Rollback { steps, .. }) = rollback else { return failure };
+        let Some(Rollback { covers, steps }) = rollback else { return failure };
+        // After an interrupt or a lost connection, nothing shows that the change itself is bad.
+        if !self.is_refused {
+            return failure;
+        }
+        let failed_step = self.done;
+        if !covers.contains(&failed_step) {
+            return failure;
+        }
         let why = failure.detail.lines().next().unwrap_or_default().to_owned();
         self.events.emit(Event::RollingBack { addr: self.addr.clone(), why });
-        // The journal already marks the object as changing.
-        let place = (self.done, std::mem::replace(&mut self.begun, usize::MAX));
-        let outcome = self.steps(resource, after, &steps).await;
-        (self.done, self.begun) = place;
+        // The journal already marks the object as changing, and counts only the steps of the
+        // change. With all steps counted as begun, those of the rollback request no journal entry.
+        let begun = self.begun;
+        self.begun = usize::MAX;
+        let outcome = self.run_steps(resource, after, &steps).await;
+        self.begun = begun;
+        self.done = failed_step;
         let result = match outcome {
             Ok(_) => {
+                // The host is as it was, so the state gets its previous entry back.
                 self.touched = false;
                 "The change was rolled back, and the previous configuration is running.".to_owned()
             }
@@ -198,13 +228,13 @@ impl Task {
         data: &dyn DataSource,
         configured: Configured,
     ) -> Result<Value, Diagnostic> {
-        let clock = || self.env.now().saturating_mul(1000);
+        let unix_millis = || self.env.now().saturating_mul(1000);
         let asks = data.look(&configured.typed).into_iter();
-        let begun = clock();
+        let begun = unix_millis();
         let replies = join_all(asks.map(|query| ask(&*self.world, query))).await;
         let replies: Result<Vec<Reply>, WorldError> = replies.into_iter().collect();
         let replies = replies.map_err(|error| error.diagnostic())?;
-        let result = data.read(&configured.typed, &replies, &(begun..=clock()));
+        let result = data.read(&configured.typed, &replies, &(begun..=unix_millis()));
         result.map_err(|refusal| configured.refused(refusal, &self.addr))
     }
 
@@ -218,8 +248,12 @@ impl Task {
         });
     }
 
-    /// Runs steps in order. Consecutive steps on the same host are sent as one batch.
-    async fn steps(
+    /// Runs steps in order. Consecutive steps on the same host are sent as one batch. Returns the
+    /// replies of each step.
+    ///
+    /// Each step is journaled before it starts, so that the next run knows what to inspect after a
+    /// crash. `after` is the planned object, which waits compare the host with.
+    async fn run_steps(
         &mut self,
         resource: &dyn Resource,
         after: &Value,
@@ -229,6 +263,7 @@ impl Task {
         while replies.len() < steps.len() {
             let step = &steps[replies.len()];
             match (&step.op, &step.host) {
+                // `Resource::realize` has already done the computation.
                 (Op::Compute { .. }, _) => {
                     self.done += 1;
                     replies.push(Vec::new());
@@ -244,7 +279,7 @@ impl Task {
                     replies.extend(self.act(host, std::slice::from_ref(step)).await?);
                 }
                 (_, Some(host)) => {
-                    let batch = batch(&steps[replies.len()..], host);
+                    let batch = next_batch(&steps[replies.len()..], host);
                     self.journal_intent(batch.len()).await?;
                     replies.extend(self.act(host, batch).await?);
                 }
@@ -265,14 +300,22 @@ impl Task {
         step: &Step,
     ) -> Result<Vec<Reply>, Diagnostic> {
         let status = |replies: &[Reply]| {
-            let check = self.reader.as_ref().and_then(|reader| reader.check_status(step, replies));
-            check.unwrap_or_else(|| resource.wait_status(after, step, replies))
+            // A wait that the reading member added is unknown to the object's own resource type.
+            let reader_status =
+                self.reader.as_ref().and_then(|reader| reader.check_status(step, replies));
+            reader_status.unwrap_or_else(|| resource.wait_status(after, step, replies))
         };
-        let report = |progress: Progress<'_>| self.report(progress);
         let activity = &|replies: &[Reply]| resource.activity(replies);
-        let (look, stop, secrets) = (&*self.world, self.stop.clone(), Secrets::of(after));
-        let wait =
-            Wait { step, look, stop, secrets, allows_reboot: false, status, activity, report };
+        let wait = Wait {
+            step,
+            look: &*self.world,
+            stop: self.stop.clone(),
+            secrets: Secrets::of(after),
+            allows_reboot: false,
+            status,
+            activity,
+            report: |progress: Progress<'_>| self.report(progress),
+        };
         let result = wait.run().await;
         result.map_err(|error| match error {
             WaitError::Interrupted => was_interrupted(step),
@@ -284,14 +327,16 @@ impl Task {
     }
 
     /// Waits until the journal records the next steps as started.
-    async fn journal_intent(&mut self, steps: usize) -> Result<(), Diagnostic> {
-        let (begun, done) = (self.done + steps, self.done);
+    async fn journal_intent(&mut self, step_count: usize) -> Result<(), Diagnostic> {
+        let begun = self.done + step_count;
+        // The first batch was journaled before the task started, and a rollback needs no entry.
         if begun <= self.begun {
             return Ok(());
         }
-        let (durable, is_durable) = oneshot::channel();
-        let sent = self.intent_sender.send(Intent { index: self.index, begun, done, durable });
-        if sent.is_err() || is_durable.await.is_err() {
+        let (durable, flushed) = oneshot::channel();
+        let intent = Intent { index: self.index, begun, done: self.done, durable };
+        let is_journaled = self.intent_sender.send(intent).is_ok() && flushed.await.is_ok();
+        if !is_journaled {
             let detail = format!(
                 "Cannot write the journal, so the next step of {} was not started.",
                 self.addr
@@ -303,40 +348,32 @@ impl Task {
         Ok(())
     }
 
+    /// Runs one batch of steps on a host, and returns the replies of each step.
     async fn act(&mut self, host: &Host, steps: &[Step]) -> Result<Vec<Vec<Reply>>, Diagnostic> {
-        let earlier = std::mem::replace(&mut self.touched, true);
-        let acted = super::batch::run(&*self.world, host, steps, |at| self.report(at)).await;
-        let (done, rest) = steps.split_at(acted.replies.len().min(steps.len()));
-        self.done += done.len();
-        match acted.failed {
-            Some(error) => {
-                // If nothing changed on the host, the previous state entry is restored. Otherwise
-                // the next plan would treat an unmanaged file at this path as managed.
-                let creates_no_file = |step: &Step| {
-                    matches!(
-                        step.op,
-                        Op::MakeDir { .. } | Op::KeepCopy { .. } | Op::Validate { .. }
-                    )
-                };
-                self.is_refused = error.effect == FailureEffect::NotDone;
-                let untouched = self.is_refused
-                    && done.iter().all(creates_no_file)
-                    && rest.first().is_none_or(|step| fails_without_effect(&step.op));
-                self.touched = earlier || !untouched;
-                Err(error.diagnostic())
-            }
-            None if acted.replies.len() == steps.len() => {
-                Ok(acted.replies.into_iter().map(|reply| vec![reply]).collect())
-            }
-            None => Err(Diagnostic::bug(
-                "Missing step results",
-                format!(
-                    "{host} returned results for {} of {} steps.",
-                    acted.replies.len(),
-                    steps.len()
-                ),
-            )),
+        let was_touched = self.touched;
+        self.touched = true;
+        let results = batch::run(&*self.world, host, steps, |progress| self.report(progress)).await;
+        let (succeeded, unfinished) = steps.split_at(results.replies.len().min(steps.len()));
+        self.done += succeeded.len();
+        if let Some(error) = results.failed {
+            self.is_refused = error.effect == FailureEffect::NotDone;
+            // If nothing changed on the host, the previous state entry is restored. Otherwise the
+            // next plan would treat an unmanaged file at this path as managed.
+            let batch_changed_nothing = self.is_refused
+                && succeeded.iter().all(|step| only_prepares(&step.op))
+                && unfinished.first().is_none_or(|failed| fails_without_effect(&failed.op));
+            self.touched = was_touched || !batch_changed_nothing;
+            return Err(error.diagnostic());
         }
+        if results.replies.len() != steps.len() {
+            let detail = format!(
+                "{host} returned results for {} of {} steps.",
+                results.replies.len(),
+                steps.len()
+            );
+            return Err(Diagnostic::bug("Missing step results", detail));
+        }
+        Ok(results.replies.into_iter().map(|reply| vec![reply]).collect())
     }
 }
 
@@ -353,29 +390,33 @@ fn was_interrupted(step: &Step) -> Diagnostic {
 }
 
 fn require_known(addr: &InstanceAddr, value: Value) -> Result<Value, Diagnostic> {
-    match value.is_wholly_known() {
-        true => Ok(value),
-        false => Err(Diagnostic::bug(
-            "Unknown value after apply",
-            format!("{addr} was applied, but its resource type left a value unknown."),
-        )),
+    if !value.is_wholly_known() {
+        let detail = format!("{addr} was applied, but its resource type left a value unknown.");
+        return Err(Diagnostic::bug("Unknown value after apply", detail));
     }
+    Ok(value)
 }
 
+/// Refuses steps that do more than fill in the unknown contents of the `approved` ones, so that
+/// every change to a host is a step that the plan has shown.
 fn require_planned_steps(
     addr: &InstanceAddr,
     steps: &[Step],
     approved: &[Step],
 ) -> Result<(), Diagnostic> {
-    let same = steps.len() == approved.len()
+    let are_approved = steps.len() == approved.len()
         && steps.iter().zip(approved).all(|(step, approved)| step.completes(approved));
-    match same {
-        true => Ok(()),
-        false => Err(Diagnostic::bug(
-            "Steps differ from the plan",
-            format!("The resource type of {addr} returned steps that differ from its plan."),
-        )),
+    if !are_approved {
+        let detail =
+            format!("The resource type of {addr} returned steps that differ from its plan.");
+        return Err(Diagnostic::bug("Steps differ from the plan", detail));
     }
+    Ok(())
+}
+
+/// Returns true if the operation leaves the object's own files as they are, even when it succeeds.
+fn only_prepares(op: &Op) -> bool {
+    matches!(op, Op::MakeDir { .. } | Op::KeepCopy { .. } | Op::Validate { .. })
 }
 
 /// Returns true if the operation has no effect when it fails.
@@ -392,7 +433,7 @@ fn fails_without_effect(op: &Op) -> bool {
 }
 
 /// Returns the leading steps that can be sent to a host in one round trip.
-fn batch<'s>(steps: &'s [Step], host: &Host) -> &'s [Step] {
+fn next_batch<'s>(steps: &'s [Step], host: &Host) -> &'s [Step] {
     let is_unbatchable =
         |op: &Op| matches!(op, Op::Compute { .. } | Op::Await { .. } | Op::Call { .. });
     let is_batched = |step: &&Step| !is_unbatchable(&step.op) && step.host.as_ref() == Some(host);

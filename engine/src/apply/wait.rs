@@ -1,5 +1,6 @@
 //! Polls a condition until it is met or times out, and reports why it is still pending. The timeout
-//! counts the time without progress.
+//! counts the time without progress. It does not scale with the size of the database, because the
+//! speed of the link is unknown.
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]
 
@@ -31,19 +32,44 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long polling continues after an interrupt.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
 
-/// The time of the last progress, or else of the start of the wait, and the work that advanced.
-type Advance = (Instant, Option<String>);
+/// The most recent progress of a wait.
+#[derive(Clone)]
+struct LastProgress {
+    /// When it was measured, or when the wait began if there has been none.
+    time: Instant,
+    /// The work that advanced, such as a transfer.
+    work: Option<String>,
+}
 
 /// The state of a wait.
 struct WaitState {
     begun: Instant,
     /// True if the step succeeds at the timeout.
     is_busy: bool,
+    /// The latest reply to each query.
     replies: Vec<Reply>,
-    /// The time of the last log query.
-    logs: Option<Instant>,
+    last_log_query: Option<Instant>,
+    /// When the reason for waiting was last reported, or else when the wait began.
+    last_report: Instant,
     /// The last error that was reported.
     last_error: String,
+    /// Since when every poll has failed.
+    unreachable_since: Option<Instant>,
+}
+
+impl WaitState {
+    fn new(query_count: usize) -> WaitState {
+        let begun = Instant::now();
+        WaitState {
+            begun,
+            is_busy: false,
+            replies: vec![Reply::Absent; query_count],
+            last_log_query: None,
+            last_report: begun,
+            last_error: String::new(),
+            unreachable_since: None,
+        }
+    }
 }
 
 /// The progress of a sequence of steps.
@@ -90,15 +116,17 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     /// queries to a busy process time out.
     pub async fn run(self) -> Result<Vec<Reply>, WaitError> {
         let Op::Await { asks, progress, limit, .. } = &self.step.op else { return Ok(Vec::new()) };
-        let (mut stop, advanced) = (self.stop.clone(), watch::Sender::new((Instant::now(), None)));
+        let last_progress = watch::Sender::new(LastProgress { time: Instant::now(), work: None });
+        let mut stop = self.stop.clone();
         let interrupted = async {
             stopped(&mut stop, Stop::Finish).await;
             tokio::time::sleep(GRACE_PERIOD).await;
         };
-        let followed = join_all(progress.iter().map(|asks| self.follow(asks, &advanced)));
+        let followed = join_all(progress.iter().map(|asks| self.follow(asks, &last_progress)));
         tokio::select! {
+            // A result wins over an interrupt that is ready at the same time.
             biased;
-            result = self.until_met(asks, scaled(*limit), &advanced) => result,
+            result = self.until_met(asks, scaled(*limit), &last_progress) => result,
             () = interrupted => Err(WaitError::Interrupted),
             // `follow` never returns.
             _ = followed, if !progress.is_empty() => Err(WaitError::Interrupted),
@@ -106,83 +134,103 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     }
 
     /// Measures one process for ever, and reports its progress.
-    async fn follow(&self, asks: &[Ask], advanced: &watch::Sender<Advance>) {
+    async fn follow(&self, asks: &[Ask], last_progress: &watch::Sender<LastProgress>) {
         let mut marks = HighWaterMarks::default();
         loop {
             tokio::time::sleep(MEASURE_INTERVAL).await;
-            let replies = join_all(asks.iter().map(|one| ask(self.look, one.clone()))).await;
+            let replies = join_all(asks.iter().map(|query| ask(self.look, query.clone()))).await;
             let replies: Result<Vec<Reply>, _> = replies.into_iter().collect();
-            let activity = replies.ok().and_then(|replies| (self.activity)(&replies));
-            if let Some(activity) = activity.filter(|activity| marks.advance(activity)) {
-                advanced.send_replace((Instant::now(), Some(activity.what.clone())));
+            let Ok(replies) = replies else { continue };
+            let Some(activity) = (self.activity)(&replies) else { continue };
+            // Only a new high counts, or a process that keeps starting over would never time out.
+            if marks.advance(&activity) {
+                let work = Some(activity.what.clone());
+                last_progress.send_replace(LastProgress { time: Instant::now(), work });
                 (self.report)(Progress::Working(activity));
             }
         }
     }
 
+    /// Polls until the condition is met, can never be met, or has seen no progress for `limit`.
     async fn until_met(
         &self,
         asks: &[Ask],
         limit: Duration,
-        advanced: &watch::Sender<Advance>,
+        last_progress: &watch::Sender<LastProgress>,
     ) -> Result<Vec<Reply>, WaitError> {
-        let (begun, replies) = (Instant::now(), vec![Reply::Absent; asks.len()]);
-        let (is_busy, logs, last_error) = Default::default();
-        let mut state = WaitState { begun, is_busy, replies, logs, last_error };
-        let (mut reported, mut unreachable_since) = (begun, None);
+        let mut state = WaitState::new(asks.len());
         loop {
-            let asked = poll(self.look, asks, &mut state).await;
-            let ((since, work), mut pause) = (advanced.borrow().clone(), POLL_INTERVAL);
-            let why = match asked {
+            let polled = poll(self.look, asks, &mut state).await;
+            let progress = last_progress.borrow().clone();
+            let has_timed_out = || progress.time.elapsed() >= limit;
+            let mut pause = POLL_INTERVAL;
+            let why_pending = match polled {
                 Ok(()) => {
-                    unreachable_since = None;
-                    let why =
-                        self.update(&mut state).map_err(|why| self.not_met(begun, &why, None))?;
-                    let Some(why) = why else { return Ok(state.replies) };
-                    why
+                    state.unreachable_since = None;
+                    match self.pending_reason(&mut state)? {
+                        Some(why) => why,
+                        None => return Ok(state.replies),
+                    }
                 }
                 Err(error) => {
-                    let lost = unreachable_since.get_or_insert_with(Instant::now);
-                    let is_gone = lost.elapsed() >= scaled(UNREACHABLE_TIMEOUT);
-                    if is_gone && !self.allows_reboot || since.elapsed() >= limit {
+                    // One dropped connection does not fail the wait.
+                    let unreachable_since =
+                        state.unreachable_since.get_or_insert_with(Instant::now);
+                    let is_host_gone = unreachable_since.elapsed() >= scaled(UNREACHABLE_TIMEOUT);
+                    let is_unexpectedly_gone = is_host_gone && !self.allows_reboot;
+                    if is_unexpectedly_gone || has_timed_out() {
                         return Err(WaitError::Failed { error, is_refused: false });
                     }
-                    pause = if is_gone { UNREACHABLE_TIMEOUT } else { pause };
+                    if is_host_gone {
+                        pause = UNREACHABLE_TIMEOUT;
+                    }
                     error.detail
                 }
             };
-            if since.elapsed() >= limit {
-                let stalled = work.map(|work| format!("progress stopped while {work}; "));
-                let error = self.not_met(begun, &(stalled.unwrap_or_default() + &why), Some(HELP));
-                return if state.is_busy { Ok(state.replies) } else { Err(error) };
+            if has_timed_out() {
+                // Such a wait only gives a busy process time to finish. The next step may follow.
+                if state.is_busy {
+                    return Ok(state.replies);
+                }
+                let why = match &progress.work {
+                    Some(work) => format!("progress stopped while {work}; {why_pending}"),
+                    None => why_pending,
+                };
+                return Err(self.not_met(state.begun, &why, Some(HELP)));
             }
-            if reported.max(since).elapsed() >= REPORT_INTERVAL {
-                reported = Instant::now();
-                (self.report)(Progress::Waiting(why, begun.elapsed()));
+            // `follow` reports progress itself, so this only fills a silence.
+            let silent_since = state.last_report.max(progress.time);
+            if silent_since.elapsed() >= REPORT_INTERVAL {
+                state.last_report = Instant::now();
+                (self.report)(Progress::Waiting(why_pending, state.begun.elapsed()));
             }
             tokio::time::sleep(pause).await;
         }
     }
 
     fn not_met(&self, begun: Instant, why: &str, help: Option<&str>) -> WaitError {
-        let (title, elapsed) = (title(self.step), begun.elapsed().as_secs_f64());
-        let (summary, effect) = ("Condition not met", FailureEffect::NotDone);
-        let detail = format!("{title} failed after {elapsed:.1} s: {why}");
-        let error = WorldError { summary, detail, help: help.map(str::to_owned), effect };
+        let elapsed = begun.elapsed().as_secs_f64();
+        let error = WorldError {
+            summary: "Condition not met",
+            detail: format!("{} failed after {elapsed:.1} s: {why}", title(self.step)),
+            help: help.map(str::to_owned),
+            effect: FailureEffect::NotDone,
+        };
         WaitError::Failed { error, is_refused: true }
     }
 
     /// Returns why the condition is still pending, or `None` if it is met.
     ///
     /// # Errors
-    /// Returns the reason if the condition can never be met.
-    fn update(&self, state: &mut WaitState) -> Result<Option<String>, String> {
-        let (awaited, secrets) = ((self.status)(&state.replies), &self.secrets);
-        state.is_busy = matches!(awaited, WaitStatus::Busy(_));
-        match awaited {
+    /// Fails if the condition can never be met.
+    fn pending_reason(&self, state: &mut WaitState) -> Result<Option<String>, WaitError> {
+        let status = (self.status)(&state.replies);
+        state.is_busy = matches!(status, WaitStatus::Busy(_));
+        // Any reason may quote the log of a process that rejected a secret setting.
+        let secrets = &self.secrets;
+        match status {
             WaitStatus::Met => Ok(None),
-            // The reason may quote the log of a process that rejected a secret setting.
-            WaitStatus::Failed(why) => Err(secrets.redact(&why)),
+            WaitStatus::Failed(why) => Err(self.not_met(state.begun, &secrets.redact(&why), None)),
             WaitStatus::Pending(why) | WaitStatus::Busy(why) => Ok(Some(secrets.redact(&why))),
             WaitStatus::Failing(why) => {
                 let why = secrets.redact(&why);
@@ -198,22 +246,27 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
 
 /// Repeats all queries, except that log queries are rate-limited.
 async fn poll(look: &dyn Look, asks: &[Ask], state: &mut WaitState) -> Result<(), WorldError> {
-    let logs = state.logs.is_none_or(|last| last.elapsed() >= LOG_INTERVAL);
-    let passed = state.begun.elapsed();
-    let is_due = |index: &usize| logs || !matches!(asks[*index].query, Query::Log { .. });
-    let due: Vec<usize> = (0..asks.len()).filter(is_due).collect();
-    let asked = due.iter().map(|index| {
-        let mut request = asks[*index].clone();
+    let are_logs_due = state.last_log_query.is_none_or(|last| last.elapsed() >= LOG_INTERVAL);
+    let waited = state.begun.elapsed();
+    let mut positions = Vec::new();
+    let mut requests = Vec::new();
+    for (position, request) in asks.iter().enumerate() {
+        let mut request = request.clone();
         if let Query::Log { within, .. } = &mut request.query {
-            *within = Some(passed);
+            if !are_logs_due {
+                continue;
+            }
+            // Lines from before the wait may describe an earlier process.
+            *within = Some(waited);
         }
-        ask(look, request)
-    });
-    for (index, answer) in due.iter().zip(join_all(asked).await) {
-        state.replies[*index] = answer?;
+        positions.push(position);
+        requests.push(ask(look, request));
     }
-    if logs {
-        state.logs = Some(Instant::now());
+    for (position, reply) in positions.into_iter().zip(join_all(requests).await) {
+        state.replies[position] = reply?;
+    }
+    if are_logs_due {
+        state.last_log_query = Some(Instant::now());
     }
     Ok(())
 }
