@@ -1,6 +1,7 @@
 //! Steps that precede any start of a member under systemd, whatever the reason for the start.
 
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
+use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op, Step, UnitVerb};
 
 use crate::attrs;
@@ -14,46 +15,67 @@ pub(super) fn add_steps(
     host: &Host,
     mut planned: Planned,
 ) -> Result<Planned, Refusal> {
-    let starts = |step: &Step| matches!(step.op, Op::Unit { verb: UnitVerb::Restart, .. });
-    let Some(start) = planned.steps.iter().position(starts) else { return Ok(planned) };
-    let own = request.member;
-    // The keys were written for the user in the state or for the one in the unit.
-    let known = [own.and_then(|own| own.recorded.as_ref()), request.prior, request.found];
-    let mut known = known.into_iter().flatten().filter(|old| !files::is_moved(old, &planned.after));
-    let chown = known.find_map(|old| Some((old, systemd::chown_keys(old, &planned.after, host)?)));
-    let chown = match chown {
-        // A member whose creation was interrupted may have written data as the previous user.
-        Some((old, _)) if request.in_flight && request.prior.is_none() => {
-            let runner = runner::of(&planned.after);
-            runner.hand_over_data(old, &planned.after, request.proposed, host)?
-        }
-        other => Vec::from_iter(other.map(|(_, keys)| keys)),
-    };
-    let missing = Vec::from_iter(chown.into_iter().filter(|step| !planned.steps.contains(step)));
-    missing.into_iter().rev().for_each(|step| insert(&mut planned, start, step));
-    let is_checked = request.prior.is_some_and(|prior| {
-        attrs::same(prior, &planned.after, &[systemd::VERSION])
-            && systemd::binary(prior) == systemd::binary(&planned.after)
-    });
-    let release = attrs::text(&planned.after, systemd::VERSION).and_then(release_in);
-    // A package's version comes from the package manager, and has a revision such as `-4`.
-    let has_revision =
-        attrs::text(&planned.after, systemd::VERSION).is_some_and(|v| v.contains('-'));
-    let is_packaged = |path: &String| path == systemd::PACKAGED_BINARY && has_revision;
-    let binary = systemd::binary(&planned.after).filter(|path| !is_packaged(path) && !is_checked);
-    if let Some((path, release)) = binary.zip(release) {
-        let (args, prints) =
-            (vec!["--version".to_owned()], Some(format!("etcd Version: {release}")));
-        insert(&mut planned, 0, Step::on(host, Op::Validate { path, args, prints }));
-    }
+    let is_start = |step: &Step| matches!(step.op, Op::Unit { verb: UnitVerb::Restart, .. });
+    let Some(start) = planned.steps.iter().position(is_start) else { return Ok(planned) };
+    let mut chown = chown_for_new_user(request, host, &planned.after)?;
+    chown.retain(|step| !planned.steps.contains(step));
+    insert(&mut planned, start, chown);
+    let test = test_new_binary(request.prior, host, &planned.after);
+    insert(&mut planned, 0, test);
     Ok(planned)
 }
 
-/// Inserts a step, and keeps the rollback covering the same steps.
-pub(super) fn insert(planned: &mut Planned, at: usize, step: Step) {
-    planned.steps.insert(at, step);
-    if let Some(rollback) = &mut planned.rollback {
-        rollback.covers.start += usize::from(at <= rollback.covers.start);
-        rollback.covers.end += usize::from(at < rollback.covers.end);
+/// Returns the steps that let the member read its files, if they were written for another user.
+fn chown_for_new_user(
+    request: &PlanRequest<'_>,
+    host: &Host,
+    after: &Value,
+) -> Result<Vec<Step>, Refusal> {
+    // The keys were written for the user in the state or for the one in the unit.
+    let recorded = request.member.and_then(|member| member.recorded.as_ref());
+    for previous in [recorded, request.prior, request.found].into_iter().flatten() {
+        if files::is_moved(previous, after) {
+            continue;
+        }
+        let Some(chown_keys) = systemd::chown_keys(previous, after, host) else { continue };
+        // A member whose creation was interrupted may have written data as the previous user.
+        if request.in_flight && request.prior.is_none() {
+            return runner::of(after).hand_over_data(previous, after, request.proposed, host);
+        }
+        return Ok(vec![chown_keys]);
     }
+    Ok(Vec::new())
+}
+
+/// Returns the step that checks that a new binary runs, and is the configured release.
+fn test_new_binary(prior: Option<&Value>, host: &Host, after: &Value) -> Option<Step> {
+    let path = systemd::binary(after)?;
+    let version = attrs::text(after, systemd::VERSION)?;
+    let is_unchanged = prior.is_some_and(|prior| {
+        attrs::same(prior, after, &[systemd::VERSION])
+            && systemd::binary(prior).as_ref() == Some(&path)
+    });
+    // A package's version comes from the package manager, and has a revision such as `-4`.
+    let is_packaged = path == systemd::PACKAGED_BINARY && version.contains('-');
+    if is_unchanged || is_packaged {
+        return None;
+    }
+    let release = release_in(version)?;
+    let args = vec!["--version".to_owned()];
+    let prints = Some(format!("etcd Version: {release}"));
+    Some(Step::on(host, Op::Validate { path, args, prints }))
+}
+
+/// Inserts steps, and keeps the rollback covering the same steps.
+pub(super) fn insert(planned: &mut Planned, index: usize, steps: impl IntoIterator<Item = Step>) {
+    let steps: Vec<Step> = steps.into_iter().collect();
+    if let Some(rollback) = &mut planned.rollback {
+        if index <= rollback.covers.start {
+            rollback.covers.start += steps.len();
+        }
+        if index < rollback.covers.end {
+            rollback.covers.end += steps.len();
+        }
+    }
+    planned.steps.splice(index..index, steps);
 }

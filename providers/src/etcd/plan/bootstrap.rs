@@ -4,15 +4,17 @@
 //! member has written its WAL, Quorate sets the flag to `existing` and removes the token, so the
 //! member cannot form a new cluster from an empty data directory. Under systemd, a drop-in also
 //! prevents the unit from starting when the member's data is missing. A static pod gets an
-//! `--initial-cluster` with which it cannot join.
+//! `--initial-cluster` with which it cannot join, at the cost of one restart. A `hostPath` volume
+//! of type `Directory` would not do: the kubelet checks it only when it sets up the pod, not when
+//! it restarts the container.
 
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::quorum::{ObservedMember, ProbeResult};
+use quorate_engine::quorum::{Member, ProbeResult};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Expect, Host, Op, Query, Step};
 
-use super::{MemberPlan, Prior, plain, wanted_files};
+use super::{MemberPlan, Prior, create_and_start, plain, wanted_files};
 use crate::attrs;
 use crate::etcd::runner::{self, Runner, RunnerKind, StartupFile, bootstrap_guard};
 use crate::etcd::spec::data_dir::Data;
@@ -27,18 +29,31 @@ const TOKEN_FLAG: &str = "initial-cluster-token";
 impl MemberPlan<'_> {
     /// Creates and starts an initial member on a real host.
     pub(super) fn bootstrap(&mut self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        let (mut first, token) = (self.member.clone(), self.cluster_token());
+        let token = self.cluster_token();
+        let mut first_start = self.member.clone();
+        // A token in `extra_args` takes precedence.
         if !self.inputs.extra_args.contains_key(TOKEN_FLAG) {
-            first.extra_args.extend(member::args(&[(TOKEN_FLAG.to_owned(), token.clone())].into()));
+            let token_flag = [(TOKEN_FLAG.to_owned(), token.clone())].into();
+            first_start.extra_args.extend(member::args(&token_flag));
         }
-        let first = plain(&self.runner.render(&first, self.wanted)?);
+        let first_contents = plain(&self.runner.render(&first_start, self.wanted)?);
+
+        // The member starts with the first contents, but the state records the final ones.
         self.member.guard();
-        let texts = self.runner.render(&self.member, self.wanted)?;
-        let after = attrs::with(&self.planned_object(&texts), [Lifecycle::cluster_token(token)]);
-        let (runner, host, parts) = (self.runner, self.host, self.parts);
-        let mut planned = super::create_and_start(runner, request, host, &after, parts, first)?;
-        planned.after = files::written(&planned.after, &wanted_files(parts, plain(&texts)));
-        end_bootstrap(runner, host, planned, parts, plain(&texts))
+        let final_texts = self.runner.render(&self.member, self.wanted)?;
+        let after =
+            attrs::with(&self.planned_object(&final_texts), [Lifecycle::cluster_token(token)]);
+        let mut planned = create_and_start(
+            self.runner,
+            request,
+            self.host,
+            &after,
+            self.startup_files,
+            first_contents,
+        )?;
+        planned.after =
+            files::written(&planned.after, &wanted_files(self.startup_files, plain(&final_texts)));
+        end_bootstrap(self.runner, self.host, planned, self.startup_files, plain(&final_texts))
     }
 
     /// Restarts a static pod with its guard, once it has joined and before it is promoted.
@@ -49,8 +64,9 @@ impl MemberPlan<'_> {
         planned.steps.push(self.probe(None)?.until_responding());
         self.member.guard();
         let texts = self.runner.render(&self.member, self.wanted)?;
-        let manifest = self.parts.iter().zip(&texts).map(|(of, text)| (of.attr, (&**text).into()));
-        let wanted = wanted_files(self.parts, plain(&texts));
+        let manifest =
+            self.startup_files.iter().zip(&texts).map(|(file, text)| (file.attr, (&**text).into()));
+        let wanted = wanted_files(self.startup_files, plain(&texts));
         planned.after = files::written(&attrs::with(&planned.after, manifest), &wanted);
         let write = |file| Step::on(self.host, files::write(file, Expect::Anything));
         planned.steps.extend(wanted.iter().map(write));
@@ -58,31 +74,43 @@ impl MemberPlan<'_> {
     }
 
     /// Returns the token that other initial members already have, or else a new one. etcd derives
-    /// the cluster ID from the token and the peer URLs (etcd: membership/member.go).
+    /// the cluster ID from the token and the peer URLs (etcd: membership/member.go). With a fixed
+    /// token, an empty cluster at the same addresses would have the ID of the original, and pass
+    /// every ID check.
     fn cluster_token(&self) -> String {
-        let members = self.request.cluster.into_iter().flat_map(|all| all.members.values());
-        let token = |one: &ObservedMember| Lifecycle::of(one.recorded.as_ref()?).cluster_token();
-        let new = || sha256_hex(self.request.now.to_string().as_bytes())[..16].to_owned();
-        members.filter_map(token).next().unwrap_or_else(new)
+        let members = self.request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
+        let mut recorded = members.filter_map(|member| member.recorded.as_ref());
+        match recorded.find_map(|object| Lifecycle::of(object).cluster_token()) {
+            Some(token) => token,
+            None => sha256_hex(self.request.now.to_string().as_bytes())[..16].to_owned(),
+        }
     }
 
-    /// Adds the bootstrap guard to a static pod that was adopted, or whose bootstrap was
-    /// interrupted. This needs a restart, so it is deferred until all members are healthy, unless
-    /// the manifest is missing.
+    /// Adds the bootstrap guard to a member that was adopted, or whose bootstrap was interrupted.
     pub(super) fn with_pod_guard(&self, mut member: EtcdMember, prior: &Prior<'_>) -> EtcdMember {
-        let is_healthy = self.request.cluster.is_none_or(|cluster| {
-            cluster.running().is_some_and(|all| all.members.iter().all(|one| one.is_serving()))
-        });
-        let is_pod = matches!(self.runner.kind(), RunnerKind::Kubelet);
+        if files::is_simulated(self.wanted) {
+            return member;
+        }
         let flags = self.runner.known_flags(prior.object).unwrap_or_default();
-        let was_interrupted = !is_pod
-            && flags.contains_key(TOKEN_FLAG)
-            && !self.inputs.extra_args.contains_key(TOKEN_FLAG);
-        let restarts = is_pod && (is_healthy || flags.is_empty()) || was_interrupted;
-        if !files::is_simulated(self.wanted) && (restarts || self.is_new()) {
+        let needs_guard = match self.runner.kind() {
+            // The guard needs a restart, so it is deferred until all members serve. A member whose
+            // manifest is missing has to start anyway.
+            RunnerKind::Kubelet => self.all_members_may_serve() || flags.is_empty(),
+            // A finished bootstrap has removed the token, unless the operator configured it.
+            RunnerKind::Systemd => {
+                flags.contains_key(TOKEN_FLAG) && !self.inputs.extra_args.contains_key(TOKEN_FLAG)
+            }
+        };
+        if needs_guard || self.is_new_cluster() {
             member.guard();
         }
         member
+    }
+
+    /// Returns true if all members serve clients, or if the cluster has not been queried yet.
+    fn all_members_may_serve(&self) -> bool {
+        let Some(observed) = self.request.cluster else { return true };
+        observed.running().is_some_and(|running| running.members.iter().all(Member::is_serving))
     }
 }
 
@@ -91,13 +119,15 @@ pub(super) fn end_bootstrap(
     runner: &dyn Runner,
     host: &Host,
     mut planned: Planned,
-    parts: &[StartupFile],
+    startup_files: &[StartupFile],
     contents: Vec<Content>,
 ) -> Result<Planned, Refusal> {
-    let (after, steps) = (&planned.after, &mut planned.steps);
+    let Planned { after, steps, .. } = &mut planned;
     steps.push(until_log_written(runner, host, after)?);
-    let flags_file = wanted_files(parts, contents).into_iter().take(1);
-    steps.extend(flags_file.map(|file| Step::on(host, files::write(&file, Expect::Anything))));
+    // Only the first startup file has etcd's flags.
+    if let Some(flags_file) = wanted_files(startup_files, contents).first() {
+        steps.push(Step::on(host, files::write(flags_file, Expect::Anything)));
+    }
     if let RunnerKind::Kubelet = runner.kind() {
         // The kubelet restarts the pod, because its manifest has changed.
         let data_dir = format!("--data-dir={}", member::data_dir(after)?);
@@ -119,55 +149,70 @@ pub(super) fn with_drop_in(
     host: &Host,
     mut planned: Planned,
 ) -> Result<Planned, Refusal> {
-    let Some(guard) =
-        bootstrap_guard::DropIn::of(&planned.after, &runner::wal_path(&planned.after)?)
-    else {
+    let wal_path = runner::wal_path(&planned.after)?;
+    let Some(guard) = bootstrap_guard::DropIn::of(&planned.after, &wal_path) else {
         return Ok(planned);
     };
-    let remove = files::remove(host, &guard.path);
-    let left_behind = [request.found, request.lost].into_iter().flatten();
-    // A learner that was added manually starts empty, with the files of the previous member.
-    let listed = request.member.and_then(|own| own.listed.as_ref());
-    let is_empty_learner = |prior: &&Value| {
-        listed.is_some_and(|listed| !listed.is_voter)
-            && Lifecycle::of(prior).data() != Some(Data::Present)
-    };
-    let mut left_behind = left_behind.chain(request.prior.filter(is_empty_learner));
-    let is_stale = left_behind.any(bootstrap_guard::has_drop_in)
-        || request.member.is_some_and(|member| member.follows_former_member);
-    let start = planned.steps.iter().position(|step| step.op == Op::DaemonReload);
-    if let Some(start) = start.filter(|_| is_stale && planned.rollback.is_none()) {
-        planned.steps.insert(start, remove.clone());
-    }
-    let prior = request.prior.filter(|_| !planned.steps.contains(&remove));
-    if Lifecycle::of(&planned.after).data() != Some(Data::Present)
-        || prior.is_some_and(|prior| guard.is_installed(prior))
+
+    // The guard of a previous member would keep this one from starting without data. A plan with a
+    // rollback restarts a member with its data, so that guard is its own.
+    let remove_guard = files::remove(host, &guard.path);
+    if may_have_stale_guard(request)
+        && planned.rollback.is_none()
+        && let Some(reload) = planned.steps.iter().position(|step| step.op == Op::DaemonReload)
     {
+        planned.steps.insert(reload, remove_guard.clone());
+    }
+
+    // For the same reason, the guard is installed only once there is data.
+    if Lifecycle::of(&planned.after).data() != Some(Data::Present) {
         return Ok(planned);
     }
-    let wait = until_log_written(runner, host, &planned.after)?;
-    let is_running = planned.steps.contains(&wait)
+    // A member whose guard the plan removes starts anew.
+    let continued = if planned.steps.contains(&remove_guard) { None } else { request.prior };
+    if continued.is_some_and(|prior| guard.is_installed(prior)) {
+        return Ok(planned);
+    }
+    let until_log = until_log_written(runner, host, &planned.after)?;
+    let already_waits = planned.steps.contains(&until_log)
         || planned.steps.last().is_some_and(|step| matches!(step.op, Op::Await { .. }));
-    if prior.is_none() && !is_running {
-        planned.steps.push(wait);
+    if continued.is_none() && !already_waits {
+        planned.steps.push(until_log);
     }
     planned.after = guard.installed(&planned.after);
     planned.steps.extend(guard.install(host));
     Ok(planned)
 }
 
+/// Returns true if the host may have the bootstrap guard of a previous member.
+fn may_have_stale_guard(request: &PlanRequest<'_>) -> bool {
+    if request.member.is_some_and(|member| member.follows_former_member) {
+        return true;
+    }
+    if [request.found, request.lost].into_iter().flatten().any(bootstrap_guard::has_drop_in) {
+        return true;
+    }
+    // A learner that was added manually starts empty, with the files of the previous member.
+    let Some(prior) = request.prior else { return false };
+    let listed = request.member.and_then(|member| member.listed.as_ref());
+    let is_learner = listed.is_some_and(|listed| !listed.is_voter);
+    let is_empty = Lifecycle::of(prior).data() != Some(Data::Present);
+    is_learner && is_empty && bootstrap_guard::has_drop_in(prior)
+}
+
 /// Refuses to change a member whose data file system is not mounted. The member would seem to have
 /// lost its data, and would be rebuilt on the underlying file system.
 pub(super) fn check_mounted(request: &PlanRequest<'_>, host: &Host) -> Result<(), Refusal> {
-    let name = Inputs::of(request.proposed).name().unwrap_or_default();
-    let Some(own) = request.member else { return Ok(()) };
-    let Some(ProbeResult::Unmounted(path)) = &own.probe else { return Ok(()) };
-    let moves = own.existing.as_ref().is_some_and(|stored| {
-        files::is_moved(stored, request.proposed)
-            || member::data_dir(stored).ok() != member::data_dir(request.proposed).ok()
+    let Some(observed) = request.member else { return Ok(()) };
+    let Some(ProbeResult::Unmounted(path)) = &observed.probe else { return Ok(()) };
+    // The probe is about the old location, which a member that moves no longer needs.
+    let moves = observed.existing.as_ref().is_some_and(|existing| {
+        files::is_moved(existing, request.proposed)
+            || member::data_dir(existing).ok() != member::data_dir(request.proposed).ok()
     });
     if moves {
         return Ok(());
     }
+    let name = Inputs::of(request.proposed).name().unwrap_or_default();
     Err(Refusal::of("data_dir", probe::missing_data_mount(&name, path, host)))
 }

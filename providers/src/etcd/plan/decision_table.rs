@@ -2,11 +2,11 @@
 //!
 //! [`Facts::case`] selects the case, and [`crate::etcd::plan`] has one function per case. The same
 //! table appears in `docs/reference/members.md`. Tests check that the two match, and that every
-//! combination of facts has a row.
+//! combination of facts has a row. A growing list of conditions in its place could not be reviewed.
 
-use self::Cluster::*;
-use self::Config::{Address, Changed, Location, Same};
-use self::Host::{Directory, Files, Lost, Nothing};
+use self::ClusterFact::*;
+use self::ConfigFact::{Address, Changed, Location, Same};
+use self::HostFact::{Directory, Files, Lost, Nothing};
 
 /// Declares an enum whose variants appear in the docs table as their first doc comment line.
 macro_rules! in_words {
@@ -30,7 +30,7 @@ macro_rules! in_words {
 
 in_words! {
     /// The status of the cluster, as reported by its members and their hosts.
-    Cluster {
+    ClusterFact {
         /// was not queried
         ///
         /// The first planning pass only determines whether a query is needed, and is never shown.
@@ -84,7 +84,7 @@ in_words! {
 
 in_words! {
     /// The state of the member's host.
-    Host {
+    HostFact {
         /// nothing (new member)
         Nothing,
         /// simulated host
@@ -102,7 +102,7 @@ in_words! {
 
 in_words! {
     /// How the member's configuration differs from what is on its host.
-    Config {
+    ConfigFact {
         /// unchanged
         Same,
         /// changed settings
@@ -168,13 +168,13 @@ impl Case {
 /// The inputs of the decision table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Facts {
-    pub cluster: Cluster,
-    pub host: Host,
-    pub config: Config,
+    pub cluster: ClusterFact,
+    pub host: HostFact,
+    pub config: ConfigFact,
 }
 
 /// A row of the table. An empty column matches any value.
-type Row = (&'static [Cluster], &'static [Host], &'static [Config], Case);
+type Row = (&'static [ClusterFact], &'static [HostFact], &'static [ConfigFact], Case);
 
 /// The table. The first matching row wins.
 const TABLE: [Row; 21] = [
@@ -216,8 +216,9 @@ impl Facts {
     /// Returns the case.
     pub fn case(self) -> Case {
         let Some(row) = self.row() else { return Case::RefuseChange };
-        tracing::trace!(target: "decision_table", "member row {:02}: {:?}", row + 1, TABLE[row].3);
-        TABLE[row].3
+        let (_, _, _, case) = TABLE[row];
+        tracing::trace!(target: "decision_table", "member row {:02}: {:?}", row + 1, case);
+        case
     }
 }
 
@@ -229,17 +230,18 @@ mod tests {
 
     #[test]
     fn every_combination_of_facts_is_in_the_table() {
-        let on_host = |host: &Host| Config::ALL.iter().map(|config| (*host, *config)).collect();
-        let rest: Vec<Vec<(Host, Config)>> = Host::ALL.iter().map(on_host).collect();
+        let on_host =
+            |host: &HostFact| ConfigFact::ALL.iter().map(|config| (*host, *config)).collect();
+        let rest: Vec<Vec<(HostFact, ConfigFact)>> = HostFact::ALL.iter().map(on_host).collect();
         let mut used = BTreeSet::new();
-        for &cluster in Cluster::ALL {
+        for &cluster in ClusterFact::ALL {
             for &(host, config) in rest.iter().flatten() {
                 let facts = Facts { cluster, host, config };
                 used.insert(facts.row().unwrap_or_else(|| panic!("no row for {facts:?}")));
             }
         }
         assert_eq!(used.len(), TABLE.len(), "every row is reachable");
-        let has_row = |case: &Case| TABLE.iter().any(|row| row.3 == *case);
+        let has_row = |case: &Case| TABLE.iter().any(|(_, _, _, action)| action == case);
         assert!(Case::ALL.iter().all(has_row), "each case is in the table");
     }
 

@@ -2,13 +2,15 @@
 
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::lineage::Standing;
-use quorate_engine::quorum::{ClusterCondition, Member, MemberIds, ObservedMember, ProbeResult};
+use quorate_engine::quorum::{
+    ClusterCondition, Member, MemberIds, ObservedCluster, ObservedMember, ProbeResult,
+};
 use quorate_engine::value::Value;
 
 use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::plan::decision_table::{Cluster, Config, Facts, Host};
+use crate::etcd::plan::decision_table::{ClusterFact, ConfigFact, Facts, HostFact};
 use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::flags::GUARD_URL;
@@ -18,87 +20,108 @@ use crate::host::files;
 impl<'r> MemberPlan<'r> {
     /// Returns the facts for a new member.
     pub(super) fn facts_of_new(&self) -> Facts {
-        Facts { cluster: self.cluster(None), host: Host::Nothing, config: Config::Changed }
+        Facts {
+            cluster: self.cluster_fact(None),
+            host: HostFact::Nothing,
+            config: ConfigFact::Changed,
+        }
     }
 
     /// Returns the facts for an existing member.
     pub(super) fn facts(&self, prior: &Prior<'_>) -> Facts {
-        let host = if files::is_simulated(prior.object) {
-            Host::Directory
-        } else if self.listed().is_some_and(|known| self.has_lost_its_data(known)) {
-            Host::Lost
+        Facts {
+            cluster: self.cluster_fact(self.listed()),
+            host: self.host_fact(prior),
+            config: self.config_fact(prior),
+        }
+    }
+
+    fn host_fact(&self, prior: &Prior<'_>) -> HostFact {
+        if files::is_simulated(prior.object) {
+            HostFact::Directory
+        } else if self.listed().is_some_and(|listed| self.has_lost_its_data(listed)) {
+            HostFact::Lost
         } else if prior.has_data() {
-            Host::Data
+            HostFact::Data
         } else {
-            Host::Files
-        };
-        let moves =
-            prior.lifecycle.peer_url.as_ref().is_some_and(|url| *url != self.member.peer_url());
+            HostFact::Files
+        }
+    }
+
+    fn config_fact(&self, prior: &Prior<'_>) -> ConfigFact {
+        if self.relocation_reason(prior).is_some() {
+            return ConfigFact::Location;
+        }
+        let peer_url = self.member.peer_url();
         // An interrupted run may have recorded an address that the learner does not have yet.
-        let is_learner_at_other_url =
-            |own: &Member| !own.is_voter && *own.peer_url != *self.member.peer_url();
-        let config = if self.relocation_reason(prior).is_some() {
-            Config::Location
-        } else if self.listed().is_some_and(is_learner_at_other_url) {
-            Config::Address
-        } else if self.is_up_to_date(prior) {
-            Config::Same
-        } else if moves {
-            Config::Address
-        } else {
-            Config::Changed
-        };
-        Facts { cluster: self.cluster(self.listed()), host, config }
+        if self.listed().is_some_and(|listed| !listed.is_voter && *listed.peer_url != *peer_url) {
+            return ConfigFact::Address;
+        }
+        if self.is_up_to_date(prior) {
+            return ConfigFact::Same;
+        }
+        match &prior.lifecycle.peer_url {
+            Some(previous_url) if *previous_url != peer_url => ConfigFact::Address,
+            _ => ConfigFact::Changed,
+        }
     }
 
     /// Classifies the cluster and the member's entry in the member list.
-    pub(super) fn cluster(&self, listed: Option<&Member>) -> Cluster {
-        let Some(service) = self.request.cluster else { return Cluster::NotQueried };
-        match &service.condition {
-            ClusterCondition::Restoring => Cluster::Restoring,
-            ClusterCondition::NotBootstrapped => Cluster::NotBootstrapped,
-            ClusterCondition::Bootstrapping(_) => Cluster::Bootstrapping,
-            ClusterCondition::Down(_) if membership::never_had_quorum(service, self.runner) => {
-                Cluster::Incomplete
+    pub(super) fn cluster_fact(&self, listed: Option<&Member>) -> ClusterFact {
+        let Some(observed) = self.request.cluster else { return ClusterFact::NotQueried };
+        match &observed.condition {
+            ClusterCondition::Restoring => ClusterFact::Restoring,
+            ClusterCondition::NotBootstrapped => ClusterFact::NotBootstrapped,
+            ClusterCondition::Bootstrapping(_) => ClusterFact::Bootstrapping,
+            ClusterCondition::Down(_) if membership::never_had_quorum(observed, self.runner) => {
+                ClusterFact::Incomplete
             }
-            ClusterCondition::Down(_) => Cluster::Unreachable,
-            ClusterCondition::Running(cluster) => match listed {
-                _ if membership::waits_for(&self.member, cluster) => Cluster::Awaiting,
-                None => Cluster::Removed,
-                Some(member) if !member.is_voter && !self.has_joined(member) => Cluster::Learner,
-                Some(_) if cluster.voters_up() < cluster.quorum() => Cluster::NoQuorum,
-                Some(_) => Cluster::Voter,
+            ClusterCondition::Down(_) => ClusterFact::Unreachable,
+            ClusterCondition::Running(running) => match listed {
+                _ if membership::waits_for(&self.member, running) => ClusterFact::Awaiting,
+                None => ClusterFact::Removed,
+                Some(member) if !member.is_voter && !self.has_joined(member) => {
+                    ClusterFact::Learner
+                }
+                Some(_) if running.voters_up() < running.quorum() => ClusterFact::NoQuorum,
+                Some(_) => ClusterFact::Voter,
             },
             // Once the last CA has expired, all members restart with the next one.
             ClusterCondition::QueryFailed { trusted_until, .. }
                 if *trusted_until < self.request.now =>
             {
-                Cluster::Expired
+                ClusterFact::Expired
             }
             ClusterCondition::QueryFailed { .. }
             | ClusterCondition::Unknown(_)
             | ClusterCondition::SplitBrain(_)
-            | ClusterCondition::MemberListMismatch(_) => Cluster::Unknown,
+            | ClusterCondition::MemberListMismatch(_) => ClusterFact::Unknown,
         }
     }
 
     /// Returns true for a permanent learner that has started at its configured peer URL.
     fn has_joined(&self, listed: &Member) -> bool {
         self.member.is_learner
-            && !listed.client_url.is_empty()
+            && membership::has_started(listed)
             && *listed.peer_url == *self.member.peer_url()
     }
 
-    /// Returns the member's entry in the member list.
+    /// Returns the member's entry in the member list, if the cluster is running.
     pub(super) fn listed(&self) -> Option<&'r Member> {
-        self.request.cluster?.running().and(self.request.member?.listed.as_ref())
+        self.request.cluster?.running()?;
+        self.request.member?.listed.as_ref()
     }
 
     /// Returns the entry of a member whose host was wiped.
-    pub(super) fn listed_before(&self) -> Option<&'r Member> {
-        let own = self.request.member?;
-        let listed = self.listed().filter(|listed| !listed.has_leader || !listed.is_voter);
-        listed.filter(|_| own.existing.is_some() && own.probe == Some(ProbeResult::NoData))
+    pub(super) fn entry_of_wiped_member(&self) -> Option<&'r Member> {
+        let member = self.request.member?;
+        let listed = self.listed()?;
+        // A voter that is up has its data somewhere, whatever this host shows.
+        if listed.is_voter && listed.has_leader {
+            return None;
+        }
+        let is_wiped = member.existing.is_some() && member.probe == Some(ProbeResult::NoData);
+        is_wiped.then_some(listed)
     }
 
     /// Returns true if the host lacks the data that the cluster expects: it has none, the member
@@ -109,7 +132,7 @@ impl<'r> MemberPlan<'r> {
         }
         match self.request.member.and_then(|member| member.probe.as_ref()) {
             // A learner that has never started is not expected to have data.
-            Some(ProbeResult::NoData) => listed.is_voter || !listed.client_url.is_empty(),
+            Some(ProbeResult::NoData) => listed.is_voter || membership::has_started(listed),
             Some(ProbeResult::Down(ids)) => {
                 self.was_added_over_old_data(listed) || self.has_other_data(listed, ids.as_ref())
             }
@@ -150,28 +173,36 @@ impl<'r> MemberPlan<'r> {
     /// Returns true if the member was bootstrapped with other peers than the running cluster has.
     /// The cluster ID depends on the initial members, so the member may never connect.
     fn waits_for_another_cluster(&self) -> bool {
-        let flags = self.request.prior.and_then(|prior| self.runner.known_flags(prior));
-        let initial = flags.and_then(|mut flags| flags.remove("initial-cluster"));
-        let running = self.request.cluster.and_then(|cluster| cluster.running());
-        initial.zip(running).is_some_and(|(initial, running)| {
-            let urls = initial.split(',').filter_map(|peer| Some(peer.split_once('=')?.1));
-            let urls: Vec<&str> = urls.filter(|url| *url != GUARD_URL).collect();
-            // No member can have joined since, because this one never ran.
-            let is_added =
-                |of: &Member| of.is_voter && of.has_leader && !urls.contains(&&*of.peer_url);
-            urls.iter().any(|url| running.members.iter().all(|member| *member.peer_url != **url))
-                || running.members.iter().any(is_added)
-        })
+        let Some(prior) = self.request.prior else { return false };
+        let Some(running) = self.request.cluster.and_then(ObservedCluster::running) else {
+            return false;
+        };
+        let flags = self.runner.known_flags(prior).unwrap_or_default();
+        let Some(initial_cluster) = flags.get("initial-cluster") else { return false };
+        let entries = initial_cluster.split(',').filter_map(|entry| entry.split_once('='));
+        let initial_urls: Vec<&str> =
+            entries.map(|(_name, url)| url).filter(|url| *url != GUARD_URL).collect();
+
+        let is_listed = |url: &str| running.members.iter().any(|listed| *listed.peer_url == *url);
+        let expects_unlisted_peer = initial_urls.iter().any(|url| !is_listed(url));
+        // No member can have joined since, because this one never ran.
+        let has_unexpected_voter = running.members.iter().any(|listed| {
+            listed.is_voter && listed.has_leader && !initial_urls.contains(&&*listed.peer_url)
+        });
+        expects_unlisted_peer || has_unexpected_voter
     }
 
     /// Warns if the member has lost its data and there is no quorum. Counting the members that have
     /// data would not show that quorum can return, because some may have been removed manually.
     pub(super) fn lost_data_warning(&self, facts: Facts) -> Option<Diagnostic> {
         let is_stuck = match self.request.cluster?.running() {
-            Some(now) => facts.host == Host::Lost && now.voters_up() < now.quorum(),
-            None => facts.host == Host::Files && facts.cluster == Cluster::Unreachable,
+            Some(running) => facts.host == HostFact::Lost && running.voters_up() < running.quorum(),
+            None => facts.host == HostFact::Files && facts.cluster == ClusterFact::Unreachable,
         };
-        let name = is_stuck.then_some(&self.member.name)?;
+        if !is_stuck {
+            return None;
+        }
+        let name = &self.member.name;
         let detail = format!("{name} has no data, and cannot rejoin until the cluster has quorum.");
         let help = "Start the members that have data. If they cannot form a quorum, run `quorate \
                     restore` to recover the cluster from them. It asks for approval first.";
@@ -183,27 +214,32 @@ impl<'r> MemberPlan<'r> {
         if files::is_moved(prior.object, self.wanted) {
             return Some("it moves to another host".to_owned());
         }
-        let mut place = self.runner.location_attrs().iter();
-        let changed = place.find(|name| !attrs::same(prior.object, self.wanted, &[name]));
-        let changed = changed.copied().or_else(|| self.moves_log(prior).then_some("wal-dir"));
-        changed.map(str::to_owned)
+        for attr in self.runner.location_attrs() {
+            if !attrs::same(prior.object, self.wanted, &[attr]) {
+                return Some((*attr).to_owned());
+            }
+        }
+        self.moves_log(prior).then(|| "wal-dir".to_owned())
     }
 
     /// Returns true if `--wal-dir` changes. A restart would leave the member without its Raft log.
     fn moves_log(&self, prior: &Prior<'_>) -> bool {
+        if !prior.has_data() || files::is_simulated(prior.object) {
+            return false;
+        }
         let default = format!("{}/member/wal", prior.data_dir);
         let is_custom = |path: &String| path.starts_with('/') && *path != default;
-        let configured = |object| {
+        let custom_in_extra_args = |object| {
             let path = attrs::text_map(object, Names::<Inputs>::extra_args).remove("wal-dir")?;
             Some(path.trim_end_matches('/').to_owned()).filter(is_custom)
         };
+        let mut current = runner::wal_path(prior.object).ok().filter(is_custom);
         // A damaged settings file has lost its flags, which the state still has.
-        let is_intact = runner::flags_of(prior.object).contains_key("data-dir");
-        let on_host = runner::wal_path(prior.object).ok().filter(is_custom);
-        on_host.or_else(|| configured(prior.object).filter(|_| !is_intact))
-            != configured(self.wanted)
-            && prior.has_data()
-            && !files::is_simulated(prior.object)
+        let is_damaged = !runner::flags_of(prior.object).contains_key("data-dir");
+        if current.is_none() && is_damaged {
+            current = custom_in_extra_args(prior.object);
+        }
+        current != custom_in_extra_args(self.wanted)
     }
 
     /// Returns true if the member already runs as configured. Render errors are reported on write.
@@ -215,17 +251,16 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns true for a learner that runs as configured and follows a leader.
     pub(super) fn is_joining(&self, prior: &Prior<'_>) -> bool {
-        let probe = self.request.member.and_then(|own| own.probe.as_ref());
+        let probe = self.request.member.and_then(|member| member.probe.as_ref());
         probe.is_some_and(ProbeResult::has_leader) && self.has_current_files(prior)
     }
 
     /// Returns true if the member's files are as configured, and its unit, if any, is running.
     pub(super) fn has_current_files(&self, prior: &Prior<'_>) -> bool {
         let Ok(texts) = self.runner.render(&self.member, self.wanted) else { return false };
-        let mut both = self.parts.iter().zip(&texts);
-        let files_match = both.all(|(part, text)| {
-            let known = attrs::text(prior.object, part.attr);
-            known.is_some_and(|known| self.runner.is_same(known, text))
+        let files_match = self.startup_files.iter().zip(&texts).all(|(file, text)| {
+            let on_host = attrs::text(prior.object, file.attr);
+            on_host.is_some_and(|on_host| self.runner.is_same(on_host, text))
         });
         let is_running = files::is_simulated(prior.object) || self.is_running(prior.object);
         files_match && is_running
@@ -233,13 +268,21 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns true if the process is running with the configured binary, if the runner tells.
     fn is_running(&self, prior: &Value) -> bool {
+        // The kubelet keeps the process in sync with its manifest.
+        let Some((state_attr, running_state)) = self.runner.state() else { return true };
+        if attrs::text(prior, state_attr) != Some(running_state) {
+            return false;
+        }
+        let has_same_version = attrs::same(prior, self.wanted, &[self.runner.version_attr()]);
+        if !has_same_version || systemd::is_binary_changed(prior, self.wanted) {
+            return false;
+        }
         // After an interrupted run, only the process knows which binary it was started from.
-        let releases = self.releases(prior).filter(|_| self.request.in_flight);
-        self.runner.state().is_none_or(|(attr, well)| {
-            attrs::text(prior, attr) == Some(well)
-                && attrs::same(prior, self.wanted, &[self.runner.version_attr()])
-                && !systemd::is_binary_changed(prior, self.wanted)
-                && releases.is_none_or(|[runs, wanted]| upgrade::is_same(runs, wanted))
-        })
+        if self.request.in_flight
+            && let Some([running, wanted]) = self.releases(prior)
+        {
+            return upgrade::is_same(running, wanted);
+        }
+        true
     }
 }

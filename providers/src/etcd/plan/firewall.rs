@@ -6,11 +6,12 @@ use std::time::Duration;
 use quorate_engine::quorum::{MemberChangeKind, ObservedMember};
 use quorate_engine::resource::{PlanRequest, Planned};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Query, Requirement, Step};
+use quorate_engine::world::{Ask, Query, Requirement, Step};
 
 use super::membership::peers;
 use crate::attrs;
-use crate::etcd::spec::member::{self, Lifecycle};
+use crate::attrs::typed::Names;
+use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::wait;
 use crate::host::steps;
 
@@ -21,39 +22,62 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the steps that must precede a planned join or restart.
 pub(super) fn admit_listed(request: &PlanRequest<'_>, planned: &Planned) -> Vec<Step> {
-    let joins = planned.member_changes.iter().any(|of| of.kind == MemberChangeKind::Join);
-    let (own, starts) = (request.proposed, !planned.member_changes.is_empty());
-    let pairs = peers(request).filter_map(departing).flat_map(|old| [(own, old), (old, own)]);
-    let admitted = pairs.filter(|_| starts).filter_map(|(on, from)| admit(on, from)).flatten();
-    admitted.chain(until_connected(request).filter(|_| joins)).collect()
+    let mut steps = Vec::new();
+    if planned.member_changes.is_empty() {
+        return steps;
+    }
+    for departing in peers(request).filter_map(departing) {
+        steps.extend(admit(request.proposed, departing));
+        steps.extend(admit(departing, request.proposed));
+    }
+    if planned.member_changes.iter().any(|change| change.kind == MemberChangeKind::Join) {
+        steps.extend(until_connected(request));
+    }
+    steps
 }
 
-/// Returns the steps that open the firewall of one member, if it has one, to another member.
-pub(super) fn admit(on: &Value, from: &Value) -> Option<impl Iterator<Item = Step> + use<>> {
-    let (host, (address, network)) = (attrs::host(on).ok()?, member::network(from).ok()?);
-    let table = Lifecycle::of(on).firewall()?.table;
-    Some([address].into_iter().chain(network.peer_address).map(move |source| {
+/// Returns the steps that open the firewall of `receiver`, if it has one, to the member `sender`.
+pub(super) fn admit(receiver: &Value, sender: &Value) -> Vec<Step> {
+    let Some(firewall) = Lifecycle::of(receiver).firewall() else { return Vec::new() };
+    let Ok(host) = attrs::host(receiver) else { return Vec::new() };
+    let Ok((address, network)) = member::network(sender) else { return Vec::new() };
+    let mut admissions = Vec::new();
+    for source in [address].into_iter().chain(network.peer_address) {
         let set = if source.is_ipv6() { "listed_ip6" } else { "listed_ip" };
-        steps::run(&host, &["sh", "-c", ADMIT, &table, set, &source.to_string()], TIMEOUT)
-    }))
+        let command = ["sh", "-c", ADMIT, &firewall.table, set, &source.to_string()];
+        admissions.push(steps::run(&host, &command, TIMEOUT));
+    }
+    admissions
 }
 
 /// Tests the peer ports, which the plan cannot do while this firewall has its previous rules.
 fn until_connected(request: &PlanRequest<'_>) -> Option<Step> {
-    let own = Lifecycle::of(request.proposed).firewall().and(Some(request.proposed))?;
-    let staying = peers(request).filter(|of| of.view().is_some() && departing(of).is_none());
-    let pairs = staying.flat_map(|of| &of.configured).flat_map(|peer| [(own, peer), (peer, own)]);
-    let asks = pairs.filter_map(|(from, to)| {
-        let port = Requirement::Reachable(member::peer_socket(to)?);
-        Some(steps::ask(&attrs::host(from).ok()?, Query::Unmet(port)))
-    });
-    Some(wait::until_ports_are_open(&attrs::host(own).ok()?, asks.collect()))
+    let joining = request.proposed;
+    Lifecycle::of(joining).firewall()?;
+    let staying = peers(request).filter(|peer| peer.view().is_some() && departing(peer).is_none());
+    let mut asks = Vec::new();
+    for peer in staying.filter_map(|peer| peer.configured.as_ref()) {
+        asks.extend(ask_if_reachable(joining, peer));
+        asks.extend(ask_if_reachable(peer, joining));
+    }
+    Some(wait::until_ports_are_open(&attrs::host(joining).ok()?, asks))
+}
+
+/// Asks the host of `sender` whether it reaches the peer port of `receiver`.
+fn ask_if_reachable(sender: &Value, receiver: &Value) -> Option<Ask> {
+    let port = Requirement::Reachable(member::peer_socket(receiver)?);
+    Some(steps::ask(&attrs::host(sender).ok()?, Query::Unmet(port)))
 }
 
 /// Returns a listed, reachable member whose addresses are no longer configured.
 pub(super) fn departing(peer: &ObservedMember) -> Option<&Value> {
-    let old = peer.existing.as_ref().filter(|_| peer.listed.is_some() && peer.probe.is_some())?;
-    let stays =
-        peer.configured.iter().any(|new| attrs::same(old, new, &["address", "peer_address"]));
-    (!stays).then_some(old)
+    if peer.listed.is_none() || peer.probe.is_none() {
+        return None;
+    }
+    let existing = peer.existing.as_ref()?;
+    let addresses = [Names::<Inputs>::address, Names::<Inputs>::peer_address];
+    match &peer.configured {
+        Some(configured) if attrs::same(existing, configured, &addresses) => None,
+        _ => Some(existing),
+    }
 }

@@ -2,13 +2,16 @@
 //! member reads.
 //!
 //! etcd reads its certificates and keys at every TLS handshake, so a new pair takes effect at once.
-//! It is verified against the live cluster, and the previous pair stays on the host until then.
+//! Existing connections hide a bad pair, so it is verified with new client and peer connections,
+//! and the previous pair stays on the host until then. A member that is down cannot verify
+//! anything, so it gets its certificate after the others have verified theirs.
 
 use quorate_engine::quorum::{ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{Planned, Rollback, Seen};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Step, UnitVerb};
 
+use super::{firewall, membership};
 use crate::attrs;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member::{Inputs, Lifecycle};
@@ -42,13 +45,20 @@ enum Backup {
     Either,
 }
 
+/// A certificate or key that a change replaces.
+struct ReplacedFile {
+    path: String,
+    /// Where the previous file is kept until its replacement is verified.
+    backup: String,
+}
+
 impl<'a> Reader<'a> {
     /// Returns `None` if the state does not have the member, or if its host is simulated.
     pub fn of(member: &'a ObservedMember) -> Option<Reader<'a>> {
-        let attrs = member.recorded.as_ref().filter(|stored| !files::is_simulated(stored))?;
+        let attrs = member.recorded.as_ref().filter(|recorded| !files::is_simulated(recorded))?;
         let flags = runner::of(attrs).known_flags(attrs).unwrap_or_default();
         let client = probe::credentials(attrs);
-        let files = |prefix: &str| {
+        let files_in_flags = |prefix: &str| {
             let flag = |name, default: &String| {
                 flags.get(&format!("{prefix}{name}")).unwrap_or(default).clone()
             };
@@ -59,7 +69,8 @@ impl<'a> Reader<'a> {
                 has_untrusted_ca: false,
             }
         };
-        let (server, peer) = (files(""), files("peer-"));
+        let server = files_in_flags("");
+        let peer = files_in_flags("peer-");
         Some(Reader { member, attrs, host: attrs::host(attrs).ok()?, server, peer, client })
     }
 
@@ -89,44 +100,75 @@ impl<'a> Reader<'a> {
         in_flight: bool,
         mut planned: Planned,
     ) -> Planned {
-        planned.steps.iter_mut().for_each(|step| self.keep_key_readable(seen, &mut step.op));
-        let has = |test: &dyn Fn(&Op) -> bool| planned.steps.iter().any(|step| test(&step.op));
-        let probe = self.member.probe.as_ref().filter(|_| self.member.existing.is_some());
-        let is_certificate =
-            has(&|op| written(op).is_some_and(|of| self.is_certificate_or_key(of)));
-        let is_serving = probe.is_some_and(ProbeResult::is_serving);
-        // If none of several members serves, all certificates may have expired.
-        let is_rejecting = matches!(probe, Some(ProbeResult::QueryFailed { .. }))
-            && (cluster.running().is_some() || cluster.members.len() == 1);
-        if is_certificate && in_flight && is_rejecting {
-            self.verify_certificate(cluster, Backup::FromEarlierRun, &mut planned);
-        } else if is_certificate && in_flight && !is_serving {
-            let backups = self.backups(&planned);
-            planned.steps.extend(backups.iter().map(|[_, copy]| files::remove(&self.host, copy)));
-        } else if !is_serving {
-            // Only an established member gets the live checks. New certificates are validated when
-            // signed, and the health check at the end of the apply covers the member.
-        } else if has(&|op| matches!(op, Op::RemovePackages { .. })) {
-            // The process outlives its binary, so a response does not prove that it can restart.
-            let binary = self.member.configured.as_ref().and_then(systemd::binary);
-            let exists = |path| Op::Validate { path, args: vec!["--version".into()], prints: None };
-            planned.steps.extend(binary.map(|path| Step::on(&self.host, exists(path))));
-            let desired = self.member.configured.as_ref().unwrap_or(self.attrs);
-            planned
-                .steps
-                .push(self.until_accepted(vec![self.status(&probe::credentials(desired))]));
-        } else if has(&|op| matches!(op, Op::Unit { .. }) && self.reads(op)) {
+        for step in &mut planned.steps {
+            self.keep_key_readable(seen, &mut step.op);
+        }
+        let ops = || planned.steps.iter().map(|step| &step.op);
+        let writes_certificate =
+            ops().filter_map(written).any(|path| self.is_certificate_or_key(path));
+        let removes_packages = ops().any(|op| matches!(op, Op::RemovePackages { .. }));
+        let restarts_kubelet = ops().any(|op| matches!(op, Op::Unit { .. }) && self.reads(op));
+        let replaces_binary = ops().any(|op| self.replaces_binary(op));
+
+        // Only an established member gets the live checks. New certificates are validated when
+        // signed, and the health check at the end of the apply covers the member.
+        if !self.probe().is_some_and(ProbeResult::is_serving) {
+            if writes_certificate && in_flight {
+                self.resume_certificate_change(cluster, &mut planned);
+            }
+            return planned;
+        }
+        if removes_packages {
+            planned.steps.extend(self.verify_after_package_removal());
+        } else if restarts_kubelet {
             // The kubelet would not start again without the mount of a new data directory.
-            let next = self.member.configured.iter();
-            let waits = next.flat_map(|next| wait::until_new_dirs_are_mounted(self.attrs, next));
-            planned.steps.splice(0..0, waits);
-        } else if has(&|op| self.replaces_binary(op)) {
+            if let Some(configured) = &self.member.configured {
+                planned
+                    .steps
+                    .splice(0..0, wait::until_new_dirs_are_mounted(self.attrs, configured));
+            }
+        } else if replaces_binary {
             planned.steps.splice(0..0, self.keep_binary());
-        } else if is_certificate {
+        } else if writes_certificate {
             let backup = if in_flight { Backup::Either } else { Backup::New };
             self.verify_certificate(cluster, backup, &mut planned);
         }
         planned
+    }
+
+    /// Returns the probe result, unless the member's creation is unfinished.
+    fn probe(&self) -> Option<&ProbeResult> {
+        self.member.existing.as_ref()?;
+        self.member.probe.as_ref()
+    }
+
+    /// Completes an interrupted change of the certificate of a member that does not serve.
+    fn resume_certificate_change(&self, cluster: &ObservedCluster, planned: &mut Planned) {
+        let rejects_queries = matches!(self.probe(), Some(ProbeResult::QueryFailed { .. }));
+        // If none of several members serves, all certificates may have expired.
+        let is_only_failure = cluster.running().is_some() || cluster.members.len() == 1;
+        if rejects_queries && is_only_failure {
+            // The interrupted run may have installed a bad certificate, so its backup is still
+            // needed.
+            self.verify_certificate(cluster, Backup::FromEarlierRun, planned);
+        } else {
+            let removals = self.remove_backups(&self.replaced_files(planned));
+            planned.steps.extend(removals);
+        }
+    }
+
+    /// Checks that the member still has its binary, and responds. The process outlives its binary,
+    /// so a response alone does not prove that it can restart.
+    fn verify_after_package_removal(&self) -> Vec<Step> {
+        let configured = self.member.configured.as_ref();
+        let mut steps = Vec::new();
+        if let Some(path) = configured.and_then(systemd::binary) {
+            let args = vec!["--version".into()];
+            steps.push(Step::on(&self.host, Op::Validate { path, args, prints: None }));
+        }
+        let credentials = probe::credentials(configured.unwrap_or(self.attrs));
+        steps.push(self.until_accepted(vec![self.status(&credentials)]));
+        steps
     }
 
     fn credentials(&self) -> impl Iterator<Item = &Credentials> {
@@ -153,11 +195,13 @@ impl<'a> Reader<'a> {
             _ => systemd::user_of(self.attrs),
         };
         let Some(user) = user else { return };
-        let next = self.member.configured.as_ref().and_then(systemd::user_of);
-        let is_private_key = *mode & 0o044 == 0
-            && [&self.server, &self.peer].iter().any(|files| files.key_file == *path);
-        if is_private_key && *owner != user && next.as_ref() != Some(&user) {
-            (*owner, *group) = (user.clone(), user);
+        let next_user = self.member.configured.as_ref().and_then(systemd::user_of);
+        let changes_user = next_user.as_ref() != Some(&user);
+        let is_key = self.server.key_file == *path || self.peer.key_file == *path;
+        let only_owner_reads = *mode & 0o044 == 0;
+        if changes_user && is_key && only_owner_reads && *owner != user {
+            owner.clone_from(&user);
+            *group = user;
         }
     }
 
@@ -170,71 +214,108 @@ impl<'a> Reader<'a> {
     /// Copies the running binary, so that a failed restart can roll back to it.
     fn keep_binary(&self) -> Option<Step> {
         let Some(ProbeResult::Responding(view)) = &self.member.probe else { return None };
-        let (path, desired) = (systemd::binary(self.attrs)?, self.member.configured.as_ref()?);
-        let is_same = systemd::binary(desired).as_ref() != Some(&path)
-            || attrs::same(self.attrs, desired, &[systemd::VERSION])
-                && !systemd::is_binary_changed(self.attrs, desired);
+        let path = systemd::binary(self.attrs)?;
+        let configured = self.member.configured.as_ref()?;
+        // A new binary at another path leaves the running one in place.
+        if systemd::binary(configured).as_ref() != Some(&path) {
+            return None;
+        }
+        let is_same_build = attrs::same(self.attrs, configured, &[systemd::VERSION])
+            && !systemd::is_binary_changed(self.attrs, configured);
+        if is_same_build {
+            return None;
+        }
         let copy = systemd::previous_binary(&path, &view.version);
-        (!is_same).then(|| Step::on(&self.host, Op::KeepCopy { path, copy }))
+        Some(Step::on(&self.host, Op::KeepCopy { path, copy }))
     }
 
-    /// Returns the path and the backup path of each certificate or key that a change replaces.
-    fn backups(&self, planned: &Planned) -> Vec<[String; 2]> {
-        let is_missing = |op: &Op| matches!(op, Op::WriteFile { expect: Expect::AbsentOrSame, .. });
-        let replaced = planned.steps.iter().filter(|step| !is_missing(&step.op));
-        let paths = replaced.filter_map(|step| written(&step.op));
-        let paths = paths.filter(|path| self.is_certificate_or_key(path));
-        paths.map(|path| [path.clone(), backup_path(path)]).collect()
+    /// Returns the certificates and keys that a change replaces. A missing file has nothing to back
+    /// up.
+    fn replaced_files(&self, planned: &Planned) -> Vec<ReplacedFile> {
+        let mut replaced = Vec::new();
+        for step in &planned.steps {
+            let Op::WriteFile { path, expect, .. } = &step.op else { continue };
+            let is_missing = matches!(expect, Expect::AbsentOrSame);
+            if !is_missing && self.is_certificate_or_key(path) {
+                replaced.push(ReplacedFile { path: path.clone(), backup: backup_path(path) });
+            }
+        }
+        replaced
+    }
+
+    fn remove_backups(&self, replaced: &[ReplacedFile]) -> Vec<Step> {
+        replaced.iter().map(|file| files::remove(&self.host, &file.backup)).collect()
+    }
+
+    /// Returns the step that makes `link` a hard link to `path`. The member's user may own the
+    /// directory. A hard link, unlike `cp -p`, does not chown a name that this user could rename
+    /// another file to.
+    fn hard_link(&self, path: &str, link: &str) -> Step {
+        Step::on(&self.host, Op::Link { path: path.to_owned(), link: link.to_owned() })
     }
 
     /// Backs up the TLS files, tests client and peer connections, and rolls back on failure.
     fn verify_certificate(&self, cluster: &ObservedCluster, backup: Backup, planned: &mut Planned) {
-        let pairs = self.backups(planned);
-        let link = |path: &String, link: &String| {
-            Step::on(&self.host, Op::Link { path: path.clone(), link: link.clone() })
+        let replaced = self.replaced_files(planned);
+        let back_up = replaced.iter().map(|file| self.hard_link(&file.path, &file.backup));
+        let remove_backups = self.remove_backups(&replaced);
+        let verify = self.until_accepted(self.connections(cluster));
+        // This wait first looks for the backups, and verifies nothing if they are missing.
+        let find_backups = replaced.iter().map(|file| files::ask_secret(&self.host, &file.backup));
+        let verify_if_backed_up =
+            self.until_accepted(find_backups.chain(self.connections(cluster)).collect());
+
+        // The backup precedes the first step that touches the host.
+        let first_on_host = planned.steps.iter().take_while(|step| step.host.is_none()).count();
+        let rollback_start = match backup {
+            Backup::New => {
+                planned.steps.splice(first_on_host..first_on_host, back_up);
+                planned.steps.push(verify);
+                first_on_host + replaced.len()
+            }
+            Backup::FromEarlierRun => {
+                planned.steps.push(verify_if_backed_up);
+                // Only the wait shows that the backups exist.
+                planned.steps.len() - 1
+            }
+            Backup::Either => {
+                // Verify the pair in use first. Otherwise a bad pair would overwrite a good backup.
+                let mut renew_backups = vec![verify_if_backed_up];
+                renew_backups.extend(remove_backups.clone());
+                renew_backups.extend(back_up);
+                planned.steps.splice(first_on_host..first_on_host, renew_backups);
+                planned.steps.push(verify);
+                first_on_host
+            }
         };
-        let first = planned.steps.iter().take_while(|step| step.host.is_none()).count();
-        // The member's user may own the directory. A hard link, unlike `cp -p`, does not chown a
-        // name that this user could rename another file to.
-        let links = pairs.iter().map(|[path, copy]| link(path, copy));
-        let removals = pairs.iter().map(|[_, copy]| files::remove(&self.host, copy));
-        let earlier = pairs.iter().map(|[_, copy]| files::ask_secret(&self.host, copy));
-        let if_kept = self.until_accepted(earlier.chain(self.connections(cluster)).collect());
-        let always = self.until_accepted(self.connections(cluster));
-        let (before, last, start): (Vec<Step>, _, _) = match backup {
-            Backup::New => (links.collect(), always, first + pairs.len()),
-            // Only the wait shows that the backups exist.
-            Backup::FromEarlierRun => (Vec::new(), if_kept, planned.steps.len()),
-            Backup::Either => (
-                [if_kept].into_iter().chain(removals.clone()).chain(links).collect(),
-                always,
-                first,
-            ),
-        };
-        planned.steps.splice(first..first, before);
-        planned.steps.push(last);
-        let covers = start..planned.steps.len();
-        planned.steps.extend(removals.clone());
+        let covers = rollback_start..planned.steps.len();
+        planned.steps.extend(remove_backups.clone());
+
         // `mv` would fail for a file that has not been replaced yet.
-        let restore = pairs.iter().map(|[path, copy]| link(copy, path));
-        let restore = restore.chain(removals);
-        let serves = self.until_accepted(vec![self.status(&self.client)]);
-        planned.rollback = Some(Rollback { covers, steps: restore.chain([serves]).collect() });
+        let mut steps: Vec<Step> =
+            replaced.iter().map(|file| self.hard_link(&file.backup, &file.path)).collect();
+        steps.extend(remove_backups);
+        steps.push(self.until_accepted(vec![self.status(&self.client)]));
+        planned.rollback = Some(Rollback { covers, steps });
     }
 
-    /// Returns test requests to the member's client and peer ports, and to the ports of the healthy
+    /// Returns test requests to the member's client and peer ports, and to the ports of the serving
     /// peers that stay. The firewall of a peer that leaves is no longer updated.
     fn connections(&self, cluster: &ObservedCluster) -> Vec<Ask> {
-        let others = cluster.running().into_iter().flat_map(|running| &running.members);
-        let leaving =
-            cluster.members.values().filter(|of| super::firewall::departing(of).is_some());
-        let leaving = Vec::from_iter(leaving.flat_map(|of| &of.listed));
-        let others = others.filter(|other| other.is_serving() && !leaving.contains(other));
-        let own = Lifecycle::of(self.attrs).peer_url();
-        let others = others.map(|other| other.peer_url.to_string());
-        let urls = own.clone().into_iter().chain(others.filter(|url| Some(url) != own.as_ref()));
-        let as_peer = urls.map(|url| self.peer.ask(&self.host, Call::PeerProbe, &url));
-        [self.status(&self.client)].into_iter().chain(as_peer).collect()
+        let departing = cluster.members.values().filter(|peer| firewall::departing(peer).is_some());
+        let departing: Vec<_> = departing.filter_map(|peer| peer.listed.as_ref()).collect();
+        let own_url = Lifecycle::of(self.attrs).peer_url();
+        let connect_as_peer = |url: &str| self.peer.ask(&self.host, Call::PeerProbe, url);
+
+        let mut asks = vec![self.status(&self.client)];
+        asks.extend(own_url.as_deref().map(connect_as_peer));
+        for listed in membership::member_list(cluster) {
+            let is_other = own_url.as_deref() != Some(&*listed.peer_url);
+            if is_other && listed.is_serving() && !departing.contains(&listed) {
+                asks.push(connect_as_peer(&listed.peer_url));
+            }
+        }
+        asks
     }
 
     fn status(&self, credentials: &Credentials) -> Ask {
@@ -282,8 +363,9 @@ mod tests {
             let member = &ObservedMember { listed, ..ObservedMember::default() };
             let [server, peer, client] = [(); 3].map(|()| Credentials::healthcheck("/pki"));
             let host = crate::testing::host("infra0");
-            let own = Reader { member, attrs: &attrs, host, server, peer, client };
-            assert_eq!(own.status(&own.client), own.client.ask(&own.host, Call::Status, expected));
+            let reader = Reader { member, attrs: &attrs, host, server, peer, client };
+            let expected = reader.client.ask(&reader.host, Call::Status, expected);
+            assert_eq!(reader.status(&reader.client), expected);
         }
     }
 }

@@ -21,40 +21,52 @@ use crate::host::keep_existing::KeepExistingConfig;
 /// Warns about a member that would be repaired without `keep_existing_config`. The cluster is
 /// queried only if other members change.
 pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> Option<Diagnostic> {
-    let object = request.prior?;
-    let (prior, data) = (Inputs::of(object), Lifecycle::read(object).ok()?.data);
-    let name = prior.name()?;
-    let cluster = request.cluster.and_then(|service| service.running());
-    let listed = cluster.and(request.member).and_then(|own| own.listed.as_ref());
-    let why = if data.is_some_and(|data| data != Data::Present) && !files::is_simulated(object) {
-        "has an empty or missing data directory"
-    } else if member::network(object).ok() != member::network(request.proposed).ok() {
-        "is configured with a different address than it has in the cluster"
-    } else if runner.state().is_some_and(|(state, healthy)| {
-        attrs::text(object, state).is_some_and(|state| state != healthy)
-    }) {
-        "is not running properly"
-    } else if cluster.is_some() && listed.is_none() {
-        "is no longer in the member list"
-    } else if listed.is_some_and(|own| {
-        !own.is_voter && !member::is_learner(object) || own.client_url.is_empty()
-    }) {
-        "has not finished joining the cluster"
-    } else if runner.startup_files(object).is_ok_and(|parts| {
-        parts.iter().all(|part| files::known_sha256(object, &part.path).is_none())
-    }) {
-        "is missing its startup files"
-    } else {
-        return None;
-    };
-    let detail = format!("{name} {why}. It is in keep_existing_config, so it is not repaired.");
+    let prior = request.prior?;
+    let name = Inputs::of(prior).name()?;
+    let defect = defect(runner, request, prior)?;
+    let detail = format!("{name} {defect}. It is in keep_existing_config, so it is not repaired.");
     let help = format!("Remove {name} from keep_existing_config and plan again to see the repair.");
     let warning = Diagnostic::warning("Member in keep_existing_config needs repair", detail);
-    Some(
-        warning
-            .help(help)
-            .next(NextStep::RemoveValue { argument: "keep_existing_config", value: name }),
-    )
+    Some(warning.help(help).next(stop_keeping(name)))
+}
+
+/// Describes the first thing about a member that a plan would repair.
+fn defect(runner: &dyn Runner, request: &PlanRequest<'_>, prior: &Value) -> Option<&'static str> {
+    let data = Lifecycle::read(prior).ok()?.data;
+    if data.is_some_and(|data| data != Data::Present) && !files::is_simulated(prior) {
+        return Some("has an empty or missing data directory");
+    }
+    if member::network(prior).ok() != member::network(request.proposed).ok() {
+        return Some("is configured with a different address than it has in the cluster");
+    }
+    if let Some((state_attr, running_state)) = runner.state()
+        && attrs::text(prior, state_attr).is_some_and(|state| state != running_state)
+    {
+        return Some("is not running properly");
+    }
+    // Only a running cluster has a member list.
+    if request.cluster.is_some_and(|cluster| cluster.running().is_some()) {
+        let Some(listed) = request.member.and_then(|member| member.listed.as_ref()) else {
+            return Some("is no longer in the member list");
+        };
+        let awaits_promotion = !listed.is_voter && !member::is_learner(prior);
+        if awaits_promotion || !membership::has_started(listed) {
+            return Some("has not finished joining the cluster");
+        }
+    }
+    let startup_files = runner.startup_files(prior).ok()?;
+    let has_no_files =
+        startup_files.iter().all(|file| files::known_sha256(prior, &file.path).is_none());
+    has_no_files.then_some("is missing its startup files")
+}
+
+fn is_kept(object: &Value) -> bool {
+    KeepExistingConfig::of(object).keep_existing_config() == Some(true)
+}
+
+/// Returns the next step that removes a member from `keep_existing_config`.
+fn stop_keeping(name: String) -> NextStep {
+    NextStep::RemoveValue { argument: "keep_existing_config", value: name }
 }
 
 /// Warns about configured settings that are not applied because of `keep_existing_config`.
@@ -63,16 +75,25 @@ pub(super) fn deferred_settings(
     request: &PlanRequest<'_>,
 ) -> Option<Diagnostic> {
     let prior = request.prior?;
-    let follows = |name: &&str| AS_CONFIGURED.contains(name) || *name == Names::<Inputs>::address;
-    let inputs = runner.inputs().into_iter().chain([runner.version_attr()]);
-    let is_known = |name: &&str| request.proposed.attr(name).is_some_and(Value::is_wholly_known);
-    let deferred = inputs.filter(|name| !follows(name)).filter(is_known);
-    let deferred = deferred.filter(|name| !attrs::same(prior, request.proposed, &[name]));
-    let deferred: BTreeSet<&str> = deferred.collect();
-    let name = Inputs::of(prior).name().filter(|_| !deferred.is_empty())?;
+    let mut deferred = BTreeSet::new();
+    for attr in runner.inputs().into_iter().chain([runner.version_attr()]) {
+        // The former are applied anyway, and `repair_warning` reports another address.
+        if AS_CONFIGURED.contains(&attr) || attr == Names::<Inputs>::address {
+            continue;
+        }
+        let is_known = request.proposed.attr(attr).is_some_and(Value::is_wholly_known);
+        if is_known && !attrs::same(prior, request.proposed, &[attr]) {
+            deferred.insert(attr);
+        }
+    }
+    if deferred.is_empty() {
+        return None;
+    }
+    let name = Inputs::of(prior).name()?;
+    let deferred: Vec<&str> = deferred.into_iter().collect();
     let detail = format!(
         "{name} is in keep_existing_config, so changes to these settings are not applied: {}.",
-        Vec::from_iter(deferred).join(", ")
+        deferred.join(", ")
     );
     let help = format!("Remove {name} from keep_existing_config and plan again to apply them.");
     Some(Diagnostic::warning("Settings deferred by keep_existing_config", detail).help(help))
@@ -80,36 +101,39 @@ pub(super) fn deferred_settings(
 
 /// Rejects a new member with `keep_existing_config`. Nothing would prepare its host.
 pub(super) fn check_not_new(request: &PlanRequest<'_>) -> Result<(), Refusal> {
-    let name = Inputs::of(request.proposed).name().unwrap_or_default();
-    let is_kept = KeepExistingConfig::of(request.proposed).keep_existing_config() == Some(true);
-    // A member that a restore has stopped and emptied is not new to its host.
-    let rejoins = request.member.is_some_and(|own| {
-        own.recorded.as_ref().is_some_and(|old| !files::is_moved(old, request.proposed))
-            && own.listed.as_ref().is_none_or(|listed| !listed.is_voter)
-    });
-    if !is_kept || rejoins {
+    if !is_kept(request.proposed) {
         return Ok(());
     }
+    // A member that a restore has stopped and emptied is not new to its host.
+    if let Some(member) = request.member
+        && let Some(recorded) = &member.recorded
+    {
+        let is_voter = member.listed.as_ref().is_some_and(|listed| listed.is_voter);
+        if !is_voter && !files::is_moved(recorded, request.proposed) {
+            return Ok(());
+        }
+    }
+    let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let detail = format!(
-        "{name} would join as a new member, so it has no configuration to keep. Nothing was changed."
+        "{name} would join as a new member, so it has no configuration to keep. Nothing was \
+         changed."
     );
     Err(Diagnostic::error("New member in keep_existing_config", detail)
         .help(format!("Remove {name} from keep_existing_config and plan again."))
-        .next(NextStep::RemoveValue { argument: "keep_existing_config", value: name })
+        .next(stop_keeping(name))
         .into())
 }
 
 /// Corrects the advice for a member that cannot join with its version, if it keeps that version
 /// because of `keep_existing_config`.
 pub(super) fn explain_version(request: &PlanRequest<'_>, refusal: Refusal) -> Refusal {
-    if KeepExistingConfig::of(request.proposed).keep_existing_config() != Some(true) {
+    if !is_kept(request.proposed) {
         return refusal;
     }
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let help =
         format!("Remove {name} from keep_existing_config, so that it gets the configured version.");
-    let next = NextStep::RemoveValue { argument: "keep_existing_config", value: name };
-    refusal.diagnostic.help(help).next(next).into()
+    refusal.diagnostic.help(help).next(stop_keeping(name)).into()
 }
 
 /// Rejects a new etcd binary that the member could not restart with. systemd runs whichever binary
@@ -118,15 +142,19 @@ pub(super) fn check_restartable(
     runner: &dyn Runner,
     request: &PlanRequest<'_>,
 ) -> Result<(), Refusal> {
+    if !matches!(runner.kind(), RunnerKind::Systemd) {
+        return Ok(());
+    }
+    let Some(prior) = request.prior else { return Ok(()) };
     let release = |object| attrs::text(object, runner.version_attr());
-    let prior = request.prior.filter(|_| matches!(runner.kind(), RunnerKind::Systemd));
     // The member may have restarted with the binary that an interrupted run installed.
-    let runs = request.member.and_then(|own| Some(&*own.view()?.version));
-    let both = prior.and_then(|prior| runs.or(release(prior))).zip(release(request.proposed));
-    let both = both.filter(|(old, new)| {
-        upgrade::check(runner.kind(), old, new, &PeerVersions::Directories).is_err()
-    });
-    let Some((old, new)) = both else { return Ok(()) };
+    let reported = request.member.and_then(|member| Some(&*member.view()?.version));
+    let Some(old) = reported.or(release(prior)) else { return Ok(()) };
+    let Some(new) = release(request.proposed) else { return Ok(()) };
+    // Nothing prepares the cluster for this restart, so it is judged without the other members.
+    if upgrade::check(runner.kind(), old, new, &PeerVersions::Directories).is_ok() {
+        return Ok(());
+    }
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
     let detail = format!(
         "{name} is in keep_existing_config and runs etcd {old}. Its next start would use etcd \
@@ -136,7 +164,7 @@ pub(super) fn check_restartable(
         .help(format!(
             "Remove {name} from keep_existing_config and plan again to see the path to etcd {new}."
         ))
-        .next(NextStep::RemoveValue { argument: "keep_existing_config", value: name })
+        .next(stop_keeping(name))
         .into())
 }
 
@@ -147,20 +175,19 @@ pub(super) fn check_version_skew(
     before: &str,
     after: &str,
 ) -> Result<(), Refusal> {
-    let Some((old, new)) = release_in(before).zip(release_in(after)) else {
+    let Some(observed) = request.cluster else { return Ok(()) };
+    let Some(old) = release_in(before) else { return Ok(()) };
+    let Some(new) = release_in(after) else { return Ok(()) };
+    // A patch release does not add to the skew.
+    if old.minor == new.minor {
         return Ok(());
-    };
-    let peers = request.cluster.into_iter().flat_map(|service| service.members.values());
-    let mut unmanaged = peers.filter_map(|peer| {
-        let wanted = peer
-            .configured
-            .as_ref()
-            .filter(|of| KeepExistingConfig::of(of).keep_existing_config() == Some(true))?;
-        Inputs::of(wanted).name().zip(membership::release_of(peer))
+    }
+    let mut kept_members = observed.members.values().filter_map(|member| {
+        let configured = member.configured.as_ref().filter(|configured| is_kept(configured))?;
+        Some((Inputs::of(configured).name()?, membership::release_of(member)?))
     });
-    let far =
-        unmanaged.find(|(_, runs)| old.minor != new.minor && runs.minor.abs_diff(new.minor) > 1);
-    let Some((name, runs)) = far else { return Ok(()) };
+    let too_far = kept_members.find(|(_, runs)| runs.minor.abs_diff(new.minor) > 1);
+    let Some((name, runs)) = too_far else { return Ok(()) };
     let detail = format!(
         "{name} is in keep_existing_config and runs etcd {runs}, but the other members would move \
          to {new}. Nothing was changed."
@@ -169,6 +196,6 @@ pub(super) fn check_version_skew(
         .help(format!(
             "Keep etcd {old}, remove {name} from keep_existing_config and apply. Then continue."
         ))
-        .next(NextStep::RemoveValue { argument: "keep_existing_config", value: name })
+        .next(stop_keeping(name))
         .into())
 }

@@ -7,12 +7,14 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{Member, ObservedCluster, ObservedMember};
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
+use quorate_engine::world::Ask;
 
-use super::membership::{self, FirstStart, desired_name};
+use super::membership::{self, FirstStart, configured_name};
 use super::{MemberPlan, Prior};
 use crate::attrs;
+use crate::attrs::typed::Names;
 use crate::etcd::spec::flags::ClusterState;
-use crate::etcd::spec::member::is_learner;
+use crate::etcd::spec::member::{Inputs, is_learner};
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::etcd_api::membership::Change;
@@ -27,23 +29,21 @@ pub(super) fn is_permanent(member: &ObservedMember) -> bool {
 /// Returns the permanent learner among the members that `name` joins.
 ///
 /// # Errors
-/// There is one, and a member allows no second learner.
+/// There is one, and a member allows no second learner. It is never promoted to make room. Nor is
+/// `--max-learners` raised automatically, which would restart all members and needs etcd 3.6.
 pub(super) fn beside<'m>(
     name: &str,
     members: &[&'m Member],
     cluster: &ObservedCluster,
 ) -> Result<Option<&'m Member>, Refusal> {
-    let own = cluster.members.values().find(|member| is_permanent(member));
-    let own = own.and_then(|own| own.listed.as_ref());
-    let learner = members.iter().find(|of| !of.is_voter && own.is_some_and(|own| own.id == of.id));
-    let allows_two = |member: &ObservedMember| {
-        let mut flags = member.attrs().map(|of| attrs::text_map(of, "extra_args"))?;
-        flags.remove("max-learners")?.parse::<u32>().ok().filter(|limit| *limit > 1)
-    };
-    let is_full = cluster.members.values().any(|member| allows_two(member).is_none());
-    let Some(Member { name: other, .. }) = learner.filter(|_| is_full) else {
-        return Ok(learner.copied());
-    };
+    let permanent = cluster.members.values().find(|member| is_permanent(member));
+    let Some(listed) = permanent.and_then(|member| member.listed.as_ref()) else { return Ok(None) };
+    let learner = members.iter().copied().find(|member| member.id == listed.id && !member.is_voter);
+    let Some(learner) = learner else { return Ok(None) };
+    if cluster.members.values().all(allows_second_learner) {
+        return Ok(Some(learner));
+    }
+    let other = &learner.name;
     let detail = format!(
         "{name} must join as a learner, but etcd allows only one at a time, and {other} is a \
          permanent learner. Nothing was changed."
@@ -55,39 +55,56 @@ pub(super) fn beside<'m>(
     Err(Diagnostic::error("Cluster already has a learner", detail).help(help).into())
 }
 
+fn allows_second_learner(member: &ObservedMember) -> bool {
+    let Some(object) = member.attrs() else { return false };
+    let extra_args = attrs::text_map(object, Names::<Inputs>::extra_args);
+    let Some(limit) = extra_args.get("max-learners") else { return false };
+    limit.parse::<u32>().is_ok_and(|limit| limit > 1)
+}
+
+/// Queries the status of a member from its own host.
+fn ask_for_status(member: &Value) -> Option<Ask> {
+    let host = attrs::host(member).ok()?;
+    let url = probe::client_url(member)?;
+    Some(probe::credentials(member).ask(&host, Call::Status, &url))
+}
+
 impl MemberPlan<'_> {
     /// Plans a learner that joins once the initial members have formed a cluster.
     pub(super) fn join_new_cluster(&self) -> FirstStart {
-        let (name, peer_url) = (self.member.name.clone(), self.member.peer_url());
-        let urls = self.member.initial_cluster.iter().map(|peer| peer.url.clone());
-        let others = urls.filter(|url| *url != peer_url).collect();
-        let add = Change::AddLearner { member: name, peer_url, others };
-        let mut start =
+        let start_only =
             FirstStart { state: ClusterState::Existing, ..membership::bootstrap(&self.member) };
+        // The learner is added through a voter, which needs a real host that was reached.
+        let Some(observed) = self.request.cluster else { return start_only };
         let reached = membership::peers(self.request).filter(|peer| peer.probe.is_some());
         let voters = reached.filter_map(|peer| peer.configured.as_ref());
-        let voters: Vec<_> = voters.filter(|voter| !files::is_simulated(voter)).collect();
-        let status = |voter: &&Value| {
-            let (host, url) = (attrs::host(voter).ok()?, probe::client_url(voter)?);
-            Some(probe::credentials(voter).ask(&host, Call::Status, &url))
+        let voters: Vec<&Value> = voters.filter(|voter| !files::is_simulated(voter)).collect();
+        let Some(first_voter) = voters.first() else { return start_only };
+        let Some(endpoints) = membership::endpoints_from(observed, first_voter) else {
+            return start_only;
         };
-        let first = self.request.cluster.zip(voters.first());
-        if let Some(through) = first.and_then(|(all, of)| membership::endpoints_from(all, of)) {
-            let urls = voters.iter().filter_map(|voter| probe::client_url(voter)).collect();
-            let through = Endpoints { urls, ..through };
-            let formed = wait::until_formed(self.host, voters.iter().filter_map(status).collect());
-            start.before = vec![formed, through.step(add)];
-            start.moves = vec![membership::join_change(&self.member)];
+        let voter_urls = voters.iter().copied().filter_map(probe::client_url).collect();
+        let endpoints = Endpoints { urls: voter_urls, ..endpoints };
+
+        let statuses = voters.iter().copied().filter_map(ask_for_status).collect();
+        let peer_url = self.member.peer_url();
+        let initial_urls = self.member.initial_cluster.iter().map(|peer| peer.url.clone());
+        let others = initial_urls.filter(|url| *url != peer_url).collect();
+        let add = Change::AddLearner { member: self.member.name.clone(), peer_url, others };
+        FirstStart {
+            before: vec![wait::until_formed(self.host, statuses), endpoints.step(add)],
+            member_changes: vec![membership::join_change(&self.member)],
+            ..start_only
         }
-        start
     }
 
     /// Refuses a second permanent learner.
     pub(super) fn check_only_learner(&self) -> Result<(), Refusal> {
-        let other = membership::peers(self.request).find(|peer| is_permanent(peer));
-        let Some(other) = other.and_then(desired_name).filter(|_| self.member.is_learner) else {
+        if !self.member.is_learner {
             return Ok(());
-        };
+        }
+        let other = membership::peers(self.request).find(|peer| is_permanent(peer));
+        let Some(other) = other.and_then(configured_name) else { return Ok(()) };
         let detail = format!("A cluster can have one permanent learner, and {other} is one too.");
         Err(attrs::invalid("learner", detail))
     }
@@ -99,12 +116,18 @@ impl MemberPlan<'_> {
 
     /// Refuses to record a role that the member does not have and cannot be given now.
     pub(super) fn check_role(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
-        let cluster = self.request.cluster.filter(|_| !files::is_simulated(self.wanted));
-        let Some(cluster) = cluster.filter(|cluster| !cluster.is_new()) else { return Ok(()) };
-        if cluster.running().is_none() && self.changes_role(prior) {
+        let Some(observed) = self.request.cluster else { return Ok(()) };
+        // No member list has given the member a role yet.
+        if observed.is_new() || files::is_simulated(self.wanted) {
+            return Ok(());
+        }
+        // Only a running cluster can tell the member's role, or promote it.
+        if observed.running().is_none() && self.changes_role(prior) {
             return Err(self.unknown_status("was not changed"));
         }
-        if !self.member.is_learner || !self.listed().is_some_and(|listed| listed.is_voter) {
+        let is_voter = self.listed().is_some_and(|listed| listed.is_voter);
+        let needs_demotion = is_voter && self.member.is_learner;
+        if !needs_demotion {
             return Ok(());
         }
         let name = &self.member.name;

@@ -36,7 +36,7 @@ pub(crate) struct FirstStart {
     /// Whether the member bootstraps a new cluster or joins an existing one.
     pub state: ClusterState,
     /// The membership changes to the running cluster. Empty for a bootstrap.
-    pub moves: Vec<MemberChange>,
+    pub member_changes: Vec<MemberChange>,
     /// Steps to run before the member starts.
     pub before: Vec<Step>,
     /// Steps to run once the member responds.
@@ -48,7 +48,7 @@ pub(crate) fn bootstrap(member: &EtcdMember) -> FirstStart {
     FirstStart {
         initial_cluster: member.initial_cluster.clone(),
         state: ClusterState::New,
-        moves: Vec::new(),
+        member_changes: Vec::new(),
         before: Vec::new(),
         after: Vec::new(),
     }
@@ -56,119 +56,182 @@ pub(crate) fn bootstrap(member: &EtcdMember) -> FirstStart {
 
 /// Returns true if the cluster never had quorum and so holds no keys: the state does not
 /// record it, and at least half of its initial members were never created.
-pub(crate) fn never_had_quorum(service: &ObservedCluster, runner: &dyn Runner) -> bool {
-    if service.record().is_some() {
+pub(crate) fn never_had_quorum(observed: &ObservedCluster, runner: &dyn Runner) -> bool {
+    if observed.record().is_some() {
         return false;
     }
-    let is_created =
+    // A member may have been created unless both its host and the state say otherwise.
+    let may_exist =
         |peer: &&ObservedMember| peer.probe != Some(ProbeResult::NoData) || peer.existing.is_some();
-    let created: Vec<&ObservedMember> = service.members.values().filter(is_created).collect();
-    let is_minority = |initial_size: usize| created.len() < majority(initial_size);
-    let is_known = |name: &String| service.members.values().any(|peer| name_of(peer) == Some(name));
+    let created: Vec<&ObservedMember> = observed.members.values().filter(may_exist).collect();
+    created.iter().all(|peer| {
+        let size = size_at_bootstrap(peer, observed, runner);
+        size.is_some_and(|size| created.len() < majority(size))
+    })
+}
+
+/// Returns the number of members that `member` was bootstrapped with. Returns `None` unless the
+/// observed objects account for all of them.
+fn size_at_bootstrap(
+    member: &ObservedMember,
+    observed: &ObservedCluster,
+    runner: &dyn Runner,
+) -> Option<usize> {
+    let existing = member.existing.as_ref()?;
+    let voters = Inputs::of(existing).cluster()?;
+    let initial_size = runner::initial_size(runner, existing)?;
     // A cluster that has shrunk needed quorum to do so, however few members it has now.
-    let initial_size = |peer: &&ObservedMember| {
-        let stored = peer.existing.as_ref()?;
-        let cluster = Inputs::of(stored).cluster()?;
-        let is_same_size = |initial_size: &usize| *initial_size == cluster.len();
-        runner::initial_size(runner, stored)
-            .filter(is_same_size)
-            .filter(|_| cluster.keys().all(is_known))
-    };
-    created.iter().all(|peer| initial_size(peer).is_some_and(is_minority))
+    if initial_size != voters.len() {
+        return None;
+    }
+    // A voter without an object was not probed, and may have run.
+    let has_object =
+        |name: &String| observed.members.values().any(|peer| name_of(peer) == Some(name));
+    voters.keys().all(has_object).then_some(initial_size)
+}
+
+/// Returns true if a member has ever started. Until then, it has not published a client URL.
+pub(super) fn has_started(listed: &Member) -> bool {
+    !listed.client_url.is_empty()
 }
 
 /// The cluster as it will be when a member's turn comes in a rolling change. Until the order is
-/// known, this is the current cluster.
+/// known, this is the current cluster. The rollout is ordered before members generate their steps:
+/// when members predicted this themselves, one that had just rejoined was removed.
 #[derive(Clone, Copy)]
 pub(crate) struct ClusterAtTurn<'a> {
-    service: &'a ObservedCluster,
-    cluster: &'a Cluster,
+    observed: &'a ObservedCluster,
+    running: &'a Cluster,
     turn: Option<&'a Turn>,
 }
 
 impl<'a> ClusterAtTurn<'a> {
     /// Returns `None` if the cluster is not running.
-    pub fn of(service: &'a ObservedCluster, turn: Option<&'a Turn>) -> Option<ClusterAtTurn<'a>> {
-        let cluster = turn.map_or(service.running(), |turn| Some(&turn.before))?;
-        Some(ClusterAtTurn { service, cluster, turn })
+    pub fn of(observed: &'a ObservedCluster, turn: Option<&'a Turn>) -> Option<ClusterAtTurn<'a>> {
+        let running = match turn {
+            Some(turn) => &turn.before,
+            None => observed.running()?,
+        };
+        Some(ClusterAtTurn { observed, running, turn })
     }
 
-    /// Returns true if the cluster has quorum once this member is healthy.
+    /// Returns true if the cluster has quorum once this member is up.
     pub fn has_quorum_with(&self, member: &Member) -> bool {
-        let others = self.cluster.members.iter().filter(|of| of.is_voter && of.has_leader);
-        let others = others.filter(|of| of.name != member.name).count();
-        others + usize::from(member.is_voter) >= self.cluster.quorum()
+        let others = self.running.members.iter().filter(|other| other.name != member.name);
+        let other_voters_up = others.filter(|other| other.is_voter && other.has_leader).count();
+        other_voters_up + usize::from(member.is_voter) >= self.running.quorum()
     }
 
     /// Returns true if too few voters run for quorum, even after the earlier changes of the plan.
     pub fn lacks_quorum(&self) -> bool {
-        let voters = self.cluster.members.iter().filter(|member| member.is_voter);
-        let running = voters.filter(|member| member.has_leader || member.is_responding);
+        // Until the order is known, an earlier change may still restore quorum.
+        if self.turn.is_none() {
+            return false;
+        }
         // A leader proves quorum, even if the hosts of other voters are unreachable.
-        let has_leader = self.service.running().is_some_and(|now| now.voters_up() > 0);
-        self.turn.is_some() && !has_leader && running.count() < self.cluster.quorum()
+        if self.observed.running().is_some_and(|running| running.voters_up() > 0) {
+            return false;
+        }
+        let voters = self.running.members.iter().filter(|member| member.is_voter);
+        let started = voters.filter(|voter| voter.has_leader || voter.is_responding);
+        started.count() < self.running.quorum()
     }
 
     /// Waits until the cluster has quorum without a member that is down.
     pub fn wait_for_quorum_without(&self, name: &str) -> Option<Step> {
         let others = self.others(name)?;
-        Some(others.wait_for_quorum_without(name, &self.cluster.id))
+        Some(others.wait_for_quorum_without(name, &self.running.id))
     }
 
     /// Returns the steps that remove the departing members that cannot remove themselves and must
     /// be gone before this member's turn.
-    fn remove(&self, through: &Endpoints, except: &str) -> Vec<Step> {
-        let leaving = self.turn.into_iter().flat_map(Turn::leaving);
-        let others = leaving.filter(|known| *known.name != *except);
-        others.map(|known| through.step(Change::remove(known))).collect()
+    fn remove_departing(&self, through: &Endpoints, except: &str) -> Vec<Step> {
+        let others = self.departing().filter(|listed| *listed.name != *except);
+        others.map(|listed| through.step(Change::remove(listed))).collect()
     }
 
-    /// Returns endpoints reached from the host of another member that is healthy by this turn,
-    /// preferring an existing member that stays in the cluster.
+    /// Returns the members that leave in this turn.
+    fn departing(&self) -> impl Iterator<Item = &'a Member> + use<'a> {
+        self.turn.into_iter().flat_map(Turn::leaving)
+    }
+
+    /// Returns endpoints reached from the host of another member that serves by this turn,
+    /// preferring an existing voter that stays in the cluster.
     fn others(&self, except: &str) -> Option<Endpoints> {
-        let (cluster, is_open) = (self.cluster, self.turn.is_none());
-        let known = |peer: &ObservedMember| {
-            let before = peer.listed.as_ref().and_then(|listed| cluster.find(&listed.name));
-            // A member that joins in this plan has no ID yet.
-            before.or_else(|| cluster.find(desired_name(peer)?).filter(|new| new.id.is_empty()))
+        // Members on simulated hosts have no API.
+        if self.running.id.is_empty() {
+            return None;
+        }
+        let is_excepted = |peer: &ObservedMember| {
+            let listed_name = peer.listed.as_ref().map(|listed| &*listed.name);
+            listed_name == Some(except) || configured_name(peer) == Some(except)
         };
-        let is_other = |peer: &&ObservedMember| {
-            let listed = peer.listed.as_ref().map(|listed| &*listed.name);
-            ![listed, desired_name(peer)].contains(&Some(except))
+        let peers = self.observed.members.values();
+        let candidates = peers.filter(|peer| !is_excepted(peer) && self.serves(peer));
+        // `false` sorts first, so each of these is a drawback, from the worst to the least.
+        let peer = candidates.min_by_key(|peer| {
+            let leaves = peer.configured.is_none();
+            (learner::is_permanent(peer), leaves, self.joins_in_this_plan(peer))
+        })?;
+        let object = match &peer.configured {
+            Some(configured) if self.joins_in_this_plan(peer) => configured,
+            _ => peer.attrs()?,
         };
-        let is_new = |peer: &ObservedMember| known(peer).is_none_or(|known| known.id.is_empty());
-        let is_serving = |peer: &&ObservedMember| match known(peer) {
-            Some(known) => known.is_serving(),
-            None => is_open && peer.configured.is_some(),
-        };
-        let peers = self.service.members.values().filter(|_| !cluster.id.is_empty());
-        let others = peers.filter(is_other).filter(is_serving);
-        let rank = |peer: &&ObservedMember| {
-            (learner::is_permanent(peer), peer.configured.is_none(), is_new(peer))
-        };
-        let peer = others.min_by_key(rank)?;
-        let object = peer.configured.as_ref().filter(|_| is_new(peer)).or(peer.attrs())?;
-        endpoints_from(self.service, object)
+        endpoints_from(self.observed, object)
+    }
+
+    /// Returns the entry that a member object has in the member list at this turn.
+    fn entry_of(&self, peer: &ObservedMember) -> Option<&'a Member> {
+        if let Some(listed) = &peer.listed
+            && let Some(entry) = self.running.find(&listed.name)
+        {
+            return Some(entry);
+        }
+        // A member that joins in this plan has no ID yet.
+        self.running.find(configured_name(peer)?).filter(|entry| entry.id.is_empty())
+    }
+
+    fn joins_in_this_plan(&self, peer: &ObservedMember) -> bool {
+        self.entry_of(peer).is_none_or(|entry| entry.id.is_empty())
+    }
+
+    /// Returns true if a member serves clients by this turn.
+    fn serves(&self, peer: &ObservedMember) -> bool {
+        match self.entry_of(peer) {
+            Some(entry) => entry.is_serving(),
+            // Until the order is known, any new member may join before this turn.
+            None => self.turn.is_none() && peer.configured.is_some(),
+        }
     }
 }
 
 /// Returns the membership changes that add a member. Unrecoverable entries with its name or URL are
 /// removed first. A `lost` member is known to be unrecoverable.
+///
+/// A replaced member thus leaves before it rejoins. No temporary member can be added first, because
+/// a member's files have fixed paths on its host.
 pub(crate) fn join_changes(
     member: &EtcdMember,
-    cluster: &Cluster,
+    running: &Cluster,
     lost: Option<&Member>,
 ) -> Vec<MemberChange> {
-    let is_lost = |known: &Member| lost.is_some_and(|lost| lost.id == known.id);
-    let is_it =
-        |known: &&Member| known.conflicts_with(&member.name, &member.peer_url()) || is_lost(known);
-    let has_run = |known: &&Member| known.is_voter || !known.client_url.is_empty();
-    let can_go = |known: &&Member| !known.has_leader || is_lost(known);
-    let stale = cluster.members.iter().filter(is_it).filter(can_go);
-    let stale = stale.filter(|known| has_run(known) || is_lost(known));
-    let next = MemberChange::new;
-    let leave = stale.map(|known| next(MemberChangeKind::Leave, &known.name, &known.peer_url));
-    leave.chain([join_change(member)]).collect()
+    let mut changes = Vec::new();
+    for listed in &running.members {
+        let is_lost = lost.is_some_and(|lost| lost.id == listed.id);
+        let is_in_the_way = listed.conflicts_with(&member.name, &member.peer_url());
+        // A learner that never started has no data to miss, so the member can start as that entry.
+        let needs_its_data = listed.is_voter || has_started(listed);
+        let is_unrecoverable = needs_its_data && !listed.has_leader;
+        if is_lost || (is_in_the_way && is_unrecoverable) {
+            changes.push(MemberChange::new(
+                MemberChangeKind::Leave,
+                &listed.name,
+                &listed.peer_url,
+            ));
+        }
+    }
+    changes.push(join_change(member));
+    changes
 }
 
 /// Returns the membership change that adds a member in its configured role.
@@ -177,65 +240,91 @@ pub(crate) fn join_change(member: &EtcdMember) -> MemberChange {
     MemberChange { is_learner: member.is_learner, ..change }
 }
 
-/// Plans a member that joins a running cluster. etcd allows one learner at a time, so a learner
-/// left by an interrupted run is promoted first.
+/// Plans a member that joins a running cluster: it is added as a learner, starts, and is promoted
+/// unless it is a permanent learner.
 ///
 /// # Errors
-/// No member is available to add it.
+/// No member is available to add it, or the cluster has a learner that must not be promoted.
 pub(crate) fn join(
     member: &EtcdMember,
-    at: &ClusterAtTurn<'_>,
-    moves: Vec<MemberChange>,
+    at_turn: &ClusterAtTurn<'_>,
+    member_changes: Vec<MemberChange>,
 ) -> Result<FirstStart, Refusal> {
-    let Some(others) = at.others(&member.name) else {
-        return Err(cannot_join(&member.name, at.cluster));
-    };
+    let name = &member.name;
     let peer_url = member.peer_url();
-    let gone: Vec<&Member> = at.turn.into_iter().flat_map(Turn::leaving).collect();
+    let Some(others) = at_turn.others(name) else {
+        return Err(cannot_join(name, at_turn.running));
+    };
+    let departing: Vec<&Member> = at_turn.departing().collect();
     let stays =
-        |known: &&Member| !known.conflicts_with(&member.name, &peer_url) && !gone.contains(known);
-    let stay: Vec<&Member> = at.cluster.members.iter().filter(stays).collect();
-    let is_foreign = |known: &Member| !known.is_abandoned && !at.service.is_managed(known);
-    if let Some(learner) = stay.iter().find(|known| !known.is_voter && is_foreign(known)) {
-        return Err(learner_conflict(&member.name, learner));
+        |listed: &&Member| !listed.conflicts_with(name, &peer_url) && !departing.contains(listed);
+    let staying: Vec<&Member> = at_turn.running.members.iter().filter(stays).collect();
+
+    let mut before = at_turn.remove_departing(&others, "");
+    if let Some(learner) = learner_to_promote(name, &staying, at_turn.observed)? {
+        before.push(others.step(Change::promote(learner)));
     }
-    let permanent = learner::beside(&member.name, &stay, at.service)?;
-    let learner = stay.iter().find(|known| {
-        !known.is_voter && !known.client_url.is_empty() && Some(**known) != permanent
-    });
-    let vote = learner.map(|learner| others.step(Change::promote(learner)));
-    let urls = stay.iter().map(|known| known.peer_url.to_string()).collect();
-    let (name, url) = (member.name.clone(), peer_url.clone());
-    let add = others.step(Change::AddLearner { member: name.clone(), peer_url: url, others: urls });
+    before.push(others.step(Change::AddLearner {
+        member: name.clone(),
+        peer_url: peer_url.clone(),
+        others: staying.iter().map(|listed| listed.peer_url.to_string()).collect(),
+    }));
     // No member can start empty in downgrade mode (etcd: `allowedVersionRange`). A learner that has
     // not started keeps the cluster version from rising, so the downgrade can continue afterward.
-    let cancel = downgrade_target(at.service).map(|_| others.step(Change::CancelDowngrade));
-    let before =
-        at.remove(&others, "").into_iter().chain(vote).chain([add]).chain(cancel).collect();
-    let own = model::Peer { name: name.clone(), url: peer_url.clone() };
-    let initial_cluster = stay.into_iter().map(model::Peer::from).chain([own]).collect();
-    let promote = others.step(Change::Promote { member: name, peer_url });
-    let after = if member.is_learner { Vec::new() } else { vec![promote] };
-    Ok(FirstStart { initial_cluster, state: ClusterState::Existing, moves, before, after })
+    // Finishing the downgrade first would restart members while one is already missing.
+    if downgrade_target(at_turn.observed).is_some() {
+        before.push(others.step(Change::CancelDowngrade));
+    }
+
+    let mut initial_cluster: Vec<_> = staying.into_iter().map(model::Peer::from).collect();
+    initial_cluster.push(model::Peer { name: name.clone(), url: peer_url.clone() });
+    let mut after = Vec::new();
+    if !member.is_learner {
+        after.push(others.step(Change::Promote { member: name.clone(), peer_url }));
+    }
+    Ok(FirstStart { initial_cluster, state: ClusterState::Existing, member_changes, before, after })
+}
+
+/// Returns the learner that an interrupted run has started but not promoted. etcd allows one
+/// learner at a time, so it must be promoted before `joining` is added.
+///
+/// # Errors
+/// A learner that must not be promoted leaves no room: an unmanaged or a permanent one.
+fn learner_to_promote<'m>(
+    joining: &str,
+    staying: &[&'m Member],
+    observed: &ObservedCluster,
+) -> Result<Option<&'m Member>, Refusal> {
+    let mut learners = staying.iter().copied().filter(|listed| !listed.is_voter);
+    let is_unmanaged = |learner: &&Member| !learner.is_abandoned && !observed.is_managed(learner);
+    if let Some(unmanaged) = learners.clone().find(is_unmanaged) {
+        return Err(learner_conflict(joining, unmanaged));
+    }
+    let permanent = learner::beside(joining, staying, observed)?;
+    Ok(learners.find(|learner| has_started(learner) && Some(*learner) != permanent))
 }
 
 /// Returns true if the cluster cannot respond until `member` starts. That happens when `member` was
 /// added as a voter with `etcdctl` and never ran: the other members may lack quorum without it, as
 /// a single-member cluster always does.
-pub(crate) fn waits_for(member: &EtcdMember, cluster: &Cluster) -> bool {
-    let own = cluster.members.iter().find(|known| *known.peer_url == *member.peer_url());
-    let mut others = cluster.members.iter().filter(|known| *known.name != *member.name);
-    own.is_some_and(|own| own.is_voter && own.client_url.is_empty())
-        && !others.any(|known| known.is_serving())
+pub(crate) fn waits_for(member: &EtcdMember, running: &Cluster) -> bool {
+    let entry = running.members.iter().find(|listed| *listed.peer_url == *member.peer_url());
+    let is_unstarted_voter = entry.is_some_and(|entry| entry.is_voter && !has_started(entry));
+    let mut others = running.members.iter().filter(|listed| *listed.name != *member.name);
+    is_unstarted_voter && !others.any(Member::is_serving)
 }
 
 /// Plans the first start of a member that is already in the member list.
-pub(crate) fn as_listed(member: &EtcdMember, service: &ObservedCluster) -> FirstStart {
-    let members = service.running().into_iter().flat_map(|cluster| &cluster.members);
-    let others = members.filter(|known| *known.peer_url != *member.peer_url());
-    let own = model::Peer { name: member.name.clone(), url: member.peer_url() };
-    let initial_cluster = others.map(model::Peer::from).chain([own]).collect();
+pub(crate) fn as_listed(member: &EtcdMember, observed: &ObservedCluster) -> FirstStart {
+    let others = member_list(observed).filter(|listed| *listed.peer_url != *member.peer_url());
+    let mut initial_cluster: Vec<_> = others.map(model::Peer::from).collect();
+    initial_cluster.push(model::Peer { name: member.name.clone(), url: member.peer_url() });
     FirstStart { initial_cluster, state: ClusterState::Existing, ..bootstrap(member) }
+}
+
+/// Returns the member list, which is empty unless the cluster is running.
+pub(super) fn member_list(observed: &ObservedCluster) -> impl Iterator<Item = &Member> {
+    observed.running().into_iter().flat_map(|running| &running.members)
 }
 
 /// Returns a member's name in the state, or else in the configuration.
@@ -244,83 +333,103 @@ fn name_of(peer: &ObservedMember) -> Option<&str> {
 }
 
 /// Returns a member's name in the configuration.
-pub(crate) fn desired_name(peer: &ObservedMember) -> Option<&str> {
+pub(crate) fn configured_name(peer: &ObservedMember) -> Option<&str> {
     attrs::text(peer.configured.as_ref()?, Names::<Inputs>::name)
 }
 
 /// Returns the other member objects of the planned member's cluster.
 pub(super) fn peers<'r>(request: &PlanRequest<'r>) -> impl Iterator<Item = &'r ObservedMember> {
-    let (own, all) = (request.member, request.cluster.into_iter());
-    let all = all.flat_map(|cluster| cluster.members.values());
-    all.filter(move |peer| own.is_none_or(|own| !std::ptr::eq(own, *peer)))
+    let planned = request.member;
+    let members = request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
+    members.filter(move |member| !planned.is_some_and(|planned| std::ptr::eq(planned, *member)))
 }
 
-/// Returns the steps to run before a member restarts, including any peer URL update.
+/// Returns the steps to run before a member restarts, including any peer URL update. `preparation`
+/// is what the cluster must do before any member runs the new release.
 pub(crate) fn before_restart(
     change: &MemberChange,
-    known: &Member,
-    on: &Probe,
-    at: &ClusterAtTurn<'_>,
-    first: Vec<Change>,
+    listed: &Member,
+    probe: &Probe,
+    at_turn: &ClusterAtTurn<'_>,
+    preparation: Vec<Change>,
 ) -> Vec<Step> {
-    let all = all_endpoints(on, at.service);
-    let mut steps = at.remove(&all, &known.name);
-    steps.extend(first.into_iter().map(|change| all.step(change)));
-    steps.extend(on.until_safe_to_restart(&all, change, Some(at.cluster)));
-    // An earlier change may have restored quorum.
-    let is_healthy = at.cluster.find(&known.name).is_some_and(|now| now.has_leader);
-    if is_healthy && all.urls.len() > 1 {
-        steps.push(all.step(Change::MoveLeader { member: known.name.to_string() }));
+    let endpoints = all_endpoints(probe, at_turn.observed);
+    let mut steps = at_turn.remove_departing(&endpoints, &listed.name);
+    steps.extend(preparation.into_iter().map(|change| endpoints.step(change)));
+    // The live cluster decides, because the plan may be hours old.
+    steps.extend(probe.until_safe_to_restart(&endpoints, change, Some(at_turn.running)));
+    // Any member that is up may be the leader by then, and stopping it would force an election. An
+    // earlier change may have restored quorum, so `listed` does not tell.
+    let is_up = at_turn.running.find(&listed.name).is_some_and(|entry| entry.has_leader);
+    let has_peers = endpoints.urls.len() > 1;
+    if is_up && has_peers {
+        steps.push(endpoints.step(Change::MoveLeader { member: listed.name.to_string() }));
     }
-    if known.peer_url != change.peer_url {
-        let (member, peer_url) = (known.name.to_string(), change.peer_url.to_string());
-        steps.push(all.step(Change::SetPeerUrl { member, peer_url }));
+    // The other members dial the URL in the member list.
+    if listed.peer_url != change.peer_url {
+        steps.push(endpoints.step(Change::SetPeerUrl {
+            member: listed.name.to_string(),
+            peer_url: change.peer_url.to_string(),
+        }));
     }
     steps
 }
 
-/// Returns the endpoints of all members, reached from the host of the probe `on`.
-pub(crate) fn all_endpoints(on: &Probe, service: &ObservedCluster) -> Endpoints {
-    let (host, credentials) = (on.host.clone(), on.credentials.clone());
-    Endpoints { host, credentials, urls: client_urls(service) }
+/// Returns the endpoints of all members, reached from the host of `probe`.
+pub(crate) fn all_endpoints(probe: &Probe, observed: &ObservedCluster) -> Endpoints {
+    Endpoints {
+        host: probe.host.clone(),
+        credentials: probe.credentials.clone(),
+        urls: client_urls(observed),
+    }
 }
 
 /// Returns the client URLs of the serving members other than `name`.
-pub(crate) fn serving_peers(service: Option<&ObservedCluster>, name: &str) -> Vec<String> {
-    let members = service.and_then(ObservedCluster::running).into_iter().flat_map(|of| &of.members);
+pub(crate) fn serving_peers(observed: Option<&ObservedCluster>, name: &str) -> Vec<String> {
+    let members = observed.into_iter().flat_map(member_list);
     let others = members.filter(|member| member.is_serving() && *member.name != *name);
     others.map(|member| member.client_url.to_string()).collect()
 }
 
 /// Returns the releases of the other reachable members, and the cluster version.
 pub(crate) fn peer_versions(request: &PlanRequest<'_>) -> PeerVersions {
-    request.cluster.map_or(PeerVersions::NotQueried, |cluster| PeerVersions::Running {
+    let Some(observed) = request.cluster else { return PeerVersions::NotQueried };
+    PeerVersions::Running {
         releases: peers(request).filter_map(release_of).collect(),
-        cluster: cluster_version(cluster),
-    })
+        cluster: cluster_version(observed),
+    }
 }
 
-/// Returns the cluster version, or `None` if the plan removes a member, which may raise it. Uses
-/// the highest reported value, since a member may lag. Anticipates the increase that follows a few
-/// seconds after the last member is upgraded.
-pub(crate) fn cluster_version(service: &ObservedCluster) -> Option<Minor> {
-    let leaves = |peer: &ObservedMember| peer.configured.is_none();
-    let is_left_over = |cluster: &Cluster| cluster.members.iter().any(|known| known.is_abandoned);
-    if service.members.values().any(leaves) || service.running().is_some_and(is_left_over) {
+/// Returns the cluster version, or `None` if it is unknown or the plan may raise it.
+pub(crate) fn cluster_version(observed: &ObservedCluster) -> Option<Minor> {
+    // The member that the plan removes may be the one that holds the version back.
+    let removes_object = observed.members.values().any(|member| member.configured.is_none());
+    let removes_abandoned = member_list(observed).any(|listed| listed.is_abandoned);
+    if removes_object || removes_abandoned {
         return None;
     }
-    let reported = service.members.values().filter_map(ObservedMember::view).filter_map(|view| {
+    let views = observed.members.values().filter_map(ObservedMember::view);
+    let versions = views.filter_map(|view| {
         let (major, minor) = view.cluster_version.split_once('.')?;
         Some((major.parse().ok()?, minor.parse().ok()?))
     });
-    let answers = |cluster: &&Cluster| cluster.members.iter().all(|member| member.is_responding);
-    let all_run = |_| service.members.values().filter_map(release_of).map(upgrade::minor).min();
-    reported.max().max(service.running().filter(answers).and_then(all_run))
+    // A member may lag, so the highest value counts.
+    let reported: Option<Minor> = versions.max();
+
+    let all_respond = observed
+        .running()
+        .is_some_and(|running| running.members.iter().all(|listed| listed.is_responding));
+    if !all_respond {
+        return reported;
+    }
+    // A few seconds after the last member is upgraded, the version rises to the oldest member's.
+    let oldest = observed.members.values().filter_map(release_of).map(upgrade::minor).min();
+    reported.into_iter().chain(oldest).max()
 }
 
 /// Returns the target of the cluster's downgrade mode, if that is enabled.
-fn downgrade_target(service: &ObservedCluster) -> Option<Minor> {
-    let views = service.members.values().filter_map(ObservedMember::view);
+fn downgrade_target(observed: &ObservedCluster) -> Option<Minor> {
+    let views = observed.members.values().filter_map(ObservedMember::view);
     let mut current = views.filter(|view| view.leader.is_some());
     current.find_map(|view| upgrade::minor_of(view.downgrade.as_ref()?))
 }
@@ -328,15 +437,18 @@ fn downgrade_target(service: &ObservedCluster) -> Option<Minor> {
 /// Returns the step that cancels a downgrade below the `wanted` release. It belongs to the first
 /// serving voter that stays in the cluster.
 pub(crate) fn cancel_downgrade(request: &PlanRequest<'_>, wanted: &str) -> Option<Step> {
-    let service = request.cluster?;
-    let is_reverted = downgrade_target(service)? < upgrade::minor_of(wanted)?;
-    let first = service.members.values().find(|peer| {
-        let listed = peer.listed.as_ref().filter(|_| peer.configured.is_some());
-        listed.is_some_and(|listed| listed.is_voter && listed.is_serving())
-    })?;
-    let all = endpoints_from(service, request.proposed)?;
-    (is_reverted && first.listed == request.member?.listed)
-        .then(|| all.step(Change::CancelDowngrade))
+    let observed = request.cluster?;
+    let is_reverted = downgrade_target(observed)? < upgrade::minor_of(wanted)?;
+    if !is_reverted {
+        return None;
+    }
+    let staying = observed.members.values().filter(|member| member.configured.is_some());
+    let mut entries = staying.filter_map(|member| member.listed.as_ref());
+    let responsible = entries.find(|listed| listed.is_voter && listed.is_serving())?;
+    if request.member?.listed.as_ref() != Some(responsible) {
+        return None;
+    }
+    Some(endpoints_from(observed, request.proposed)?.step(Change::CancelDowngrade))
 }
 
 /// Returns the release that a member reports.
@@ -351,36 +463,46 @@ pub(crate) fn ask_for_version(request: &PlanRequest<'_>) -> Vec<Ask> {
 
 /// Returns the steps that remove a member from the cluster, unless it has left by its turn.
 pub(crate) fn leave(request: &DestroyRequest<'_>) -> Vec<Step> {
-    let at = request.leaves.and_then(|cluster| ClusterAtTurn::of(cluster, request.turn));
-    let Some((at, listed)) = at.zip(request.listed) else { return Vec::new() };
-    let Some(known) = at.cluster.find(&listed.name) else { return Vec::new() };
-    let name = &*known.name;
-    let Some(others) = at.others(name) else { return Vec::new() };
-    // The member may be the leader, which its peers must reach to ask it to hand over.
-    let staying =
-        at.service.members.values().flat_map(|of| &of.configured).filter(|_| known.has_leader);
-    let admitted = staying.filter_map(|peer| firewall::admit(request.prior, peer)).flatten();
-    let mut steps = Vec::from_iter(admitted.chain(at.remove(&others, name)));
-    steps.push(others.wait_for_quorum_without(name, &at.cluster.id));
-    if known.has_leader {
+    let Some(observed) = request.leaves else { return Vec::new() };
+    let Some(at_turn) = ClusterAtTurn::of(observed, request.turn) else { return Vec::new() };
+    let Some(listed) = request.listed else { return Vec::new() };
+    let Some(entry) = at_turn.running.find(&listed.name) else { return Vec::new() };
+    let name = &*entry.name;
+    let Some(others) = at_turn.others(name) else { return Vec::new() };
+
+    let mut steps = Vec::new();
+    let may_be_leader = entry.has_leader;
+    if may_be_leader {
+        // Its peers must reach it to ask it to hand over.
+        for staying in observed.members.values().filter_map(|peer| peer.configured.as_ref()) {
+            steps.extend(firewall::admit(request.prior, staying));
+        }
+    }
+    steps.extend(at_turn.remove_departing(&others, name));
+    // The live cluster decides, because another member may have failed since the plan.
+    steps.push(others.wait_for_quorum_without(name, &at_turn.running.id));
+    if may_be_leader {
         steps.push(others.step(Change::MoveLeader { member: name.to_owned() }));
     }
-    steps.push(others.step(Change::remove(known)));
+    steps.push(others.step(Change::remove(entry)));
     steps
 }
 
 /// Returns the steps that remove initial members which never started and are no longer configured.
-/// The steps belong to the first healthy member.
+/// They have no object of their own, so the steps belong to the first member that is up.
 pub(crate) fn remove_unstarted_initial_members(
     member: &str,
-    service: &ObservedCluster,
+    observed: &ObservedCluster,
 ) -> Vec<Step> {
-    let Some(cluster) = service.running() else { return Vec::new() };
-    let first = cluster.members.iter().find(|known| known.has_leader);
-    let is_first = first.is_some_and(|first| *first.name == *member);
-    let all = ClusterAtTurn::of(service, None).and_then(|at| at.others("")).filter(|_| is_first);
-    let left_over = cluster.members.iter().filter(|known| known.is_abandoned);
-    Vec::from_iter(left_over.filter_map(|known| Some(all.as_ref()?.step(Change::remove(known)))))
+    let first_up = member_list(observed).find(|listed| listed.has_leader);
+    let is_responsible = first_up.is_some_and(|first_up| *first_up.name == *member);
+    if !is_responsible {
+        return Vec::new();
+    }
+    let Some(current) = ClusterAtTurn::of(observed, None) else { return Vec::new() };
+    let Some(endpoints) = current.others("") else { return Vec::new() };
+    let abandoned = member_list(observed).filter(|listed| listed.is_abandoned);
+    abandoned.map(|listed| endpoints.step(Change::remove(listed))).collect()
 }
 
 fn learner_conflict(name: &str, learner: &Member) -> Refusal {
@@ -395,84 +517,92 @@ fn learner_conflict(name: &str, learner: &Member) -> Refusal {
 }
 
 /// Returns the client URLs of all current and planned members.
-fn client_urls(service: &ObservedCluster) -> BTreeSet<String> {
-    let members = service.running().into_iter().flat_map(|cluster| &cluster.members);
-    let known = members.map(|member| member.client_url.to_string()).filter(|url| !url.is_empty());
-    let wanted = service.members.values().filter_map(|peer| peer.configured.as_ref());
-    known.chain(wanted.filter_map(probe::client_url)).collect()
+fn client_urls(observed: &ObservedCluster) -> BTreeSet<String> {
+    let started = member_list(observed).filter(|listed| has_started(listed));
+    let current = started.map(|listed| listed.client_url.to_string());
+    let configured = observed.members.values().filter_map(|peer| peer.configured.as_ref());
+    current.chain(configured.filter_map(probe::client_url)).collect()
 }
 
 /// Returns a comparison of the data of all members.
-pub(crate) fn compare_data(service: &ObservedCluster) -> Box<CompareData> {
-    let addrs = service
-        .members
-        .iter()
-        .filter_map(|(addr, of)| Some((name_of(of)?.into(), addr.to_string())));
+pub(crate) fn compare_data(observed: &ObservedCluster) -> Box<CompareData> {
+    let members = observed.members.iter();
+    let addrs =
+        members.filter_map(|(addr, member)| Some((name_of(member)?.into(), addr.to_string())));
     Box::new(CompareData { addrs: addrs.collect(), ..CompareData::default() })
 }
 
-pub(crate) fn endpoints_from(service: &ObservedCluster, object: &Value) -> Option<Endpoints> {
-    let (host, credentials) = (attrs::host(object).ok()?, probe::credentials(object));
-    Some(Endpoints { host, credentials, urls: client_urls(service) })
+/// Returns the endpoints of all members, reached from the host of the member `object`.
+pub(crate) fn endpoints_from(observed: &ObservedCluster, object: &Value) -> Option<Endpoints> {
+    Some(Endpoints {
+        host: attrs::host(object).ok()?,
+        credentials: probe::credentials(object),
+        urls: client_urls(observed),
+    })
 }
 
-/// Explains why a member cannot join.
-pub(crate) fn cannot_join(name: &str, cluster: &Cluster) -> Refusal {
-    if !cluster.id.is_empty() && cluster.voters_up() >= cluster.quorum() {
-        if cluster.members.iter().any(|of| of.has_leader && !of.is_responding && *of.name != *name)
-        {
-            let detail = format!(
-                "{name} must be added through another member, but the other members reject \
-                 queries. Nothing was changed."
-            );
-            let help = "If their certificates have expired, run `quorate apply -renew-only` first. \
-                        Otherwise, `quorate status` shows the cause.";
-            let refused = Diagnostic::error("No other member is available", detail).help(help);
-            return refused.next(NextStep::Renew).into();
-        }
-        let last = UnsafeChange::LastMember { member: name.into() };
-        let detail = format!("{name} would be recreated without its data: {last}.");
-        let refused =
-            Diagnostic::error("The quorum would be lost", detail).help(last.remediation(cluster));
-        return refused.next(NextStep::AddMember).into();
+/// Explains why no other member can add a member to the cluster.
+pub(crate) fn cannot_join(name: &str, running: &Cluster) -> Refusal {
+    // Only a cluster on simulated hosts has no ID.
+    if running.id.is_empty() {
+        let detail = format!(
+            "Adding {name} to a running cluster requires the etcd API, which is not available on \
+             simulated hosts (the `directory` transport)."
+        );
+        let help = "Configure the members' real hosts. To add the member manually, run `etcdctl \
+                    member add --learner`, start it with --initial-cluster-state=existing, then \
+                    run `etcdctl member promote`.";
+        let refused = Diagnostic::error("Cannot add a member on simulated hosts", detail);
+        return refused.help(help).into();
     }
-    if !cluster.id.is_empty() {
-        let down = cluster.members.iter().filter(|member| member.is_voter && !member.is_responding);
+    if running.voters_up() < running.quorum() {
+        let down = running.members.iter().filter(|member| member.is_voter && !member.is_responding);
         let advice = Advice::NoQuorum(down.map(|member| member.name.to_string()).collect());
         let detail = format!(
             "{name} cannot join: {} of {} voting members are up, and quorum requires {}.",
-            cluster.voters_up(),
-            cluster.voters(),
-            cluster.quorum()
+            running.voters_up(),
+            running.voters(),
+            running.quorum()
         );
         let help = advice.to_string();
         let refused = Diagnostic::error("The cluster has no quorum", detail).help(help);
         return refused.next(NextStep::Restore).into();
     }
-    let detail = format!(
-        "Adding {name} to a running cluster requires the etcd API, which is not available on \
-         simulated hosts (the `directory` transport)."
-    );
-    let help = "Configure the members' real hosts. To add the member manually, run `etcdctl member \
-                add --learner`, start it with --initial-cluster-state=existing, then run \
-                `etcdctl member promote`.";
-    Diagnostic::error("Cannot add a member on simulated hosts", detail).help(help).into()
+    let mut others = running.members.iter().filter(|member| *member.name != *name);
+    let another_rejects_queries = others.any(|other| other.has_leader && !other.is_responding);
+    if another_rejects_queries {
+        let detail = format!(
+            "{name} must be added through another member, but the other members reject queries. \
+             Nothing was changed."
+        );
+        let help = "If their certificates have expired, run `quorate apply -renew-only` first. \
+                    Otherwise, `quorate status` shows the cause.";
+        let refused = Diagnostic::error("No other member is available", detail).help(help);
+        return refused.next(NextStep::Renew).into();
+    }
+    // There is quorum, yet no other member is available, so this one is the whole cluster.
+    let last = UnsafeChange::LastMember { member: name.into() };
+    let detail = format!("{name} would be recreated without its data: {last}.");
+    let refused = Diagnostic::error("The quorum would be lost", detail);
+    refused.help(last.remediation(running)).next(NextStep::AddMember).into()
 }
 
 /// The error for an address change without quorum. Members dial the peer URLs they last knew, and
 /// updating a peer URL requires quorum.
 pub(crate) fn cannot_update_peer_url(
     member: &EtcdMember,
-    (peer_url, client_url): (Option<&str>, Option<&str>),
+    old_peer_url: Option<&str>,
+    old_client_url: Option<&str>,
 ) -> Refusal {
-    let (name, new) = (&member.name, member.peer_url());
-    let old = peer_url.unwrap_or("another address");
+    let name = &member.name;
+    let new = member.peer_url();
+    let old = old_peer_url.unwrap_or("another address");
     let detail = format!(
         "{name} would move from {old} to {new}, but the cluster has no quorum, so its peer URL \
          cannot be updated and the other members would not find it. Nothing was changed, and the \
          data is intact."
     );
-    let client_urls = client_url.into_iter().map(str::to_owned).collect();
+    let client_urls = old_client_url.into_iter().map(str::to_owned).collect();
     Diagnostic::error("Cannot update the peer URL", detail)
         .help(Advice::AddressesChanged.to_string())
         .next(NextStep::KeepMember { client_urls })
@@ -503,29 +633,31 @@ fn member_list_help(why: &str) -> (&'static str, Option<NextStep>) {
 
 /// Returns a member whose certificate is rejected, with the reason. It explains a failure better
 /// than another member's timeout, and a renewal may resolve both.
-fn certificate_failure(service: &ObservedCluster) -> Option<(&str, &str)> {
-    service.members.values().find_map(|member| match &member.probe {
+fn certificate_failure(observed: &ObservedCluster) -> Option<(&str, &str)> {
+    observed.members.values().find_map(|member| match &member.probe {
         Some(ProbeResult::QueryFailed { why, .. }) if etcd_api::is_certificate_error(why) => {
-            Some((attrs::text(member.attrs()?, "name")?, &**why))
+            Some((name_of(member)?, &**why))
         }
         _ => None,
     })
 }
 
 /// Returns the machine-readable step that would resolve the cluster's status, if there is one.
-fn next_step(service: &ObservedCluster) -> Option<NextStep> {
-    match &service.condition {
+fn next_step(observed: &ObservedCluster) -> Option<NextStep> {
+    match &observed.condition {
         ClusterCondition::Down(_) | ClusterCondition::SplitBrain(_) => Some(NextStep::Restore),
         ClusterCondition::QueryFailed { why, .. } => {
-            member_list_help(certificate_failure(service).map_or(why, |(_, why)| why)).1
+            let why = certificate_failure(observed).map_or(&**why, |(_member, why)| why);
+            let (_help, next) = member_list_help(why);
+            next
         }
         _ => None,
     }
 }
 
 /// The error for a member that cannot be changed while the cluster's status is unknown.
-pub(crate) fn unknown_status(what: &str, service: &ObservedCluster) -> Refusal {
-    let (because, help) = match &service.condition {
+pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal {
+    let (because, help) = match &observed.condition {
         ClusterCondition::Unknown(names) => (
             format!("the hosts of {} are unreachable and may hold a cluster", names.join(", ")),
             "Bring the hosts back or fix their connection settings. A cluster is bootstrapped only \
@@ -539,10 +671,10 @@ pub(crate) fn unknown_status(what: &str, service: &ObservedCluster) -> Refusal {
              cluster from the surviving members.",
         ),
         ClusterCondition::SplitBrain(clusters) => {
-            let each: Vec<_> =
+            let memberships: Vec<_> =
                 clusters.iter().map(|(name, id)| format!("{name} to {id}")).collect();
             (
-                format!("the members belong to different clusters: {}", each.join(", ")),
+                format!("the members belong to different clusters: {}", memberships.join(", ")),
                 "Run `quorate restore` to see each cluster's revision and, once you approve, \
                  reunite the members. Keep the data of both clusters until then.",
             )
@@ -553,16 +685,17 @@ pub(crate) fn unknown_status(what: &str, service: &ObservedCluster) -> Refusal {
              at a time and compare `etcdctl member list` on each.",
         ),
         ClusterCondition::QueryFailed { member, why, .. } => {
-            let (member, why) = certificate_failure(service).unwrap_or((member, why));
+            let (member, why) = certificate_failure(observed).unwrap_or((member, why));
             let because =
                 format!("{member} is running but did not return the member list: it {why}");
-            (because, member_list_help(why).0)
+            let (help, _next) = member_list_help(why);
+            (because, help)
         }
         _ => (String::new(), ""),
     };
     let detail = format!("{what}: {because}. Clients may be using the cluster.");
     let refused = Diagnostic::error("Cannot determine the cluster status", detail).help(help);
-    refused.maybe_next(next_step(service)).into()
+    refused.maybe_next(next_step(observed)).into()
 }
 
 impl From<&Member> for model::Peer {
@@ -599,8 +732,9 @@ mod tests {
                 probe,
                 ..ObservedMember::default()
             };
-            let addr = |at: usize| format!("etcd_service.m[{at}]").parse().unwrap();
-            let members = heard.enumerate().map(|(at, heard)| (addr(at), peer(heard))).collect();
+            let addr = |index: usize| format!("etcd_service.m[{index}]").parse().unwrap();
+            let members =
+                heard.enumerate().map(|(index, heard)| (addr(index), peer(heard))).collect();
             let member = Member { is_responding: !is_one_down, ..Member::default() };
             let condition =
                 ClusterCondition::Running(Cluster { id: "c".into(), members: vec![member] });

@@ -3,7 +3,7 @@
 //! Initial members are not waited for individually, since none is healthy until a quorum runs;
 //! `etcd_cluster` waits for all of them. Membership changes are in [`membership`], and
 //! runner-specific steps in [`Runner`]. `--initial-cluster` is written once and never diffed,
-//! because etcd reads it only when its data directory is empty.
+//! because etcd reads it only when its data directory is empty, and an update needs a restart.
 
 mod before_start;
 mod bootstrap;
@@ -65,26 +65,30 @@ pub(super) fn plan(
     schema: &Schema,
     request: &PlanRequest<'_>,
 ) -> Result<Planned, Refusal> {
+    // An adopted member keeps its files until it is removed from `keep_existing_config`.
     if let Some(kept) = keep_existing::keep(request, &AS_CONFIGURED) {
         keep_existing_config::check_restartable(runner, request)?;
-        let warnings = keep_existing_config::repair_warning(runner, request).into_iter();
-        let warnings =
-            warnings.chain(keep_existing_config::deferred_settings(runner, request)).collect();
+        let mut warnings = Vec::new();
+        warnings.extend(keep_existing_config::repair_warning(runner, request));
+        warnings.extend(keep_existing_config::deferred_settings(runner, request));
         return Ok(Planned { warnings, ..kept });
     }
     let host = attrs::host(request.proposed)?;
     bootstrap::check_mounted(request, &host)?;
-    let planned = match attrs::any_unknown(request.config, &runner.inputs()) {
-        true => plan_with_unknowns(runner, schema, request, &host),
-        false => plan_known(runner, request, &host),
-    }?;
+    let planned = if attrs::any_unknown(request.config, &runner.inputs()) {
+        plan_with_unknowns(runner, schema, request, &host)?
+    } else {
+        plan_known(runner, request, &host)?
+    };
+
+    // These steps are the same for every case of the decision table.
     let planned = before_start::add_steps(request, &host, planned)?;
     let mut planned = bootstrap::with_drop_in(runner, request, &host, planned)?;
-    for step in firewall::admit_listed(request, &planned).into_iter().rev() {
-        before_start::insert(&mut planned, 0, step);
-    }
-    let rollback = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
-    wait::set_timeouts(request.proposed, planned.steps.iter_mut().chain(rollback));
+    let open_firewalls = firewall::admit_listed(request, &planned);
+    before_start::insert(&mut planned, 0, open_firewalls);
+
+    let rollback_steps = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
+    wait::set_timeouts(request.proposed, planned.steps.iter_mut().chain(rollback_steps));
     Ok(planned)
 }
 
@@ -96,32 +100,55 @@ fn plan_known(
 ) -> Result<Planned, Refusal> {
     let proposed = member::with_cluster_version(request.proposed, request.cluster);
     let resolved = runner.resolve(request.config, &proposed)?;
+    // A token that is not known becomes null. Only a bootstrap sets a new one.
     let token = Lifecycle::cluster_token(Lifecycle::of(&resolved).cluster_token());
     let wanted = attrs::with(&resolved, [token]);
-    let (member, inputs) = (runner.member(&wanted)?, Inputs::read(&wanted)?);
+    let member = runner.member(&wanted)?;
+    let inputs = Inputs::read(&wanted)?;
     let mut warnings = lint::warnings(&member::findings(&member, &inputs))?;
-    let runs = request.prior.filter(|_| !request.cluster.is_some_and(ObservedCluster::is_new));
-    let runs = runs.or_else(|| restore::previous_member(request));
-    let unit = runs.and_then(systemd::unit_of);
-    warnings.extend(preflight::for_member(request.config, &member, unit).judge(runs)?);
+
+    // A problem with the host refuses a new member, but is only a warning for an established one.
+    let established = established_member(request);
+    let unit = established.and_then(systemd::unit_of);
+    warnings.extend(preflight::for_member(request.config, &member, unit).judge(established)?);
+
     // kubeadm's default images always lag, so only `status` keeps reporting an installed release.
-    let is_new = runs.is_none_or(|old| !attrs::same(old, &wanted, &[runner.version_attr()]));
-    let installed = member.image.tag.parse().ok().filter(|_| is_new);
-    warnings.extend(installed.as_ref().and_then(advisories).as_ref().map(lint::diagnostic));
-    let parts = runner.startup_files(&wanted)?;
-    let (parts, wanted) = (&*parts, &wanted);
-    let mut plan = MemberPlan { runner, request, host, member, wanted, inputs: &inputs, parts };
+    let keeps_release =
+        established.is_some_and(|old| attrs::same(old, &wanted, &[runner.version_attr()]));
+    if !keeps_release && let Ok(release) = member.image.tag.parse() {
+        warnings.extend(advisories(&release).as_ref().map(lint::diagnostic));
+    }
+
+    let startup_files = runner.startup_files(&wanted)?;
+    let mut plan = MemberPlan {
+        runner,
+        request,
+        host,
+        member,
+        wanted: &wanted,
+        inputs: &inputs,
+        startup_files: &startup_files,
+    };
     plan.extend_startup_limit();
     plan.check_only_learner()?;
     let planned = match request.prior.or(unrecorded_member(runner, request)) {
-        None => plan.create(),
-        Some(prior) => plan.change(&Prior::read(prior)?),
-    }?;
+        None => plan.create()?,
+        Some(prior) => plan.change(&Prior::read(prior)?)?,
+    };
     let warnings = warnings.into_iter().chain(planned.warnings).collect();
     Ok(Planned { warnings, ..planned })
 }
 
-/// Plans a member that has unknown attributes.
+/// Returns the member of a bootstrapped cluster that the planned member continues or replaces.
+fn established_member<'r>(request: &PlanRequest<'r>) -> Option<&'r Value> {
+    if request.cluster.is_some_and(ObservedCluster::is_new) {
+        return None;
+    }
+    request.prior.or_else(|| restore::previous_member(request))
+}
+
+/// Plans a member that has unknown attributes. Only a new voter may have them, because every other
+/// case is selected by comparing its settings with the host and the cluster.
 fn plan_with_unknowns(
     runner: &dyn Runner,
     schema: &Schema,
@@ -129,37 +156,43 @@ fn plan_with_unknowns(
     host: &Host,
 ) -> Result<Planned, Refusal> {
     if request.prior.is_some() {
+        let summary = "The settings of a running member are not known yet";
         let detail = "Some settings of this running member are known only after other objects are \
                       applied. Apply those first with `-target`, then plan again.";
-        return Err(Diagnostic::error(
-            "The settings of a running member are not known yet",
-            detail,
-        )
-        .into());
+        return Err(Diagnostic::error(summary, detail).into());
     }
     if member::is_learner(request.proposed) {
         let detail = "The settings of a learner must be known at plan time.".to_owned();
         return Err(attrs::invalid("learner", detail));
     }
-    let parts = runner.startup_files(request.proposed)?;
-    let resolved = schema.attrs.iter().filter(|attr| attr.role == Role::OptionalComputed);
-    let open = URLS.into_iter().chain(parts.iter().map(|part| part.attr));
-    let open: Vec<_> = open.chain(resolved.map(|attr| attr.name)).collect();
-    let after = attrs::with_unknown(request.proposed, schema, &open);
-    let contents = vec![Content::Unknown; parts.len()];
-    let mut planned = create_and_start(runner, request, host, &after, &parts, contents.clone())?;
-    if !files::is_simulated(&after) {
-        planned = bootstrap::end_bootstrap(runner, host, planned, &parts, contents)?;
+
+    // Whatever is derived from the settings is unknown too: URLs, file contents and defaults.
+    let startup_files = runner.startup_files(request.proposed)?;
+    let defaulted = schema.attrs.iter().filter(|attr| attr.role == Role::OptionalComputed);
+    let mut derived = URLS.to_vec();
+    derived.extend(startup_files.iter().map(|file| file.attr));
+    derived.extend(defaulted.map(|attr| attr.name));
+    let after = attrs::with_unknown(request.proposed, schema, &derived);
+
+    let contents = vec![Content::Unknown; startup_files.len()];
+    let planned =
+        create_and_start(runner, request, host, &after, &startup_files, contents.clone())?;
+    if files::is_simulated(&after) {
+        return Ok(planned);
     }
-    Ok(planned)
+    bootstrap::end_bootstrap(runner, host, planned, &startup_files, contents)
 }
 
 /// Returns a member that an interrupted run created without recording. It may be running.
 fn unrecorded_member<'a>(runner: &dyn Runner, request: &PlanRequest<'a>) -> Option<&'a Value> {
-    let found = request.found.filter(|_| request.in_flight)?;
-    let runs = Lifecycle::read(found).is_ok_and(|lifecycle| lifecycle.data == Some(Data::Present));
-    let parts = runner.startup_files(found).ok()?;
-    (runs && known_contents(&parts, found).is_some()).then_some(found)
+    if !request.in_flight {
+        return None;
+    }
+    let found = request.found?;
+    let has_data = Lifecycle::read(found).is_ok_and(|found| found.data == Some(Data::Present));
+    let startup_files = runner.startup_files(found).ok()?;
+    let has_all_files = known_contents(&startup_files, found).is_some();
+    (has_data && has_all_files).then_some(found)
 }
 
 /// Creates a member's directories, writes its files and starts it.
@@ -168,11 +201,11 @@ fn create_and_start(
     request: &PlanRequest<'_>,
     host: &Host,
     after: &Value,
-    parts: &[StartupFile],
+    startup_files: &[StartupFile],
     contents: Vec<Content>,
 ) -> Result<Planned, Refusal> {
     let mut steps = runner.directories(after, host)?;
-    let written = plan_files(request, host, &wanted_files(parts, contents))?;
+    let written = plan_files(request, host, &wanted_files(startup_files, contents))?;
     let is_simulated = files::is_simulated(after);
     let data = if is_simulated { Data::Empty } else { Data::Present };
     let after = attrs::with(&written.described(after), [Lifecycle::data(data)]);
@@ -183,18 +216,18 @@ fn create_and_start(
     Ok(Planned::new(after, steps))
 }
 
-fn wanted_files(parts: &[StartupFile], contents: Vec<Content>) -> Vec<WantedFile> {
-    let file = |(part, content): (&StartupFile, _)| WantedFile {
-        over: part.overwrites.clone(),
-        owner: part.owner.clone(),
-        ..WantedFile::new(&part.path, part.mode, content)
+fn wanted_files(startup_files: &[StartupFile], contents: Vec<Content>) -> Vec<WantedFile> {
+    let with_content = |(file, content): (&StartupFile, _)| WantedFile {
+        over: file.overwrites.clone(),
+        owner: file.owner.clone(),
+        ..WantedFile::new(&file.path, file.mode, content)
     };
-    parts.iter().zip(contents).map(file).collect()
+    startup_files.iter().zip(contents).map(with_content).collect()
 }
 
 /// Returns the contents of an object's startup files, if all are known.
-fn known_contents(parts: &[StartupFile], object: &Value) -> Option<Vec<String>> {
-    parts.iter().map(|part| attrs::text(object, part.attr).map(str::to_owned)).collect()
+fn known_contents(startup_files: &[StartupFile], object: &Value) -> Option<Vec<String>> {
+    startup_files.iter().map(|file| attrs::text(object, file.attr).map(str::to_owned)).collect()
 }
 
 fn plain(texts: &[String]) -> Vec<Content> {
@@ -230,30 +263,38 @@ struct MemberPlan<'r> {
     member: EtcdMember,
     wanted: &'r Value,
     inputs: &'r Inputs,
-    /// The member's startup files.
-    parts: &'r [StartupFile],
+    /// The files that start the member. The first has etcd's flags.
+    startup_files: &'r [StartupFile],
 }
 
-impl MemberPlan<'_> {
-    /// Plans an existing member.
+impl<'r> MemberPlan<'r> {
+    /// Plans an existing member, as the decision table says.
     fn change(mut self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         self.member.restarted_for = member::restarted_for(prior.object, self.wanted);
+        // `self` has the flags for a first start, and plans the cases that start the member anew.
+        // `in_place` has the flags that the member keeps if it continues with its data.
         let member = self.with_pod_guard(self.with_existing_initial_cluster(prior), prior);
-        let mut stays = MemberPlan { member, ..self };
-        stays.keep_adopted_startup_limit(prior);
-        if self.member.restarted_for != prior.lifecycle.restarted_for && stays.is_up_to_date(prior)
+        let mut in_place = MemberPlan { member, ..self };
+        in_place.keep_adopted_startup_limit(prior);
+        let needs_restart = self.member.restarted_for != prior.lifecycle.restarted_for;
+        if needs_restart
+            && in_place.is_up_to_date(prior)
+            && let Some(marker) = &mut in_place.member.restarted_for
         {
             // The host already has this restart marker from another state file. Force a restart.
-            stays.member.restarted_for.iter_mut().for_each(|mark| mark.push('+'));
+            marker.push('+');
         }
-        let facts = stays.facts(prior);
-        let case = stays.case_during_open_change(facts, prior)?;
-        let warning =
-            if case.keeps_the_member() { stays.check_in_place_change(prior, case)? } else { None };
-        let lost = stays.lost_data_warning(facts);
-        let idle = stays.until_idle(prior, case)?;
-        let release = attrs::text(self.wanted, self.runner.version_attr()).unwrap_or_default();
-        let cancel = membership::cancel_downgrade(self.request, release);
+
+        let facts = in_place.facts(prior);
+        let case = in_place.case_during_open_change(facts, prior)?;
+        let mut warnings = Vec::new();
+        if case.keeps_the_member() {
+            warnings.extend(in_place.check_in_place_change(prior, case)?);
+        }
+        warnings.extend(in_place.lost_data_warning(facts));
+        let until_idle = in_place.until_idle(prior, case)?;
+        let cancel_downgrade = membership::cancel_downgrade(self.request, self.wanted_release());
+
         let mut planned = match case {
             Case::Restore => self.restore(),
             Case::Bootstrap | Case::RefuseBootstrap | Case::StartAsListed | Case::Join => {
@@ -267,98 +308,133 @@ impl MemberPlan<'_> {
                 self.recreate(prior, Case::Join, "it is no longer in the member list")
             }
             Case::Rejoin => self.rejoin(prior),
-            Case::ResumeJoin => stays.resume_join(prior, &self.member),
+            Case::ResumeJoin => in_place.resume_join(prior, &self.member),
             Case::Start => self.start(prior),
-            Case::Write => stays.run(prior),
-            Case::Keep => stays.keep(prior),
-            Case::Restart => stays.restart(prior),
-            Case::StartAlone => stays.start_alone(prior),
-            Case::RefuseAddress => {
-                let Lifecycle { peer_url, client_url, .. } = &prior.lifecycle;
-                let addresses = (peer_url.as_deref(), client_url.as_deref());
-                Err(membership::cannot_update_peer_url(&self.member, addresses))
-            }
-            Case::RefuseRebootstrap => Err(stays.cannot_rejoin()),
-            Case::RefuseChange => Err(stays.unknown_status("was not changed")),
+            Case::Write => in_place.run(prior),
+            Case::Keep => in_place.keep(prior),
+            Case::Restart => in_place.restart(prior),
+            Case::StartAlone => in_place.start_alone(prior),
+            Case::RefuseAddress => Err(membership::cannot_update_peer_url(
+                &self.member,
+                prior.lifecycle.peer_url.as_deref(),
+                prior.lifecycle.client_url.as_deref(),
+            )),
+            Case::RefuseRebootstrap => Err(in_place.cannot_rejoin()),
+            Case::RefuseChange => Err(in_place.unknown_status("was not changed")),
         }?;
-        planned.steps.extend(cancel.filter(|_| matches!(case, Case::Keep | Case::Restart)));
-        idle.into_iter().for_each(|idle| before_start::insert(&mut planned, 0, idle));
-        let warnings = warning.into_iter().chain(lost).collect();
+        // etcd remembers an interrupted downgrade, and no member can join until it ends.
+        if matches!(case, Case::Keep | Case::Restart) {
+            planned.steps.extend(cancel_downgrade);
+        }
+        before_start::insert(&mut planned, 0, until_idle);
         Ok(Planned { warnings, ..planned })
     }
 
     /// Plans a new member.
     fn create(self) -> Result<Planned, Refusal> {
-        // The files of an interrupted run may still start the member under its listed ID.
-        let is_listed = self.listed().is_some_and(|own| own.is_voter && !own.has_leader);
-        let unstarted = self.request.found.filter(|_| self.request.in_flight && is_listed);
-        let lost = self.listed_before();
-        match (self.facts_of_new().case(), unstarted) {
-            (Case::Restore, _) => self.restore(),
-            (Case::Join, _)
-                if self.request.member.is_some_and(|member| member.follows_former_member) =>
-            {
-                self.reuse_host()
-            }
-            (Case::Join, Some(found)) => self.rejoin(&Prior::read(found)?),
-            (case, _) => self.bootstrap_or_join(case, lost),
+        let case = self.facts_of_new().case();
+        if case == Case::Restore {
+            return self.restore();
         }
+        if case == Case::Join {
+            if self.request.member.is_some_and(|member| member.follows_former_member) {
+                return self.reuse_host();
+            }
+            // The files of an interrupted run may still start the member under its listed ID.
+            let is_down_voter =
+                self.listed().is_some_and(|listed| listed.is_voter && !listed.has_leader);
+            if self.request.in_flight
+                && is_down_voter
+                && let Some(found) = self.request.found
+            {
+                return self.rejoin(&Prior::read(found)?);
+            }
+        }
+        let lost = self.entry_of_wiped_member();
+        self.bootstrap_or_join(case, lost)
     }
 
     /// Bootstraps or joins the cluster. A `lost` member is removed from the member list first.
     fn bootstrap_or_join(mut self, case: Case, lost: Option<&Member>) -> Result<Planned, Refusal> {
-        let previous = self.set_aside_stale_data(case)?;
-        let warning = (!previous.is_empty())
-            .then(|| data_dir::stale_data_warning(self.host, &self.member.data_dir));
-        let mut first_start = match (case, self.request.cluster) {
-            (Case::Join, Some(service)) => {
-                keep_existing_config::check_not_new(self.request)?;
-                self.may_join()?;
-                let now = service.running();
-                let moves = now.map(|now| membership::join_changes(&self.member, now, lost));
-                self.join(service, moves.unwrap_or_default())?
-            }
-            (Case::StartAsListed, Some(service)) => {
-                self.may_join()?;
-                membership::as_listed(&self.member, service)
-            }
-            (Case::RefuseBootstrap, _) => return Err(self.unknown_status("was not created")),
-            _ if self.member.is_learner => self.join_new_cluster(),
-            _ => membership::bootstrap(&self.member),
-        };
-        self.set_initial_cluster(&first_start);
-        if !first_start.moves.is_empty() {
-            preflight::check_space_for_copy(self.request.config, &self.member.data_dir)?;
-            // Pull the image first: the cluster waits for a learner once it is added.
-            let image = self.runner.fetch(self.wanted, self.host);
-            let previous = previous.into_iter().chain(self.set_aside_data_at_new_location());
-            first_start.before.splice(0..0, previous.chain(image));
+        let mut prepare_host = self.set_aside_stale_data(case)?;
+        let mut warnings = Vec::new();
+        if !prepare_host.is_empty() {
+            warnings.push(data_dir::stale_data_warning(self.host, &self.member.data_dir));
         }
+        let mut first_start = self.first_start(case, lost)?;
+        self.set_initial_cluster(&first_start);
+
+        let joins_cluster = !first_start.member_changes.is_empty();
+        if joins_cluster {
+            preflight::check_space_for_copy(self.request.config, &self.member.data_dir)?;
+            prepare_host.extend(self.set_aside_data_at_new_location());
+            // Pull the image first: the cluster waits for a learner once it is added.
+            prepare_host.extend(self.runner.fetch(self.wanted, self.host));
+            first_start.before.splice(0..0, prepare_host);
+        }
+
         // Ignore the object being replaced.
         let request = PlanRequest { prior: None, ..*self.request };
-        let planned = match first_start.state {
-            ClusterState::New if !files::is_simulated(self.wanted) => self.bootstrap(&request)?,
-            _ => {
-                let texts = self.runner.render(&self.member, self.wanted)?;
-                let after =
-                    attrs::with(&self.planned_object(&texts), [Lifecycle::cluster_token(None)]);
-                let (parts, texts) = (self.parts, plain(&texts));
-                create_and_start(self.runner, &request, self.host, &after, parts, texts)?
-            }
+        let bootstraps = first_start.state == ClusterState::New;
+        let planned = if bootstraps && !files::is_simulated(self.wanted) {
+            self.bootstrap(&request)?
+        } else {
+            let texts = self.runner.render(&self.member, self.wanted)?;
+            let after = attrs::with(&self.planned_object(&texts), [Lifecycle::cluster_token(None)]);
+            create_and_start(
+                self.runner,
+                &request,
+                self.host,
+                &after,
+                self.startup_files,
+                plain(&texts),
+            )?
         };
-        let warnings = warning.into_iter().collect();
         self.with_membership_steps(first_start, Planned { warnings, ..planned })
+    }
+
+    /// Decides how a member without data enters its cluster.
+    fn first_start(&self, case: Case, lost: Option<&Member>) -> Result<FirstStart, Refusal> {
+        match (case, self.request.cluster) {
+            (Case::Join, Some(observed)) => {
+                keep_existing_config::check_not_new(self.request)?;
+                self.may_join()?;
+                let member_changes = match observed.running() {
+                    Some(running) => membership::join_changes(&self.member, running, lost),
+                    None => Vec::new(),
+                };
+                self.join(observed, member_changes)
+            }
+            (Case::StartAsListed, Some(observed)) => {
+                self.may_join()?;
+                Ok(membership::as_listed(&self.member, observed))
+            }
+            (Case::RefuseBootstrap, _) => Err(self.unknown_status("was not created")),
+            // etcd cannot bootstrap a learner.
+            _ if self.member.is_learner => Ok(self.join_new_cluster()),
+            _ => Ok(membership::bootstrap(&self.member)),
+        }
     }
 
     fn join(
         &self,
-        service: &ObservedCluster,
-        moves: Vec<MemberChange>,
+        observed: &ObservedCluster,
+        member_changes: Vec<MemberChange>,
     ) -> Result<FirstStart, Refusal> {
-        match ClusterAtTurn::of(service, self.request.turn) {
-            Some(at) => membership::join(&self.member, &at, moves),
+        match ClusterAtTurn::of(observed, self.request.turn) {
+            Some(at_turn) => membership::join(&self.member, &at_turn, member_changes),
             None => Err(self.unknown_status("was not created")),
         }
+    }
+
+    /// Returns the cluster as it will be at this member's turn, if it was queried and is running.
+    fn cluster_at_turn(&self) -> Option<ClusterAtTurn<'r>> {
+        ClusterAtTurn::of(self.request.cluster?, self.request.turn)
+    }
+
+    /// Returns the configured image or version, which is empty if it is not known.
+    fn wanted_release(&self) -> &'r str {
+        attrs::text(self.wanted, self.runner.version_attr()).unwrap_or_default()
     }
 
     fn set_initial_cluster(&mut self, first_start: &FirstStart) {
@@ -375,7 +451,7 @@ impl MemberPlan<'_> {
         if first_start.state == ClusterState::Existing {
             self.guard_joined_pod(&mut planned)?;
         }
-        let FirstStart { before, after, moves: member_changes, .. } = first_start;
+        let FirstStart { before, after, member_changes, .. } = first_start;
         let mut steps: Vec<Step> = before.into_iter().chain(planned.steps).collect();
         if !after.is_empty() {
             steps.push(self.probe(None)?.until_responding());
@@ -403,10 +479,10 @@ impl MemberPlan<'_> {
     /// when its data directory is empty.
     fn recreate(self, prior: &Prior<'_>, case: Case, why: &str) -> Result<Planned, Refusal> {
         // If the data is not kept, destroying the old object has already set it aside.
-        let stays = prior.lifecycle.keep_data || self.request.prior.is_none();
-        let kept = if stays { self.set_aside(prior) } else { Vec::new() };
+        let is_data_in_place = prior.lifecycle.keep_data || self.request.prior.is_none();
+        let mut steps = if is_data_in_place { self.set_aside(prior) } else { Vec::new() };
         let planned = self.bootstrap_or_join(case, None)?;
-        let steps = kept.into_iter().chain(planned.steps).collect();
+        steps.extend(planned.steps);
         Ok(Planned { steps, replace: Some(why.to_owned()), ..planned })
     }
 
@@ -418,13 +494,16 @@ impl MemberPlan<'_> {
     /// Stops a member that lost its data and adds it again. Until it is stopped, it keeps
     /// restarting under its old identity and leaves an empty data directory behind.
     fn rejoin(self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
-        let previous = self.set_aside(prior);
-        let at = self.request.cluster.and_then(|of| ClusterAtTurn::of(of, self.request.turn));
         let lost = self.listed();
-        let spared = at.zip(lost).and_then(|(at, lost)| at.wait_for_quorum_without(&lost.name));
-        let mut steps: Vec<Step> = spared.into_iter().collect();
+        let mut steps = Vec::new();
+        // The member may have come back since the plan, and quorum may depend on it by then.
+        if let Some(at_turn) = self.cluster_at_turn()
+            && let Some(lost) = lost
+        {
+            steps.extend(at_turn.wait_for_quorum_without(&lost.name));
+        }
         steps.extend(self.runner.stop(prior.object, self.host)?);
-        steps.extend(previous);
+        steps.extend(self.set_aside(prior));
         // Stopping the member has removed its files.
         let request = PlanRequest { found: None, ..*self.request };
         let planned =
@@ -439,20 +518,22 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         configured: &EtcdMember,
     ) -> Result<Planned, Refusal> {
-        let Some(service) = self.request.cluster else { return self.keep(prior) };
+        let Some(observed) = self.request.cluster else { return self.keep(prior) };
         self.may_join()?;
-        let next = membership::join_change(configured);
-        let first_start =
-            MemberPlan { member: configured.clone(), ..self }.join(service, vec![next])?;
+        let join = membership::join_change(configured);
+        let as_new_member = MemberPlan { member: configured.clone(), ..self };
+        let first_start = as_new_member.join(observed, vec![join])?;
         let planned = if self.is_joining(prior) {
+            // A restart would only make the learner repeat its work.
             self.unchanged(prior)?
         } else {
             self.set_initial_cluster(&first_start);
+            let mut planned = self.run(prior)?;
             // Stop first, so that a learner never runs with other files than those on its host.
-            let unit = systemd::unit_of(prior.object);
-            let stop = unit.map(|name| unit::unit(self.host, name, UnitVerb::Stop));
-            let planned = self.run(prior)?;
-            Planned { steps: stop.into_iter().chain(planned.steps).collect(), ..planned }
+            if let Some(name) = systemd::unit_of(prior.object) {
+                planned.steps.insert(0, unit::unit(self.host, name, UnitVerb::Stop));
+            }
+            planned
         };
         let after = attrs::with(&planned.after, [Lifecycle::data(Data::Present)]);
         self.with_membership_steps(first_start, Planned { after, ..planned })
@@ -460,13 +541,16 @@ impl MemberPlan<'_> {
 
     /// Plans an initial member that never ran. It starts together with the other initial members.
     fn start(self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
-        let stop = [self.only_without_quorum(prior)].into_iter().flatten();
-        let stop: Vec<Step> = stop.chain(self.runner.stop(prior.object, self.host)?).collect();
+        let mut steps = Vec::new();
+        // The cluster may have formed since the plan, and then the member must not be stopped.
+        steps.extend(self.only_without_quorum(prior));
+        steps.extend(self.runner.stop(prior.object, self.host)?);
         // Stopping the member has removed its files.
         let request = PlanRequest { found: None, ..*self.request };
         let planned =
             MemberPlan { request: &request, ..self }.bootstrap_or_join(Case::Bootstrap, None)?;
-        Ok(Planned { steps: [stop, planned.steps].concat(), ..planned })
+        steps.extend(planned.steps);
+        Ok(Planned { steps, ..planned })
     }
 
     fn only_without_quorum(&self, prior: &Prior<'_>) -> Option<Step> {
@@ -482,44 +566,49 @@ impl MemberPlan<'_> {
     ) -> Result<Option<Diagnostic>, Refusal> {
         self.check_role(prior)?;
         self.check_database_fits_quota(prior)?;
-        if !self.is_new() {
+        if !self.is_new_cluster() {
             member::check_ports_unchanged(prior.object, self.wanted)?;
         }
         // Without data, an older etcd may never have run. The second planning pass decides.
         let may_have_run = self.request.cluster.is_some() || prior.has_data();
-        match may_have_run || files::is_simulated(prior.object) {
-            true => self.upgrade(prior.object, case),
-            false => Ok(None),
+        if !may_have_run && !files::is_simulated(prior.object) {
+            return Ok(None);
         }
+        self.check_version_change(prior.object, case)
     }
 
     /// Returns true if the cluster cannot have accepted any writes.
-    fn is_new(&self) -> bool {
+    fn is_new_cluster(&self) -> bool {
         self.request.cluster.is_some_and(ObservedCluster::is_new)
     }
 
     /// The error for a member that cannot be changed while the cluster's status is unknown.
     fn unknown_status(&self, what: &str) -> Refusal {
-        let empty = ObservedCluster::default();
-        let service = self.request.cluster.unwrap_or(&empty);
-        membership::unknown_status(&format!("{} {what}", self.member.name), service)
+        let not_queried = ObservedCluster::default();
+        let observed = self.request.cluster.unwrap_or(&not_queried);
+        membership::unknown_status(&format!("{} {what}", self.member.name), observed)
     }
 
     fn cannot_rejoin(&self) -> Refusal {
-        let cluster = self.request.cluster.and_then(ObservedCluster::running);
-        cluster.map_or_else(
-            || self.unknown_status("was not changed"),
-            |cluster| membership::cannot_join(&self.member.name, cluster),
-        )
+        match self.request.cluster.and_then(ObservedCluster::running) {
+            Some(running) => membership::cannot_join(&self.member.name, running),
+            None => self.unknown_status("was not changed"),
+        }
     }
 
-    fn upgrade(&self, prior: &Value, case: Case) -> Result<Option<Diagnostic>, Refusal> {
+    /// Refuses a release that may be unable to use the member's data, and warns about a risky one.
+    fn check_version_change(
+        &self,
+        prior: &Value,
+        case: Case,
+    ) -> Result<Option<Diagnostic>, Refusal> {
         let Some([before, after]) = self.releases(prior) else { return Ok(None) };
         upgrade::check_drift(self.request, before, after)?;
         keep_existing_config::check_version_skew(self.request, before, after)?;
-        let others = match self.request.cluster {
-            _ if files::is_simulated(self.wanted) => PeerVersions::Directories,
-            _ => membership::peer_versions(self.request),
+        let others = if files::is_simulated(self.wanted) {
+            PeerVersions::Directories
+        } else {
+            membership::peer_versions(self.request)
         };
         if case == Case::Rejoin && others.all_have_minor_of(after) {
             // The member copies its data from the cluster, so its old version is irrelevant.
@@ -529,8 +618,9 @@ impl MemberPlan<'_> {
             .map_err(|refusal| Refusal { attr: Some(self.runner.version_attr()), ..refusal })
     }
 
+    /// Refuses a release that cannot start in the running cluster.
     fn may_join(&self) -> Result<(), Refusal> {
-        let release = attrs::text(self.wanted, self.runner.version_attr()).unwrap_or_default();
+        let release = self.wanted_release();
         upgrade::may_join(self.runner.kind(), release, &membership::peer_versions(self.request))
             .map_err(|refusal| self.advise_end_of_open_change(release, refusal))
             .map_err(|refusal| keep_existing_config::explain_version(self.request, refusal))
@@ -540,12 +630,12 @@ impl MemberPlan<'_> {
     /// Returns the etcd release before and after this plan, if both are known.
     fn releases<'v>(&'v self, prior: &'v Value) -> Option<[&'v str; 2]> {
         let release = |object| attrs::text(object, self.runner.version_attr());
-        // For an adopted systemd service, only the running process knows its version.
-        let runs = match self.runner.kind() {
-            RunnerKind::Systemd => self.running_version(),
-            RunnerKind::Kubelet => None,
+        let before = match self.runner.kind() {
+            // For an adopted systemd service, only the running process knows its version.
+            RunnerKind::Systemd => self.running_version().or(release(prior)),
+            RunnerKind::Kubelet => release(prior),
         };
-        Some([runs.or(release(prior))?, release(self.wanted)?])
+        Some([before?, release(self.wanted)?])
     }
 
     /// Returns the member with its existing `--initial-cluster`, since updating that flag would
@@ -553,22 +643,25 @@ impl MemberPlan<'_> {
     /// corrected.
     fn with_existing_initial_cluster(&self, prior: &Prior<'_>) -> EtcdMember {
         let mut member = self.member.clone();
-        if self.is_new() {
+        if self.is_new_cluster() {
             return member;
         }
         let flags = self.runner.known_flags(prior.object).or_else(|| self.recorded_flags());
-        let flag = |name: &str| flags.as_ref()?.get(name);
-        if let Some(all) = flag("initial-cluster") {
-            let own = Peer { name: member.name.clone(), url: member.peer_url() };
-            let peer = |one: &str| {
-                let (name, url) = one.split_once('=')?;
-                Some(Peer::new(if url == own.url { &own.name } else { name }, url))
-            };
-            member.initial_cluster = all.split(',').filter_map(peer).collect();
-            let state = flag("initial-cluster-state").and_then(|state| state.parse().ok());
-            member.initial_cluster_state = state;
-        } else if let Some(cluster) = self.request.cluster.and_then(ObservedCluster::running) {
-            member.initial_cluster = cluster.members.iter().map(Peer::from).collect();
+        let flags = flags.unwrap_or_default();
+        if let Some(initial_cluster) = flags.get("initial-cluster") {
+            let own_url = member.peer_url();
+            member.initial_cluster.clear();
+            for entry in initial_cluster.split(',') {
+                let Some((name, url)) = entry.split_once('=') else { continue };
+                // The member's own entry follows a rename.
+                let name = if url == own_url { self.member.name.as_str() } else { name };
+                member.initial_cluster.push(Peer::new(name, url));
+            }
+            let state = flags.get("initial-cluster-state");
+            member.initial_cluster_state = state.and_then(|state| state.parse().ok());
+        } else if let Some(running) = self.request.cluster.and_then(ObservedCluster::running) {
+            // There is no flag to keep, so it describes the cluster as it is now.
+            member.initial_cluster = running.members.iter().map(Peer::from).collect();
             member.initial_cluster_state = Some(ClusterState::Existing);
         }
         member
@@ -577,27 +670,31 @@ impl MemberPlan<'_> {
     /// Returns the flags in the state, for a member that may never have had quorum. Its next probe
     /// can tell so only if `--initial-cluster` still lists the members of its bootstrap.
     fn recorded_flags(&self) -> Option<runner::Flags> {
-        let has_joined = self.listed().is_some_and(|listed| !listed.client_url.is_empty());
-        let recorded = self.request.member?.recorded.as_ref().filter(|_| !has_joined)?;
-        self.runner.known_flags(recorded)
+        let has_joined = self.listed().is_some_and(membership::has_started);
+        if has_joined {
+            return None;
+        }
+        self.runner.known_flags(self.request.member?.recorded.as_ref()?)
     }
 
     /// Returns the planned object with these file contents.
     fn planned_object(&self, texts: &[String]) -> Value {
         let member = &self.member;
-        let lifecycle = [
+        let mut derived = vec![
             Lifecycle::client_url(member.client_url()),
             Lifecycle::peer_url(member.peer_url()),
             Lifecycle::health_url(member::health_url(member)),
             Lifecycle::restarted_for(member.restarted_for.clone()),
         ];
-        let parts = self.parts.iter().zip(texts);
-        let texts = parts.map(|(part, text)| (part.attr, text.as_str().into()));
-        let is_simulated = files::is_simulated(self.wanted);
-        let state = self.runner.state();
-        let state = state
-            .map(|(attr, healthy)| (attr, attrs::optional((!is_simulated).then_some(healthy))));
-        attrs::with(self.wanted, lifecycle.into_iter().chain(texts).chain(state))
+        for (file, text) in self.startup_files.iter().zip(texts) {
+            derived.push((file.attr, text.as_str().into()));
+        }
+        if let Some((state_attr, running_state)) = self.runner.state() {
+            // A simulated host runs no process.
+            let state = if files::is_simulated(self.wanted) { None } else { Some(running_state) };
+            derived.push((state_attr, attrs::optional(state)));
+        }
+        attrs::with(self.wanted, derived)
     }
 
     /// Writes the files without restarting the member.
@@ -605,7 +702,7 @@ impl MemberPlan<'_> {
         let texts = self.runner.render(&self.member, self.wanted)?;
         let after =
             attrs::with(&self.planned_object(&texts), [Lifecycle::data(prior.lifecycle.data)]);
-        let wanted = wanted_files(self.parts, plain(&texts));
+        let wanted = wanted_files(self.startup_files, plain(&texts));
         let written = plan_files(self.request, self.host, &wanted)?;
         Ok(Planned::new(written.described(&after), written.steps))
     }
@@ -621,11 +718,13 @@ impl MemberPlan<'_> {
         let start = self.runner.start(&after, self.host)?;
         // The kubelet starts a member as soon as its manifest exists, so hand over first. With
         // systemd, write first, so that a write error surfaces before the member is stopped.
-        let steps = match start.is_empty() {
-            true => [hand_over, write],
-            false => [write, hand_over],
+        let starts_on_write = start.is_empty();
+        let steps = if starts_on_write {
+            [hand_over, write].concat()
+        } else {
+            [write, hand_over, start].concat()
         };
-        Ok(Planned::new(after, steps.into_iter().flatten().chain(start).collect()))
+        Ok(Planned::new(after, steps))
     }
 
     /// Creates a learner's directories, and transfers the data to a new user.
@@ -636,70 +735,80 @@ impl MemberPlan<'_> {
         if is_learner && !prior.has_data() {
             steps.extend(self.runner.directories(self.wanted, self.host)?);
         }
-        // After an interruption, the unit may already name the new user while the data does not.
-        let own = self.request.member.filter(|_| self.request.in_flight);
-        let mut ends =
-            own.into_iter().flat_map(|own| own.existing.iter().chain(&own.interrupted_change));
-        let changes_user =
-            |object: &&Value| systemd::user_of(object) != systemd::user_of(self.wanted);
-        let before = ends.find(changes_user).unwrap_or(prior.object);
+        let before = self.interrupted_with_other_user().unwrap_or(prior.object);
         steps.extend(self.runner.hand_over_data(before, self.wanted, self.wanted, self.host)?);
         Ok(steps)
     }
 
+    /// Returns an end of the member's interrupted change that has another user than the configured
+    /// one. The unit may already name the configured user while the data belongs to that one.
+    fn interrupted_with_other_user(&self) -> Option<&'r Value> {
+        if !self.request.in_flight {
+            return None;
+        }
+        let member = self.request.member?;
+        let mut ends = member.existing.iter().chain(&member.interrupted_change);
+        ends.find(|end| systemd::user_of(end) != systemd::user_of(self.wanted))
+    }
+
     /// Plans a member whose files are up to date. Wrong file modes are repaired without a restart.
     fn unchanged(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
-        let has_mode = |part: &StartupFile| {
-            files::has_mode_and_owner(prior.object, &part.path, part.mode, &part.owner)
+        let has_mode_and_owner = |file: &StartupFile| {
+            files::has_mode_and_owner(prior.object, &file.path, file.mode, &file.owner)
         };
-        let has_modes = self.parts.iter().all(has_mode);
-        Ok(match known_contents(self.parts, prior.object).filter(|_| has_modes) {
-            Some(texts) => {
-                let after = attrs::with(
-                    &self.planned_object(&texts),
-                    [Lifecycle::data(prior.lifecycle.data)],
-                );
-                Planned::new(files::unchanged(&after, prior.object), Vec::new())
-            }
-            None => self.write(prior)?,
-        })
+        if !self.startup_files.iter().all(has_mode_and_owner) {
+            return self.write(prior);
+        }
+        let Some(texts) = known_contents(self.startup_files, prior.object) else {
+            return self.write(prior);
+        };
+        let after =
+            attrs::with(&self.planned_object(&texts), [Lifecycle::data(prior.lifecycle.data)]);
+        Ok(Planned::new(files::unchanged(&after, prior.object), Vec::new()))
     }
 
     /// Leaves a member running. After an interrupted run, the plan waits until it is healthy.
     fn keep(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let mut planned = self.unchanged(prior)?;
-        if let Some(service) = self.request.cluster.filter(|_| self.drops_a_member(prior)) {
-            let missing = membership::remove_unstarted_initial_members(&self.member.name, service);
-            planned.steps.extend(missing);
+        let drops_a_member = self.drops_a_member(prior);
+        if drops_a_member && let Some(observed) = self.request.cluster {
+            let removals =
+                membership::remove_unstarted_initial_members(&self.member.name, observed);
+            planned.steps.extend(removals);
         }
-        // If data may be lost or the membership changes, the cluster must be queried.
-        let is_intact =
-            prior.has_data() && !self.drops_a_member(prior) && !self.changes_role(prior);
+        if files::is_simulated(&planned.after) {
+            return Ok(planned);
+        }
+        // If data may be lost or the membership changes, the cluster must be queried. A member
+        // change in the first planning pass causes that query.
+        let is_intact = prior.has_data() && !drops_a_member && !self.changes_role(prior);
         let needs_query = self.request.cluster.is_none() && !is_intact;
-        if (self.request.in_flight || needs_query) && !files::is_simulated(&planned.after) {
+        if self.request.in_flight || needs_query {
             // Without quorum, the members that would restore it start only after this one.
-            let at = self.request.cluster.and_then(|of| ClusterAtTurn::of(of, self.request.turn));
-            let can_serve = at.zip(self.listed()).is_none_or(|(at, own)| at.has_quorum_with(own));
+            let can_serve = match (self.cluster_at_turn(), self.listed()) {
+                (Some(at_turn), Some(listed)) => at_turn.has_quorum_with(listed),
+                _ => true,
+            };
             let probe = self.probe(None)?;
-            planned.steps.push(if can_serve {
-                probe.until_healthy()
-            } else {
-                probe.until_started()
-            });
-            planned.member_changes = vec![self.restart_change(self.listed(), true)];
+            let wait = if can_serve { probe.until_healthy() } else { probe.until_started() };
+            planned.steps.push(wait);
+            // No process stops, so this is allowed without quorum.
+            let is_recovery = true;
+            planned.member_changes = vec![self.restart_change(self.listed(), is_recovery)];
         }
         Ok(planned)
     }
 
     /// Returns the restart change, using the name in the member list, which may predate a rename.
-    fn restart_change(&self, known: Option<&Member>, is_recovery: bool) -> MemberChange {
-        let name = known.map_or(&*self.member.name, |known| &known.name);
+    fn restart_change(&self, listed: Option<&Member>, is_recovery: bool) -> MemberChange {
+        let name = listed.map_or(&*self.member.name, |listed| &listed.name);
         let change = MemberChange::new(MemberChangeKind::Restart, name, &self.member.peer_url());
         MemberChange { is_recovery, ..change }
     }
 
+    /// Returns true if a member of the previous `cluster` attribute is no longer configured.
     fn drops_a_member(&self, prior: &Prior<'_>) -> bool {
-        let known = attrs::text_map(prior.object, Names::<Inputs>::cluster);
-        known.keys().any(|name| !self.inputs.cluster.contains_key(name))
+        let previous = attrs::text_map(prior.object, Names::<Inputs>::cluster);
+        previous.keys().any(|name| !self.inputs.cluster.contains_key(name))
     }
 }

@@ -1,13 +1,15 @@
 //! Limits what a plan may do to a member whose last change is unfinished. Its host is anywhere
-//! between two values of a setting, and no steps lead from there to a third.
+//! between two values of a setting, and no steps lead from there to a third. Supporting one would
+//! mean probing every location that the member might have, which each new setting multiplies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::quorum::{ObservedCluster, ObservedMember};
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
-use super::decision_table::{Case, Cluster, Facts, Host};
+use super::decision_table::{Case, ClusterFact, Facts, HostFact};
 use super::{MemberPlan, Prior, membership, upgrade};
 use crate::advice::rebuild_command;
 use crate::attrs;
@@ -21,23 +23,34 @@ const VERSION: &str = "version";
 
 /// Returns the known settings that cannot take a third value.
 fn settings(object: &Value) -> BTreeMap<&'static str, String> {
-    let release = attrs::text(object, runner::of(object).version_attr()).and_then(release_in);
-    // The package manager installs patch releases by itself.
-    let version = release.map(|of| match systemd::binary(object).as_deref() {
-        Some(systemd::PACKAGED_BINARY) => format!("{}.{} from a package", of.major, of.minor),
-        Some(_) => format!("{of} without a package"),
-        None => of.to_string(),
-    });
-    let list = |items: Vec<String>| Vec::from_iter(BTreeSet::from_iter(items)).join(", ");
-    let hosts = member::network(object).map(|(ip, of)| vec![of.client_host(ip), of.peer_host(ip)]);
-    let all = [
-        (VERSION, version),
+    let addresses = member::network(object)
+        .map(|(address, network)| vec![network.client_host(address), network.peer_host(address)]);
+    let settings = [
+        (VERSION, version_setting(object)),
         ("user", systemd::user_of(object)),
-        ("address", hosts.ok().map(list)),
+        ("address", addresses.ok().map(sorted_list)),
         ("directories", Some(member::storage_dirs(object).join(", "))),
-        ("CAs", Inputs::of(object).trusted_cas().map(list)),
+        ("CAs", Inputs::of(object).trusted_cas().map(sorted_list)),
     ];
-    all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    settings.into_iter().filter_map(|(name, setting)| Some((name, setting?))).collect()
+}
+
+fn version_setting(object: &Value) -> Option<String> {
+    let release = release_in(attrs::text(object, runner::of(object).version_attr())?)?;
+    Some(match systemd::binary(object).as_deref() {
+        // The package manager installs patch releases by itself.
+        Some(systemd::PACKAGED_BINARY) => {
+            format!("{}.{} from a package", release.major, release.minor)
+        }
+        Some(_) => format!("{release} without a package"),
+        None => release.to_string(),
+    })
+}
+
+fn sorted_list(mut names: Vec<String>) -> String {
+    names.sort();
+    names.dedup();
+    names.join(", ")
 }
 
 impl MemberPlan<'_> {
@@ -53,15 +66,14 @@ impl MemberPlan<'_> {
                 && upgrade::may_join(self.runner.kind(), other, &peers).is_ok()
         };
         for changing in cluster.members.values() {
-            let (Some(recorded), Some(target)) = (&changing.recorded, &changing.interrupted_change)
-            else {
-                continue;
-            };
-            if settings(recorded).get(VERSION) == settings(target).get(VERSION) {
+            let Some(recorded) = &changing.recorded else { continue };
+            let Some(interrupted) = &changing.interrupted_change else { continue };
+            if version_setting(recorded) == version_setting(interrupted) {
                 continue;
             }
-            let Some(end) = [recorded, target].into_iter().find(lets_member_join) else { continue };
-            let Some(version) = settings(end).remove(VERSION) else { continue };
+            let ends = [recorded, interrupted];
+            let Some(end) = ends.into_iter().find(lets_member_join) else { continue };
+            let Some(version) = version_setting(end) else { continue };
             let Ok(member) = member::name(end) else { continue };
             let help = format!(
                 "An earlier apply did not finish changing the version of {member}. Configure etcd \
@@ -80,45 +92,84 @@ impl MemberPlan<'_> {
         facts: Facts,
         prior: &Prior<'_>,
     ) -> Result<Case, Refusal> {
-        let (case, is_created) = (facts.case(), self.request.prior.is_some());
-        let Some((cluster, own)) = self.request.cluster.zip(self.request.member) else {
-            return Ok(case);
-        };
-        if own.is_replaced && !is_created && facts.cluster == Cluster::Voter {
+        let case = facts.case();
+        let Some(cluster) = self.request.cluster else { return Ok(case) };
+        let Some(member) = self.request.member else { return Ok(case) };
+        let is_created = self.request.prior.is_some();
+        if member.is_replaced && !is_created && facts.cluster == ClusterFact::Voter {
             // The engine replaces only objects whose creation has finished.
             return Ok(Case::Relocate);
         }
-        let keeps_data = facts.host == Host::Data
-            && matches!(facts.cluster, Cluster::Voter | Cluster::NoQuorum | Cluster::Unreachable)
-            && !files::is_moved(prior.object, self.wanted)
-            && if is_created { !own.is_replaced } else { case == Case::Restart };
-        let Some(target) = own.interrupted_change.as_ref().filter(|_| keeps_data) else {
-            return Ok(case);
-        };
-        let ends = cluster
-            .members
-            .values()
-            .flat_map(|of| of.recorded.iter().chain(&of.interrupted_change));
-        let known = BTreeSet::from_iter(ends.chain([prior.object]).flat_map(settings));
-        let (mut wanted, mut settings) = (settings(self.wanted), settings(target));
-        settings.retain(|name, _| wanted.remove_entry(name).is_some_and(|of| !known.contains(&of)));
-        if settings.is_empty() {
+        let Some(interrupted) = &member.interrupted_change else { return Ok(case) };
+
+        // A member that starts anew does not depend on what the interrupted change left behind.
+        let has_data_in_use = facts.host == HostFact::Data
+            && matches!(
+                facts.cluster,
+                ClusterFact::Voter | ClusterFact::NoQuorum | ClusterFact::Unreachable
+            );
+        let stays_on_host = !files::is_moved(prior.object, self.wanted);
+        let keeps_identity = if is_created { !member.is_replaced } else { case == Case::Restart };
+        let continues_with_data = has_data_in_use && stays_on_host && keeps_identity;
+        if !continues_with_data {
             return Ok(case);
         }
+        let abandoned = self.abandoned_settings(cluster, prior, interrupted);
+        if abandoned.is_empty() {
+            return Ok(case);
+        }
+        Err(self.unfinished_change(cluster, member, abandoned))
+    }
+
+    /// Returns the settings of the `interrupted` change for which the configuration has a third
+    /// value: one that no member has or is changing to.
+    fn abandoned_settings(
+        &self,
+        cluster: &ObservedCluster,
+        prior: &Prior<'_>,
+        interrupted: &Value,
+    ) -> BTreeMap<&'static str, String> {
+        let mut allowed = BTreeSet::new();
+        allowed.extend(settings(prior.object));
+        for member in cluster.members.values() {
+            for end in member.recorded.iter().chain(&member.interrupted_change) {
+                allowed.extend(settings(end));
+            }
+        }
+        let configured = settings(self.wanted);
+        let mut abandoned = settings(interrupted);
+        abandoned.retain(|name, _| match configured.get(name) {
+            Some(setting) => !allowed.contains(&(*name, setting.clone())),
+            None => false,
+        });
+        abandoned
+    }
+
+    /// The error for a third value. It names the `settings` that finish the change, and the other
+    /// exits.
+    fn unfinished_change(
+        &self,
+        cluster: &ObservedCluster,
+        changing: &ObservedMember,
+        settings: BTreeMap<&'static str, String>,
+    ) -> Refusal {
         let member = self.member.name.clone();
-        let rows = String::from_iter(settings.iter().map(|(name, of)| format!("\n  {name}: {of}")));
+        let rows: Vec<String> =
+            settings.iter().map(|(name, setting)| format!("\n  {name}: {setting}")).collect();
         let detail = format!(
             "An earlier apply did not finish changing {member}, and the configuration no longer \
-             has these settings of that change:{rows}\nNothing was changed."
+             has these settings of that change:{}\nNothing was changed.",
+            rows.concat()
         );
+        let object = cluster.members.iter().find(|(_, candidate)| *candidate == changing);
         let help = format!(
             "Apply those settings to finish that change, or revert it. Then make the new change. \
              Until then, you can also change flags, run `quorate apply -renew-only`, revert the \
              configuration and run `quorate restore`, or, with quorum, remove {member} or replace \
              it{}",
-            rebuild_command(cluster.members.iter().find(|of| of.1 == own).map(|of| of.0))
+            rebuild_command(object.map(|(addr, _)| addr))
         );
         let error = Diagnostic::error("Another change is unfinished", detail).help(help);
-        Err(error.next(NextStep::FinishChange { member, settings }).into())
+        error.next(NextStep::FinishChange { member, settings }).into()
     }
 }

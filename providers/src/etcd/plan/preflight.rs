@@ -38,20 +38,28 @@ fn listeners(member: &EtcdMember) -> Vec<SocketAddr> {
     let flags = member.flags();
     let urls = flags.iter().filter(|flag| flag.name.starts_with("listen-"));
     let urls = urls.flat_map(|flag| flag.value.split(','));
-    urls.filter_map(|url| url.split_once("://")?.1.trim_end_matches('/').parse().ok()).collect()
+    let socket_of = |url: &str| {
+        let (_scheme, socket) = url.split_once("://")?;
+        socket.trim_end_matches('/').parse().ok()
+    };
+    urls.filter_map(socket_of).collect()
 }
 
 fn missing_address(facts: &Facts, listens: &[SocketAddr]) -> Option<String> {
-    let own = facts.addresses.as_ref().filter(|own| !own.is_empty())?;
-    let has = |ip: IpAddr| own.iter().any(|own| own.parse() == Ok(ip));
-    let anywhere = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
-    let foreign = listens.iter().find(|at| !anywhere(at.ip()) && !has(at.ip()))?;
-    Some(format!("{} is not one of its addresses: it has {}", foreign.ip(), own.join(", ")))
+    let addresses = facts.addresses.as_ref().filter(|addresses| !addresses.is_empty())?;
+    let can_bind = |ip: IpAddr| {
+        ip.is_loopback()
+            || ip.is_unspecified()
+            || addresses.iter().any(|address| address.parse() == Ok(ip))
+    };
+    let foreign = listens.iter().map(SocketAddr::ip).find(|ip| !can_bind(*ip))?;
+    Some(format!("{foreign} is not one of its addresses: it has {}", addresses.join(", ")))
 }
 
 fn clock_skew(facts: &Facts) -> Option<String> {
     let offset = facts.clock_offset_ms.filter(|offset| offset.abs() > MAX_CLOCK_SKEW_MS)?;
-    let (minutes, side) = (offset.abs() / 60_000, if offset > 0 { "ahead of" } else { "behind" });
+    let minutes = offset.abs() / 60_000;
+    let side = if offset > 0 { "ahead of" } else { "behind" };
     Some(format!(
         "its clock is {minutes} minutes {side} the local clock, so one of the two machines will \
          reject new certificates: correct the clock, preferably with NTP"
@@ -73,7 +81,8 @@ pub(crate) fn storage(object: &Value, data_dir: String) -> [String; 2] {
 /// Returns the error for a disk on which a new member cannot start. The facts of its host cover the
 /// default data directory.
 pub(crate) fn small_disk((Ask { host, query }, reply): (&Ask, &Reply)) -> Option<Diagnostic> {
-    let (Query::Disk { path }, Reply::Disk(disk)) = (query, reply) else { return None };
+    let Query::Disk { path } = query else { return None };
+    let Reply::Disk(disk) = reply else { return None };
     if path == DATA_DIR {
         return None;
     }
@@ -102,8 +111,13 @@ pub(crate) fn lack_of_space(
 
 /// Refuses to create a member if its new data does not fit next to the data being set aside.
 pub(crate) fn check_space_for_copy(config: &Value, data_dir: &str) -> Result<(), Refusal> {
-    let found = Facts::about(config).and_then(|facts| facts.readiness);
-    if found.and_then(|found| found.room_for_copy) != Some(false) || data_dir != DATA_DIR {
+    // The facts of a host cover only the default data directory.
+    if data_dir != DATA_DIR {
+        return Ok(());
+    }
+    let readiness = Facts::about(config).and_then(|facts| facts.readiness);
+    let is_known_to_be_full = readiness.is_some_and(|host| host.room_for_copy == Some(false));
+    if !is_known_to_be_full {
         return Ok(());
     }
     let detail = format!(
@@ -160,7 +174,10 @@ mod tests {
         ];
         for (change, expected) in table {
             let problems = problems(&host(&[change]));
-            assert!(matches!(&problems[..], [one] if one.contains(expected)), "{problems:?}");
+            assert!(
+                matches!(&problems[..], [problem] if problem.contains(expected)),
+                "{problems:?}"
+            );
         }
     }
 

@@ -27,14 +27,15 @@ impl MemberPlan<'_> {
 
     /// Refuses to lower the quota below the member's database. A full member can still restart.
     pub(super) fn check_database_fits_quota(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
-        let size = self.request.member.and_then(ObservedMember::view).map(|view| view.db_size);
-        let Some((size, flags)) = size.zip(self.runner.known_flags(prior.object)) else {
-            return Ok(());
-        };
-        let (name, quota) = (&self.member.name, self.quota());
-        if size < quota || parse(flags.get(FLAG).map(String::as_str)) <= quota {
+        let Some(view) = self.request.member.and_then(ObservedMember::view) else { return Ok(()) };
+        let Some(current_flags) = self.runner.known_flags(prior.object) else { return Ok(()) };
+        let size = view.db_size;
+        let quota = self.quota();
+        let is_lowered = quota < parse(current_flags.get(FLAG).map(String::as_str));
+        if !is_lowered || size < quota {
             return Ok(());
         }
+        let name = &self.member.name;
         let detail = format!(
             "The database of {name} has {size} bytes, but its quota would be lowered to {quota} \
              bytes, so the cluster would reject all writes. Nothing was changed."

@@ -1,15 +1,16 @@
 //! Restarts a member and checks that the process responding is the new one.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::quorum::{ClusterCondition, ObservedCluster, ProbeResult};
+use quorate_engine::quorum::{
+    ClusterCondition, ObservedCluster, ObservedMember, ProbeResult, majority,
+};
 use quorate_engine::resource::{Planned, Refusal, Rollback};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Step};
 
-use super::decision_table::{Case, Cluster};
+use super::decision_table::{Case, ClusterFact};
 use super::{MemberPlan, Prior};
 use crate::attrs;
-use crate::etcd::plan::membership::ClusterAtTurn;
 use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member;
@@ -27,61 +28,76 @@ const KEEP_VERSION: &str = "Keep the current version and start the members, then
 const START_MIXED_VERSIONS: &str = "Other members already have that version. Start all members as \
     they are, then plan again. If their certificates have expired, run `quorate apply -renew-only` \
     first. Do not delete their data.";
-const RESTORE: &str = "Too few members have data to form a quorum. Run `quorate restore` to recover \
-                       the cluster from them.";
+const RESTORE: &str = "Too few members have data to form a quorum. Run `quorate restore` to \
+                       recover the cluster from them.";
 
-/// Returns true if at least half of the voters in the state are known to have no data.
+/// Returns true if so many of the existing voters have no data that the rest are no majority.
 fn lacks_data_for_quorum(cluster: &ObservedCluster) -> bool {
-    let all = cluster.members.values();
-    let voters = all.filter(|of| of.existing.as_ref().is_some_and(|own| !member::is_learner(own)));
-    voters.clone().filter(|of| of.probe == Some(ProbeResult::NoData)).count() * 2 >= voters.count()
+    let is_voter = |member: &&ObservedMember| {
+        member.existing.as_ref().is_some_and(|existing| !member::is_learner(existing))
+    };
+    let voters: Vec<&ObservedMember> = cluster.members.values().filter(is_voter).collect();
+    let may_have_data = voters.iter().filter(|voter| voter.probe != Some(ProbeResult::NoData));
+    may_have_data.count() < majority(voters.len())
 }
 
 impl MemberPlan<'_> {
     /// Plans a rolling restart of the member while the rest of the cluster keeps serving.
     pub(super) fn restart(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
-        let service = self.request.cluster;
-        let at = service.and_then(|service| ClusterAtTurn::of(service, self.request.turn));
-        let (Some(service), Some(at), Some(known)) = (service, at, self.listed()) else {
-            return self.start_alone(prior);
-        };
-        if *known.peer_url != *self.member.peer_url() && at.lacks_quorum() {
-            let addresses = (Some(&*known.peer_url), Some(&*known.client_url));
-            return Err(membership::cannot_update_peer_url(&self.member, addresses));
+        let Some(observed) = self.request.cluster else { return self.start_alone(prior) };
+        let Some(at_turn) = self.cluster_at_turn() else { return self.start_alone(prior) };
+        let Some(listed) = self.listed() else { return self.start_alone(prior) };
+        let is_up = listed.has_leader;
+        // Updating a peer URL requires quorum, and the others would not find the member without
+        // that.
+        let changes_peer_url = *listed.peer_url != *self.member.peer_url();
+        if changes_peer_url && at_turn.lacks_quorum() {
+            return Err(membership::cannot_update_peer_url(
+                &self.member,
+                Some(&*listed.peer_url),
+                Some(&*listed.client_url),
+            ));
         }
-        if !known.has_leader {
+        if !is_up {
             self.check_no_preparation_needed(prior)?;
         }
         let planned = self.run(prior)?;
-        let (old, process) = self.next_process(prior, &planned.after)?;
-        let releases = self.releases(prior.object);
-        let releases = releases.filter(|_| known.has_leader || !self.is_last_to_change(prior));
-        let first = releases.map_or_else(Vec::new, |[before, after]| {
-            let cluster = membership::cluster_version(service);
-            upgrade::preparation(before, after, cluster)
-        });
-        let mut steps = self.prepull_image(prior.object, service);
-        let change = self.restart_change(Some(known), self.may_reconnect(prior));
-        steps.extend(membership::before_restart(&change, known, &process, &at, first));
-        steps.extend(known.has_leader.then(|| process.verify_data_dir()));
+        let (old_release, probe) = self.next_process(prior, &planned.after)?;
+        let needs_no_preparation = !is_up && self.is_last_to_change(prior);
+        let preparation = match self.releases(prior.object) {
+            Some([before, after]) if !needs_no_preparation => {
+                upgrade::preparation(before, after, membership::cluster_version(observed))
+            }
+            _ => Vec::new(),
+        };
+        let change = self.restart_change(Some(listed), self.may_reconnect(prior));
+
+        let mut steps = self.prepull_image(prior.object, observed);
+        steps.extend(membership::before_restart(&change, listed, &probe, &at_turn, preparation));
+        if is_up {
+            // etcd reports itself healthy on any data, so check which data it uses before it stops.
+            steps.push(probe.verify_data_dir());
+        }
+
         // A failed write leaves the file unchanged, so it needs no rollback.
-        let written =
+        let writes =
             planned.steps.iter().take_while(|step| matches!(step.op, Op::WriteFile { .. }));
-        let rollback_start = steps.len() + written.count();
+        let rollback_start = steps.len() + writes.count();
         steps.extend(planned.steps);
-        let all = membership::all_endpoints(&process, service);
-        // Without quorum, wait only for the process. Health is checked once enough have started.
-        steps.push(match at.has_quorum_with(known) {
-            true => process.until_restarted(old, self.identity()),
-            false => process.until_started(),
-        });
-        let rollback_steps = self.rollback_steps(prior, known)?;
-        let rollback = rollback_steps.map(|rollback_steps| Rollback {
-            covers: rollback_start..steps.len(),
-            steps: rollback_steps,
-        });
+        let endpoints = membership::all_endpoints(&probe, observed);
+        if at_turn.has_quorum_with(listed) {
+            steps.push(probe.until_restarted(old_release, self.identity()));
+        } else {
+            // Without quorum, wait only for the process. Health is checked once enough have
+            // started.
+            steps.push(probe.until_started());
+        }
+        let covers = rollback_start..steps.len();
+        let rollback = self.rollback_steps(prior, listed)?.map(|steps| Rollback { covers, steps });
+
         if self.replaced_release(prior).is_some() {
-            steps.push(all.wait_for_same_members(&self.member.name));
+            // Another release can read the member list differently.
+            steps.push(endpoints.wait_for_same_members(&self.member.name));
         }
         steps.extend(self.remove_previous_binary(prior));
         Ok(Planned { steps, member_changes: vec![change], rollback, ..planned })
@@ -91,18 +107,21 @@ impl MemberPlan<'_> {
     pub(super) fn start_alone(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         self.check_no_preparation_needed(prior)?;
         let planned = self.run(prior)?;
-        let (_, process) = self.next_process(prior, &planned.after)?;
-        // The cluster may have recovered by the time the step runs.
-        let change = self.restart_change(None, self.may_reconnect(prior));
+        let (_, probe) = self.next_process(prior, &planned.after)?;
         // With a separate peer CA, members keep quorum after the client CA has expired. The first
         // to restart would report that quorum, and the gate would hold back the others forever.
         let has_peer_ca = Certificates::of(prior.object).peer_ca_file().is_some();
-        let is_ungated = has_peer_ca && self.cluster(None) == Cluster::Expired;
-        let cluster = self.request.cluster.filter(|_| !is_ungated);
-        let all = cluster.map(|cluster| membership::all_endpoints(&process, cluster));
-        let gate = all.and_then(|all| process.until_safe_to_restart(&all, &change, None));
-        let steps = gate.into_iter().chain(planned.steps).chain([process.until_started()]);
-        Ok(Planned { steps: steps.collect(), ..planned })
+        let is_ungated = has_peer_ca && self.cluster_fact(None) == ClusterFact::Expired;
+        let mut steps = Vec::new();
+        if !is_ungated && let Some(observed) = self.request.cluster {
+            // The cluster may have recovered by the time the step runs.
+            let change = self.restart_change(None, self.may_reconnect(prior));
+            let endpoints = membership::all_endpoints(&probe, observed);
+            steps.extend(probe.until_safe_to_restart(&endpoints, &change, None));
+        }
+        steps.extend(planned.steps);
+        steps.push(probe.until_started());
+        Ok(Planned { steps, ..planned })
     }
 
     /// Returns the wait that precedes stopping a member that has data but does not respond. It may
@@ -112,44 +131,54 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         case: Case,
     ) -> Result<Option<Step>, Refusal> {
-        let probe = self.request.member.and_then(|own| own.probe.as_ref());
+        let probe = self.request.member.and_then(|member| member.probe.as_ref());
         let is_silent =
             matches!(probe, Some(ProbeResult::Down(_) | ProbeResult::QueryFailed { .. }));
-        let stops = match case {
+        let is_stopped_by_plan = match case {
+            Case::Rejoin | Case::Restart | Case::StartAlone => true,
             Case::ResumeJoin => !self.is_joining(prior),
-            _ => matches!(case, Case::Rejoin | Case::Restart | Case::StartAlone),
+            _ => false,
         };
-        (is_silent && stops).then(|| self.probe(None).map(Probe::until_idle)).transpose()
+        if is_silent && is_stopped_by_plan {
+            return Ok(Some(self.probe(None)?.until_idle()));
+        }
+        Ok(None)
     }
 
-    /// Returns true if the restart changes how the member connects to its peers. After an
-    /// interruption, the files may already contain such a change that the process has not loaded.
+    /// Returns true if the restart may help the member to connect to its peers. Only then may a
+    /// running member restart without quorum.
     fn may_reconnect(&self, prior: &Prior<'_>) -> bool {
+        // The files may already contain such a change that the process has not loaded.
+        if self.request.in_flight {
+            return true;
+        }
         let is_about_peers = |name: &str| PEER_FLAGS.iter().any(|part| name.contains(part));
         let mut before = self.runner.known_flags(prior.object).unwrap_or_default();
         before.retain(|name, _| is_about_peers(name));
         let after = self.member.flags().into_iter().filter(|flag| is_about_peers(&flag.name));
-        let affects_peers = prior.lifecycle.restarted_for != self.member.restarted_for
-            || before != after.map(|flag| (flag.name, flag.value)).collect();
-        self.request.in_flight || affects_peers && self.reaches_quorum_of_hosts()
+        let changes_peer_flags = before != after.map(|flag| (flag.name, flag.value)).collect();
+        let changes_restart_marker = prior.lifecycle.restarted_for != self.member.restarted_for;
+        (changes_peer_flags || changes_restart_marker) && self.reaches_quorum_of_hosts()
     }
 
     /// Returns false if so many hosts are unreachable that no setting can bring quorum back.
     fn reaches_quorum_of_hosts(&self) -> bool {
-        let Some(cluster) = self.request.cluster else { return true };
-        let unreached = cluster.members.values().filter(|member| member.probe.is_none());
-        let unreached = unreached.filter(|of| of.listed.as_ref().is_some_and(|own| own.is_voter));
-        cluster.running().is_none_or(|now| now.quorum() + unreached.count() <= now.voters())
+        let Some(observed) = self.request.cluster else { return true };
+        let Some(running) = observed.running() else { return true };
+        let unreachable = observed.members.values().filter(|member| member.probe.is_none());
+        let entries = unreachable.filter_map(|member| member.listed.as_ref());
+        let unreachable_voters = entries.filter(|listed| listed.is_voter).count();
+        running.voters().saturating_sub(unreachable_voters) >= running.quorum()
     }
 
     /// Returns the release of the old process, if the new one runs a different release.
     fn replaced_release(&self, prior: &Prior<'_>) -> Option<EtcdRelease> {
         let [before, after] = self.releases(prior.object)?;
+        upgrade::replaced_release(before, after)?;
         // An image tag may not match the running version, and etcd is slow to exit while clients
         // have open watches.
-        let runs = self.running_version().unwrap_or(before);
-        upgrade::replaced_release(before, after)
-            .and_then(|_| upgrade::replaced_release(runs, after))
+        let running = self.running_version().unwrap_or(before);
+        upgrade::replaced_release(running, after)
     }
 
     /// Returns the old etcd release, if it distinguishes the old process from the new process, and
@@ -159,13 +188,16 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         after: &Value,
     ) -> Result<(Option<EtcdRelease>, Probe), Refusal> {
-        let old = self.replaced_release(prior);
+        let old_release = self.replaced_release(prior);
+        let has_new_flags = !after.has_sensitive() && self.adds_flags(prior.object, after);
         // Host clocks can jump, so use the start time only if nothing else identifies the new
         // process.
-        let has_new_flags = !after.has_sensitive() && self.adds_flags(prior.object, after);
-        let alike = old.is_none() && !has_new_flags;
-        let since = self.parts.first().filter(|_| alike).map(|part| part.path.clone());
-        Ok((old, self.probe(since)?))
+        let since = if old_release.is_some() || has_new_flags {
+            None
+        } else {
+            self.startup_files.first().map(|flags_file| flags_file.path.clone())
+        };
+        Ok((old_release, self.probe(since)?))
     }
 
     /// Returns the version that the member reports, if it is reachable.
@@ -187,41 +219,52 @@ impl MemberPlan<'_> {
 
     /// Rejects a minor version change that needs cluster-wide preparation while members are down.
     fn check_no_preparation_needed(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
-        let releases = self.releases(prior.object);
-        let Some(([before, after], service)) = releases.zip(self.request.cluster) else {
-            return Ok(());
-        };
-        let needed = upgrade::preparation(before, after, membership::cluster_version(service));
-        let stored = service.members.values().filter_map(|peer| peer.existing.as_ref());
-        let mut versions = stored.filter_map(|peer| attrs::text(peer, self.runner.version_attr()));
-        let is_begun = versions.any(|other| upgrade::minor_of(other) == upgrade::minor_of(after));
-        // With an expired CA, no member can be started as it is. The first one prepared the data.
-        let has_expired = matches!(service.condition, ClusterCondition::QueryFailed { .. });
-        if needed.is_empty() || self.is_last_to_change(prior) || has_expired && is_begun {
+        let Some([before, after]) = self.releases(prior.object) else { return Ok(()) };
+        let Some(observed) = self.request.cluster else { return Ok(()) };
+        let preparation =
+            upgrade::preparation(before, after, membership::cluster_version(observed));
+        if preparation.is_empty() || self.is_last_to_change(prior) {
             return Ok(());
         }
+        let existing = observed.members.values().filter_map(|peer| peer.existing.as_ref());
+        let mut versions =
+            existing.filter_map(|peer| attrs::text(peer, self.runner.version_attr()));
+        let has_begun = versions.any(|other| upgrade::minor_of(other) == upgrade::minor_of(after));
+        // With an expired CA, no member can be started as it is. The first one prepared the data.
+        let rejects_queries = matches!(observed.condition, ClusterCondition::QueryFailed { .. });
+        if has_begun && rejects_queries {
+            return Ok(());
+        }
+
         let detail = format!(
             "{0} would change from {before} to {after}. That requires all members to prepare their \
              data first, but {0} does not respond.",
             self.member.name
         );
-        let diagnostic = Diagnostic::error("Cannot change the etcd minor version now", detail);
-        let version = release_in(before).map_or_else(|| before.to_owned(), |r| r.to_string());
+        let refused = Diagnostic::error("Cannot change the etcd minor version now", detail);
         // A plan for the current version could be refused for the members that have changed.
-        let is_stuck = is_begun && !upgrade::preparation(after, before, None).is_empty();
-        let (help, next) = match is_stuck && service.running().is_none() {
-            true if lacks_data_for_quorum(service) => (RESTORE, NextStep::Restore),
-            true => (START_MIXED_VERSIONS, NextStep::Renew),
-            false => (KEEP_VERSION, NextStep::IntermediateVersion { version }),
+        let revert_needs_preparation =
+            has_begun && !upgrade::preparation(after, before, None).is_empty();
+        let can_revert = observed.running().is_some() || !revert_needs_preparation;
+        let refused = if can_revert {
+            let version = match release_in(before) {
+                Some(release) => release.to_string(),
+                None => before.to_owned(),
+            };
+            refused.help(KEEP_VERSION).next(NextStep::IntermediateVersion { version })
+        } else if lacks_data_for_quorum(observed) {
+            refused.help(RESTORE).next(NextStep::Restore)
+        } else {
+            refused.help(START_MIXED_VERSIONS).next(NextStep::Renew)
         };
-        Err(Refusal::of(self.runner.version_attr(), diagnostic.help(help).next(next)))
+        Err(Refusal::of(self.runner.version_attr(), refused))
     }
 
     /// Returns true if the new process has flags that the old one lacks.
     fn adds_flags(&self, prior: &Value, after: &Value) -> bool {
-        let [old, new] = [prior, after].map(|object| self.runner.known_flags(object));
-        let had = |(name, value)| old.as_ref().is_some_and(|old| old.get(&name) == Some(&value));
-        new.is_some_and(|new| !new.into_iter().all(had))
+        let old = self.runner.known_flags(prior).unwrap_or_default();
+        let new = self.runner.known_flags(after).unwrap_or_default();
+        new.iter().any(|(name, value)| old.get(name) != Some(value))
     }
 
     /// Connects to the member's peer URL with its peer certificate, as another member would.

@@ -13,7 +13,10 @@ use crate::host::files;
 
 /// Returns the member that may run on a planned member's host until a restore stops it.
 pub(super) fn previous_member<'r>(request: &PlanRequest<'r>) -> Option<&'r Value> {
-    let cluster = request.cluster.filter(|of| of.condition == ClusterCondition::Restoring)?;
+    let cluster = request.cluster?;
+    if cluster.condition != ClusterCondition::Restoring {
+        return None;
+    }
     let mut recorded = cluster.members.values().filter_map(|member| member.recorded.as_ref());
     recorded.find(|member| !files::is_moved(member, request.proposed))
 }
@@ -43,14 +46,18 @@ impl MemberPlan<'_> {
             self.request,
             self.host,
             &after,
-            self.parts,
+            self.startup_files,
             plain(&texts),
         )?;
-        let (host, credentials) = (self.host.clone(), probe::credentials(&after));
-        let own = Endpoints { host, credentials, urls: [self.member.client_url()].into() };
+        let endpoint = Endpoints {
+            host: self.host.clone(),
+            credentials: probe::credentials(&after),
+            urls: [self.member.client_url()].into(),
+        };
         planned.steps.extend([
             self.probe(None)?.until_responding(),
-            own.step(Change::DisarmInheritedAlarms),
+            // The alarms in the snapshot name members that no longer exist.
+            endpoint.step(Change::DisarmInheritedAlarms),
             self.probe(None)?.until_healthy(),
         ]);
         Ok(planned)

@@ -5,8 +5,8 @@ use crate::etcd::spec::flags::{EtcdMember, StartupLimit};
 use crate::host::files;
 
 impl MemberPlan<'_> {
-    /// Sets the limit for a manifest that Quorate writes. A simulated host runs no kubelet, and gets
-    /// exactly kubeadm's manifest.
+    /// Sets the limit for a manifest that Quorate writes. A simulated host runs no kubelet, and
+    /// gets exactly kubeadm's manifest.
     pub(super) fn extend_startup_limit(&mut self) {
         if !files::is_simulated(self.wanted) {
             self.member.startup_limit = StartupLimit::Extended;

@@ -1,5 +1,8 @@
 //! The rules for upgrading and downgrading etcd on existing data.
 //! etcd moves one minor version at a time, from the patch releases in `releases.yaml`.
+//!
+//! These rules are applied while planning, not by the verifier, because a verdict also selects
+//! steps, such as enabling a downgrade, and its errors point at an attribute.
 
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::resource::{PlanRequest, Refusal};
@@ -26,28 +29,32 @@ enum Verdict {
 
 /// Classifies a change from one release to another on the same data.
 fn verdict(old: EtcdRelease, new: EtcdRelease) -> Verdict {
-    if minor(new) < minor(old) {
-        let is_next = new.major == old.major && new.minor + 1 == old.minor;
-        // 3.6 is the first version that supports a downgrade (etcd's downgrade guide).
-        return if is_next && old.minor >= 6 {
-            Verdict::Downgrade
-        } else {
-            Verdict::UnsupportedDowngrade
-        };
-    }
     if minor(new) == minor(old) {
         return Verdict::Safe;
     }
-    let rules = old.known_minor().map(|of| (of.upgrade_requires, of.upgrade_recommends));
-    let (least, safe) = rules.unwrap_or_default();
-    if old.patch < least {
+    if minor(new) < minor(old) {
+        let is_previous_minor = new.major == old.major && new.minor + 1 == old.minor;
+        // 3.6 is the first version that supports a downgrade (etcd's downgrade guide).
+        if is_previous_minor && old.minor >= 6 {
+            return Verdict::Downgrade;
+        }
+        return Verdict::UnsupportedDowngrade;
+    }
+    // Some patch releases fix the data for the next minor version, so they must run first.
+    let rules = old.known_minor();
+    let lacks_required_fix = rules.is_some_and(|rules| old.patch < rules.upgrade_requires);
+    let lacks_recommended_fix = rules.is_some_and(|rules| old.patch < rules.upgrade_recommends);
+    if lacks_required_fix {
         return Verdict::RequiresFirst(old.newest());
     }
-    if minor(new) != (old.major, old.minor + 1) {
-        let next = if old.patch < safe { old.minor } else { old.minor + 1 };
-        return Verdict::RequiresFirst(EtcdRelease { minor: next, patch: 0, ..old }.newest());
+    // etcd moves one minor version at a time. The advice names a first step that is not risky.
+    let skips_a_minor = minor(new) != (old.major, old.minor + 1);
+    if skips_a_minor {
+        let first_minor = if lacks_recommended_fix { old.minor } else { old.minor + 1 };
+        let first = EtcdRelease { minor: first_minor, patch: 0, ..old };
+        return Verdict::RequiresFirst(first.newest());
     }
-    if old.patch < safe { Verdict::Risky(old.newest()) } else { Verdict::Safe }
+    if lacks_recommended_fix { Verdict::Risky(old.newest()) } else { Verdict::Safe }
 }
 
 /// The versions of the other members, which determine whether a member can be downgraded.
@@ -62,6 +69,21 @@ pub(crate) enum PeerVersions {
 
 /// A major and minor version, such as `(3, 5)`.
 pub(crate) type Minor = (u32, u32);
+
+/// Formats a minor version, such as `3.5`.
+fn format_minor((major, minor): Minor) -> String {
+    format!("{major}.{minor}")
+}
+
+/// How a change of the release affects the minor version.
+pub(super) enum MinorChange {
+    /// A tag cannot be parsed.
+    Unknown,
+    /// The minor version stays or falls.
+    NoUpgrade,
+    /// The minor version rises from this one, such as `3.4`.
+    UpgradeFrom(String),
+}
 
 impl PeerVersions {
     /// Returns the cluster version, which is that of its oldest member. An older etcd exits when it
@@ -95,16 +117,18 @@ pub(crate) fn check(
     if before == after || before.is_empty() || after.is_empty() {
         return Ok(None);
     }
-    let (Some(old), Some(new)) = (release_in(before), release_in(after)) else {
-        return Ok(Some(unchecked(before, after)));
-    };
+    let Some(old) = release_in(before) else { return Ok(Some(unchecked(before, after))) };
+    let Some(new) = release_in(after) else { return Ok(Some(unchecked(before, after))) };
     let refused = |summary, detail, help, next| {
         Err(Refusal::of("image", Diagnostic::error(summary, detail).help(help).next(next)))
     };
     // The cluster version, and so the data, is not newer than the target release.
     let is_data_compatible = others.version().is_some_and(|oldest| oldest <= minor(new));
     let verdict = verdict(old, new);
-    if matches!(verdict, Verdict::Safe | Verdict::Risky(_)) && minor(old) < minor(new) {
+    let is_allowed_upgrade =
+        matches!(verdict, Verdict::Safe | Verdict::Risky(_)) && minor(old) < minor(new);
+    if is_allowed_upgrade {
+        // It may still be too far ahead of a member that has missed the previous upgrade.
         check_skew(runner, after, others)?;
     }
     match verdict {
@@ -119,6 +143,7 @@ pub(crate) fn check(
             NextStep::IntermediateVersion { version: first.to_string() },
         ),
         Verdict::UnsupportedDowngrade | Verdict::Downgrade if is_data_compatible => Ok(None),
+        // Only a running cluster can migrate its data for a downgrade.
         Verdict::Downgrade if matches!(others, PeerVersions::Running { .. }) => {
             Ok(Some(downgrade_warning(old, new)))
         }
@@ -143,10 +168,18 @@ pub(crate) fn check_drift(
     before: &str,
     after: &str,
 ) -> Result<(), Refusal> {
-    let drifted = |prior: &_| !request.in_flight && Pod::of(prior).image_drifted() == Some(true);
-    let both =
-        request.prior.filter(|prior| drifted(prior)).and(release_in(before).zip(release_in(after)));
-    let Some((runs, wanted)) = both.filter(|(runs, wanted)| wanted < runs) else { return Ok(()) };
+    let Some(prior) = request.prior else { return Ok(()) };
+    // The state remembers the drift. Otherwise, after an apply that only records the new image, the
+    // downgrade would look like a change of the configuration.
+    let has_drifted = Pod::of(prior).image_drifted() == Some(true);
+    if request.in_flight || !has_drifted {
+        return Ok(());
+    }
+    let Some(runs) = release_in(before) else { return Ok(()) };
+    let Some(wanted) = release_in(after) else { return Ok(()) };
+    if wanted >= runs {
+        return Ok(());
+    }
     let detail = format!(
         "The member was upgraded to etcd {runs}, for example by `kubeadm upgrade`. The \
          configuration would downgrade it to {wanted}. Nothing was changed."
@@ -165,10 +198,13 @@ pub(crate) fn check_drift(
 /// most two adjacent minor versions (etcd's upgrade guides).
 fn check_skew(runner: RunnerKind, after: &str, others: &PeerVersions) -> Result<(), Refusal> {
     let PeerVersions::Running { releases, .. } = others else { return Ok(()) };
-    let is_behind =
-        |oldest: &&EtcdRelease| minor_of(after).is_some_and(|new| oldest.minor + 1 < new.1);
-    let oldest = releases.iter().min().filter(is_behind);
-    oldest.map_or(Ok(()), |oldest| check(runner, &oldest.to_string(), after, others).map(drop))
+    let Some(oldest) = releases.iter().min() else { return Ok(()) };
+    let Some(new) = release_in(after) else { return Ok(()) };
+    if new.minor > oldest.minor + 1 {
+        // The oldest member could not make this jump, and that error names the release in between.
+        check(runner, &oldest.to_string(), after, others)?;
+    }
+    Ok(())
 }
 
 /// Checks a new member's release against the version of the cluster it joins.
@@ -180,25 +216,29 @@ pub(crate) fn may_join(
     after: &str,
     others: &PeerVersions,
 ) -> Result<(), Refusal> {
-    let (Some(new), Some(cluster)) = (minor_of(after), others.version()) else { return Ok(()) };
     let PeerVersions::Running { releases, .. } = others else { return Ok(()) };
+    let Some(member_version) = minor_of(after) else { return Ok(()) };
+    let Some(cluster_version) = others.version() else { return Ok(()) };
     check_skew(runner, after, others)?;
-    if cluster <= new {
+    if member_version >= cluster_version {
         return Ok(());
     }
     let detail = format!(
-        "A member with etcd {}.{} cannot start in a cluster at version {}.{}.",
-        new.0, new.1, cluster.0, cluster.1
+        "A member with etcd {} cannot start in a cluster at version {}.",
+        format_minor(member_version),
+        format_minor(cluster_version)
     );
-    let runs = releases.iter().max().map(ToString::to_string);
-    let named = runs.as_ref().map_or_else(String::new, |runs| format!(", {runs},"));
+    let (named_release, next) = match releases.iter().max() {
+        Some(newest) => {
+            (format!(", {newest},"), NextStep::IntermediateVersion { version: newest.to_string() })
+        }
+        None => (String::new(), NextStep::KeepVersion { minor: format_minor(cluster_version) }),
+    };
     let help = format!(
-        "Keep the running etcd version{named} and apply, so that the new member joins with it. \
-         Then downgrade in a separate plan."
+        "Keep the running etcd version{named_release} and apply, so that the new member joins with \
+         it. Then downgrade in a separate plan."
     );
     let refused = Diagnostic::error("New member is older than the cluster", detail).help(help);
-    let keep = || NextStep::KeepVersion { minor: format!("{}.{}", cluster.0, cluster.1) };
-    let next = runs.map_or_else(keep, |version| NextStep::IntermediateVersion { version });
     Err(Refusal::of("image", refused.next(next)))
 }
 
@@ -244,28 +284,32 @@ pub(crate) fn is_same(before: &str, after: &str) -> bool {
     before == after || release_in(before).is_some_and(|before| release_in(after) == Some(before))
 }
 
-/// Returns the old minor version, such as `3.4`, if `after` has a newer one. The outer option is
-/// `None` if a tag cannot be parsed.
-pub(crate) fn upgraded_from_minor(before: &str, after: &str) -> Option<Option<String>> {
-    let (before, after) = (minor_of(before)?, minor_of(after)?);
-    Some((before < after).then(|| format!("{}.{}", before.0, before.1)))
+/// Compares the minor versions of two images or packages.
+pub(super) fn minor_change(before: &str, after: &str) -> MinorChange {
+    match (minor_of(before), minor_of(after)) {
+        (Some(old), Some(new)) if old < new => MinorChange::UpgradeFrom(format_minor(old)),
+        (Some(_), Some(_)) => MinorChange::NoUpgrade,
+        _ => MinorChange::Unknown,
+    }
 }
 
 /// Returns the cluster-wide changes needed before any member runs the new image.
 pub(crate) fn preparation(before: &str, after: &str, cluster: Option<Minor>) -> Vec<Change> {
-    match (minor_of(before), minor_of(after)) {
+    let Some(old) = minor_of(before) else { return Vec::new() };
+    let Some(new) = minor_of(after) else { return Vec::new() };
+    if new < old {
         // The data was never migrated to the newer version.
-        (Some(before), Some(after)) if after < before && cluster.is_some_and(|c| c <= after) => {
-            Vec::new()
+        if cluster.is_some_and(|cluster_version| cluster_version <= new) {
+            return Vec::new();
         }
-        (Some(before), Some(after)) if after < before => {
-            vec![Change::EnableDowngrade { to: format!("{}.{}", after.0, after.1) }]
-        }
-        (Some((3, 5)), Some(after)) if after > (3, 5) => {
-            vec![Change::PersistVoters]
-        }
-        _ => Vec::new(),
+        return vec![Change::EnableDowngrade { to: format_minor(new) }];
     }
+    // Otherwise 3.6 can exit because it finds two learners, or etcd 3.4 requests in its log (etcd
+    // issues 20793 and 20809). The alternative would be a second rolling restart.
+    if old == (3, 5) && new > old {
+        return vec![Change::PersistVoters];
+    }
+    Vec::new()
 }
 
 fn unchecked(before: &str, after: &str) -> Diagnostic {
@@ -276,8 +320,9 @@ fn unchecked(before: &str, after: &str) -> Diagnostic {
 
 /// Returns the release of `before`, if `after` is a different release.
 pub(crate) fn replaced_release(before: &str, after: &str) -> Option<EtcdRelease> {
-    let (before, after) = (release_in(before)?, release_in(after)?);
-    (before != after).then_some(before)
+    let old = release_in(before)?;
+    let new = release_in(after)?;
+    (old != new).then_some(old)
 }
 
 #[cfg(test)]
@@ -296,7 +341,8 @@ mod tests {
             let files = crate::modules::builtin_modules()[module];
             let variables: String = files.iter().map(|(_, text)| *text).collect();
             let check = |old| super::check(runner, old, "3.6.17", &PeerVersions::Directories);
-            let (refused, risky) = (check("3.4.23").unwrap_err(), check("3.5.24").unwrap());
+            let refused = check("3.4.23").unwrap_err();
+            let risky = check("3.5.24").unwrap();
             for help in [refused.diagnostic.help.unwrap(), risky.unwrap().help.unwrap()] {
                 let inputs: Vec<&str> = help.split('`').skip(1).step_by(2).collect();
                 let exists = |input: &&str| variables.contains(&format!("variable \"{input}\""));
@@ -342,7 +388,8 @@ mod tests {
 
     #[test]
     fn member_can_downgrade_until_cluster_version_rises() {
-        let (new, old) = ("x/etcd:3.5.36-0", "x/etcd:3.4.13-0");
+        let new = "x/etcd:3.5.36-0";
+        let old = "x/etcd:3.4.13-0";
         let run = |minor, cluster| {
             let releases = vec![EtcdRelease::v3(5, 36), EtcdRelease::v3(minor, 13)];
             PeerVersions::Running { releases, cluster }
