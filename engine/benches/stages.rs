@@ -118,7 +118,8 @@ impl Times {
         let ratio = |part: fn(&Timing) -> Duration| {
             self.median("load", part) / self.median("parser alone", part)
         };
-        let (cpu_time, wall) = (ratio(|took| took.cpu_time), ratio(|took| took.wall));
+        let cpu_time = ratio(|took| took.cpu_time);
+        let wall = ratio(|took| took.wall);
         println!(
             "loading takes {cpu_time:.2} times the CPU time and {wall:.2} times the wall time of \
              parsing alone (target: 1.3)"
@@ -158,7 +159,8 @@ fn parse(texts: &[String]) -> Vec<hcl::edit::structure::Body> {
 }
 
 fn loaded(dir: &str) -> Config {
-    let (mut sources, mut diagnostics) = (Sources::default(), Diagnostics::default());
+    let mut sources = Sources::default();
+    let mut diagnostics = Diagnostics::default();
     let files = DiskFiles::default();
     load(dir, &files, &Builtins::new(), &mut sources, &mut diagnostics).unwrap()
 }

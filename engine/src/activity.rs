@@ -1,4 +1,9 @@
 //! Measures long work, and decides whether it makes progress.
+//!
+//! A timeout counts the time without progress, and each measure counts only in its phase. Timeouts
+//! cannot scale with the database, because the speed of the link is unknown. The growth of the data
+//! directory or of the applied index is no measure, because a broken member of a busy cluster shows
+//! it too.
 
 use std::collections::BTreeMap;
 

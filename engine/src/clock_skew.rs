@@ -1,5 +1,8 @@
 //! Detects clock skew between the hosts and the local machine. Certificates are issued and checked
 //! against the local clock, but validated on the hosts against theirs.
+//!
+//! The check runs once for the whole plan and not in each resource type, because a CA has no host
+//! and `-renew-only` reads no data sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -49,6 +52,8 @@ impl ClockSkew {
 
 /// Returns the hosts whose clocks matter to a plan: those of each module in which the plan issues a
 /// certificate or changes an object that `depends_on_time`.
+///
+/// If all hosts counted, one wrong clock would block the renewal for every cluster.
 pub(crate) fn relevant_hosts(
     plan: &Plan,
     registry: &Registry,

@@ -6,6 +6,9 @@ pub use quorate_language::diag::*;
 use serde::Serialize;
 
 /// The machine-readable form of the next step that a diagnostic's help text recommends.
+///
+/// The simulator follows these steps until the cluster converges, which detects circular advice.
+/// Tests therefore need not search the text of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "step", rename_all = "snake_case")]
 pub enum NextStep {

@@ -67,12 +67,12 @@ mod pairs {
 impl Observed {
     /// Returns the machines of the hosts that were read, if they report a machine id.
     pub fn machines(&self, registry: &Registry) -> Vec<Machine> {
-        let one = |(addr, (config, result)): (&InstanceAddr, &(Value, Value))| {
+        let machine = |(addr, (config, result)): (&InstanceAddr, &(Value, Value))| {
             let id = result.attr("machine_id")?.as_str()?;
             let asks = registry.find_data_source(&addr.block.kind)?.look(config);
             Some(Machine::new(&asks.first()?.host, id.into()))
         };
-        self.data.iter().filter_map(one).collect()
+        self.data.iter().filter_map(machine).collect()
     }
 
     /// Returns one error per kind of host failure, merging the help lines (such as commands) of all
@@ -80,15 +80,15 @@ impl Observed {
     pub fn host_errors(&self) -> Vec<Diagnostic> {
         let mut host_errors: Vec<(Diagnostic, Vec<&str>)> = Vec::new();
         for (host, error) in &self.failed {
-            let known = host_errors.iter_mut().find(|(known, _)| known.summary == error.summary);
-            let Some((known, others)) = known else {
+            let group = host_errors.iter_mut().find(|(first, _)| first.summary == error.summary);
+            let Some((first, others)) = group else {
                 host_errors.push((error.diagnostic(), Vec::new()));
                 continue;
             };
             others.push(&host.name);
-            let help = known.help.get_or_insert_default();
+            let help = first.help.get_or_insert_default();
             for line in error.help.iter().flat_map(|help| help.lines()) {
-                if !help.lines().any(|known| known == line) {
+                if !help.lines().any(|existing| existing == line) {
                     help.push_str(&format!("\n{line}"));
                 }
             }

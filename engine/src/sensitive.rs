@@ -3,6 +3,9 @@
 //! Resource types read plain strings, so the marks are restored here. Only attributes declared with
 //! [`Attr::may_be_sensitive`] accept a sensitive value, because the others identify the object in
 //! steps and messages.
+//!
+//! If every attribute accepted one, an encrypted path or host could not be shown for approval, or
+//! destroyed without the age identity.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Scales all fixed time limits, for slow hosts and networks. Plans show them unscaled.
+//!
+//! The factor is process-wide, and is applied where a limit is enforced. A module input would put
+//! one operator's slow link into everyone's plan.
 
 use std::sync::OnceLock;
 use std::time::Duration;

@@ -202,7 +202,7 @@ impl DiskContents {
         let at = self.operations;
         self.operations += 1;
         self.log.push(what);
-        if let Some(code) = self.broken.filter(|_| writes) {
+        if writes && let Some(code) = self.broken {
             return Err(io::Error::from_raw_os_error(code));
         }
         let fault = self.fault.filter(|(due, _)| *due == at).map(|(_, fault)| fault);

@@ -133,7 +133,8 @@ impl Baseline<'_> {
             complete(&bench, before, Goal::Converge).await;
         }
         let files = files(&bench);
-        let (end, begin) = (disk.copy(), disk);
+        let end = disk.copy();
+        let begin = disk;
         let bench = Bench::on(&end, files.clone());
         end.fault(usize::MAX, DiskFault::Dies);
         complete(&bench, scenario.hcl, scenario.goal).await;
@@ -175,7 +176,8 @@ impl Baseline<'_> {
         let log = bench.world.log.lock().unwrap().clone();
         let twice = log.iter().find(|line| settled.iter().any(|path| line.contains(path)));
         must(twice.is_none(), || format!("written twice: {twice:?}"))?;
-        let (ended, state) = (files(&bench), bench.store.peek().unwrap());
+        let ended = files(&bench);
+        let state = bench.store.peek().unwrap();
         must(ended == self.expected_files, || format!("hosts: {ended:?}"))?;
         must(shape(&state) == self.expected, || format!("state: {:?}", shape(&state)))?;
         must(state.under_way.is_empty(), || format!("in progress: {:?}", state.under_way))?;
@@ -299,7 +301,8 @@ async fn try_all(
     baseline: &Baseline<'_>,
     faults: impl Iterator<Item = Fault>,
 ) -> (usize, Vec<String>) {
-    let (mut tried, mut losses) = (0, Vec::new());
+    let mut tried = 0;
+    let mut losses = Vec::new();
     for fault in faults {
         tried += 1;
         if let Err(loss) = baseline.run(fault).await {

@@ -53,7 +53,8 @@ fn node(rng: &mut Rng, index: usize, known: &[usize]) -> Node {
         // Members change in rollout order, which references must not contradict.
         on.clear();
     }
-    let (host, first) = (rng.next_below(3), rng.one_in(4) && !member);
+    let host = rng.next_below(3);
+    let first = rng.one_in(4) && !member;
     Node { host, path: index, content: 0, below, first, member, on }
 }
 
@@ -163,13 +164,13 @@ fn timelines(events: &[Event]) -> BTreeMap<usize, Timeline> {
         let timeline = all.entry(addr.block.name[1..].parse().unwrap()).or_default();
         timeline.undone |= !began && !ended;
         if addr.deposed.is_some() {
-            timeline.deposed = timeline.deposed.or(Some(place).filter(|_| began));
+            timeline.deposed = timeline.deposed.or(began.then_some(place));
             continue;
         }
         let half =
             if action == Action::Delete { &mut timeline.removed } else { &mut timeline.made };
-        half.0 = half.0.or(Some(place).filter(|_| began));
-        half.1 = half.1.or(Some(place).filter(|_| ended));
+        half.0 = half.0.or(began.then_some(place));
+        half.1 = half.1.or(ended.then_some(place));
     }
     all
 }
@@ -314,13 +315,15 @@ async fn try_graph(seed: u64) -> Result<usize, String> {
     bench.events = event_log.clone();
     bench.apply(&hcl(&before)).await;
     let mut failures = 0;
-    let (mut old, mut new) = (before.clone(), before);
+    let mut old = before.clone();
+    let mut new = before;
     for _ in 0..3 {
         new = changed(&new, &mut rng);
         let text = hcl(&new);
         let places: Vec<String> = bench.world.files.lock().unwrap().keys().cloned().collect();
         for _ in 0..rng.next_below(3) {
-            let (host, path) = (rng.next_below(3), rng.next_below(12) + 100 * rng.next_below(2));
+            let host = rng.next_below(3);
+            let path = rng.next_below(12) + 100 * rng.next_below(2);
             let old = places.get(rng.next_below(places.len().max(1))).cloned();
             let broken = if rng.one_in(2) { old } else { None };
             let broken = broken.unwrap_or_else(|| format!("h{host}:/{path}"));

@@ -88,12 +88,12 @@ async fn replacement_deletes_dependents_first() {
 /// cycle.
 #[tokio::test]
 async fn deletion_order_avoids_cycles() {
-    let c = |of: &str| {
+    let c = |dependency: &str| {
         format!(
             r#"resource "toy_file" "c" {{
                  host    = {{ name = "h" }}
                  path    = "/c"
-                 content = toy_file.{of}.path
+                 content = toy_file.{dependency}.path
                }}"#
         )
     };

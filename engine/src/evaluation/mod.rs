@@ -3,6 +3,13 @@
 //! Validation, collecting the queries for hosts, and planning all use the same traversal in
 //! dependency order, each with its own [`InstanceHandler`]. During apply, individual nodes are
 //! re-evaluated.
+//!
+//! Each stage evaluates the configuration again. That takes linear time, and a cache would leak
+//! values from one stage into another.
+//!
+//! References determine the order of work, so module authors do not number their steps. They are
+//! recorded during evaluation, so that `x[each.key]` depends on one instance although the syntax
+//! only names the block.
 
 mod body;
 mod expansion;

@@ -33,6 +33,8 @@ impl Evaluator<'_> {
             return (Ok(Value::NULL), Vec::new());
         };
         let (given, mut deps) = self.given(path, name, variable, module, diagnostics);
+        // Only built-in modules reject unknown object attributes. Others drop them, as in
+        // Terraform.
         let is_builtin = caller(config, path).is_some();
         let value = given.and_then(|given| {
             if is_builtin

@@ -1,4 +1,8 @@
 //! Decides whether the machine at a lost host's address is the one that was lost.
+//!
+//! The member is identified by the IDs in its WAL, because a removed member exits at once and
+//! cannot be queried. Other files are deleted only if the machine ID matches too. They are not read
+//! first: the record has no secrets, so it cannot tell which contents must not be shown.
 
 use std::collections::BTreeMap;
 

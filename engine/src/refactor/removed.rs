@@ -1,4 +1,7 @@
 //! The modules that a configuration has stopped managing.
+//!
+//! A `removed` block takes only whole modules, and never destroys. The planner and the verifier
+//! treat its objects as out of scope, so it is no special case in membership.
 
 use crate::addr::{InstanceAddr, ModulePath};
 use crate::config::Config;

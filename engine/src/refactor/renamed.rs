@@ -4,6 +4,9 @@
 //! destroying the old one would delete the files of the new one. The same holds for packages,
 //! users, directories and units. Objects without files, such as a CA, also move with the rest of
 //! their module. If the old module is no longer configured, all of its objects move.
+//!
+//! `state mv` renames the rest. `moved` blocks would be a third way to rename, and could not
+//! replace this detection, because an undeclared rename would delete files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +40,7 @@ pub(crate) fn renamed(
     };
     let mut found: BTreeMap<_, _> =
         state.objects.keys().filter(is_gone).filter_map(successor).collect();
+    // Objects without files, such as a CA, move with the rest of their module.
     let modules = renamed_modules(&found);
     let has_files = |addr: &InstanceAddr| {
         let attrs = state.objects.get(addr).and_then(|stored| stored.value(addr, registry));
@@ -46,12 +50,12 @@ pub(crate) fn renamed(
         let Some(module) = modules.get(&from.module) else { continue };
         let to = InstanceAddr { module: module.clone(), ..from.clone() };
         let is_free = wanted.contains_key(&to) && !state.objects.contains_key(&to);
-        if is_free && !found.values().any(|known| known == from) {
+        if is_free && !found.values().any(|moved| moved == from) {
             found.entry(to).or_insert_with(|| from.clone());
         }
     }
     for (to, from) in recounted(state, wanted) {
-        if !found.values().any(|known| *known == from) {
+        if !found.values().any(|moved| *moved == from) {
             found.entry(to).or_insert(from);
         }
     }

@@ -117,8 +117,8 @@ impl HeldLocks {
         holder: &Holder,
     ) -> Result<Arc<dyn Lease>, StoreError> {
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (id, lease) = (holder.id.clone(), backend.lock(holder)?);
-        let lock = Arc::new(HeldLock { id, lease });
+        let lease = backend.lock(holder)?;
+        let lock = Arc::new(HeldLock { id: holder.id.clone(), lease });
         held.push(lock.clone());
         Ok(lock)
     }

@@ -34,7 +34,8 @@ fn encode_as(value: &Value, ty: &Type) -> Option<Json> {
             }
             None => {
                 let items = value.elements()?.iter().enumerate();
-                let items = items.map(|(n, item)| encode(item, &part_type(ty, &n.to_string())));
+                let items = items
+                    .map(|(index, element)| encode(element, &part_type(ty, &index.to_string())));
                 items.collect::<Option<Vec<_>>>().map(Json::Array)
             }
         },
@@ -76,7 +77,7 @@ pub(super) fn decode(json: &Json, ty: &Type) -> Option<Value> {
         }
         Type::Tuple(types) => {
             let items = json.as_array()?.iter().zip(types.iter());
-            let items = items.map(|(item, ty)| decode(item, ty));
+            let items = items.map(|(element, ty)| decode(element, ty));
             Some(Value::tuple(items.collect::<Option<Vec<_>>>()?))
         }
         Type::Object(attrs) => {
@@ -91,7 +92,7 @@ pub(super) fn decode(json: &Json, ty: &Type) -> Option<Value> {
 }
 
 fn decode_all(json: &Json, elem: &Type) -> Option<Vec<Value>> {
-    json.as_array()?.iter().map(|item| decode(item, elem)).collect()
+    json.as_array()?.iter().map(|element| decode(element, elem)).collect()
 }
 
 fn decode_number(json: &Json) -> Option<Value> {

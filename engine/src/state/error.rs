@@ -49,7 +49,8 @@ pub enum StoreError {
     /// A signed state is older than the local backup, so it was restored or replayed.
     #[error("the state has serial {0}, but its local backup has serial {1}. Nothing was changed")]
     Outdated(u64, u64),
-    /// The journal is damaged. It is never removed or treated as an empty journal.
+    /// The journal is damaged. It is never removed or treated as an empty journal. Every command
+    /// stops, because continuing with the intact part would decide for the user what to discard.
     #[error("the journal {path} is damaged: {reason}")]
     DamagedJournal {
         /// The file.

@@ -9,6 +9,11 @@ use crate::addr::InstanceAddr;
 use crate::quorum::ClusterId;
 
 /// One command that changed the state.
+///
+/// A run enters the history with its first write, so a killed run leaves a record and a run without
+/// changes does not. Observations belong here and not in objects: a saved plan compares only
+/// objects and outputs, so the weekly `snapshot verify` neither makes it stale nor is overwritten
+/// by it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunRecord {
     /// The ID of the run, which is also in the journals of its hosts.
@@ -67,9 +72,12 @@ pub struct IssuedCertificate {
 impl IssuedCertificate {
     /// Returns the certificate of an object on a host that has a `serial` and a `not_after`.
     pub fn of(addr: &InstanceAddr, object: &Stored) -> Option<IssuedCertificate> {
-        let attrs = Some(object.record.attributes()).filter(|of| of.get("host").is_some())?;
+        let attrs = object.record.attributes();
+        // A CA has no host, and is not part of this record.
+        attrs.get("host")?;
         let text = |name| Some(attrs.get(name)?.as_str()?.to_owned());
-        let (serial, not_after) = (text("serial")?, text("not_after")?);
+        let serial = text("serial")?;
+        let not_after = text("not_after")?;
         Some(IssuedCertificate { name: addr.instance().to_string(), not_after, serial })
     }
 }
@@ -82,8 +90,8 @@ impl State {
 
     /// Keeps the audit trail of the state that this one replaces.
     pub(super) fn inherit_history(&mut self, previous: &State) {
-        let known = BTreeSet::from_iter(previous.history.iter().map(|run| &run.id));
-        self.history.retain(|run| !known.contains(&run.id));
+        let inherited: BTreeSet<_> = previous.history.iter().map(|run| &run.id).collect();
+        self.history.retain(|run| !inherited.contains(&run.id));
         self.history.splice(0..0, previous.history.iter().cloned());
         self.certificates.extend(previous.certificates.iter().cloned());
     }

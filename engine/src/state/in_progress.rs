@@ -9,6 +9,8 @@ use crate::value::Text;
 use crate::world::{Host, Step};
 
 /// How long an unfinished maintenance command is reported and can be resumed, in seconds.
+///
+/// Without a limit, the next month's run would skip the hosts that the failed one had patched.
 pub const RESUMABLE_FOR: i64 = 7 * 86_400;
 
 /// The steps of a change and how far they got.
@@ -77,14 +79,16 @@ impl StepProgress {
 /// `since 2026-01-01T00:00:00Z; step 2 of 3 was in progress on infra0: write /x (0644 root:root)`
 impl fmt::Display for StepProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (all, first, last) = (self.steps.len(), self.done + 1, self.begun);
+        let total = self.steps.len();
+        let first = self.done + 1;
+        let last = self.begun;
         write!(f, "since {}; ", self.since)?;
         match self.in_flight() {
-            [] if self.done == all => f.write_str("no step was in progress"),
-            [] => write!(f, "{} of {all} steps were done, the next had not started", self.done),
-            [step] => write!(f, "step {first} of {all} was in progress {step}"),
+            [] if self.done == total => f.write_str("no step was in progress"),
+            [] => write!(f, "{} of {total} steps were done, the next had not started", self.done),
+            [step] => write!(f, "step {first} of {total} was in progress {step}"),
             [step, ..] => {
-                write!(f, "steps {first} to {last} of {all} were in progress {step}, ...")
+                write!(f, "steps {first} to {last} of {total} were in progress {step}, ...")
             }
         }
     }

@@ -179,8 +179,8 @@ impl Journal {
         serial: u64,
         run: &str,
     ) -> io::Result<Journal> {
-        let (lineage, run) = (lineage.to_owned(), run.to_owned());
-        let header = Header { version: VERSION, lineage, serial, run };
+        let header =
+            Header { version: VERSION, lineage: lineage.to_owned(), serial, run: run.to_owned() };
         let text = line(1, 1, &header)?;
         let (staged, file) = files.stage(path, text.as_bytes())?;
         files.0.rename_noclobber(&staged, path)?;

@@ -43,8 +43,10 @@ impl Loaded {
         // A local journal is created after its state is durable, so a missing state was deleted.
         let orphaned = |replay: &Replay| is_local || !replay.entries.is_empty();
         if snapshot.is_none() && replay.as_ref().is_some_and(orphaned) {
-            let (path, journal) = (backend.location().into(), path.clone());
-            return Err(StoreError::Missing { path, journal });
+            return Err(StoreError::Missing {
+                path: backend.location().into(),
+                journal: path.clone(),
+            });
         }
         let (state, seen, text) = match snapshot {
             Some(found) => (parsed(backend, &found.text)?, found.seen(), Some(found.text)),
@@ -54,16 +56,26 @@ impl Loaded {
             if is_local { recovery::unapplied_local } else { recovery::unapplied_remote };
         let unapplied = unapplied_entries(&state, replay)
             .map_err(|reason| StoreError::ForeignJournal { path: path.clone(), reason })?;
-        let text = text.filter(|_| !is_local);
+        // A local backend makes its own backup, so only a remote state's text is needed later.
+        let text = if is_local { None } else { text };
         Ok(Loaded { state, seen, unapplied, has_journal, text })
     }
 
     /// Fails if the state is older than its signed backup.
+    ///
+    /// A replayed earlier state has a valid signature, so only a newer local backup reveals it. The
+    /// backup counts only if it is signed for the same location, so that a state can be migrated
+    /// back. [`peek`] does not check, because `status` and `state pull` are needed for recovery.
     pub fn check_serial(&self, backend: &dyn Backend, key: &Signing) -> Result<(), StoreError> {
         let State { lineage, serial, .. } = &self.state;
-        let backup = signed_backup(backend, key).filter(|backup| backup.lineage == *lineage);
-        let newer = backup.filter(|backup| backup.serial > *serial);
-        let Some(backup) = newer else { return Ok(()) };
+        let Some(backup) = signed_backup(backend, key) else { return Ok(()) };
+        // The serials of different lineages are not comparable.
+        if backup.lineage != *lineage {
+            return Ok(());
+        }
+        if backup.serial <= *serial {
+            return Ok(());
+        }
         // An outdated state can be replaced by force, but that of a newer Quorate cannot.
         self.state.written_by.check_not_newer(&backend.location())?;
         Err(StoreError::Outdated(*serial, backup.serial))

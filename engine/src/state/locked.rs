@@ -134,7 +134,8 @@ impl LockedState {
         let found = read_consistent(&*backend, &key, &lineage)?;
         found.check_serial(&*backend, &key)?;
         let mut locked = LockedState::unread(backend, key, holder.clone(), None);
-        (locked.seen, locked.state) = (found.seen.clone(), found.replayed());
+        locked.seen = found.seen.clone();
+        locked.state = found.replayed();
         Ok(locked)
     }
 
@@ -144,21 +145,19 @@ impl LockedState {
         holder: Holder,
         lease: Option<Arc<dyn Lease>>,
     ) -> LockedState {
-        let (state, seen) = (State::default(), Seen::Nothing);
-        let (journal, resumed, before, corrupt_copy, run, keeps_backup) = Default::default();
         Self {
             backend,
             key,
             holder,
-            state,
-            seen,
-            journal,
-            resumed,
+            state: State::default(),
+            seen: Seen::Nothing,
+            journal: None,
+            resumed: None,
             lease,
-            before,
-            corrupt_copy,
-            run,
-            keeps_backup,
+            before: None,
+            corrupt_copy: None,
+            run: None,
+            keeps_backup: false,
         }
     }
 
@@ -166,7 +165,8 @@ impl LockedState {
         let Some(snapshot) = self.backend.read()? else { return Ok(()) };
         let corrupt_copy =
             self.files().write_new(self.backend.journal().damaged_paths(), &snapshot.text)?;
-        (self.seen, self.corrupt_copy) = (snapshot.seen(), Some(corrupt_copy));
+        self.seen = snapshot.seen();
+        self.corrupt_copy = Some(corrupt_copy);
         self.keeps_backup = true;
         // GitLab stores each serial only once. The limit keeps a forged serial from overflowing.
         let serial = parse(&snapshot.text, "").map_or(0, |state| state.serial.min(1 << 30));
@@ -197,7 +197,8 @@ impl LockedState {
         self.state = found.state;
         if found.has_journal {
             // The state already contains every entry. Sync it before removing the journal.
-            let (files, journal) = (self.files(), self.backend.journal());
+            let files = self.files();
+            let journal = self.backend.journal();
             files.sync_dir(journal.path())?;
             files.remove_if_exists(journal.path())?;
         }
@@ -286,7 +287,8 @@ impl LockedState {
     }
 
     /// Appends entries to the journal with one sync. They survive a crash once this returns. A
-    /// remote state is updated too, because the machine with the journal may be lost.
+    /// remote state is updated too, because a CI runner's journal disappears with the runner, and
+    /// would take a new CA key with it. A single write at the end would save only about a second.
     ///
     /// # Errors
     /// After an error, none of the entries is recorded and no more can be. Only
@@ -350,8 +352,8 @@ impl LockedState {
     }
 
     fn new_journal(&self, path: &Path, serial: u64) -> Result<Journal, StoreError> {
-        let (files, lineage) = (self.files(), &self.state.lineage);
-        let journal = Journal::begin(&files, path, lineage, serial, &self.holder.id);
+        let files = self.files();
+        let journal = Journal::begin(&files, path, &self.state.lineage, serial, &self.holder.id);
         let journal = journal.map_err(failed("creating", path))?;
         files.sync_dir(path)?;
         Ok(journal)
@@ -389,17 +391,17 @@ impl LockedState {
     pub fn push(&mut self, mut next: State, overwrite: Overwrite) -> Result<(), StoreError> {
         next.written_by.check_not_newer("to be pushed")?;
         next.inherit_history(&self.state);
-        let fresh = self.seen == Seen::Nothing;
+        let has_stored_state = self.seen != Seen::Nothing;
         if self.corrupt_copy.is_none() {
             next.runs = self.state.runs.clone();
         }
-        if !fresh && overwrite == Overwrite::IfNewer {
+        if has_stored_state && overwrite == Overwrite::IfNewer {
             if next == self.state {
                 return Ok(());
             }
             self.check_successor(&next)?;
         }
-        if !fresh && overwrite == Overwrite::Forced {
+        if has_stored_state && overwrite == Overwrite::Forced {
             // Never reuse a serial for different content.
             next.serial = next.serial.max(self.state.serial + 1);
         }
@@ -412,7 +414,8 @@ impl LockedState {
     /// # Errors
     /// Fails if the state cannot be replaced.
     pub fn replace_key(&mut self, next: State, key: Signing) -> Result<(), StoreError> {
-        (self.state, self.key) = (State { serial: self.state.serial, ..next }, key);
+        self.state = State { serial: self.state.serial, ..next };
+        self.key = key;
         self.save(&[])
     }
 

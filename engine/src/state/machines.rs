@@ -53,28 +53,36 @@ pub(crate) fn reconnected<'s>(
     state: &'s State,
     responded: &[Machine],
 ) -> (Cow<'s, State>, BTreeSet<InstanceAddr>) {
-    let is_declared = |old: &Machine| responded.iter().any(|now| now.connection == old.connection);
-    let route = |old: &Machine| {
-        let now = responded.iter().find(|now| now.id == old.id)?;
-        Some((old.connection.clone(), now.connection.clone()))
-    };
-    let old = state.machines.iter().filter(|old| !is_declared(old));
-    let routes: Vec<(Json, Json)> = old.filter_map(route).collect();
+    // Pairs of an old and a new connection to the same machine.
+    let mut routes: Vec<(&Json, &Json)> = Vec::new();
+    for recorded in &state.machines {
+        let is_still_used =
+            responded.iter().any(|machine| machine.connection == recorded.connection);
+        if is_still_used {
+            continue;
+        }
+        if let Some(current) = responded.iter().find(|machine| machine.id == recorded.id) {
+            routes.push((&recorded.connection, &current.connection));
+        }
+    }
     if routes.is_empty() {
         return (Cow::Borrowed(state), BTreeSet::new());
     }
-    let now = |part: &Json| routes.iter().find(|(old, _)| old == part).map(|(_, now)| now.clone());
+    let new_connection = |part: &Json| {
+        let (_, new) = routes.iter().find(|(old, _)| *old == part)?;
+        Some(Json::clone(new))
+    };
     let mut next = state.clone();
     let mut changed = BTreeSet::new();
     for (addr, stored) in &mut next.objects {
-        if let Some(record) = stored.record.with_parts(&now) {
+        if let Some(record) = stored.record.with_parts(&new_connection) {
             stored.record = record;
             changed.insert(addr.clone());
         }
     }
     // A lost machine may be configured again under another name or address.
     for stored in next.lost_hosts.values_mut().flat_map(|host| host.objects.values_mut()) {
-        if let Some(record) = stored.record.with_parts(&now) {
+        if let Some(record) = stored.record.with_parts(&new_connection) {
             stored.record = record;
         }
     }

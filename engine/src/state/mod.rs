@@ -72,6 +72,9 @@ pub struct State {
     #[serde(default, rename = "quorate_version")]
     pub written_by: QuorateVersion,
     /// The version that last applied the whole configuration, if that is older than `written_by`.
+    ///
+    /// It is kept until a whole apply, because a weekly job may write the state first. A digest of
+    /// the configuration would always tell an upgrade from an edit, but change with every comment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_by: Option<QuorateVersion>,
     /// A unique ID, assigned when the state is first written and shared by all its versions.
@@ -149,10 +152,14 @@ pub struct Stored {
     /// The ID that the cluster had when this member joined it. It selects the cluster's record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<ClusterId>,
-    /// The member's ID in that cluster, once a health check has seen it.
+    /// The member's ID in that cluster, once a health check has seen it. The IDs are not
+    /// attributes, because an attribute that changed after the health check would make the next
+    /// plan differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_id: Option<MemberId>,
-    /// The attributes that an unfinished change of a member sets, without secrets.
+    /// The attributes that an unfinished change of a member sets, without secrets. A plan refuses a
+    /// third value. Otherwise it would have to probe every location that the member might have,
+    /// which each new setting multiplies.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub target: BTreeMap<String, serde_json::Value>,
     /// The values of a built-in module's `local.review` from which the object was last generated,
@@ -169,7 +176,7 @@ pub enum Origin {
     #[default]
     Made,
     /// The object was imported and may have other users, so it stays on its host when it is removed
-    /// from the configuration.
+    /// from the configuration. Terraform deletes it, but Quorate cannot know what else uses it.
     Imported,
 }
 
@@ -246,7 +253,10 @@ impl Stored {
     /// Decodes the object as its unfinished creation or update would leave it, if it has one.
     pub(crate) fn at_target(&self, schema: &Schema) -> Option<Value> {
         let is_open = matches!(self.status, Status::Creating | Status::Updating);
-        let mut record = is_open.then(|| self.record.clone())?;
+        if !is_open {
+            return None;
+        }
+        let mut record = self.record.clone();
         Arc::make_mut(&mut record.attributes).as_object_mut()?.extend(self.target.clone());
         record.value(schema.ty()).ok()
     }
@@ -265,14 +275,18 @@ impl Stored {
         configured: Option<&Value>,
         seen: Option<&Observation>,
     ) -> Result<Value, RecordError> {
-        let (Some(Observation::Present(seen)), false) = (seen, self.record.secrets.is_empty())
-        else {
+        if self.record.secrets.is_empty() {
+            return self.record.value_like(schema.ty(), configured);
+        }
+        let Some(Observation::Present(on_host)) = seen else {
             return self.record.value_like(schema.ty(), configured);
         };
-        let like = seen.with_parts(|name, seen| {
+        let like = on_host.with_parts(|name, observed| {
             let is_input = schema.attr(name).is_some_and(|attr| !is_derived(attr));
-            let input = configured.and_then(|configured| configured.attr(name));
-            input.filter(|_| is_input).unwrap_or(seen).clone()
+            match configured.and_then(|configured| configured.attr(name)) {
+                Some(input) if is_input => input.clone(),
+                _ => observed.clone(),
+            }
         });
         self.record.value_like(schema.ty(), Some(&like))
     }
@@ -299,27 +313,31 @@ impl State {
 
     /// Returns the members, and the objects that describe their clusters.
     pub fn cluster_objects(&self, registry: &Registry) -> Vec<ClusterObject> {
-        let object = |(addr, stored): (&InstanceAddr, &Stored)| {
-            let resource = registry.find_resource(&addr.block.kind);
-            resource.filter(|of| of.membership().is_some() || of.waits_for_members())?;
-            let (attrs, is_changing) =
-                (stored.value(addr, registry)?, stored.status.is_in_flight());
-            Some(ClusterObject {
+        let mut objects = Vec::new();
+        for (addr, stored) in &self.objects {
+            let Some(resource) = registry.find_resource(&addr.block.kind) else { continue };
+            let belongs_to_cluster =
+                resource.membership().is_some() || resource.waits_for_members();
+            if !belongs_to_cluster {
+                continue;
+            }
+            let Some(attrs) = stored.value(addr, registry) else { continue };
+            objects.push(ClusterObject {
                 addr: addr.clone(),
                 attrs,
                 id: stored.member_ids(),
                 cluster_record: self.cluster_of(addr).cloned(),
-                is_changing,
-                target: stored.at_target(resource?.schema()),
-            })
-        };
-        self.objects.iter().filter_map(object).collect()
+                is_changing: stored.status.is_in_flight(),
+                target: stored.at_target(resource.schema()),
+            });
+        }
+        objects
     }
 
     /// Returns the attributes of the objects of one resource type, without secrets.
     pub fn values_of(&self, kind: &str, registry: &Registry) -> Vec<Value> {
-        let own = self.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
-        own.filter_map(|(addr, stored)| stored.value(addr, registry)).collect()
+        let objects = self.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
+        objects.filter_map(|(addr, stored)| stored.value(addr, registry)).collect()
     }
 
     /// Returns the checkpoint from which an unfinished maintenance command resumes.
@@ -341,14 +359,18 @@ impl State {
             }
             Entry::Issued(certificate) => drop(self.certificates.insert(certificate.clone())),
             Entry::Began { addr, object, work, deposes } => {
-                let deposed = deposes.and_then(|key| Some((key, self.objects.remove(addr)?)));
-                self.objects.extend(deposed.map(|(key, object)| (addr.with_deposed(key), object)));
+                if let Some(key) = *deposes
+                    && let Some(deposed) = self.objects.remove(addr)
+                {
+                    self.objects.insert(addr.with_deposed(key), deposed);
+                }
                 self.insert_object(addr, object);
                 self.under_way.insert(addr.clone(), work.clone());
             }
             Entry::Step { addr, begun, done } => {
                 if let Some(work) = self.under_way.get_mut(addr) {
-                    (work.begun, work.done) = (*begun, *done);
+                    work.begun = *begun;
+                    work.done = *done;
                 }
             }
             Entry::Became { addr, object } => {

@@ -2,7 +2,8 @@
 //!
 //! The built-in modules and the code that generates a member's files are part of the binary. Two
 //! versions that took turns would restart the members back and forth, and the older one would drop
-//! the fields that it does not know. So the version of a state only ever increases.
+//! the fields that it does not know. So the version of a state only ever increases, even with
+//! `state push -force`.
 
 use std::fmt;
 

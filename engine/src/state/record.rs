@@ -106,8 +106,8 @@ impl Record {
         self.secrets.iter().try_fold(plain, |value, secret| {
             let bytes = open(&secret.sealed).map_err(OpenError::Decrypt)?;
             let json = serde_json::from_slice(&bytes).map_err(|_| RecordError::Shape)?;
-            let own = encode::decode(&json, &Type::Any).ok_or(RecordError::Shape)?;
-            Ok(replaced(&value, &secret.path, &own.sensitive()))
+            let decrypted = encode::decode(&json, &Type::Any).ok_or(RecordError::Shape)?;
+            Ok(replaced(&value, &secret.path, &decrypted.sensitive()))
         })
     }
 
@@ -236,6 +236,8 @@ fn bytes_of(value: &Value) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(json.to_string().into_bytes())
 }
 
+/// Returns a slow, salted digest, with which a plan detects a change without decrypting the value.
+/// A plain hash of a short password could be brute-forced.
 fn digest(bytes: &[u8], salt: &[u8]) -> [u8; 32] {
     let mut out = [0; 32];
     let rounds = std::num::NonZeroU32::new(ROUNDS).unwrap_or(std::num::NonZeroU32::MIN);

@@ -18,11 +18,15 @@ pub(super) fn unapplied_local(
     if replay.lineage == state.lineage && is_folded(&replay, state) {
         return Ok(None);
     }
-    let first = state.lineage.is_empty() && state.serial == 0;
-    if !first && (replay.lineage != state.lineage || replay.serial != state.serial) {
+    let is_new_state = state.lineage.is_empty() && state.serial == 0;
+    let continues_state = replay.lineage == state.lineage && replay.serial == state.serial;
+    if !is_new_state && !continues_state {
         return Err(mismatch(&replay, state));
     }
-    Ok(Some(replay.entries).filter(|entries| !entries.is_empty()))
+    if replay.entries.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(replay.entries))
 }
 
 /// Returns true if the state already contains every journal entry, as after a crash between writing
@@ -33,10 +37,12 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
     for entry in &replay.entries {
         match entry {
             Entry::Began { addr, object, deposes, .. } => {
-                let deposed = last.insert(addr.clone(), Some(object));
-                let former =
-                    deposed.zip(*deposes).map(|(object, key)| (addr.with_deposed(key), object));
-                last.extend(former);
+                let previous = last.insert(addr.clone(), Some(object));
+                if let Some(previous) = previous
+                    && let Some(key) = *deposes
+                {
+                    last.insert(addr.with_deposed(key), previous);
+                }
             }
             Entry::Became { addr, object } => drop(last.insert(addr.clone(), Some(object))),
             Entry::Gone { addr } => drop(last.insert(addr.clone(), None)),
@@ -56,10 +62,15 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::ClusterGone { .. } => {}
         }
     }
-    let agrees = |(addr, object): (&InstanceAddr, &Option<&Stored>)| state.object(addr) == *object;
-    let is_next = replay.serial + 1 == state.serial;
-    replay.serial < state.serial
-        && (replay.entries.is_empty() || is_next && last.iter().all(agrees))
+    // The state has not been written since the journal began.
+    if replay.serial >= state.serial {
+        return false;
+    }
+    if replay.entries.is_empty() {
+        return true;
+    }
+    let is_next_serial = replay.serial + 1 == state.serial;
+    is_next_serial && last.iter().all(|(addr, object)| state.object(addr) == *object)
 }
 
 /// Returns the unapplied journal entries for a remote state.
@@ -146,7 +157,8 @@ mod tests {
 
     fn replay(run: &str, serial: u64, entries: usize) -> Option<Replay> {
         let gone = Entry::Gone { addr: "host_file.a".parse().unwrap() };
-        let (lineage, run) = ("l".to_owned(), run.to_owned());
+        let lineage = "l".to_owned();
+        let run = run.to_owned();
         Some(Replay { lineage, serial, run, entries: vec![gone; entries] })
     }
 

@@ -91,11 +91,13 @@ pub(super) fn replay(text: &[u8], path: &Path) -> Result<Replay, StoreError> {
         valid.push(*json);
         last = Some(*position);
     }
-    let (Some((first, records)), Some(last)) = (valid.split_first(), last) else {
+    let missing_header = || {
         let empty = "it is empty, which a crash cannot cause";
         let reason = if lines.is_empty() { empty } else { "line 1 is not a valid header" };
-        return Err(damaged(path, 0, reason.to_owned()));
+        damaged(path, 0, reason.to_owned())
     };
+    let (first, records) = valid.split_first().ok_or_else(missing_header)?;
+    let last = last.ok_or_else(missing_header)?;
     let Header { lineage, serial, run, .. } = header(first, path)?;
     check_torn_tail(&lines[valid.len()..], last)
         .map_err(|what| damaged(path, valid.len(), format!("line {} {what}", valid.len() + 1)))?;

@@ -31,7 +31,9 @@ pub struct Resealed {
 ///
 /// It searches the serialized state instead of visiting its records, so that it also finds copies,
 /// and the secrets in any kind of record that is added later. Equal ciphertexts stay equal. A copy
-/// in a file on a host is replaced in the state, and the next plan updates the file.
+/// in a file on a host is replaced in the state, and the next plan updates the file. A ciphertext
+/// from the configuration is also re-encrypted if it can be decrypted, until the next apply records
+/// the original again. (Visiting each record by its schema skipped the Kubernetes keys.)
 ///
 /// # Errors
 /// Fails if a sealed attribute or a sensitive value cannot be decrypted or encrypted.

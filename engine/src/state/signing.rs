@@ -2,6 +2,9 @@
 //!
 //! The signature is the first member of the JSON object. It covers the rest of the text and the
 //! state's location, so that a state is not valid in place of another one that has the same key.
+//!
+//! States share a key after a directory is copied, or with `-backend-config`. The cost is that
+//! moving a state outside `init -migrate-state` needs a forced push.
 
 use std::sync::Arc;
 
@@ -99,12 +102,13 @@ mod tests {
 
     #[test]
     fn every_changed_or_missing_byte_is_detected() {
-        let (key, text) = (key(1), signed());
-        for at in 0..text.len() {
+        let key = key(1);
+        let text = signed();
+        for offset in 0..text.len() {
             let mut changed = text.clone();
-            changed[at] ^= 1;
-            assert!(key.verify(&changed, "prod").is_err(), "{at}");
-            assert!(key.verify(&text[..at], "prod").is_err(), "{at}");
+            changed[offset] ^= 1;
+            assert!(key.verify(&changed, "prod").is_err(), "{offset}");
+            assert!(key.verify(&text[..offset], "prod").is_err(), "{offset}");
         }
         assert!(key.verify(&[&text[..], b" "].concat(), "prod").is_err());
     }

@@ -51,7 +51,8 @@ impl FileStore {
         timeout: Duration,
         lineage: impl FnOnce() -> String,
     ) -> Result<LockedState, StoreError> {
-        let (on_wait, held) = (&mut |_: Option<&_>| {}, &HeldLocks::default());
+        let on_wait = &mut |_: Option<&_>| {};
+        let held = &HeldLocks::default();
         let request = LockRequest { holder, timeout, on_wait, held };
         LockedState::open(
             Arc::new(self.clone()),
@@ -68,12 +69,12 @@ impl FileStore {
 
     /// Returns the current state if its version is still `over`.
     fn unchanged(&self, over: &Seen) -> Result<Option<Snapshot>, StoreError> {
-        let now = self.read()?;
-        let seen = now.as_ref().map_or(Seen::Nothing, Snapshot::seen);
-        match seen == *over {
-            true => Ok(now),
-            false => Err(StoreError::Changed { place: self.location() }),
+        let current = self.read()?;
+        let seen = current.as_ref().map_or(Seen::Nothing, Snapshot::seen);
+        if seen != *over {
+            return Err(StoreError::Changed { place: self.location() });
         }
+        Ok(current)
     }
 
     fn put(&self, text: &[u8]) -> Result<Seen, StoreError> {
@@ -213,7 +214,8 @@ mod tests {
         let value = Value::object([("path", Value::from(name))]);
         let record = Record::new(&value, &ty, &StubEnv).unwrap();
         let depends_on = Default::default();
-        let (status, origin) = (Status::Ready, Default::default());
+        let status = Status::Ready;
+        let origin = Default::default();
         let object = Stored { status, depends_on, origin, ..Stored::new(record, 1) };
         Entry::Became {
             addr: format!("host_file.{name}").parse().unwrap(),
@@ -332,13 +334,15 @@ mod tests {
         locked.record(&[became("a")]).unwrap();
         locked.fold().unwrap();
         drop(locked);
-        let (valid, backup) = (fs::read(&store.path).unwrap(), store.journal().backup());
+        let valid = fs::read(&store.path).unwrap();
+        let backup = store.journal().backup();
         let before = fs::read(&backup).unwrap();
         for aside in ["damaged", "damaged.2"] {
             fs::write(&store.path, aside).unwrap();
             assert!(matches!(store.peek(), Err(StoreError::Corrupt { backup: Some(_), .. })));
-            let (holder, on_wait, held) =
-                (&holder(), &mut |_: Option<&_>| {}, &HeldLocks::default());
+            let holder = &holder();
+            let on_wait = &mut |_: Option<&_>| {};
+            let held = &HeldLocks::default();
             let request = LockRequest { holder, timeout: Duration::ZERO, on_wait, held };
             let store = Arc::new(store.clone());
             let forced = Overwrite::Forced;

@@ -331,7 +331,8 @@ pub struct Bench {
 impl Bench {
     /// Creates a harness whose state and hosts share one faulty disk.
     pub fn on(disk: &FaultyDisk, files: BTreeMap<String, String>) -> Bench {
-        let (files, disk) = (Mutex::new(files), disk.clone());
+        let files = Mutex::new(files);
+        let disk = disk.clone();
         let store = FileStore::on(Arc::new(disk.clone()), "/work/state.json");
         let world = Arc::new(Memory { files, disk: Some(disk), ..Memory::default() });
         Bench { store, world, events: Arc::new(IgnoreEvents), _dir: None }

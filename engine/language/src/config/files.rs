@@ -155,6 +155,7 @@ impl Source for DiskFiles {
             let reason = format!("it is larger than {} MiB", MAX_FILE_SIZE >> 20);
             return Err(FileError::Unreadable(path.to_owned(), reason));
         }
+        // An identity is recognized by its content, so that copies and links are refused too.
         if bytes.split(|byte| *byte == b'\n').any(|line| line.starts_with(b"AGE-SECRET-KEY-1")) {
             let reason = "it contains an age identity".to_owned();
             return Err(FileError::Unreadable(path.to_owned(), reason));

@@ -45,7 +45,7 @@ fn check(table: &str, details: Details) {
         let case = case.trim_end();
         let theirs = case.char_indices().filter(|(_, c)| *c == '\n').map(|(at, _)| at);
         // An expression may span several lines, so try every line break as the separator.
-        let agrees = |at: usize| answer(&case[..at], details) == case[at + 1..];
+        let agrees = |split: usize| answer(&case[..split], details) == case[split + 1..];
         if !theirs.clone().any(agrees) {
             let at = theirs.clone().next().unwrap_or(0);
             wrong.push_str(&format!("{case}\n  ours: {}\n\n", answer(&case[..at], details)));

@@ -166,7 +166,8 @@ impl Decoder<'_> {
 
     /// Reports a duplicate of a block type that may appear only once.
     pub(super) fn duplicate_block(&mut self, block: &BlockBody, first: Span) {
-        let (kind, place) = (&block.kind, self.sources.location(first));
+        let kind = &block.kind;
+        let place = self.sources.location(first);
         let detail = format!("Only one {kind:?} block is allowed; the first is at {place}.");
         self.error("Duplicate block", detail, block.span);
     }

@@ -15,7 +15,8 @@ impl Decoder<'_> {
         let to = contents.required("to", self);
         let id = contents.required("id", self);
         let for_each = contents.take("for_each");
-        let (Some(to), Some(id)) = (to, id) else { return };
+        let Some(to) = to else { return };
+        let Some(id) = id else { return };
         let key = |key: &Expression| Some(Expr::new(to.source, key.clone()));
         let found = address::parts(&to.node, &key).and_then(|parts| address::address(&parts));
         match found {

@@ -18,7 +18,8 @@ impl Decoder<'_> {
         if let Some(span) = self.asks_to_destroy(contents.take_blocks("lifecycle"), contents.span) {
             self.diags.error(cannot_destroy(module.as_ref()).at(span));
         }
-        let (Some(from), Some(module)) = (from, module) else { return };
+        let Some(from) = from else { return };
+        let Some(module) = module else { return };
         self.module.removed.push(Removed { from: module, span: from.span() });
     }
 

@@ -153,7 +153,7 @@ impl Decoder<'_> {
         match &*expr.node {
             Expression::Variable(name) if name.as_str() == "all" => IgnoreChanges::All,
             Expression::Array(items) => {
-                let names = items.iter().filter_map(|item| self.ignored_name(&expr, item));
+                let names = items.iter().filter_map(|name| self.ignored_name(&expr, name));
                 IgnoreChanges::Names(names.collect())
             }
             _ => {

@@ -5,8 +5,12 @@ use crate::suggest::did_you_mean;
 /// Returns a hint for an unexpected name: the alternative to an unsupported Terraform feature, or
 /// else the closest of the `known` names.
 pub(super) fn advice(name: &str, known: &[&str]) -> Option<String> {
-    let group = UNSUPPORTED.iter().find(|(names, _)| names.split(' ').any(|one| one == name));
-    group.map_or_else(|| did_you_mean(name, known), |(_, instead)| Some((*instead).to_owned()))
+    for (keywords, alternative) in UNSUPPORTED {
+        if keywords.split(' ').any(|keyword| keyword == name) {
+            return Some((*alternative).to_owned());
+        }
+    }
+    did_you_mean(name, known)
 }
 
 const UNSUPPORTED: &[(&str, &str)] = &[

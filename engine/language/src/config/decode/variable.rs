@@ -93,7 +93,8 @@ impl Decoder<'_> {
         let description = self.string(contents.take("description"));
         let sensitive = self.bool_or(contents.take("sensitive"), false);
         let depends_on = self.depends_on(contents.take("depends_on"), true);
-        let (Some([name]), Some(value)) = (labels, value) else { return };
+        let Some([name]) = labels else { return };
+        let Some(value) = value else { return };
         let first = self.module.outputs.get(&name).map(|first| first.span);
         if self.check_unique("output", &name, first, span) {
             let output = Output { value, description, sensitive, depends_on, span };

@@ -14,7 +14,8 @@ use crate::source::Sources;
 fn loaded(files: &[(&str, &str)]) -> Result<Config, String> {
     let builtins: Builtins<'_> = BUILTINS.iter().copied().collect();
     let memory: MemoryFiles = files.iter().copied().collect();
-    let (mut sources, mut diags) = (Sources::default(), Diagnostics::default());
+    let mut sources = Sources::default();
+    let mut diags = Diagnostics::default();
     let config = load(".", &memory, &builtins, &mut sources, &mut diags);
     config.map_err(|_| format_diagnostics(&diags, &sources))
 }

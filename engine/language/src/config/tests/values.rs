@@ -31,7 +31,8 @@ variable \"solid\" {
 /// Returns the formatted values and diagnostics.
 fn values(files: &[(&str, &str)], env: &[(&str, &str)], line: &[&str]) -> (String, String) {
     let memory: MemoryFiles = files.iter().copied().collect();
-    let (mut sources, mut diags) = (Sources::default(), Diagnostics::default());
+    let mut sources = Sources::default();
+    let mut diags = Diagnostics::default();
     let config = load(".", &memory, &BTreeMap::new(), &mut sources, &mut diags);
     let Ok(config) = config else { panic!("{}", format_diagnostics(&diags, &sources)) };
     let environment = env.iter().map(|(name, text)| (name.to_string(), text.to_string())).collect();
@@ -188,7 +189,8 @@ fn large_maps_are_accepted() {
     let name = |n: usize| format!("{n:060}");
     let native: String = (0..700).map(|n| format!("  \"{}\" = {n}\n", name(n))).collect();
     let json: Vec<String> = (0..700).map(|n| format!("\"{}\": {n}", name(n))).collect();
-    let (native, json) = (format!("{{\n{native}}}"), format!("{{{}}}", json.join(",\n")));
+    let native = format!("{{\n{native}}}");
+    let json = format!("{{{}}}", json.join(",\n"));
     let bare = "variable \"m\" {\n}\n".to_owned();
     for files in [
         [("main.hcl", format!("variable \"m\" {{\n  default = {native}\n}}\n")), ("a", "".into())],

@@ -66,8 +66,10 @@ impl Rng {
 /// Corrupts a text: truncates it, deletes a range, or inserts a stray token.
 fn damage(text: &str, rng: &mut Rng) -> String {
     let place = |rng: &mut Rng| text.floor_char_boundary(rng.below(text.len() + 1));
-    let (one, other) = (place(rng), place(rng));
-    let (start, end) = (one.min(other), one.max(other));
+    let one = place(rng);
+    let other = place(rng);
+    let start = one.min(other);
+    let end = one.max(other);
     let tokens =
         ["\n", " ", "{", "}", "\"", "${", "[", "]", "(", ")", "#", "/*", "=", "<<E\n", "~"];
     match rng.below(3) {

@@ -3,6 +3,8 @@
 //! hcl-edit checks the grammar. This pass hides the comments and line breaks that it treats
 //! differently from `hclsyntax/spec.md`. It also rejects the invalid input that hcl-edit would
 //! accept, or on which it would backtrack, which takes exponential time in nested expressions.
+//!
+//! A second parser could word errors as Terraform does, and was rejected in favor of this pass.
 
 mod literals;
 mod sequence;
