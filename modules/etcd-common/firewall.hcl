@@ -42,6 +42,7 @@ resource "host_file" "firewall" {
 
 # Reloading or starting nftables.service flushes every table. This unit reloads its table whenever
 # the table changes, and fails if it cannot, so the unit's state shows whether the rules are loaded.
+# The ports are open between a flush and the reload. A table with the `owner` flag needs Linux 5.12.
 resource "host_file" "firewall_service" {
   for_each = local.filtered
 

@@ -10,6 +10,9 @@ data "host" "member" {
 
 locals {
   # The entries of `members` in their long form.
+  # A member keeps an IP address beside its DNS name, because etcd listens only on addresses and the
+  # firewall needs them. Resolving names while planning would let a host or a DNS change decide what
+  # a certificate contains.
   members = { for name, member in var.members : name => {
     address       = try(member.address, member)
     peer_address  = try(member.peer_address, null)

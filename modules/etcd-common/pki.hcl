@@ -22,6 +22,13 @@ resource "pki_ca" "this" {
 
 # The CAs record whether the cluster was created with a restricted peer port, so that other clusters
 # do not get it by default. Certificates keep the name when the restriction is turned off.
+#
+# A label is used because a module cannot see its state. An existing systemd cluster therefore
+# becomes restricted in the last step of a CA rotation, unless it sets `restrict_peers = false`, as
+# `adopt` does.
+#
+# Peers are recognized by one fixed name. A list of member names would restart every member on each
+# membership change, and application certificates often contain `localhost`.
 locals {
   has_peer_flags = anytrue([for flag in flatten([for flags in concat([var.extra_args], values(var.member_extra_args)) : keys(flags)]) : can(regex("^peer-(cert|client|key|trusted)", flag))])
   labeled_cas    = local.restricts_new_clusters ? [for ca in pki_ca.this : try(ca.labels.restrict_peers, "") == "true"] : [false]

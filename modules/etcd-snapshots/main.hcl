@@ -136,6 +136,7 @@ resource "host_file" "script" {
 
 # The sandbox lets the copy command use the network and write outside /usr, /boot and /etc. Only
 # mounting the image runs outside it ("+"). Without containerd, the script uses the host's etcdctl.
+# It is no stricter, because copy commands write to mounts, caches and home directories.
 resource "host_file" "service" {
   host = var.host
   path = "/etc/systemd/system/${local.unit}.service"

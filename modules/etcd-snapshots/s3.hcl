@@ -1,3 +1,13 @@
+# Hosts upload with rclone, because curl's single PUT is limited to 5 GB. They compress with gzip,
+# which is on every host, and whose decoder Quorate already contains.
+#
+# Every host uploads. If a host skipped after another's upload, a planted object could fake that.
+#
+# Retention is by age. With a count, the test uploads of a few applies or some planted objects would
+# expire every older backup.
+#
+# Snapshots are not signed. The hosts would hold the signing key beside the bucket's credentials, so
+# a signature would only exclude other writers, as a bucket policy does.
 locals {
   buckets  = var.s3 == null ? [] : [var.s3]
   packages = flatten([for s3 in local.buckets : s3.packages == null ? ["age", "rclone"] : s3.packages])

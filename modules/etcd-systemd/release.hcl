@@ -1,5 +1,10 @@
 # Each version has its own directory and its own objects. The previous version is therefore removed
-# only after the members have restarted, and a rollback only has to restore the unit.
+# only after the members have restarted, and a rollback only has to restore the unit. It would also
+# have to restore a `current` symlink, so there is none.
+#
+# A custom build is packed as a release and not listed as local files, so all managed binaries take
+# one tested path. A member's `binary_sha256` is the pinned checksum, so another build of the same
+# version restarts it.
 locals {
   release         = var.etcd_version == null ? "" : "${var.etcd_version}${var.install_dir == "/opt" ? "" : var.install_dir}"
   release_members = var.etcd_version == null ? {} : { for name, address in var.members : name => var.etcd_version }

@@ -21,7 +21,8 @@ macro_rules! module {
     ($name:literal, $($file:literal),+) => { ($name, files!($name: [$($file),+])) };
 }
 
-/// Like `module`, but also embeds the files that the etcd modules share.
+/// Like `module`, but also embeds the files that the etcd modules share. A nested module
+/// would make both declare its inputs again, and would lengthen every address.
 macro_rules! etcd_module {
     ($name:literal, $($file:literal),+) => {
         ($name, files!(

@@ -2,6 +2,9 @@
 //!
 //! The format is interoperable with the `age` CLI. This module reads no files and no environment
 //! variables; the caller does.
+//!
+//! Teams can thus decrypt their secrets with a standard tool. A custom format would remove about a
+//! hundred crates, but lose that.
 
 use std::fmt;
 use std::io::{self, Read as _, Write as _};

@@ -43,6 +43,9 @@ pub async fn steps(
 }
 
 /// Returns the members that are worth defragmenting. A learner rejects the request.
+///
+/// The threshold is a share of the quota. A share of the database would also need a minimum size,
+/// and no minimum fits every quota.
 fn due(cluster: &ClusterStatus, threshold: u8) -> impl Iterator<Item = &MemberStatus> {
     let is_full = cluster.alarms().contains(&Alarm::NoSpace);
     cluster.members.iter().filter(move |member| {
@@ -58,6 +61,8 @@ fn changes(cluster: &ClusterStatus, quota: u64, threshold: u8) -> impl Iterator<
     let followers = due(cluster, threshold).filter(|member| !member.is_leader);
     let leaders = || due(cluster, threshold).filter(|member| member.is_leader);
     let mut changes = Vec::new();
+    // Only a full database is compacted. Quorate cannot keep a fixed number of revisions, because
+    // only the operator knows how far watchers lag. `auto-compaction-retention` sets that.
     if is_full {
         changes.push(Change::Compact);
     }
@@ -122,7 +127,8 @@ mod tests {
 
     fn listed(id: &str, is_learner: bool) -> ListedMember {
         let urls = |port: u16| vec![format!("https://{id}:{port}")];
-        let (peer_urls, client_urls) = (urls(2380), urls(2379));
+        let peer_urls = urls(2380);
+        let client_urls = urls(2379);
         ListedMember { id: id.into(), name: format!("m{id}"), peer_urls, client_urls, is_learner }
     }
 

@@ -192,7 +192,8 @@ mod tests {
 
     #[tokio::test]
     async fn changed_connection_settings_do_not_replace_directory() {
-        let (root, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let bench = Harness::new(HostDirectory);
         let config = forced(root.path(), "0700");
         let state = bench.apply(&config, None).await;

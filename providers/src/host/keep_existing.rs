@@ -1,4 +1,9 @@
 //! Implements `keep_existing_config`, which leaves imported objects unchanged on their host.
+//!
+//! The state holds the contents of an adopted member's files, so the configuration needs no copies,
+//! and the modules need no inputs for the layout of every other tool. All files of a member are
+//! converted together, and not one kind of file at a time, because operators want to see one member
+//! running before the next one changes.
 
 use quorate_engine::resource::{PlanRequest, Planned};
 use quorate_engine::value::Value;

@@ -11,6 +11,9 @@
 //! Distributions usually start a service on installation. This resource starts and restarts
 //! nothing; `systemd_service` or `etcd_service` does so once the configuration is in place. Destroy
 //! keeps packages that were already installed.
+//!
+//! A plan shows the available version only if the host has package lists, because `apt-get update`
+//! would change the host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -369,7 +372,8 @@ mod tests {
     #[test]
     fn plan_shows_the_available_version_and_warns_about_end_of_life() {
         for (version, warnings) in [("3.4.23-4+b4", 1), ("3.5.16-4", 0)] {
-            let (config, offered) = (config(), Reply::Value(version.into()));
+            let config = config();
+            let offered = Reply::Value(version.into());
             let proposed = crate::testing::propose(PACKAGE.schema(), &config, None);
             assert_eq!(PACKAGE.look(&proposed).len(), 4);
             let replies = [Reply::Absent, Reply::Absent, offered, Reply::Absent];

@@ -236,7 +236,8 @@ mod tests {
     }
 
     fn seen(object: &Value, active: &str, enabled: &str, needs_reload: bool) -> Value {
-        let (active, enabled) = (active.to_owned(), enabled.to_owned());
+        let active = active.to_owned();
+        let enabled = enabled.to_owned();
         let unit =
             UnitReply { active, enabled, needs_reload, files: Vec::new(), overrides: Vec::new() };
         match SystemdService.seen(object, &[Reply::Unit(unit)]) {

@@ -119,18 +119,19 @@ mod tests {
 
     fn aescbc(keys: &[(&str, &str)]) -> Json {
         let keys = keys.iter().map(|(name, secret)| json!({ "name": name, "secret": secret }));
-        json!({ "aescbc": { "keys": Vec::from_iter(keys) } })
+        json!({ "aescbc": { "keys": keys.collect::<Vec<_>>() } })
     }
 
     #[test]
     fn earlier_keys_are_appended_once_even_if_their_name_was_reused() {
-        let (identity, kms) = (json!({ "identity": {} }), json!({ "kms": { "name": "vault" } }));
+        let identity = json!({ "identity": {} });
+        let kms = json!({ "kms": { "name": "vault" } });
         let earlier = with(&[aescbc(&[("a", "1"), ("b", "2"), ("b", "0")]), kms, identity.clone()]);
         let mut current = with(&[aescbc(&[("b", "2")])]);
         (0..2).for_each(|_| current.decrypt_with(&earlier));
         let [a, b, c] = [("b", "2"), ("a", "1"), ("b", "0")].map(|key| aescbc(&[key]));
         assert_eq!(current.config, with(&[a, b, c, identity]).config);
-        assert_eq!(Vec::from_iter(current.key_names()), ["aescbc:a", "aescbc:b"]);
+        assert_eq!(current.key_names().into_iter().collect::<Vec<_>>(), ["aescbc:a", "aescbc:b"]);
     }
 
     #[test]

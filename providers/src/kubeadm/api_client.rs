@@ -2,6 +2,9 @@
 //!
 //! It uses the credentials in `admin.conf`, as kubeadm does. That file names the load balancer, so
 //! the address of the host's own API server comes from its manifest.
+//!
+//! The ConfigMap is updated through the API, because `kubeadm init phase upload-config` needs a
+//! complete file.
 
 use std::sync::Arc;
 use std::time::Duration;

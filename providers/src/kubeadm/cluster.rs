@@ -3,6 +3,10 @@
 //! kubeadm and the operator own them. Each apply captures them again if they have changed. With a
 //! `control_plane_endpoint`, the resource also runs `kubeadm init` on one node whenever there is no
 //! control plane: with the captured keys if there are any. No node is special afterward.
+//!
+//! The keys are captured and not generated, because kubeadm and operators rotate them. Only a
+//! rebuild gets earlier encryption keys: a node that joins must equal the others. An unreachable
+//! node postpones a capture, as it does every object that spans hosts.
 
 mod plan;
 mod unused_etcd;

@@ -37,6 +37,7 @@ attributes! {
     struct Node {
         /// The host, a `data.host`.
         required host: ManagedHost,
+        // Validating the hostname would not help, because the name of another node is valid too.
         /// The node name. It has no default, because removing the node deletes the Node object of
         /// that name, and a compromised host could report the hostname of another node.
         required node_name: String,

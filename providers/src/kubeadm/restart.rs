@@ -11,6 +11,9 @@ use super::node::{self, API_SERVER, MANIFEST};
 /// A temporary copy of the manifest for editing, outside the static pod directory.
 const TEMP_MANIFEST: &str = "/etc/kubernetes/kube-apiserver.yaml.next";
 /// The annotation that makes the kubelet restart the API server even if its flags stay the same.
+///
+/// Every restart changes it, so that "a process newer than its manifest" always becomes true, also
+/// when an interrupted apply is repeated.
 const ANNOTATION: &str = "quorate/restart";
 /// The timeout of each wait. The old process alone has a grace period of 30 seconds.
 const LIMIT: Duration = Duration::from_secs(300);
@@ -138,7 +141,8 @@ mod tests {
 
     #[test]
     fn last_ready_api_server_is_not_restarted() {
-        let (a, b) = (host("a"), host("b"));
+        let a = host("a");
+        let b = host("b");
         let gate = steps(&a, &[&a, &b], "x", "1").remove(0);
         for (own, other, is_met) in [(200, 200, true), (200, 403, false), (500, 500, true)] {
             let found = awaited(&gate, &[http(own), http(other)]);

@@ -81,7 +81,7 @@ impl Resource for KubeletDropin {
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let Ok(inputs) = Inputs::read(attrs) else { return Seen::Absent };
         let Some(seen) = files::seen(attrs, inputs.paths(), replies) else { return Seen::Absent };
-        let text = |name, at| (name, files::seen_text(attrs, name, replies.get(at)));
+        let text = |name, index| (name, files::seen_text(attrs, name, replies.get(index)));
         let texts = [text(Names::<Inputs>::drop_in, 0), text(Names::<Inputs>::config, 1)];
         let unit = Inputs::unit(replies.get(2).map(unit::describe));
         Seen::Present(attrs::with(&seen, texts.into_iter().chain([unit])))

@@ -224,7 +224,8 @@ mod tests {
         let host = crate::testing::host("h1");
         let asks =
             [query(None), query(None)].map(|query| Ask { host: host.clone(), query }).to_vec();
-        let (what, limit) = (String::new(), Duration::ZERO);
+        let what = String::new();
+        let limit = Duration::ZERO;
         let step = Step::local(Op::Await {
             condition: serde_json::Value::Null,
             what,
@@ -331,7 +332,8 @@ mod tests {
     /// Under systemd, etcd 3.4 logs messages without a severity marker.
     #[test]
     fn unmarked_lines_from_an_etcd_unit_are_fatal() {
-        let (unit, within) = ("etcd.service".to_owned(), None);
+        let unit = "etcd.service".to_owned();
+        let within = None;
         let query = Query::Log { unit, pod: None, within };
         let line = "error listing data dir: /var/lib/etcd".to_owned();
         let log = Reply::Log { unit: vec![line.clone()], pod: Vec::new() };

@@ -16,6 +16,10 @@
 //! A change of format or lifetime applies only to the next CA, because running members load a new
 //! CA certificate only on restart. For the same reason, changing the name, key algorithm or
 //! certificate is an error: it would replace the cluster's whole trust root at once.
+//!
+//! An intermediate CA is the `chain_pem` of its root. Trust, restarts and rotation depend only on
+//! the root, so a new intermediate is a plain reissue. One PEM text for both could not say whether
+//! the members should trust the intermediate itself.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

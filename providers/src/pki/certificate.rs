@@ -175,7 +175,8 @@ impl Resource for PkiCertificate {
             let pem = Made::of(object).certificate_pem()?;
             Some(Certificate::from_pem(&pem).ok()?.info().ok()?.subject)
         };
-        // The host's address may now belong to another member, which needs its own names.
+        // The state can be outdated, so the subject and the issuer are checked on the host. The
+        // host's address may now belong to another member, which needs its own names.
         if subject(object) != subject(seen) {
             return Err(not_renewed(object, "does not match the certificate in the state")
                 .next(NextStep::RestoreState));
@@ -193,10 +194,10 @@ impl Resource for PkiCertificate {
                 .next(NextStep::RestoreState));
         }
         // Several intermediate CAs can have the same root.
-        let known = used.iter().filter(|ca| pem(ca) == pem(issuer));
-        let known = known.min_by_key(|ca| renewal::other_chain(seen, ca).is_some()).cloned();
+        let same_root = used.iter().filter(|ca| pem(ca) == pem(issuer));
+        let signer = same_root.min_by_key(|ca| renewal::other_chain(seen, ca).is_some()).cloned();
         let ca =
-            known.unwrap_or_else(|| attrs::with(issuer, [(Names::<Ca>::sealed_key, Value::NULL)]));
+            signer.unwrap_or_else(|| attrs::with(issuer, [(Names::<Ca>::sealed_key, Value::NULL)]));
         Ok(Some(attrs::with(object, [(Names::<Signed>::ca, ca)])))
     }
 
@@ -424,10 +425,12 @@ pub(crate) fn sign_client(
 /// Unseals the key of a `pki_ca`.
 pub(crate) fn authority(ca: &Value, env: &dyn Env) -> Result<Authority, Refusal> {
     let ca = Ca::of(ca);
-    let (Some(pem), Some(sealed)) = (ca.certificate_pem(), ca.sealed_key()) else {
+    let incomplete = || {
         let detail = "`ca` must have `certificate_pem` and `sealed_key`, like a `pki_ca`.";
-        return Err(Refusal::of("ca", Diagnostic::error("The CA cannot sign", detail)));
+        Refusal::of("ca", Diagnostic::error("The CA cannot sign", detail))
     };
+    let pem = ca.certificate_pem().ok_or_else(incomplete)?;
+    let sealed = ca.sealed_key().ok_or_else(incomplete)?;
     let key = env.unseal(&sealed).map_err(|error| Refusal::of("ca", *error))?;
     let key = std::str::from_utf8(&key).unwrap_or_default();
     Authority::adopt_with_chain(&pem, ca.chain_pem().as_deref(), key, moment(env.now()))

@@ -3,6 +3,13 @@
 //!
 //! Certificates are public, so a host could present another host's. The key is therefore read once,
 //! to check that it matches. Only its mode and digest are recorded.
+//!
+//! The check runs here, so hosts need no OpenSSL. Quorate reads a key on each host anyway, to query
+//! etcd.
+//!
+//! `-renew-only` keeps the names in an imported certificate, because clients may use them. It does
+//! not copy the names of whichever certificate is on the host, which would let a host obtain
+//! another host's identity.
 
 use std::collections::BTreeSet;
 

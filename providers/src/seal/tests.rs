@@ -30,7 +30,8 @@ fn secrets_round_trip() {
 
 #[test]
 fn every_recipient_can_open() {
-    let (one, two) = (new_unsealer(), new_unsealer());
+    let one = new_unsealer();
+    let two = new_unsealer();
     let recipients = [one.recipients(), two.recipients()].concat();
     let sealed = Sealer::for_recipients(&recipients).unwrap().seal(b"secret").unwrap();
     assert_eq!(*one.unseal(&sealed).unwrap(), b"secret");

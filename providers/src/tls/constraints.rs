@@ -3,6 +3,9 @@
 //! etcd verifies certificates with Go's `crypto/x509`, which applies the constraints of every CA up
 //! to and including the trusted one (`isValid` and `checkChainForKeyUsage` in `verify.go`). webpki
 //! applies only the name constraints of a trusted CA, so the others are checked here.
+//!
+//! A plan does not unseal the key, so webpki evaluates the name constraints on a throwaway
+//! certificate.
 
 use rcgen::CertificateParams;
 use time::OffsetDateTime;

@@ -32,6 +32,8 @@ impl Serial {
 
 /// Returns a list in DER, the only encoding that etcd 3.6 reads. A fixed, public key signs it, so
 /// it depends only on `serials`, covers all CAs, and needs no CA key.
+///
+/// The CA's key may be missing, and kubeadm's CA certificate lacks `cRLSign`.
 pub fn encode(serials: BTreeSet<Serial>) -> Result<Vec<u8>, rcgen::Error> {
     let issuer = CertificateParams::default();
     let entry = |Serial(bytes)| RevokedCertParams {

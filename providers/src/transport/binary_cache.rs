@@ -3,6 +3,12 @@
 //! Running `kubelet --version` or hashing etcd takes longer than the rest of a plan. Neither is
 //! repeated while the binary's *identity* is unchanged: its size, device, inode, mtime and ctime.
 //! Each host has its own entries, because a compromised host can report any identity.
+//!
+//! This applies only to executables that only root can change, because a write through a memory
+//! mapping can keep the ctime. An upload is always hashed on both sides. The cost is that a plan
+//! misses disk corruption of a cached binary, and that a fresh checkout hashes everything once.
+//!
+//! The cache is in `.quorate`, because a plan writes neither to the hosts nor to the state.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;

@@ -1,6 +1,9 @@
 //! The `directory` transport: a simulated host whose root is a local directory.
 //!
 //! Files, directories and their modes are real, but no processes run.
+//!
+//! It is implemented in Rust. Reusing the host scripts would save 300 lines, but a prototype took
+//! about 10 ms of CPU time per file and query, and needed one shell per simulated host.
 
 use std::collections::HashMap;
 use std::fs::{self, File, Permissions};

@@ -64,7 +64,8 @@ mod tests {
         assert_eq!(output.status.code(), Some(7));
         for size in 1..output.stdout.len() {
             let mut frame = Frame::new(&output.stdout[..], marker.clone());
-            let (mut chunk, mut all) = (vec![0; size], Vec::new());
+            let mut chunk = vec![0; size];
+            let mut all = Vec::new();
             while let length @ 1.. = frame.read(&mut chunk).unwrap() {
                 all.extend_from_slice(&chunk[..length]);
             }

@@ -1,4 +1,11 @@
 //! Makes gRPC calls over an open stream. Callers encode and decode the messages.
+//!
+//! etcd's JSON gateway is not used, because it can be disabled and cannot authenticate by
+//! certificate. Neither are `etcd-client` and tonic's transport, whose connection pools and retries
+//! would hide a member that rejects new connections.
+//!
+//! Replies hold encoded messages, so the simulator answers without HTTP/2. The prost code is
+//! generated from an excerpt of etcd's `rpc.proto` and checked in, so the build needs no `protoc`.
 
 use std::error::Error as _;
 use std::pin::Pin;

@@ -2,6 +2,10 @@
 //!
 //! A shell on the host holds a `flock` as long as its stdin is open and receives heartbeats. The
 //! lock is therefore released when the run exits or is killed, and never needs manual removal.
+//!
+//! A host without `flock`, or whose sshd allows only one session, is not locked, so that it can
+//! still be repaired. A lock in etcd is no alternative, because it is not available before
+//! bootstrap.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! The user and password for a service that does not grant access to the client certificate.
+//!
+//! They come from the environment. A module input would not serve `adopt`, which has no module, and
+//! `status` would need the age identity for it. Quorate does not issue itself a certificate with
+//! the CN `root` either, because that would override the operator's access control.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

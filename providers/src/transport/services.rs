@@ -349,7 +349,8 @@ mod tests {
         for (pause, delay, waited) in [(0, 99, 10), (0, 99, 2), (60, 99, 10), (0, 1, 1), (0, 9, 9)]
         {
             tokio::time::sleep(Duration::from_secs(pause)).await;
-            let (start, call) = (Instant::now(), tokio::time::sleep(Duration::from_secs(delay)));
+            let start = Instant::now();
+            let call = tokio::time::sleep(Duration::from_secs(delay));
             assert_eq!(caller.within(LIMIT, &at, call).await.is_ok(), delay == waited);
             assert_eq!(start.elapsed().as_secs(), waited);
         }

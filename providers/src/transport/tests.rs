@@ -99,7 +99,8 @@ const REAL: [Transport; 2] = [Transport::Directory, Transport::Local];
 async fn written_files_are_read_back() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         let bytes: Vec<u8> = (0..=255).cycle().take(70_000).collect();
         let ops = vec![
             write("/etc/a b/it's.bin", 0o640, &bytes, Expect::AbsentOrSame),
@@ -140,7 +141,8 @@ async fn written_files_are_read_back() {
 #[tokio::test]
 async fn listing_reports_files_and_free_space() {
     let root = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     let ops = vec![write("/a b/two words.db", 0o600, b"12345", Expect::AbsentOrSame)];
     assert!(hosts.act(&host, ops).await.failed.is_none());
     let listing = |path: &str| Query::Listing { path: path.into() };
@@ -159,7 +161,8 @@ async fn listing_reports_files_and_free_space() {
 #[tokio::test]
 async fn names_include_subdirectories() {
     let root = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     std::fs::create_dir_all(root.path().join("data/two words")).unwrap();
     let queries = ["/none", "/data", "/data/two words"];
     let queries = queries.map(|path| Query::Names { path: path.into() });
@@ -172,7 +175,8 @@ async fn names_include_subdirectories() {
 async fn file_names_cannot_forge_replies() {
     use std::os::unix::ffi::OsStrExt as _;
     let root = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     std::fs::create_dir(root.path().join("data")).unwrap();
     for name in [&b"x\nq 1 4242\n"[..], b"\xff"] {
         let name = std::ffi::OsStr::from_bytes(name);
@@ -189,7 +193,8 @@ async fn file_names_cannot_forge_replies() {
 async fn expectations_are_checked_before_anything_is_in_place() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         hosts.act(&host, vec![write("/b", 0o644, b"foreign", Expect::Anything)]).await;
         let ops = |expect: Expect| {
             vec![
@@ -228,7 +233,8 @@ async fn expectations_are_checked_before_anything_is_in_place() {
 async fn directories_are_created_and_removed() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         let (owner, group) = me();
         let ops = vec![
             Op::MakeDir { path: "/var/lib/etcd".into(), mode: 0o700, owner, group },
@@ -262,7 +268,8 @@ async fn directories_are_created_and_removed() {
 async fn missing_directory_is_created_and_existing_one_is_kept() {
     use std::os::unix::fs::PermissionsExt as _;
     let root = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     let (owner, group) = me();
     let make = |path: &str| Op::MakeMissingDir { path: path.into(), owner: owner.clone() };
     let log = Op::MakeDir { path: "/log".into(), mode: 0o711, owner: owner.clone(), group };
@@ -277,7 +284,8 @@ async fn missing_directory_is_created_and_existing_one_is_kept() {
 async fn removing_files_in_missing_directory_succeeds() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         let remove = |path: &str| Op::RemoveFile { path: path.into(), expect: Expect::Anything };
         let ops = vec![
             remove("/no/dir/a"),
@@ -294,7 +302,8 @@ async fn removing_files_in_missing_directory_succeeds() {
 async fn odd_paths_are_refused() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         for path in ["/../x", "x", "/a/../../x", "/a\nb"] {
             let acted = hosts.act(&host, vec![write(path, 0o644, b"", Expect::Anything)]).await;
             assert_eq!(acted.failed.unwrap().summary, "Path refused", "{transport:?} {path}");
@@ -313,7 +322,8 @@ async fn writing_over_a_directory_fails() {
     for transport in REAL {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("d")).unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         let acted = hosts.act(&host, vec![write("/d", 0o644, b"", Expect::Anything)]).await;
         assert!(acted.failed.is_some(), "{transport:?}");
         assert!(hosts.ask(&host, vec![file("/d")]).await.is_err(), "{transport:?}");
@@ -325,11 +335,13 @@ async fn writing_over_a_directory_fails() {
 #[tokio::test]
 async fn links_are_replaced_and_not_followed() {
     for transport in REAL {
-        let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         let victim = outside.path().join("victim");
         std::fs::write(&victim, "kept").unwrap();
         std::os::unix::fs::symlink(&victim, root.path().join("link")).unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         let acted = hosts.act(&host, vec![write("/link", 0o644, b"new", Expect::Anything)]).await;
         assert!(acted.failed.is_none(), "{transport:?} {:?}", acted.failed);
         assert_eq!(std::fs::read_to_string(&victim).unwrap(), "kept");
@@ -347,14 +359,16 @@ async fn default_acl_gives_no_access_to_new_files() {
     let acl = [vec![2, 0, 0, 0], entries.concat()].concat();
     let flags = rustix::fs::XattrFlags::empty();
     rustix::fs::setxattr(root.path(), "system.posix_acl_default", &acl, flags).unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     let files = [("/pki/a.key", 0o600), ("/pki/b.key", 0o640), ("/pki/c.crt", 0o644)];
     let ops = files.map(|(path, mode)| write(path, mode, b"secret", Expect::AbsentOrSame));
     assert!(hosts.act(&host, ops.into()).await.failed.is_none());
     let mode = |path: &str| root.path().join(path).metadata().unwrap().permissions().mode() & 0o777;
     for (path, wanted) in files {
         assert_eq!(mode(&path[1..]), wanted, "{path}");
-        let (path, mut acl) = (root.path().join(&path[1..]), [0; 99]);
+        let path = root.path().join(&path[1..]);
+        let mut acl = [0; 99];
         assert!(rustix::fs::getxattr(&path, "system.posix_acl_access", &mut acl).is_err());
     }
     assert_eq!(mode("pki"), 0o755);
@@ -375,7 +389,8 @@ fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
     if let (0, Op::WriteFile { owner, .. }) = (before.0, &mut op) {
         *owner = "daemon".to_owned();
     }
-    let (name, prefix) = ("h1".to_owned(), root.path().display().to_string());
+    let name = "h1".to_owned();
+    let prefix = root.path().display().to_string();
     let scripts = super::script::Scripts { name, root: prefix, binaries: Arc::default() };
     let input = super::script::act::request(&scripts, &[vec![op]]).input;
     let (script, content) = input.split_at(input.len() - "content.\n".len());
@@ -406,7 +421,8 @@ async fn staging_directory_is_reused_only_if_it_is_private() {
             std::fs::write(staging.join("keeps the directory from being removed"), "").unwrap();
         }
         std::fs::set_permissions(&staging, std::fs::Permissions::from_mode(mode)).unwrap();
-        let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+        let hosts = hosts();
+        let host = host(Transport::Local, root.path());
         let acted = hosts.act(&host, vec![write("/key", 0o600, b"new", Expect::Anything)]).await;
         assert_eq!(acted.failed.is_none(), is_private, "{:?}", acted.failed);
         assert_eq!([root.path().join("key").exists(), !staging.exists()], [is_private; 2]);
@@ -417,7 +433,8 @@ async fn staging_directory_is_reused_only_if_it_is_private() {
 async fn write_that_expects_a_file_creates_none() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
-        let (hosts, host) = (hosts(), host(transport, root.path()));
+        let hosts = hosts();
+        let host = host(transport, root.path());
         let replace = || vec![write("/key", 0o600, b"new", Expect::Present)];
         let error = hosts.act(&host, replace()).await.failed.unwrap();
         assert_eq!(error.summary, "File changed since the plan", "{transport:?}");
@@ -428,10 +445,12 @@ async fn write_that_expects_a_file_creates_none() {
 
 #[tokio::test]
 async fn directory_transport_does_not_escape_its_root() {
-    let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let root = tempfile::tempdir().unwrap();
+    let outside = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(outside.path(), root.path().join("out")).unwrap();
     std::fs::write(outside.path().join("x"), "secret").unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Directory, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Directory, root.path());
     assert!(hosts.ask(&host, vec![file("/out/x")]).await.is_err());
     let acted = hosts.act(&host, vec![write("/out/y", 0o644, b"", Expect::Anything)]).await;
     assert_eq!(acted.failed.unwrap().summary, "Path refused");
@@ -446,7 +465,8 @@ async fn directory_transport_does_not_escape_its_root() {
 #[tokio::test]
 async fn directory_transport_records_owners_unknown_locally() {
     let root = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Directory, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Directory, root.path());
     let op = Op::WriteFile {
         path: "/etc/x".into(),
         mode: 0o640,
@@ -471,7 +491,8 @@ async fn directory_transport_records_owners_unknown_locally() {
 async fn one_failing_object_does_not_stop_the_others() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("taken"), "foreign").unwrap();
-    let (hosts, host) = (Arc::new(hosts()), host(Transport::Local, root.path()));
+    let hosts = Arc::new(hosts());
+    let host = host(Transport::Local, root.path());
     let objects = [
         vec![write("/one", 0o644, b"1", Expect::AbsentOrSame)],
         vec![
@@ -486,7 +507,8 @@ async fn one_failing_object_does_not_stop_the_others() {
     ];
     let counted = Counted::open(&hosts, &host);
     let acts = objects.map(|ops| {
-        let (hosts, host) = (hosts.clone(), host.clone());
+        let hosts = hosts.clone();
+        let host = host.clone();
         tokio::spawn(async move { hosts.act(&host, ops).await })
     });
     let mut failed = Vec::new();
@@ -503,7 +525,8 @@ async fn one_failing_object_does_not_stop_the_others() {
 
 #[tokio::test]
 async fn readers_are_found_by_arguments_environment_and_config_file() {
-    let (hosts, mut host) = (hosts(), host(Transport::Local, std::path::Path::new("")));
+    let hosts = hosts();
+    let mut host = host(Transport::Local, std::path::Path::new(""));
     host.connection = host.connection.replace("\"root\":\"\"", "\"root\":null").into();
     let document = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&document, "tls:\n  key-file: '/told/c' # was /told/d\n").unwrap();
@@ -525,7 +548,8 @@ async fn process_of_another_user_is_no_reader_and_gets_no_file_read_as_root() {
     if me().0 != "root" {
         return;
     }
-    let (hosts, mut host) = (hosts(), host(Transport::Local, std::path::Path::new("")));
+    let hosts = hosts();
+    let mut host = host(Transport::Local, std::path::Path::new(""));
     host.connection = host.connection.replace("\"root\":\"\"", "\"root\":null").into();
     let files = [(); 4].map(|()| tempfile::NamedTempFile::new().unwrap());
     let [own, roots, hidden, config] = files.each_ref().map(|file| file.path().to_str().unwrap());
@@ -546,7 +570,8 @@ async fn process_of_another_user_is_no_reader_and_gets_no_file_read_as_root() {
 
 #[tokio::test]
 async fn this_machine_has_facts_and_processes() {
-    let (hosts, mut host) = (hosts(), host(Transport::Local, std::path::Path::new("")));
+    let hosts = hosts();
+    let mut host = host(Transport::Local, std::path::Path::new(""));
     host.connection = host.connection.replace("\"root\":\"\"", "\"root\":null").into();
     let mut child = std::process::Command::new("sleep").arg("61.875").spawn().unwrap();
     let process = |words: &[&str]| Query::Process {
@@ -601,7 +626,8 @@ async fn disk_and_owner_of_a_directory_are_reported() {
     use std::os::unix::fs::DirBuilderExt as _;
     let root = tempfile::tempdir().unwrap();
     std::fs::DirBuilder::new().mode(0o700).create(root.path().join("wal")).unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     let owner = |user: &str| Query::OtherOwner { path: "/wal".into(), user: user.into() };
     let queries = vec![Query::Disk { path: "/not/yet".into() }, owner(&me().0), owner("54321")];
     let replies = hosts.ask(&host, queries).await.unwrap();
@@ -613,7 +639,8 @@ async fn disk_and_owner_of_a_directory_are_reported() {
 async fn local_script_gets_neither_the_environment_nor_the_terminal() {
     assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some(), "cargo sets this variable");
     let root = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     let own = std::fs::read_to_string("/proc/self/stat").unwrap();
     let session = own.rsplit_once(") ").unwrap().1.split(' ').nth(3).unwrap();
     let script = r#"[ -z "$CARGO_MANIFEST_DIR" ] && [ "$(cut -d' ' -f6 /proc/$$/stat)" != "$0" ]"#;
@@ -631,7 +658,8 @@ async fn hard_link_follows_no_directory_link_that_another_user_can_replace() {
     std::fs::set_permissions(&shared, std::fs::Permissions::from_mode(0o777)).unwrap();
     std::fs::write(private.join("key"), "secret").unwrap();
     symlink(&private, shared.join("pki")).unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     let link = |dir| vec![Op::Link { path: format!("{dir}/key"), link: format!("{dir}/copy") }];
     // Only root needs the protection.
     let is_root = std::os::unix::fs::MetadataExt::uid(&private.metadata().unwrap()) == 0;
@@ -647,7 +675,8 @@ async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change
         return;
     }
     let root = tempfile::tempdir().unwrap();
-    let (cache, host) = (root.path().join("cache.json"), host(Transport::Local, root.path()));
+    let cache = root.path().join("cache.json");
+    let host = host(Transport::Local, root.path());
     let [old, new] = [1, 2].map(|byte| vec![byte; 2 << 20]);
     let files = [("a binary", 0o755), ("shared", 0o775), ("secret", 0o600), ("recent", 0o755)];
     for (name, mode) in files {
@@ -682,8 +711,10 @@ async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change
 
 #[tokio::test]
 async fn local_file_is_uploaded_unless_it_has_changed() {
-    let (root, source) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
-    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let root = tempfile::tempdir().unwrap();
+    let source = tempfile::NamedTempFile::new().unwrap();
+    let hosts = hosts();
+    let host = host(Transport::Local, root.path());
     let bytes: Vec<u8> = (0..251).cycle().take(600_000).collect();
     std::fs::write(&source, &bytes).unwrap();
     let mut op = write("/binary", 0o755, b"", Expect::Anything);
@@ -702,7 +733,8 @@ async fn local_file_is_uploaded_unless_it_has_changed() {
 #[tokio::test]
 async fn tracker_follows_the_steps_and_the_upload_of_a_running_script() {
     let dir = tempfile::tempdir().unwrap();
-    let (hosts, host) = (hosts(), host(Transport::Local, dir.path()));
+    let hosts = hosts();
+    let host = host(Transport::Local, dir.path());
     let path = dir.path().join("source");
     std::fs::write(&path, b"content").unwrap();
     let sha256 = quorate_engine::digest::sha256_hex(b"content");
@@ -715,6 +747,8 @@ async fn tracker_follows_the_steps_and_the_upload_of_a_running_script() {
     let (tracker, mut position) = tokio::sync::watch::channel(Default::default());
     tokio::select! {
         acted = hosts.act_tracked(&host, ops, tracker) => panic!("not tracked: {acted:?}"),
-        at = position.wait_for(|at| at.done == 1) => assert_eq!(at.unwrap().upload, Some((file, 7))),
+        reached = position.wait_for(|position| position.done == 1) => {
+            assert_eq!(reached.unwrap().upload, Some((file, 7)));
+        }
     }
 }

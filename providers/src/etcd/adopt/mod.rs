@@ -2,6 +2,9 @@
 //!
 //! Membership comes from etcd's member list. Each member's flags come from its running process,
 //! because the files on its host may have changed since it started.
+//!
+//! There is no state yet, so processes are matched with the member list by ID alone. The operator
+//! supplies the CA's key: `adopt` never reads it from a host, and also works if the key is lost.
 
 mod addresses;
 mod authorities;

@@ -74,7 +74,7 @@ mod tests {
         let own = "90 80 0:50 / / rw - overlay overlay rw\n91 90 8:2 /etcd /var/lib/etcd rw - ext4 /dev/sdb1 rw\n\
                    92 90 8:1 /etc/kubernetes/pki/etcd /etc/kubernetes/pki/etcd ro - ext4 /dev/sda1 rw\n\
                    93 90 8:1 /hidden/x /x rw - ext4 /dev/sda1 rw\n";
-        let mounts = |own: &str| Mounts { own: own.to_owned(), host: host.to_owned() };
+        let mounts = |table: &str| Mounts { own: table.to_owned(), host: host.to_owned() };
         for (path, expected) in [
             ("/var/lib/etcd", Some("/data/etcd")),
             ("/var/lib/etcd/member/wal", Some("/data/etcd/member/wal")),

@@ -1,5 +1,7 @@
 //! Inspects the etcd process on a host: its flags, file locations and supervisor. Manifests, units
 //! and configuration files may have changed since the process started.
+//!
+//! They are not enough in any case: manifests use container paths, and drop-ins override units.
 
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 

@@ -208,7 +208,8 @@ mod tests {
             let process = Process::read(&format!("{GOOD}{more}\0"), "", group).unwrap();
             unsupported_reason(&process, peer_url).unwrap_or_default()
         };
-        let (url, pod) = ("https://10.0.0.6:2380", "0::/kubepods/1");
+        let url = "https://10.0.0.6:2380";
+        let pod = "0::/kubepods/1";
         assert_eq!(of("--pre-vote", GROUP, url), "");
         assert_eq!(
             of(

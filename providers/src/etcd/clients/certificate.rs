@@ -1,4 +1,7 @@
 //! Issues client certificates, and tells whether a certificate is in use or revoked.
+//!
+//! `cert issue` contacts no host. A `pki_certificate` on a local host is no alternative: it needs
+//! root, and is drift on every other machine.
 
 use std::time::Duration;
 

@@ -1,4 +1,10 @@
 //! Runs `etcdctl` on a member's host, with the client certificate that is already there.
+//!
+//! Its version thus matches, and no key leaves the host. A local etcdctl through forwarded ports
+//! would need an installation and a key on disk, and could not follow `--cluster`.
+//!
+//! For a static pod, the binary comes from the image, which is mounted only until the binary is
+//! open. The binary of the running process is not used, because a pod could imitate that process.
 
 use zeroize::Zeroizing;
 

@@ -2,6 +2,9 @@
 //!
 //! Reading it needs only the lock file. The archive is downloaded when the lock file lacks the
 //! release, or when a plan installs one of its binaries.
+//!
+//! The binaries are ordinary `host_file` objects, so uploads, validation and rollout are those of
+//! any file. The hosts do not download them, because that would need internet access there.
 
 mod archive;
 mod checksums;

@@ -1,4 +1,8 @@
 //! Downloads, verifies, caches and extracts releases, and maintains the lock file.
+//!
+//! The lock file also pins each binary, so a plan without uploads needs no download, for example
+//! during an incident. `plan` extends the file, because only the hosts know their architectures.
+//! Checksums compiled into Quorate would tie etcd versions to Quorate releases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};

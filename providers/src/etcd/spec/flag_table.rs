@@ -1,4 +1,7 @@
 //! The flags that each etcd release supports, parsed from `flags.txt`.
+//!
+//! The table is extracted from the binaries, because the changelogs and `--help` omit some flags,
+//! and list others that make etcd exit.
 
 use std::sync::LazyLock;
 

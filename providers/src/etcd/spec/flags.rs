@@ -47,6 +47,8 @@ pub struct EtcdMember {
     /// How long the kubelet lets the member start.
     pub startup_limit: StartupLimit,
     /// `--listen-metrics-urls`, loopback by default. The probes use the first URL.
+    ///
+    /// As with kubeadm, it needs no authentication, which the probes depend on.
     pub metrics_urls: Vec<String>,
     /// An absolute path without a trailing slash.
     pub data_dir: String,

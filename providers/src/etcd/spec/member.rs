@@ -113,6 +113,8 @@ attributes! {
         /// The name of the pod and its manifest. Defaults to `etcd`. A second etcd on the same host
         /// needs a different name.
         optional pod_name: Option<String> [validated_by(no_subdomain).same_when(is_same_pod)] = None,
+        // The state remembers this, because after a state-only apply a later downgrade would
+        // otherwise look like a change of the configuration.
         /// True if another tool, such as `kubeadm upgrade`, changed the image since Quorate last
         /// wrote the manifest.
         computed image_drifted: Option<bool> [bookkeeping()],

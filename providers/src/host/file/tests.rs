@@ -130,7 +130,8 @@ async fn file_is_created_updated_and_destroyed_with_its_parents() {
 
 #[tokio::test]
 async fn file_is_replaced_only_when_the_machine_changes() {
-    let (root, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let root = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let bench = Harness::new(HostFile);
     let wanted = config(root.path(), "one\n".into());
     let state = bench.apply(&wanted, None).await;

@@ -11,7 +11,7 @@ fn config(members: &[&str], cas: &str) -> Value {
     let node =
         |name: &str, at: &str| Value::object([("host", host_value(name)), ("address", at.into())]);
     let nodes = [("a", node("a", "10.0.0.1")), ("b", node("b", "10.0.0.2"))];
-    let urls = members.iter().map(|at| Value::from(format!("https://10.0.0.{at}:2379")));
+    let urls = members.iter().map(|octet| Value::from(format!("https://10.0.0.{octet}:2379")));
     Value::object([
         ("control_planes", Value::object(nodes)),
         ("endpoints", Value::tuple(urls)),
@@ -85,7 +85,8 @@ fn unknown_ca_plans_the_same_steps() {
 
 #[test]
 fn interrupted_run_resumes_with_the_api_server_that_is_restarting() {
-    let (from, to) = (config(&["3"], "first"), config(&["4"], "first"));
+    let from = config(&["3"], "first");
+    let to = config(&["4"], "first");
     let mut found = replies(&to);
     found[QUERIES_PER_NODE + 2] = Reply::Processes(Vec::new());
     let order = |to: &Value| plan(&from, &found, to, true).unwrap().notes.concat();

@@ -136,7 +136,8 @@ fn replaced_certificate_is_reported_with_its_wrong_address_or_expiry() {
 #[test]
 fn drift_triggers_reissue_or_rewrite() {
     let made = made();
-    let (crt, key) = (Some((&*made.crt, 0o644)), Some((&*made.key, 0o600)));
+    let crt = Some((&*made.crt, 0o644));
+    let key = Some((&*made.key, 0o600));
     assert_eq!(made.seen(crt, key), Seen::Present(made.object.clone()));
     assert_eq!(made.seen(None, None), Seen::Absent);
     let note = |text: &str| (vec![text.to_owned()], 4);
@@ -440,7 +441,8 @@ fn names_are_copied_only_from_a_certificate_whose_key_the_host_had() {
         let warnings = plan(&PkiCertificate, &made.config, Some(&prior)).unwrap().warnings;
         let after = make(&PkiCertificate, &made.config, Some(&prior)).after;
         let new = Certificate::from_pem(attrs::text(&after, "certificate_pem").unwrap()).unwrap();
-        let is_reported = warnings.iter().any(|of| of.detail.ends_with("DNS:other.example."));
+        let is_reported =
+            warnings.iter().any(|warning| warning.detail.ends_with("DNS:other.example."));
         (new.info().unwrap().alt_names.contains(&"DNS:other.example".to_owned()), is_reported)
     };
     assert_eq!(reissue(&imported, file_reply(&made.key, 0o600)), (false, true));

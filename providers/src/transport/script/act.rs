@@ -1,4 +1,17 @@
 //! Compiles steps into a shell script, and parses its output into replies.
+//!
+//! The reasons for three rules of `act.sh` are here, because the script is sent to every host.
+//!
+//! Root follows no link that another user can replace (`pinned`), and commands that write in a
+//! user's directory run as that user. Files are not written as that user, because a file of root's
+//! may have to be placed there.
+//!
+//! A file gets its content, owner and mode in a private directory next to its destination
+//! (`receive`). Changing it through an open descriptor would not do: a shell creates files with
+//! mode 0666, a default ACL overrides the umask, and a reader could open the file before `chmod`.
+//!
+//! Packages are installed and removed with `SYSTEMD_OFFLINE=1`, so that their scripts cannot start
+//! or stop etcd. They are never purged, because purging Debian's `etcd-server` deletes all data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,12 @@
 //! Compiles queries into a shell script, and parses its output into replies.
+//!
+//! A plan must not change a host. So paths are judged by mount options, owners and modes, and not
+//! by a test write. A port counts as open if the kernel resets the connection, so no listener is
+//! needed.
+//!
+//! `missing_mount` in `ask.sh` reads only `/etc/fstab` and the mount units. They are the host's own
+//! record of what should be mounted, so removing the entry is also how an operator declares a disk
+//! lost. A mount by hand leaves no record, so `restore` asks first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,10 @@
 //!
 //! Quorate starts it directly, because the openssh crate would override host key checking. This way
 //! the user's SSH configuration and OpenSSH's defaults apply.
+//!
+//! Each command opens its own connections. The same settings and address can reach another machine
+//! a moment later, as after a change of VPN, and only a new connection shows that. Keeping
+//! connections for the next command saved only a third of a second per plan.
 
 use std::fs::Permissions;
 use std::io;

@@ -1,5 +1,8 @@
 //! Reaches a port through a session, for hosts whose sshd forbids TCP forwarding. As with
 //! forwarding, the SSH user connects, and TLS ends on this machine.
+//!
+//! bash relays through `/dev/tcp`, because minimal hosts lack nc and socat, and etcdctl on the host
+//! would be a second client.
 
 use std::io;
 

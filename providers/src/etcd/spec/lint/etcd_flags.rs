@@ -143,6 +143,8 @@ fn missing(release: Option<EtcdRelease>, setting: &Setting) -> Finding {
     Finding { help: suggest_replacement(release, setting), ..finding }
 }
 
+/// Refuses a flag without a documented YAML key. Untagged Go fields such as `ClientTLSInfo` could
+/// set some of them, but a later etcd could ignore those without an error.
 fn not_in_yaml(release: Option<EtcdRelease>, setting: &Setting) -> Finding {
     let etcd = release.map_or_else(|| "etcd".to_owned(), |release| format!("etcd {release}"));
     let detail = format!("{etcd} has no YAML key for {setting} and would ignore the setting.");

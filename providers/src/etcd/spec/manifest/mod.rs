@@ -3,6 +3,8 @@
 //!
 //! See phases/etcd/local.go and util/staticpod/utils.go in cmd/kubeadm/app. Real kubeadm releases
 //! generated the golden files, and tests/kubeadm/run regenerates them.
+//!
+//! Because the files match, kubeadm's documentation applies to them.
 
 mod probe;
 

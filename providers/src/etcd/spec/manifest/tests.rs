@@ -116,7 +116,8 @@ fn changes(change: impl FnOnce(&mut EtcdMember)) -> Vec<String> {
     let before = minimal("1.29.4", "10.0.0.6");
     let mut after = before.clone();
     change(&mut after);
-    let (before, after) = (render(&before).unwrap(), render(&after).unwrap());
+    let before = render(&before).unwrap();
+    let after = render(&after).unwrap();
     let gone = before.lines().filter(|line| !after.contains(line)).map(|line| format!("-{line}"));
     let new = after.lines().filter(|line| !before.contains(line)).map(|line| format!("+{line}"));
     gone.chain(new).collect()
