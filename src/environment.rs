@@ -35,6 +35,8 @@ impl Environment {
     }
 
     /// Returns the directory that an untrusted configuration is confined to, if any.
+    ///
+    /// It is opt-in, because CA files and binaries are often stored outside the configuration.
     pub fn confinement(&self) -> Option<PathBuf> {
         self.get("QUORATE_CONFINE").map(PathBuf::from)
     }

@@ -69,9 +69,9 @@ fn read_secret(path: &Path) -> Result<Option<Zeroizing<String>>, Box<Diagnostic>
 
 /// Returns the recipients in the `seal` block, or fails if one is invalid.
 fn recipients(settings: &Settings) -> Result<Vec<String>, Box<Diagnostic>> {
-    let checked = settings.seal.iter().flat_map(|seal| &seal.recipients).map(|(text, at)| {
+    let checked = settings.seal.iter().flat_map(|seal| &seal.recipients).map(|(text, span)| {
         let checked = Sealer::for_recipients([text]).map(|_| text.clone());
-        checked.map_err(|error| Box::new(invalid_recipient(error).at(*at)))
+        checked.map_err(|error| Box::new(invalid_recipient(error).at(*span)))
     });
     checked.collect()
 }

@@ -93,9 +93,12 @@ fn hosts() -> Hosts {
 /// Returns the etcd user and password from the environment, if either is set.
 fn etcd_login(environment: &Environment) -> Option<Login> {
     let variable = |name| environment.get(name)?.into_string().ok();
-    let (user, password) = (variable("QUORATE_ETCD_USER"), variable("QUORATE_ETCD_PASSWORD"));
-    (user.is_some() || password.is_some())
-        .then(|| Login::new(user.unwrap_or("root".to_owned()), password.unwrap_or_default()))
+    let user = variable("QUORATE_ETCD_USER");
+    let password = variable("QUORATE_ETCD_PASSWORD");
+    if user.is_none() && password.is_none() {
+        return None;
+    }
+    Some(Login::new(user.unwrap_or("root".to_owned()), password.unwrap_or_default()))
 }
 
 /// Runs `work` with host connections and closes them afterwards, even on failure.
@@ -139,7 +142,8 @@ pub fn offline_inputs(
 /// Loads the configuration of the working directory without reporting errors. Variables that have
 /// no value are unknown.
 pub fn checkout(environment: &Environment) -> Option<Inputs> {
-    let (sources, diagnostics) = (&mut Sources::default(), &mut Diagnostics::default());
+    let sources = &mut Sources::default();
+    let diagnostics = &mut Diagnostics::default();
     let files = Arc::new(environment.files());
     let config = Arc::new(load(".", &*files, &builtin_modules(), sources, diagnostics).ok()?);
     let given = VarInputs { environment: &environment.variables().0, command_line: &[] };
@@ -181,19 +185,29 @@ fn unfinished(state: &State) -> Option<Diagnostic> {
         })
         .collect();
     let unnamed = in_flight.len().saturating_sub(MAX_LISTED);
-    lines.extend((unnamed > 0).then(|| format!("  and {unnamed} more")));
-    // Skip restores, which are reported separately: rerunning a finished restore loses writes.
-    let maintenance = state.maintenance.iter().filter(|(operation, work)| {
-        ***operation != *restore::OPERATION
-            && work.still_applies(&Vec::from_iter(state.hosts(&registry())), crate::identity::now())
-    });
-    lines.extend(maintenance.map(|(operation, work)| format!("  quorate {operation}: {work}")));
+    if unnamed > 0 {
+        lines.push(format!("  and {unnamed} more"));
+    }
+    for (operation, work) in &state.maintenance {
+        // Restores are reported separately: rerunning a finished restore loses writes.
+        if **operation == *restore::OPERATION {
+            continue;
+        }
+        let hosts: Vec<_> = state.hosts(&registry()).collect();
+        if work.still_applies(&hosts, crate::identity::now()) {
+            lines.push(format!("  quorate {operation}: {work}"));
+        }
+    }
+    if lines.is_empty() {
+        return None;
+    }
     let detail = format!("An earlier run did not finish these changes:\n{}", lines.join("\n"));
-    let help = match in_flight.is_empty() {
-        true => "Run that command again with the same arguments, to finish or clean up.",
-        false => "The next apply checks these objects on their hosts and resumes the changes.",
+    let help = if in_flight.is_empty() {
+        "Run that command again with the same arguments, to finish or clean up."
+    } else {
+        "The next apply checks these objects on their hosts and resumes the changes."
     };
-    (!lines.is_empty()).then(|| Diagnostic::warning("Unfinished changes", detail).help(help))
+    Some(Diagnostic::warning("Unfinished changes", detail).help(help))
 }
 
 /// Locks the state of the working directory for a command that needs no configuration.
@@ -263,9 +277,11 @@ impl Session {
     ) -> Result<Session, Stop> {
         let config_graph = build(&config, &mut context.diagnostics)?;
         let identity = context.identity(&config.settings)?;
-        let (config, now) = (Arc::new(config), identity.now());
+        let config = Arc::new(config);
+        let now = identity.now();
         let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
-        let (releases, mut registry) = (Arc::new(store), registry());
+        let releases = Arc::new(store);
+        let mut registry = registry();
         registry.data_source(Arc::new(EtcdReleaseData(releases.clone())));
         let inputs = Inputs { config, variables, registry, files, now };
         let hosts = Arc::new(hosts());
@@ -341,7 +357,8 @@ impl Session {
     ) -> Result<PlanResult, Stop> {
         let context =
             ObserveContext { look: &*self.hosts, env: &*self.identity, events: &Logged(events) };
-        let (inputs, config_graph) = (&self.inputs, &self.config_graph);
+        let inputs = &self.inputs;
+        let config_graph = &self.config_graph;
         let (planning, observed) =
             prepare(inputs, config_graph, state, options, context, diagnostics).await?;
         // Fail on an untrusted host setting, or the plan would treat the host as permanently lost.
@@ -351,18 +368,23 @@ impl Session {
         diagnostics.extend_with(unknown_serials(&planning.plan, state));
         diagnostics.extend_with(dropped_serials(&planning.plan));
         self.releases.fetch_planned(&planning.plan, &observed)?;
-        for bucket in planning.plan.objects.iter().filter_map(|of| Bucket::of(of.change.after()?)) {
+        let planned = planning.plan.objects.iter().filter_map(|object| object.change.after());
+        for bucket in planned.filter_map(Bucket::of) {
             diagnostics.extend_with(bucket.check_recipients(&self.identity.public_keys()));
         }
         Ok(PlanResult { planning, observed })
     }
 
     /// Plans without showing progress, closes the connections, and reports the unreachable hosts.
-    pub async fn plan_quietly(&self, of: &State, to: &mut Diagnostics) -> Result<Planning, Stop> {
-        let made = self.plan(of, &PlanOptions::default(), &IgnoreEvents, to).await;
+    pub async fn plan_quietly(
+        &self,
+        state: &State,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<Planning, Stop> {
+        let made = self.plan(state, &PlanOptions::default(), &IgnoreEvents, diagnostics).await;
         self.hosts.close().await;
         let planning = made?.planning;
-        planning.plan.unreached.iter().for_each(|host| to.push(host.diagnostic()));
+        planning.plan.unreached.iter().for_each(|host| diagnostics.push(host.diagnostic()));
         Ok(planning)
     }
 

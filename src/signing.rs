@@ -1,4 +1,10 @@
 //! Manages the key that signs a remote state. Its file is committed with the configuration.
+//!
+//! The private half is sealed for the recipients, so there is no second secret, and `plan` needs no
+//! identity.
+//!
+//! A local state is not signed. Its writer can usually edit the configuration and the key file, and
+//! could modify the journal.
 
 use std::sync::Arc;
 use std::{fs, io};

@@ -27,6 +27,9 @@ use crate::ui::{APPLY, DESTROY, Question};
 use crate::view::progress::{Command, write_next_command};
 
 /// How many times `-auto-approve` plans again if the cluster changes before the first step.
+///
+/// A member may simply have been starting, and no review is invalidated. A saved or confirmed plan
+/// is refused instead, because a new plan could contain steps that were not approved.
 const STALE_PLAN_RETRIES: usize = 2;
 
 /// Arguments of `apply` and `destroy`.
@@ -165,8 +168,8 @@ impl Work<'_> {
         args: &ApplyArgs,
     ) -> Result<Option<PlanResult>, Stop> {
         let Work { session, command, reporter, .. } = *self;
-        let (events, diagnostics) = (reporter.events(), &mut context.diagnostics);
-        let planning = session.plan(locked.state(), options, &*events, diagnostics);
+        let events = reporter.events();
+        let planning = session.plan(locked.state(), options, &*events, &mut context.diagnostics);
         let result = runtime.block_on(reporter.during(0, planning))?;
         let plan = &result.planning.plan;
         reporter.report_plan(context, plan)?;
@@ -206,30 +209,22 @@ impl Work<'_> {
         let changed = plan.plan().changed_hosts().into_iter().cloned().collect();
         let (outcome, mut condition) = runtime.block_on(async {
             let outcome = self.apply(plan, locked, args.work.parallelism).await;
-            let remarks = &observed.remarks;
-            if !(outcome.interrupted || remarks.is_empty() && outcome.is_complete()) {
-                // The apply may have resolved earlier findings, and new ones may explain a failure.
-                let Session { inputs, hosts, .. } = self.session;
-                let now = refresh_remarks(inputs, locked.state(), observed, &**hosts).await;
-                let is_previous = |diagnostic: &Diagnostic| {
-                    now.contains(diagnostic)
-                        || outcome.is_complete() && remarks.iter().any(|(_, of)| of == diagnostic)
-                };
-                context.diagnostics.retain(|diagnostic| !is_previous(diagnostic));
-                now.into_iter().for_each(|remark| context.diagnostics.push(remark));
-            }
-            let (hosts, state, is_ok) =
-                (&self.session.hosts, locked.state(), outcome.is_complete());
-            let condition = condition::query(hosts, state, &changed, is_ok, self.interrupts).await;
+            self.refresh_findings(context, observed, locked, &outcome).await;
+            let hosts = &self.session.hosts;
+            let is_ok = outcome.is_complete();
+            let condition =
+                condition::query(hosts, locked.state(), &changed, is_ok, self.interrupts).await;
             self.close().await;
             (outcome, condition)
         });
         // Tasks that are still running after an abort stop when the process exits.
         runtime.shutdown_background();
-        let (config, dir) = (&self.session.inputs.config, context.chdir.as_deref());
+        let config = &self.session.inputs.config;
+        let dir = context.chdir.as_deref();
         let is_saved = args.file.is_some();
         // Once the old object is gone, a plain apply resumes the creation of its replacement.
-        let (mut work, objects) = (args.work.clone(), &locked.state().objects);
+        let mut work = args.work.clone();
+        let objects = &locked.state().objects;
         let is_old = |stored: &Stored| stored.status != Status::Creating;
         work.options.replace.retain(|addr| objects.get(addr).is_some_and(is_old));
         let resume_command =
@@ -245,6 +240,36 @@ impl Work<'_> {
         }
         let exit = finish(context, outcome);
         audit::finish(context, locked, Ok(exit))
+    }
+
+    /// Checks the cluster again, because the apply may have resolved earlier findings, and new ones
+    /// may explain a failure.
+    async fn refresh_findings(
+        &self,
+        context: &mut Context,
+        observed: &Observed,
+        locked: &LockedState,
+        outcome: &Outcome,
+    ) {
+        if outcome.interrupted {
+            return;
+        }
+        if outcome.is_complete() && observed.remarks.is_empty() {
+            return;
+        }
+        let Session { inputs, hosts, .. } = self.session;
+        let current = refresh_remarks(inputs, locked.state(), observed, &**hosts).await;
+        // A finding that persists is reported only once.
+        context.diagnostics.retain(|diagnostic| !current.contains(diagnostic));
+        if outcome.is_complete() {
+            let is_from_plan = |diagnostic: &Diagnostic| {
+                observed.remarks.iter().any(|(_, remark)| remark == diagnostic)
+            };
+            context.diagnostics.retain(|diagnostic| !is_from_plan(diagnostic));
+        }
+        for finding in current {
+            context.diagnostics.push(finding);
+        }
     }
 
     /// Locks the plan's hosts against other runs, and checks that the plan is still safe.
@@ -302,10 +327,12 @@ impl Work<'_> {
 
 /// Reports the errors of an apply, and returns its exit status.
 pub(super) fn finish(context: &mut Context, outcome: Outcome) -> Exit {
-    let exit = match outcome.is_complete() {
-        _ if outcome.interrupted => Exit::Interrupted,
-        true => Exit::Success,
-        false => Exit::World,
+    let exit = if outcome.interrupted {
+        Exit::Interrupted
+    } else if outcome.is_complete() {
+        Exit::Success
+    } else {
+        Exit::World
     };
     outcome.warnings.into_iter().for_each(|warning| context.diagnostics.push(warning));
     let failed = outcome.failed.into_iter().map(|(_, diagnostic)| diagnostic);

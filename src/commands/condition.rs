@@ -1,4 +1,7 @@
 //! The last lines of a command that changes a cluster: its condition, and what to do next.
+//!
+//! Only `status` and commands that change a member's host end this way. A probe for every command
+//! would slow down empty plans.
 
 use std::collections::BTreeSet;
 use std::io;

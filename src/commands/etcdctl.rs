@@ -1,4 +1,7 @@
 //! `quorate etcdctl`: runs etcdctl on a member's host, connected to the local standard streams.
+//!
+//! It is logged only on its host and not in the state's history, because it must work without the
+//! lock and the identity.
 
 use std::io::{self, PipeReader, Write as _};
 use std::process::Stdio;

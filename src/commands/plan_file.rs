@@ -207,14 +207,15 @@ impl Replay<'_> {
 
     /// Names the first input that differs from the checkout.
     fn difference_from(&self, checkout: &Inputs) -> Option<String> {
-        let [then, now] = [&self.session.inputs, checkout].map(|inputs| {
+        let [saved, current] = [&self.session.inputs, checkout].map(|inputs| {
             let sources = inputs.config.sources.iter();
             sources.map(|source| (&source.name, &source.text)).collect::<BTreeSet<_>>()
         });
-        let sources = then.symmetric_difference(&now).map(|(name, _)| *name);
+        let sources = saved.symmetric_difference(&current).map(|(name, _)| *name);
         let FileSnapshot { contents } = &self.materials.files;
         let disk = &checkout.files;
-        let files = contents.keys().filter(|at| disk.read(at).ok().as_ref() != contents.get(*at));
+        let files =
+            contents.keys().filter(|path| disk.read(path).ok().as_ref() != contents.get(*path));
         sources.chain(files).next().cloned()
     }
 
@@ -224,8 +225,8 @@ impl Replay<'_> {
         refuse_stale(path, plan, state)?;
         let diagnostics = &mut context.diagnostics;
         let SavedInputs { observed, options, .. } = materials;
-        let (inputs, written) = (&session.inputs, &session.config_graph);
-        let planning = make(inputs, written, state, observed, options, diagnostics)?;
+        let planning =
+            make(&session.inputs, &session.config_graph, state, observed, options, diagnostics)?;
         plan.verify(&planning.plan, materials).map_err(|what| {
             let detail = format!(
                 "Recomputing the plan in {} gave a different result at {what}. Nothing was \

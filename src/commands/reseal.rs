@@ -37,6 +37,9 @@ pub struct ResealArgs {
 
 /// Re-encrypts all secrets in the state. On error, none is changed. A remote state also gets a new
 /// signing key, because a removed recipient can still decrypt the previous one.
+///
+/// The new key is saved in a second file, which only this command reads, before the state is
+/// written.
 pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     let config = context.config()?;
     let backend = backend::of_dir(context)?;

@@ -90,8 +90,10 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
         let vantages = detect_members(hosts, vantages).await;
         let (found, failed) = clusters(hosts, vantages.clone()).await;
         failed.iter().for_each(|error| context.diagnostics.push(error.diagnostic().as_warning()));
-        let all: Vec<_> = found.iter().filter(|cluster| cluster.id.is_some()).collect();
-        let [cluster] = all[..] else { return Err(no_single_cluster(all.len()).into()) };
+        let responding: Vec<_> = found.iter().filter(|cluster| cluster.id.is_some()).collect();
+        let [cluster] = responding[..] else {
+            return Err(no_single_cluster(responding.len()).into());
+        };
         let picked = pick_snapshot_source(hosts, &vantages, cluster).await;
         let (source, warnings) = picked.ok_or_else(no_healthy)?;
         warnings.into_iter().for_each(|warning| context.diagnostics.push(warning.as_warning()));
@@ -113,7 +115,9 @@ fn not_ignored_by_git(path: &Path) -> Option<Diagnostic> {
     let mut git = audit::git();
     let checked = git.current_dir(path.parent()?).args(["check-ignore", "--"]).arg(&path).output();
     // Outside of a work tree, the status is 128.
-    checked.ok().filter(|checked| checked.status.code() == Some(1))?;
+    if checked.ok()?.status.code() != Some(1) {
+        return None;
+    }
     let detail = format!("{} contains all keys, including any Kubernetes Secrets.", path.display());
     let help = "Move the file out of the repository, or add it to .gitignore.";
     Some(Diagnostic::warning("Snapshot is not ignored by Git", detail).help(help))
@@ -147,7 +151,8 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
     if clusters.is_empty() {
         clusters.extend(configured_clusters(context).into_iter().flatten());
     }
-    clusters.retain(|of| SnapshotLocation::of(of).is_some() || Bucket::of(of).is_some());
+    clusters
+        .retain(|cluster| SnapshotLocation::of(cluster).is_some() || Bucket::of(cluster).is_some());
     if clusters.is_empty() {
         let detail = "No cluster in the state has scheduled snapshots.";
         let help =
@@ -175,7 +180,8 @@ fn configured_clusters(context: &Context) -> Option<Vec<Value>> {
     let inputs = checkout(&context.environment)?;
     let graph = build(&inputs.config, &mut Diagnostics::default()).ok()?;
     let objects = configured_values(&inputs, &graph).into_iter();
-    Some(objects.filter(|(addr, _)| &*addr.block.kind == "etcd_cluster").map(|of| of.1).collect())
+    let clusters = objects.filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
+    Some(clusters.map(|(_, attributes)| attributes).collect())
 }
 
 fn print_entries(context: &mut Context, entries: &[CatalogEntry]) -> std::io::Result<()> {
@@ -188,7 +194,8 @@ fn print_entries(context: &mut Context, entries: &[CatalogEntry]) -> std::io::Re
         let mark = match entry {
             CatalogEntry { is_truncated: true, .. } => "  damaged: truncated",
             CatalogEntry { is_unconfirmed: true, .. } => "  unconfirmed",
-            _ => entry.misdating().map_or("", |_| "  suspicious: stored at another time"),
+            _ if entry.misdating().is_some() => "  suspicious: stored at another time",
+            _ => "",
         };
         let source = format!("{}{mark}", clean(&entry.source.to_string()));
         let age = age(now().saturating_sub(entry.saved));
@@ -196,18 +203,23 @@ fn print_entries(context: &mut Context, entries: &[CatalogEntry]) -> std::io::Re
     })
 }
 
-fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Result<Exit, Stop> {
+fn verify(
+    context: &mut Context,
+    requested: &SnapshotSource,
+    host: Option<&str>,
+) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "snapshot verify", Duration::ZERO)?;
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
     let begun = now();
     let result = with_hosts(locked.lease(), async |hosts, interrupts| {
-        let (state, clusters) = (locked.state(), recorded_clusters(locked.state()));
+        let state = locked.state();
+        let clusters = recorded_clusters(state);
         let cluster_id = clusters.first().and_then(|cluster| cluster.attr("cluster_id")?.as_str());
         let cluster_record = cluster_id.and_then(|id| state.cluster(&id.into()));
         let mut catalog =
             Catalog { context, hosts, members: members(state), clusters, reconfigured: None };
-        let source = catalog.resolve(of, cluster_record, &identity, true).await?;
+        let source = catalog.resolve(requested, cluster_record, &identity, true).await?;
         let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
         check_keys_decrypt(state, &*identity)?;
@@ -223,9 +235,10 @@ fn verify(context: &mut Context, of: &SnapshotSource, host: Option<&str>) -> Res
         load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await
     });
     downloads::remove_all();
+    // An interrupted or unconfirmed test shows neither that the backups work nor that they fail.
     let is_undecided =
         matches!(result, Err(Stop::Interrupted) | Ok(Restored { unconfirmed: Some(_), .. }));
-    if *of == SnapshotSource::Latest && !is_undecided {
+    if *requested == SnapshotSource::Latest && !is_undecided {
         let proof = result.is_ok().then(|| RestoreProof { time: now(), seconds: now() - begun });
         record(&mut locked, &registry(), proof)?;
     }
@@ -272,9 +285,12 @@ async fn verification(
     host: Option<&str>,
     snapshot: &Snapshot,
 ) -> Result<Verification, Stop> {
-    let (members, mut first_error) = (members(locked.state()), None);
-    let trials = members.iter().filter_map(|of| Verification::on_host_of(of).ok());
-    for trial in trials.filter(|of| host.is_none_or(|host| *of.host.name == *host)) {
+    let mut first_error = None;
+    for member in &members(locked.state()) {
+        let Ok(trial) = Verification::on_host_of(member) else { continue };
+        if host.is_some_and(|wanted| *trial.host.name != *wanted) {
+            continue;
+        }
         let Err(error) = trial.check_space(hosts, snapshot).await else { return Ok(trial) };
         first_error.get_or_insert(error);
     }
@@ -291,7 +307,8 @@ async fn load(
     snapshot: &Snapshot,
     hash: Option<DataHash>,
 ) -> Result<Restored, Stop> {
-    let (host, started) = (&trial.host, Instant::now());
+    let host = &trial.host;
+    let started = Instant::now();
     context.ui.line(format_args!("Starting a temporary etcd from the snapshot on {host}:"))?;
     let mut runner = begin(hosts, interrupts, locked, std::slice::from_ref(host)).await?;
     let counted = match runner.in_order(&trial.start(snapshot), Finish, printer(context)).await {

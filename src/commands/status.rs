@@ -65,8 +65,8 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         context.ui.page().prose(SIMULATED)?;
         return Ok(Exit::Success);
     }
-    let (now, rotations) = (now(), super::condition::rotations(&state));
-    let (period, hashkv) = (args.between, args.hashkv);
+    let now = now();
+    let rotations = super::condition::rotations(&state);
     let recorded = recorded_clusters(&state);
     let backup_tests = state.backup_tests();
     let control_planes = state.values_of(quorate_providers::kubeadm::CLUSTER, &registry());
@@ -79,48 +79,52 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         control_planes,
         former_members,
         backup_tests,
-        period,
-        hashkv,
+        period: args.between,
+        hashkv: args.hashkv,
         now,
     };
-    let Report { clusters: found, failed, findings, recommendations } =
+    let Report { clusters, failed, findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
-    failed.iter().for_each(|error| {
+    for error in &failed {
         context.diagnostics.error(error.diagnostic());
-    });
-    let all = findings.iter().chain(&recommendations);
-    all.for_each(|finding| context.diagnostics.push(finding.diagnostic.clone()));
-    match args.json {
-        true => context
-            .ui
-            .line(format_args!("{:#}", document(&found, [&findings, &recommendations], now)))?,
-        false => {
-            for cluster in &found {
-                write_cluster(&mut context.ui.page(), cluster, now)?;
-                if args.between.is_none() {
-                    write_not_evaluated(&mut context.ui.page(), &recently_started(cluster, now))?;
-                }
-            }
-            let lines = Vec::from_iter(found.iter().map(condition).chain(rotations));
-            super::condition::write(&mut context.ui.last_page(), &lines)?;
-        }
     }
+    for finding in findings.iter().chain(&recommendations) {
+        context.diagnostics.push(finding.diagnostic.clone());
+    }
+    if args.json {
+        let document = document(&clusters, &findings, &recommendations, now);
+        context.ui.line(format_args!("{document:#}"))?;
+    } else {
+        for cluster in &clusters {
+            write_cluster(&mut context.ui.page(), cluster, now)?;
+            if args.between.is_none() {
+                write_not_evaluated(&mut context.ui.page(), &recently_started(cluster, now))?;
+            }
+        }
+        let lines: Vec<_> = clusters.iter().map(condition).chain(rotations).collect();
+        super::condition::write(&mut context.ui.last_page(), &lines)?;
+    }
+
     let is_healthy = |cluster: &ClusterStatus| {
         cluster.members.iter().all(|member| member.is_healthy) && !cluster.has_expired(now)
     };
-    let all_healthy = failed.is_empty() && found.iter().all(is_healthy);
-    Ok(match args.detailed_exitcode && !findings.is_empty() {
-        _ if !all_healthy => Exit::World,
-        true => Exit::Changes,
-        false => Exit::Success,
-    })
+    let all_healthy = failed.is_empty() && clusters.iter().all(is_healthy);
+    if !all_healthy {
+        return Ok(Exit::World);
+    }
+    // Recommendations do not count, because a health check that always fails gets ignored.
+    if args.detailed_exitcode && !findings.is_empty() {
+        return Ok(Exit::Changes);
+    }
+    Ok(Exit::Success)
 }
 
 /// Returns the etcd members in the state.
 pub fn members(state: &State) -> Vec<Value> {
     let registry = registry();
     let objects = state.cluster_objects(&registry).into_iter();
-    objects.filter(|of| registry.membership(&of.addr).is_some()).map(|of| of.attrs).collect()
+    let members = objects.filter(|object| registry.membership(&object.addr).is_some());
+    members.map(|member| member.attrs).collect()
 }
 
 /// Returns the `etcd_cluster` objects in the state.
@@ -130,14 +134,14 @@ pub fn recorded_clusters(state: &State) -> Vec<Value> {
 
 /// Returns the hosts of all members in the state.
 pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
-    let all = MemberHost::all(state, &registry());
-    if all.is_empty() {
+    let hosts = MemberHost::all(state, &registry());
+    if hosts.is_empty() {
         let diagnostic =
             Diagnostic::error("No members found", "The state contains no etcd members.");
         let help = "Specify a host that runs a member: quorate status root@10.0.0.6";
         return Err(diagnostic.help(help).into());
     }
-    Ok(all)
+    Ok(hosts)
 }
 
 /// Builds a host from an SSH destination, `[USER@]ADDRESS`.
@@ -159,16 +163,25 @@ pub fn ssh_host(name: &str) -> Host {
     connection.host()
 }
 
-fn document(clusters: &[ClusterStatus], lists: [&[Finding]; 2], now: i64) -> Json {
+fn document(
+    clusters: &[ClusterStatus],
+    findings: &[Finding],
+    recommendations: &[Finding],
+    now: i64,
+) -> Json {
     let clusters: Vec<Json> = clusters.iter().map(|cluster| cluster_json(cluster, now)).collect();
-    let entry = |Finding { name, member, diagnostic, .. }: &Finding| json!({ "name": name, "member": member, "detail": diagnostic.detail, "help": diagnostic.help });
-    let [findings, recommendations] = lists.map(|list| Json::from_iter(list.iter().map(entry)));
+    let findings: Vec<Json> = findings.iter().map(finding_json).collect();
+    let recommendations: Vec<Json> = recommendations.iter().map(finding_json).collect();
     json!({
         "format_version": "1.0",
         "clusters": clusters,
         "findings": findings,
         "recommendations": recommendations,
     })
+}
+
+fn finding_json(Finding { name, member, diagnostic, .. }: &Finding) -> Json {
+    json!({ "name": name, "member": member, "detail": diagnostic.detail, "help": diagnostic.help })
 }
 
 fn cluster_json(cluster: &ClusterStatus, now: i64) -> Json {
@@ -197,7 +210,7 @@ fn cluster_json(cluster: &ClusterStatus, now: i64) -> Json {
         "seen_from": cluster.seen_from,
         "may_fail": cluster.fault_tolerance(),
         "last_snapshot": cluster.last_snapshot().map(rfc3339),
-        "last_proven_restore": cluster.proven_restore.map(|(at, _)| rfc3339(at)),
+        "last_proven_restore": cluster.proven_restore.map(|(time, _)| rfc3339(time)),
         "last_upload": cluster.last_upload().map(rfc3339),
         "members": members.collect::<Vec<_>>(),
     })

@@ -52,11 +52,12 @@ fn etcd_modules_differ_only_in_the_listed_inputs_and_outputs() {
         let entry = modules.iter().find(|entry| entry.name == name).unwrap();
         let (topic, everyday) = &entry.arguments[0];
         assert!(*topic == "Everyday inputs" && everyday.len() <= 12, "{name}");
-        [arguments(entry).collect(), Vec::from_iter(&entry.results)]
+        [arguments(entry).collect(), entry.results.iter().collect::<Vec<_>>()]
     });
-    let only_in = |own: &[&Field], other: &[&Field]| {
-        let is_own = |field: &&&Field| other.iter().all(|of| of.to_string() != field.to_string());
-        own.iter().filter(is_own).map(|field| &*field.name).collect::<Vec<_>>().join(" ")
+    let only_in = |fields: &[&Field], other: &[&Field]| {
+        let is_unique =
+            |field: &&&Field| other.iter().all(|shared| shared.to_string() != field.to_string());
+        fields.iter().filter(is_unique).map(|field| &*field.name).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(
         only_in(&systemd[0], &pod[0]),
@@ -97,9 +98,11 @@ fn examples_form_a_valid_configuration() {
 
 /// Asserts that `quorate validate` reports nothing for a configuration without variables.
 pub(crate) fn assert_valid(files: MemoryFiles) {
-    let (mut sources, mut diagnostics) = (Sources::default(), Diagnostics::default());
+    let mut sources = Sources::default();
+    let mut diagnostics = Diagnostics::default();
     let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics).unwrap();
-    let (variables, files) = (Default::default(), Arc::new(files));
+    let variables = Default::default();
+    let files = Arc::new(files);
     let inputs =
         Inputs { config: Arc::new(config), variables, registry: registry(), files, now: 0 };
     assert!(

@@ -57,35 +57,67 @@ pub fn changes(
     probed: Option<&ClusterCondition>,
     is_complete: bool,
 ) -> Vec<Change> {
-    let mut all = membership(members, probed, is_complete);
-    all.extend(stop_managing(members));
-    let own = members
-        .iter()
-        .flat_map(|of| of_member(of, objects).into_iter().map(|it| (it, host_of(of))));
+    let mut changes = membership(members, probed, is_complete);
+    changes.extend(stop_managing(members));
+
+    let member_hosts: BTreeSet<&str> =
+        members.iter().filter_map(|member| host_of(member)).collect();
+    for ((kind, text), hosts) in grouped(changes_by_host(objects, members)) {
+        let hosts: BTreeSet<&str> = hosts.into_iter().flatten().collect();
+        if hosts.is_empty() || hosts == member_hosts {
+            changes.push((kind, text));
+        } else {
+            changes.push((kind, format!("{text} (on {})", some_of(hosts))));
+        }
+    }
+
+    // Without this line, a plan that changes only undescribed objects would look empty.
+    let changed: Vec<&PlannedObject> =
+        objects.iter().copied().filter(|object| !object.is_unchanged()).collect();
+    if changes.is_empty() && !changed.is_empty() {
+        let resources = count(changed.len(), "resource");
+        changes.push((Other, format!("{resources}: {}", folded::actions(&changed))));
+    }
+    changes.sort();
+    changes.into_iter().map(|(kind, description)| Change { kind, description }).collect()
+}
+
+/// Describes the changes that do not affect the membership, each with the name of its host.
+fn changes_by_host<'a>(
+    objects: &[&'a PlannedObject],
+    members: &[&'a PlannedObject],
+) -> Vec<(Described, Option<&'a str>)> {
+    let mut changes = Vec::new();
     // Everything on the host of a member that comes or goes is part of that change.
-    let moving = members.iter().filter(|of| joins(of) || of.change.action() == Action::Delete);
-    let moving = BTreeSet::from_iter(moving.map(|member| host_of(member)));
-    let changed = objects.iter().copied().filter(|object| !object.is_unchanged());
-    let others = changed.clone().filter(|object| !moving.contains(&host_of(object)));
-    let others = others.flat_map(|object| {
+    let mut joining_or_leaving_hosts = BTreeSet::new();
+    for &member in members {
+        for change in of_member(member, objects) {
+            changes.push((change, host_of(member)));
+        }
+        if joins(member) || is_removed(member) {
+            joining_or_leaving_hosts.insert(host_of(member));
+        }
+    }
+    for &object in objects {
+        let host = host_of(object);
+        if object.is_unchanged() || joining_or_leaving_hosts.contains(&host) {
+            continue;
+        }
+        if let Some(change) = of_object(object) {
+            changes.push((change, host));
+        }
         // The same step may revert drift and apply a change of the configuration.
-        let reverts = object.drift.is_some()
-            && !object.change.steps().is_empty()
-            && &*object.addr.block.kind != "etcd_cluster";
-        let drift = reverts.then(|| (Drift, "Revert changes made outside of Quorate".to_owned()));
-        of_object(object).into_iter().chain(drift).map(|change| (change, host_of(object)))
-    });
-    let everywhere = BTreeSet::from_iter(members.iter().filter_map(|member| host_of(member)));
-    for ((kind, text), hosts) in grouped(own.chain(others)) {
-        let hosts = BTreeSet::from_iter(hosts.into_iter().flatten());
-        let is_partial = !hosts.is_empty() && hosts != everywhere;
-        all.push((kind, if is_partial { format!("{text} (on {})", some_of(hosts)) } else { text }));
+        if reverts_drift(object) {
+            changes.push(((Drift, "Revert changes made outside of Quorate".to_owned()), host));
+        }
     }
-    if let (true, rest @ [_, ..]) = (all.is_empty(), &Vec::from_iter(changed)[..]) {
-        all.push((Other, format!("{}: {}", count(rest.len(), "resource"), folded::actions(rest))));
-    }
-    all.sort();
-    all.into_iter().map(|(kind, description)| Change { kind, description }).collect()
+    changes
+}
+
+fn reverts_drift(object: &PlannedObject) -> bool {
+    object.drift.is_some()
+        && !object.change.steps().is_empty()
+        && &*object.addr.block.kind != "etcd_cluster"
 }
 
 /// Returns a string attribute, unless it is sensitive.
@@ -98,53 +130,81 @@ fn release(member: &PlannedObject, value: &Value) -> Option<EtcdRelease> {
     KnownMember::of(&member.addr, value)?.release
 }
 
+/// Returns true for an initial member of a new cluster, and for a member that joins a running one.
 fn joins(member: &PlannedObject) -> bool {
-    member.change.action() == Action::Create && member.change.member_changes().is_empty()
-        || member.change.member_changes().iter().any(|of| of.kind == MemberChangeKind::Join)
+    let is_initial =
+        member.change.action() == Action::Create && member.change.member_changes().is_empty();
+    is_initial || has_member_change(member, MemberChangeKind::Join)
+}
+
+fn is_removed(member: &PlannedObject) -> bool {
+    member.change.action() == Action::Delete
+}
+
+fn has_member_change(member: &PlannedObject, kind: MemberChangeKind) -> bool {
+    member.change.member_changes().iter().any(|change| change.kind == kind)
 }
 
 /// `infra0 (10.0.0.6), infra1 (10.0.0.7)`
 fn named(members: &[&PlannedObject]) -> String {
-    some_of(members.iter().map(|member| {
-        let value = member.change.after().or(member.change.before());
-        let known = value.and_then(|of| text(of, "name").zip(text(of, "address")));
-        known.map_or_else(|| member.addr.to_string(), |(name, at)| format!("{name} ({at})"))
-    }))
+    some_of(members.iter().map(|member| name_and_address(member)))
 }
 
+/// `infra0 (10.0.0.6)`, or the object's address if either value is unknown or sensitive.
+fn name_and_address(member: &PlannedObject) -> String {
+    if let Some(attributes) = member.change.after().or(member.change.before())
+        && let Some(name) = text(attributes, "name")
+        && let Some(address) = text(attributes, "address")
+    {
+        return format!("{name} ({address})");
+    }
+    member.addr.to_string()
+}
+
+/// Describes the members that are added, removed or rebuilt.
 fn membership(
     members: &[&PlannedObject],
     probed: Option<&ClusterCondition>,
     is_complete: bool,
 ) -> Vec<Described> {
-    let all = members.iter().copied();
-    let removed = Vec::from_iter(all.clone().filter(|of| of.change.action() == Action::Delete));
-    let (rebuilt, added): (Vec<_>, Vec<_>) = all.filter(|of| joins(of)).partition(|member| {
-        member.change.member_changes().iter().any(|of| of.kind == MemberChangeKind::Leave)
-    });
-    let is_new = probed.is_none_or(|of| *of == ClusterCondition::NotBootstrapped);
-    let others_stay = !is_complete
-        && matches!(probed, Some(ClusterCondition::Running(now))
-        if now.members.iter().filter(|of| !of.is_abandoned).count() > members.len());
-    let (old, new) = (named(&removed), named(&added));
-    let change = match (removed.len(), &added[..]) {
-        (0, []) => None,
-        (0, [first, ..]) if is_new && added.len() == members.len() => {
+    let removed: Vec<&PlannedObject> =
+        members.iter().copied().filter(|member| is_removed(member)).collect();
+    let joining = members.iter().copied().filter(|member| joins(member));
+    let (rebuilt, added): (Vec<_>, Vec<_>) =
+        joining.partition(|member| has_member_change(member, MemberChangeKind::Leave));
+
+    let is_new_cluster = matches!(probed, None | Some(ClusterCondition::NotBootstrapped));
+    // A partial plan may remove all members that it has, and still leave a cluster.
+    let others_stay = match probed {
+        Some(ClusterCondition::Running(cluster)) if !is_complete => {
+            let listed = cluster.members.iter().filter(|member| !member.is_abandoned);
+            listed.count() > members.len()
+        }
+        _ => false,
+    };
+    let old = named(&removed);
+    let new = named(&added);
+
+    let mut changes = Vec::new();
+    match (&removed[..], &added[..]) {
+        ([], []) => {}
+        ([], [first, ..]) if is_new_cluster && added.len() == members.len() => {
             let version = first.change.after().and_then(|after| release(first, after));
             let version = version.map(|version| format!(" {version}")).unwrap_or_default();
-            Some((Create, format!("Create an etcd{version} cluster of {new}")))
+            changes.push((Create, format!("Create an etcd{version} cluster of {new}")));
         }
-        (0, _) => Some((AddMember, format!("Add {new}"))),
-        (all, []) if all == members.len() && !others_stay => {
-            Some((Destroy, format!("Destroy the cluster of {old}")))
+        ([], _) => changes.push((AddMember, format!("Add {new}"))),
+        (_, []) if removed.len() == members.len() && !others_stay => {
+            changes.push((Destroy, format!("Destroy the cluster of {old}")));
         }
-        (_, []) => Some((RemoveMember, format!("Remove {old}"))),
-        _ => Some((ReplaceMember, format!("Replace {old} with {new}"))),
-    };
-    let rebuilt = rebuilt.chunks(1).map(|member| {
-        (ReplaceMember, format!("Replace {}: it rejoins and copies the data", named(member)))
-    });
-    change.into_iter().chain(rebuilt).collect()
+        (_, []) => changes.push((RemoveMember, format!("Remove {old}"))),
+        _ => changes.push((ReplaceMember, format!("Replace {old} with {new}"))),
+    }
+    for member in rebuilt {
+        let name = name_and_address(member);
+        changes.push((ReplaceMember, format!("Replace {name}: it rejoins and copies the data")));
+    }
+    changes
 }
 
 /// Describes the effect of a `removed` block on the cluster.
@@ -160,31 +220,49 @@ fn stop_managing(members: &[&PlannedObject]) -> Option<Described> {
 
 /// Describes the changes to a member that stays.
 fn of_member(member: &PlannedObject, objects: &[&PlannedObject]) -> Vec<Described> {
-    let Some((old, new)) = member.change.before().zip(member.change.after()) else { return vec![] };
-    let mut all =
-        Vec::from_iter(ca_rotation::steps(old, new, objects).into_iter().map(|of| (RotateCa, of)));
-    all.extend(match (release(member, old), release(member, new)) {
-        (Some(a), Some(b)) if a < b => Some((Upgrade, format!("Upgrade etcd from {a} to {b}"))),
-        (Some(a), Some(b)) if a > b => Some((Downgrade, format!("Downgrade etcd from {a} to {b}"))),
-        _ => None,
-    });
-    let has_new_version = all.iter().any(|(kind, _)| *kind != RotateCa);
+    let Some(old) = member.change.before() else { return Vec::new() };
+    let Some(new) = member.change.after() else { return Vec::new() };
+    let mut changes = Vec::new();
+    for step in ca_rotation::steps(old, new, objects) {
+        changes.push((RotateCa, step));
+    }
+    let version_change = version_change(member, old, new);
+    let has_new_version = version_change.is_some();
+    changes.extend(version_change);
+
+    // Leave out the settings that a change of the version or a CA rotation describes.
     let mut settings = folded::changed_settings(member);
     settings.retain(|name| match &**name {
         "binary" | "binary_sha256" | "image" | "version" => !has_new_version,
-        name => !["trusted_cas", "peer_ca_certificate_pem"].contains(&name),
+        "trusted_cas" | "peer_ca_certificate_pem" => false,
+        _ => true,
     });
+    let has_turn_without_join = !joins(member) && !member.change.member_changes().is_empty();
     if !settings.is_empty() {
-        all.push((Reconfigure, format!("Change {}", some_of(settings))));
-    } else if all.is_empty() && !joins(member) && !member.change.member_changes().is_empty() {
-        all.push((Reconfigure, "Start etcd with its configured settings".to_owned()));
+        changes.push((Reconfigure, format!("Change {}", some_of(settings))));
+    } else if changes.is_empty() && has_turn_without_join {
+        changes.push((Reconfigure, "Start etcd with its configured settings".to_owned()));
     }
-    all
+    changes
+}
+
+/// Describes an upgrade or a downgrade, if both releases are known.
+fn version_change(member: &PlannedObject, old: &Value, new: &Value) -> Option<Described> {
+    let from = release(member, old)?;
+    let to = release(member, new)?;
+    if from < to {
+        Some((Upgrade, format!("Upgrade etcd from {from} to {to}")))
+    } else if from > to {
+        Some((Downgrade, format!("Downgrade etcd from {from} to {to}")))
+    } else {
+        None
+    }
 }
 
 /// Describes the change to any other object that matters to an operator.
 fn of_object(object: &PlannedObject) -> Option<Described> {
-    let (before, after) = (object.change.before(), object.change.after());
+    let before = object.change.before();
+    let after = object.change.after();
     let (kind, text) = match (&*object.addr.block.kind, BuiltinBlock::of(&object.addr)) {
         ("etcd_cluster", _) => return uploads(before, after?),
         _ if object.change.steps().is_empty() => return None,
@@ -198,17 +276,25 @@ fn of_object(object: &PlannedObject) -> Option<Described> {
         (_, Some(BuiltinBlock::SnapshotTimer)) if after.is_none() => {
             (Snapshots, "Stop taking scheduled snapshots")
         }
-        _ => after.map(|_| (Snapshots, "Update the snapshot job"))?,
+        _ if after.is_none() => return None,
+        _ => (Snapshots, "Update the snapshot job"),
     };
     Some((kind, text.to_owned()))
 }
 
+/// Describes a change of the bucket to which an `etcd_cluster` uploads its snapshots.
 fn uploads(before: Option<&Value>, after: &Value) -> Option<Described> {
-    let [old, new] =
-        [before, Some(after)].map(|of| of?.attr("snapshots_s3").filter(|s3| !s3.is_null()));
-    let text = new.map_or("Stop uploading snapshots".to_owned(), |s3| {
-        let [bucket, prefix] = ["bucket", "prefix"].map(|name| text(s3, name).unwrap_or("…"));
-        format!("Upload encrypted snapshots to s3://{bucket}/{prefix}")
-    });
-    (old != new).then_some((Snapshots, text))
+    let old = before.and_then(upload_settings);
+    let new = upload_settings(after);
+    if old == new {
+        return None;
+    }
+    let Some(s3) = new else { return Some((Snapshots, "Stop uploading snapshots".to_owned())) };
+    let bucket = text(s3, "bucket").unwrap_or("…");
+    let prefix = text(s3, "prefix").unwrap_or("…");
+    Some((Snapshots, format!("Upload encrypted snapshots to s3://{bucket}/{prefix}")))
+}
+
+fn upload_settings(cluster: &Value) -> Option<&Value> {
+    cluster.attr("snapshots_s3").filter(|s3| !s3.is_null())
 }

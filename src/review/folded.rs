@@ -1,5 +1,9 @@
 //! Shows the effect of built-in modules instead of their internals: one line for each resource
 //! block on all hosts, and below it the values that change.
+//!
+//! A module names the inputs of its generated files in `local.review`, and other values are shown
+//! by default. Only the blocks of built-in modules are folded. Folding similar handwritten
+//! resources by their text was rejected, and so was an HTML diagram of all jobs.
 
 use std::collections::BTreeSet;
 

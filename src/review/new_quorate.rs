@@ -38,16 +38,16 @@ pub fn change(plan: &Plan, members: &[&PlannedObject]) -> Option<Change> {
 
 /// Returns true if a member's generated files change although its inputs and its host do not.
 fn has_only_new_files(member: &PlannedObject) -> bool {
-    let (Some(before), Some(after)) = (member.change.before(), member.change.after()) else {
-        return false;
-    };
+    let Some(before) = member.change.before() else { return false };
+    let Some(after) = member.change.after() else { return false };
     if member.drift.is_some() {
         return false;
     }
     let mut has_new_files = false;
     for name in names([Some(before), Some(after)]) {
         let Some(attr) = attr(&member.addr.block.kind, name) else { continue };
-        let (Some(old), Some(new)) = (before.attr(name), after.attr(name)) else { continue };
+        let Some(old) = before.attr(name) else { continue };
+        let Some(new) = after.attr(name) else { continue };
         if old == new || (attr.same)(old, new) {
             continue;
         }

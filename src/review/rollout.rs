@@ -21,31 +21,46 @@ pub struct Turn {
 
 /// Returns the changes in order.
 pub fn turns(rollout: &Rollout) -> Vec<Turn> {
-    let befores = [&rollout.before].into_iter().chain(rollout.stages.iter().map(|of| &of.after));
-    let turns = rollout.stages.iter().zip(befores).map(|(stage, before)| {
+    let mut turns = Vec::new();
+    let mut before = &rollout.before;
+    for stage in &rollout.stages {
         let Stage { change, after, .. } = stage;
-        let stops = change.kind == MemberChangeKind::Restart
-            && before.find(&change.member).is_some_and(|of| of.is_voter && of.has_leader);
-        let during = before.failure_tolerance().saturating_sub(stops.into());
-        Turn {
+        let is_voter_up =
+            before.find(&change.member).is_some_and(|member| member.is_voter && member.has_leader);
+        let mut tolerance_during = before.failure_tolerance();
+        if change.kind == MemberChangeKind::Restart && is_voter_up {
+            tolerance_during = tolerance_during.saturating_sub(1);
+        }
+        turns.push(Turn {
             member: change.member.to_string(),
             description: describe_change(rollout, stage),
             voters: after.voters(),
-            tolerance_during: during.min(after.failure_tolerance()),
+            tolerance_during: tolerance_during.min(after.failure_tolerance()),
             tolerance_after: after.failure_tolerance(),
-        }
-    });
-    turns.collect()
+        });
+        before = after;
+    }
+    turns
 }
 
 /// Describes the steps around the changes, and those that are left out.
 pub fn safeguards(Safeguards { before, after, notes }: &Safeguards) -> Vec<String> {
-    let line = |when: &str, steps: &[Step]| {
-        let ops = grouped(steps.iter().map(|step| (step.op.to_string(), ())));
-        let ops = Vec::from_iter(ops.into_iter().map(|(op, _)| op)).join("; ");
-        steps.first().map(|_| format!("{when}: {ops}"))
-    };
-    line("First", before).into_iter().chain(line("Last", after)).chain(notes.clone()).collect()
+    let mut lines = Vec::new();
+    if !before.is_empty() {
+        lines.push(format!("First: {}", distinct_operations(before)));
+    }
+    if !after.is_empty() {
+        lines.push(format!("Last: {}", distinct_operations(after)));
+    }
+    lines.extend(notes.clone());
+    lines
+}
+
+/// Lists the operations of these steps in order, each only once.
+fn distinct_operations(steps: &[Step]) -> String {
+    let groups = grouped(steps.iter().map(|step| (step.op.to_string(), ())));
+    let operations: Vec<String> = groups.into_iter().map(|(operation, _)| operation).collect();
+    operations.join("; ")
 }
 
 /// Describes one change: `infra0, the leader, restarts`.
@@ -105,19 +120,27 @@ pub fn no_downtime(turns: &[Turn]) -> &'static str {
 /// Returns a warning if a restart makes the cluster unavailable, which is unavoidable with one or
 /// two voting members.
 pub fn downtime(rollout: &Rollout) -> Option<String> {
-    let restarts =
-        rollout.stages.iter().filter(|stage| stage.change.kind == MemberChangeKind::Restart);
-    let paused = restarts.filter(|stage| stage.after.loses_quorum_without(&stage.change.member));
-    let members = paused.filter_map(|stage| rollout.before.find(&stage.change.member));
-    let names: Vec<&str> =
-        members.filter(|member| member.has_leader).map(|member| &*member.name).collect();
+    let mut names: Vec<&str> = Vec::new();
+    for Stage { change, after, .. } in &rollout.stages {
+        if change.kind != MemberChangeKind::Restart {
+            continue;
+        }
+        if !after.loses_quorum_without(&change.member) {
+            continue;
+        }
+        // Starting a member that is down takes no vote away.
+        if let Some(member) = rollout.before.find(&change.member)
+            && member.has_leader
+        {
+            names.push(&member.name);
+        }
+    }
+    if names.is_empty() {
+        return None;
+    }
     let voters = count(rollout.before.voters(), "voting member");
-    (!names.is_empty()).then(|| {
-        format!(
-            "The cluster has {voters}, so it is unavailable while {} restarts",
-            names.join(" or ")
-        )
-    })
+    let names = names.join(" or ");
+    Some(format!("The cluster has {voters}, so it is unavailable while {names} restarts"))
 }
 
 /// Returns a table of the changes, each with the fault tolerance after and during it.

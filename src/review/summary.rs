@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::checks::EarlierData;
 use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
-use quorate_engine::quorum::ClusterCondition;
+use quorate_engine::quorum::{ClusterCondition, Rollout};
+use quorate_engine::value::Value;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind, changes};
@@ -43,16 +44,20 @@ struct ClusterSummary {
 impl Summary {
     /// Summarizes a plan with the titles of its warnings.
     pub fn of<'a>(plan: &Plan, warnings: impl IntoIterator<Item = &'a str>) -> Summary {
-        let members = plan.objects.iter().map(|object| &object.addr).filter(|of| is_member(of));
+        let members = plan.objects.iter().map(|object| &object.addr).filter(|addr| is_member(addr));
         // A former member on a lost host is no cluster that the plan could destroy.
         let members = members.filter(|addr| !addr.is_on_lost_host());
-        let modules =
-            BTreeSet::from_iter(members.chain(plan.conditions.keys()).map(|of| &of.module));
+        let modules: BTreeSet<&ModuleInstance> =
+            members.chain(plan.conditions.keys()).map(|addr| &addr.module).collect();
+        let warnings: BTreeSet<&str> = warnings.into_iter().collect();
         Summary {
-            clusters: modules.iter().filter_map(|of| ClusterSummary::of(plan, of)).collect(),
+            clusters: modules
+                .iter()
+                .filter_map(|module| ClusterSummary::of(plan, module))
+                .collect(),
             other_changes: other_changes(plan, &modules),
             safeguards: rollout::safeguards(&plan.safeguards),
-            warnings: BTreeSet::from_iter(warnings).into_iter().map(str::to_owned).collect(),
+            warnings: warnings.into_iter().map(str::to_owned).collect(),
             set_aside: data_loss::set_aside(plan),
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
@@ -62,9 +67,10 @@ impl Summary {
     /// Returns the fields to show, the most important last. There are none if the plan affects no
     /// cluster and deletes no data.
     pub fn fields(&self) -> Vec<Field> {
-        let mut fields = Vec::from_iter(self.clusters.iter().flat_map(ClusterSummary::fields));
+        let mut fields: Vec<Field> =
+            self.clusters.iter().flat_map(ClusterSummary::fields).collect();
         let deleted = self.deleted.iter().map(|what| format!("Permanently deleted: {what}"));
-        let mut losses = Vec::from_iter(deleted);
+        let mut losses: Vec<String> = deleted.collect();
         for keys in &self.forgotten_keys {
             losses.push(format!(
                 "The state loses {}. Unless you have a copy, run this before you apply:",
@@ -85,10 +91,9 @@ impl Summary {
             }
             fields.push(("Other", self.other_changes.clone()));
             fields.push(("Safeguards", self.safeguards.clone()));
-            fields.push((
-                "Warnings",
-                Vec::from_iter(self.warnings.first().map(|_| self.warnings.join("; "))),
-            ));
+            if !self.warnings.is_empty() {
+                fields.push(("Warnings", vec![self.warnings.join("; ")]));
+            }
         }
         fields.extend([
             ("Set aside", self.set_aside.clone()),
@@ -103,78 +108,110 @@ impl Summary {
 impl ClusterSummary {
     /// Summarizes the cluster of a module, unless there is nothing to say about it.
     fn of(plan: &Plan, module: &ModuleInstance) -> Option<ClusterSummary> {
-        let objects = Vec::from_iter(plan.objects.iter().filter(|of| is_in(of, module)));
-        let members = Vec::from_iter(objects.iter().copied().filter(|of| is_member(&of.addr)));
-        let probed = plan.conditions.iter().find(|(addr, _)| addr.module == *module).map(|of| of.1);
-        let rollouts = plan.rollouts.iter().filter(|rollout| {
-            let mut owners =
-                rollout.stages.iter().filter_map(|of| plan.objects.get(of.owner.object));
-            owners.any(|owner| owner.addr.module == *module)
-        });
+        let objects: Vec<&PlannedObject> =
+            plan.objects.iter().filter(|object| is_in(object, module)).collect();
+        let members: Vec<&PlannedObject> =
+            objects.iter().copied().filter(|object| is_member(&object.addr)).collect();
+        let probed = plan.conditions.iter().find(|(addr, _)| addr.module == *module);
+        let probed = probed.map(|(_, condition)| condition);
+        let rollouts: Vec<&Rollout> =
+            plan.rollouts.iter().filter(|rollout| changes_module(plan, rollout, module)).collect();
+
         let is_complete = plan.options.extent == Extent::All && plan.unreached.is_empty();
         let mut changes = changes(&objects, &members, probed, is_complete);
         changes.extend(new_quorate::change(plan, &members));
-        let has = |kind| changes.iter().any(|change| change.kind == kind);
-        let resting = members.iter().find_map(|of| of.change.after().and(of.change.before()));
-        let resting = resting.filter(|_| !has(ChangeKind::RotateCa));
-        let current = Vec::from_iter(objects.iter().filter_map(|of| of.change.before()));
+        let has_change = |kind| changes.iter().any(|change| change.kind == kind);
+        let rotates_ca = has_change(ChangeKind::RotateCa);
+        // A plan that continues a rotation lists the step among its changes instead.
         let in_progress =
-            resting.map(|of| ca_rotation::in_progress(of, &current)).unwrap_or_default();
+            if rotates_ca { Vec::new() } else { unfinished_rotations(&members, &objects) };
+        if probed.is_none() && changes.is_empty() && in_progress.is_empty() {
+            return None;
+        }
+
         let (condition, is_down) = condition(&members, probed);
         let is_running = matches!(probed, Some(ClusterCondition::Running(_)));
-        let is_unordered = |of: &&PlannedObject| {
-            of.change.member_changes().is_empty() && !of.change.steps().is_empty()
+        let changes_outside_rollout = |member: &&PlannedObject| {
+            member.change.member_changes().is_empty() && !member.change.steps().is_empty()
         };
-        let downtime = match is_down {
-            _ if has(ChangeKind::Destroy) => Some("Permanent: all members stop".to_owned()),
-            true => Some("The cluster may be unavailable until its members recover".to_owned()),
-            false
-                if has(ChangeKind::RotateCa) && is_running && members.iter().all(is_unordered) =>
-            {
-                Some("All members restart at once".to_owned())
-            }
-            false => rollouts.clone().find_map(rollout::downtime),
+        let downtime = if has_change(ChangeKind::Destroy) {
+            Some("Permanent: all members stop".to_owned())
+        } else if is_down {
+            Some("The cluster may be unavailable until its members recover".to_owned())
+        } else if rotates_ca && is_running && members.iter().all(changes_outside_rollout) {
+            // An expired CA is replaced on all members together.
+            Some("All members restart at once".to_owned())
+        } else {
+            rollouts.iter().copied().find_map(rollout::downtime)
         };
         let name = if module.0.is_empty() { "etcd".to_owned() } else { module.to_string() };
-        let order = rollouts.flat_map(rollout::turns).collect();
+        let order = rollouts.into_iter().flat_map(rollout::turns).collect();
         let earlier_data = plan.earlier_data.iter().filter(|found| found.member.module == *module);
         let earlier_data = earlier_data.cloned().collect();
-        (probed.is_some() || !changes.is_empty() || !in_progress.is_empty()).then_some(
-            ClusterSummary { name, condition, in_progress, changes, order, downtime, earlier_data },
-        )
+        Some(ClusterSummary {
+            name,
+            condition,
+            in_progress,
+            changes,
+            order,
+            downtime,
+            earlier_data,
+        })
     }
 
     fn fields(&self) -> [Field; 5] {
-        let downtime = self.downtime.as_deref().unwrap_or(rollout::no_downtime(&self.order));
+        let mut downtime = Vec::new();
+        if !self.changes.is_empty() {
+            let line = self.downtime.as_deref().unwrap_or(rollout::no_downtime(&self.order));
+            downtime.push(line.to_owned());
+        }
         [
             ("Cluster", vec![format!("{}: {}", self.name, self.condition)]),
             ("Unfinished", self.in_progress.clone()),
             ("Changes", self.changes.iter().map(|change| change.description.clone()).collect()),
             ("Order", rollout::rows(&self.order)),
-            ("Downtime", Vec::from_iter(self.changes.first().map(|_| downtime.to_owned()))),
+            ("Downtime", downtime),
         ]
     }
+}
+
+/// Returns true if a rollout changes a member of this module.
+fn changes_module(plan: &Plan, rollout: &Rollout, module: &ModuleInstance) -> bool {
+    let mut owners = rollout.stages.iter().filter_map(|stage| plan.objects.get(stage.owner.object));
+    owners.any(|owner| owner.addr.module == *module)
+}
+
+/// Describes the CA rotations that have begun, as the first member that stays records them.
+fn unfinished_rotations(members: &[&PlannedObject], objects: &[&PlannedObject]) -> Vec<String> {
+    let mut staying = members.iter().filter(|member| member.change.after().is_some());
+    let Some(member) = staying.find_map(|member| member.change.before()) else { return Vec::new() };
+    let existing: Vec<&Value> =
+        objects.iter().filter_map(|object| object.change.before()).collect();
+    ca_rotation::in_progress(member, &existing)
 }
 
 /// Returns true for an object of the cluster's module, or of one that it calls. The root module
 /// calls all modules, so only its own objects count.
 fn is_in(object: &PlannedObject, module: &ModuleInstance) -> bool {
-    let own = &object.addr.module;
-    own == module || !module.0.is_empty() && own.0.starts_with(&module.0)
+    if module.0.is_empty() {
+        return object.addr.module == *module;
+    }
+    object.addr.module.0.starts_with(&module.0)
 }
 
 /// Describes a cluster at plan time, and returns true if it may not be serving its clients.
 fn condition(members: &[&PlannedObject], probed: Option<&ClusterCondition>) -> (String, bool) {
     use ClusterCondition::*;
-    let mut transports = members.iter().filter_map(|of| of.host()?.attr("transport")?.as_str());
+    let mut transports =
+        members.iter().filter_map(|member| member.host()?.attr("transport")?.as_str());
     if transports.any(|transport| transport == "directory") {
         return ("simulated in local directories, where no etcd runs".to_owned(), false);
     }
     let problem = match probed {
         None => return ("not probed, because no member's host changes".to_owned(), false),
         Some(NotBootstrapped) => return ("does not exist yet".to_owned(), false),
-        Some(Running(now)) => {
-            return (rollout::health_of(now), now.voters_up() < now.quorum());
+        Some(Running(cluster)) => {
+            return (rollout::health_of(cluster), cluster.voters_up() < cluster.quorum());
         }
         Some(Bootstrapping(_)) => "its bootstrap is unfinished".to_owned(),
         Some(Unknown(names)) => format!("unknown, with {} unreachable", some_of(names)),
@@ -196,8 +233,8 @@ fn is_kubernetes(object: &PlannedObject) -> bool {
 /// Describes what a plan does to the control planes and nodes of Kubernetes.
 pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     let objects = plan.objects.iter().filter(|object| is_kubernetes(object));
-    let notes =
-        objects.clone().filter_map(|of| of.change.planned()).flat_map(|of| of.notes.clone());
+    let planned = objects.clone().filter_map(|object| object.change.planned());
+    let notes = planned.flat_map(|planned| planned.notes.clone());
     let nodes = objects.filter_map(|PlannedObject { change, .. }| {
         let verb = match change.action() {
             Action::Create => "add",
@@ -208,7 +245,8 @@ pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
         };
         Some((verb, change.after().or(change.before())?.attr("node_name")?.as_str()?))
     });
-    let nodes = grouped(nodes).into_iter().map(|(verb, all)| format!("{verb} {}", some_of(all)));
+    let nodes =
+        grouped(nodes).into_iter().map(|(verb, names)| format!("{verb} {}", some_of(names)));
     notes.chain(nodes).map(|line| format!("Kubernetes: {line}")).collect()
 }
 
@@ -231,7 +269,7 @@ fn lost_host_changes(plan: &Plan) -> Vec<String> {
 /// Describes the changes to Kubernetes, and counts the others that are outside the clusters.
 fn other_changes(plan: &Plan, clusters: &BTreeSet<&ModuleInstance>) -> Vec<String> {
     let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
-    let mut rest = Vec::from_iter(changed.filter(|object| !is_kubernetes(object)));
+    let mut rest: Vec<&PlannedObject> = changed.filter(|object| !is_kubernetes(object)).collect();
     let mut lines = kubernetes_changes(plan);
     lines.extend(lost_host_changes(plan));
     rest.retain(|object| !object.addr.is_on_lost_host());

@@ -1,4 +1,6 @@
 //! Renders a plan for a terminal: drift, the planned changes and the counts. The summary follows.
+//!
+//! Plans are rendered on one thread. Parallel rendering only helped with thousands of objects.
 
 #[cfg(test)]
 pub(super) mod tests;

@@ -1,4 +1,7 @@
 //! Shows the progress of refresh and apply, and the final summary.
+//!
+//! It does not say which step of a batch is running, because a host reports the results of a batch
+//! at its end. A round trip per step would give up staging all files first.
 
 mod screen;
 mod summary;

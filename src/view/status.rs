@@ -52,7 +52,7 @@ pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> 
         })?;
         let proven = cluster
             .proven_restore
-            .map(|(at, took)| format!("{} ago, took {took} s", age(now.saturating_sub(at))));
+            .map(|(time, took)| format!("{} ago, took {took} s", age(now.saturating_sub(time))));
         page.line(format!("Last proven restore: {}.", proven.as_deref().unwrap_or("never")))?;
     }
     if let Some(last) = cluster.last_upload() {

@@ -73,25 +73,26 @@ impl Catalog<'_> {
             return Err(not_found("`latest` requires exactly one cluster."));
         };
         // Without the bucket, an older snapshot could pass for the latest.
-        let mut all = self.in_bucket(cluster).await?;
+        let mut entries = self.in_bucket(cluster).await?;
         if let Some(reconfigured) = &self.reconfigured {
             let listed = self.in_bucket(reconfigured).await;
-            all.extend(listed.map_err(with_advice_to_name_a_snapshot)?);
+            entries.extend(listed.map_err(with_advice_to_name_a_snapshot)?);
         }
         if !is_off_host || Bucket::of(cluster).is_none() {
-            all.extend(self.on_hosts(cluster).await);
+            entries.extend(self.on_hosts(cluster).await);
         }
-        let mut skipped = Vec::from_iter(all.iter().filter_map(CatalogEntry::misdating));
-        all.retain(|entry| entry.misdating().is_none() && !entry.is_truncated);
-        while let Some(entry) = (Candidates { entries: &all, record }).newest().cloned()
-            && let Some(why) = self.reason_to_skip(&entry, &all, identity).await?
+        let mut skipped: Vec<String> = entries.iter().filter_map(CatalogEntry::misdating).collect();
+        entries.retain(|entry| entry.misdating().is_none() && !entry.is_truncated);
+        // Only the newest is checked each time, because the check has to open the object.
+        while let Some(entry) = (Candidates { entries: &entries, record }).newest().cloned()
+            && let Some(why) = self.reason_to_skip(&entry, &entries, identity).await?
         {
             skipped.push(why);
-            all.retain(|other| *other != entry);
+            entries.retain(|other| *other != entry);
         }
         self.context.diagnostics.extend_with(skipped_warning(&skipped));
         let detail = "Found no snapshot that is complete and can be trusted.";
-        let candidates = Candidates { entries: &all, record };
+        let candidates = Candidates { entries: &entries, record };
         let found = candidates.newest().ok_or_else(|| not_found(detail))?;
         candidates.check(found)?;
         if is_off_host {
@@ -107,11 +108,13 @@ impl Catalog<'_> {
         found: &CatalogEntry,
     ) -> Result<(), Diagnostic> {
         let Some(location) = SnapshotLocation::of(cluster) else { return Ok(()) };
-        let uploads =
-            location.look(self.hosts).await.into_iter().filter_map(|of| of.ok()?.uploaded);
-        let Some(last) = uploads.max().filter(|last| *last > found.saved + UPLOAD_TIME) else {
+        let responses = location.look(self.hosts).await;
+        let uploads = responses.into_iter().filter_map(|response| response.ok()?.uploaded);
+        let Some(last) = uploads.max() else { return Ok(()) };
+        // The upload of the snapshot that was found ends some time after it was saved.
+        if last <= found.saved + UPLOAD_TIME {
             return Ok(());
-        };
+        }
         let detail = format!(
             "A host uploaded a snapshot at {}, but the newest usable one is {}.",
             rfc3339(last),
@@ -125,20 +128,26 @@ impl Catalog<'_> {
     async fn reason_to_skip(
         &self,
         entry: &CatalogEntry,
-        all: &[CatalogEntry],
+        entries: &[CatalogEntry],
         identity: &LocalIdentity,
     ) -> Result<Option<String>, Stop> {
-        let (source, mut is_unconfirmed) = (&entry.source, entry.is_unconfirmed);
+        let source = &entry.source;
+        let mut is_unconfirmed = entry.is_unconfirmed;
         if entry.upload.is_some() {
-            let object = self.open(source).await?.1;
-            let manifest = download::decrypt(source, object, identity.for_snapshots()?)?.0;
+            let (_, object) = self.open(source).await?;
+            let (manifest, _) = download::decrypt(source, object, identity.for_snapshots()?)?;
             if let Some(why) = manifest.displacement(entry) {
                 return Ok(Some(why));
             }
             is_unconfirmed = manifest.hashkv.is_none();
         }
-        let mut own = all.iter().filter(|of| of.cluster_id() == entry.cluster_id());
-        let is_behind = is_unconfirmed && own.any(|of| of.revision > entry.revision);
+        if !is_unconfirmed {
+            return Ok(None);
+        }
+        // Revisions are comparable only within one cluster.
+        let mut same_cluster =
+            entries.iter().filter(|other| other.cluster_id() == entry.cluster_id());
+        let is_behind = same_cluster.any(|other| other.revision > entry.revision);
         Ok(is_behind.then(|| format!("{source} is unconfirmed, and behind an older snapshot.")))
     }
 
@@ -217,21 +226,24 @@ impl Catalog<'_> {
         }
         download::copy(source, plain, &mut file)?;
         let snapshot = Snapshot::read_copy(&local, source.to_string().as_ref())?;
-        match snapshot.sha256 == manifest.sha256 {
-            true => Ok((snapshot, manifest.hashkv)),
-            false => Err(download::corrupt(source).into()),
+        if snapshot.sha256 != manifest.sha256 {
+            return Err(download::corrupt(source).into());
         }
+        Ok((snapshot, manifest.hashkv))
     }
 
     /// Finds a member's host by its name or address.
     fn member_host(&self, name: &str) -> Result<Host, Stop> {
-        let found = self.members.iter().find_map(|member| {
-            let host = member.attr("host")?;
-            let has = |attr| host.attr(attr).and_then(Value::as_str) == Some(name);
-            Host::from_value(host).filter(|_| has("name") || has("address"))
-        });
-        let unknown = || not_found(&format!("The cluster has no member on a host named {name}."));
-        found.ok_or_else(unknown)
+        for member in &self.members {
+            let Some(settings) = member.attr("host") else { continue };
+            let matches = |attr| settings.attr(attr).and_then(Value::as_str) == Some(name);
+            if (matches("name") || matches("address"))
+                && let Some(host) = Host::from_value(settings)
+            {
+                return Ok(host);
+            }
+        }
+        Err(not_found(&format!("The cluster has no member on a host named {name}.")))
     }
 }
 
@@ -250,21 +262,26 @@ pub async fn download_from_host(
 
 fn begin(
     context: &mut Context,
-    of: &SnapshotSource,
+    source: &SnapshotSource,
     saved: Option<i64>,
 ) -> Result<(File, PathBuf), Stop> {
-    context.ui.line(format_args!("Downloading {of}"))?;
+    context.ui.line(format_args!("Downloading {source}"))?;
     context.ui.page().flush()?;
     init::make_dir()?;
-    Ok(downloads::create(saved).map_err(|error| download::failed(of, &error))?)
+    Ok(downloads::create(saved).map_err(|error| download::failed(source, &error))?)
 }
 
 /// Reads the operator's credentials. The `AWS_*` variables may belong to the state backend, so
 /// others take precedence.
+///
+/// The hosts' credentials in the state are not used. The operator's can be read-only, and still
+/// work after those are revoked. `status` needs none: it reads the time of the last upload from the
+/// hosts.
 fn access_key(environment: &Environment, bucket: &Bucket) -> Result<AccessKey, Diagnostic> {
     let found = ["QUORATE_SNAPSHOT", "AWS"].into_iter().find_map(|prefix| {
         let get = |name| environment.get(&format!("{prefix}_{name}"))?.into_string().ok();
-        let (id, secret) = (get("ACCESS_KEY_ID")?, get("SECRET_ACCESS_KEY")?.into());
+        let id = get("ACCESS_KEY_ID")?;
+        let secret = get("SECRET_ACCESS_KEY")?.into();
         Some(AccessKey { id, secret, token: get("SESSION_TOKEN").map(Into::into) })
     });
     found.ok_or_else(|| {
@@ -297,11 +314,16 @@ fn with_advice_to_name_a_snapshot(error: Diagnostic) -> Diagnostic {
 }
 
 fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {
-    let more = (reasons.len() > 5).then(|| format!("... and {} more.", reasons.len() - 5));
-    let lines = Vec::from_iter(reasons.iter().rev().take(5).cloned().chain(more));
+    const MAX_LISTED: usize = 5;
+    if reasons.is_empty() {
+        return None;
+    }
+    let mut lines: Vec<String> = reasons.iter().rev().take(MAX_LISTED).cloned().collect();
+    if reasons.len() > MAX_LISTED {
+        lines.push(format!("... and {} more.", reasons.len() - MAX_LISTED));
+    }
     let help = "Unless you have copied objects yourself, check who can write to the bucket.";
-    (!lines.is_empty())
-        .then(|| Diagnostic::warning("Snapshots skipped", lines.join("\n")).help(help))
+    Some(Diagnostic::warning("Snapshots skipped", lines.join("\n")).help(help))
 }
 
 fn not_found(detail: &str) -> Stop {

@@ -43,7 +43,8 @@ fn a_page_shows_order_quorum_and_every_object() {
 
 #[test]
 fn page_shows_the_plans_origin() {
-    let (dir, time) = ("clusters/prod".to_owned(), "2026-01-01T00:00:00Z".to_owned());
+    let dir = "clusters/prod".to_owned();
+    let time = "2026-01-01T00:00:00Z".to_owned();
     let mut out = Vec::new();
     let plan = sample();
     render(&plan, &Origin { directory: dir, serial: 7, time }, &[], &mut out).unwrap();

@@ -13,7 +13,8 @@ fn file(host: &str, text: &str) -> Value {
 
 fn hundred(text: &str) -> Plan {
     let objects = (0..100).map(|n| {
-        let (host, addr) = (format!("h{n:02}"), format!("host_file.f{n:02}[\"x\"]"));
+        let host = format!("h{n:02}");
+        let addr = format!("host_file.f{n:02}[\"x\"]");
         create(&addr, file(&host, text), vec![write(&host, "/etc/a")])
     });
     plan(objects)
@@ -24,12 +25,14 @@ fn comment_has_a_collapsible_section_per_host() {
     let steps = |host: &str| vec![write(host, "/etc/a"), wait(host, "3 members answer")];
     let update = |host: &str| {
         let addr = format!("etcd_static_pod.m[\"{host}\"]");
-        let (old, new) = (file(host, "a: 1\nb: 2\n"), file(host, "a: 1\nb: 3\n"));
+        let old = file(host, "a: 1\nb: 2\n");
+        let new = file(host, "a: 1\nb: 3\n");
         update(&addr, old, new, steps(host))
     };
     let mut plan = restarting(plan([update("infra0"), update("infra1")]), &["infra0", "infra1"]);
     output(&mut plan, "url", Some("a".into()), Some("b".into()));
-    let (dir, time) = ("clusters/prod".to_owned(), "2026-01-01T00:00:00Z".to_owned());
+    let dir = "clusters/prod".to_owned();
+    let time = "2026-01-01T00:00:00Z".to_owned();
     let text = render(&plan, &Origin { directory: dir, serial: 7, time }, &[], COMMENT_LIMIT);
     let path =
         std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/view/markdown/comment.md");

@@ -151,7 +151,8 @@ a.b: Rolling back. It failed.
 
 #[test]
 fn upload_outside_an_object_gets_periodic_lines() {
-    let (out, start) = (Shared::default(), Instant::now());
+    let out = Shared::default();
+    let start = Instant::now();
     let progress = Progress::new(out.clone(), PLAIN);
     for seconds in 0..15 {
         let activity = Activity::transfer("uploading /a", seconds * 10_000_000, Some(200_000_000));

@@ -44,7 +44,8 @@ impl Source {
         match self.rng.below(if depth == 0 { 6 } else { 9 }) {
             0 | 1 => ("same".into(), "same".into()),
             2 => {
-                let (old, new) = (self.word(), self.word());
+                let old = self.word();
+                let new = self.word();
                 (Value::string(old), Value::string(new))
             }
             3 => ("shared".into(), Value::string(self.word())),
@@ -61,7 +62,8 @@ impl Source {
 
     fn text(&mut self) -> (Value, Value) {
         let line = self.rng.below(12) as usize;
-        let (old, new) = (self.word(), self.word());
+        let old = self.word();
+        let new = self.word();
         let text = |word: &str| {
             let lines = (0..12).map(|n| match n == line {
                 true => format!("  - {word}\n"),
@@ -123,7 +125,8 @@ fn family(seed: u64) -> (Plan, Vec<String>) {
 fn distinct_values(seed: u64) -> (Plan, Vec<String>) {
     let mut source = Source { rng: Rng(seed), expected: Vec::new(), next: 0 };
     let is_own: Vec<bool> = (0..4).map(|_| source.rng.below(2) == 0).collect();
-    let (one_host, is_new) = (source.rng.below(2) == 0, source.rng.below(2) == 0);
+    let one_host = source.rng.below(2) == 0;
+    let is_new = source.rng.below(2) == 0;
     let objects: Vec<_> = (0..6)
         .map(|index| {
             let host = if one_host { "h0".to_owned() } else { format!("h{index}") };
@@ -167,10 +170,12 @@ impl Source {
             .iter()
             .map(|name| (*name, self.maybe_own("before"), self.maybe_own("after")))
             .collect();
-        let (old_line, new_line) = (self.maybe_own("old line"), self.maybe_own("new line"));
-        let (old_item, new_item) = (self.maybe_own("old item"), self.maybe_own("new item"));
+        let old_line = self.maybe_own("old line");
+        let new_line = self.maybe_own("new line");
+        let old_item = self.maybe_own("old item");
+        let new_item = self.maybe_own("new item");
         let text = |line: &str| Value::string(format!("one\n{line}\nthree\n"));
-        let list = |item: &str| Value::tuple([Value::from("first"), Value::string(item)]);
+        let list = |second: &str| Value::tuple([Value::from("first"), Value::string(second)]);
         let value = |scalar: &dyn Fn(&(&str, String, String)) -> String,
                      line: &str,
                      item: &str,

@@ -154,7 +154,8 @@ pub fn remove(host: &str, path: &str) -> Step {
 }
 
 pub fn make_dir(host: &str, path: &str) -> Step {
-    let (owner, group) = ("root".into(), "root".into());
+    let owner = "root".into();
+    let group = "root".into();
     on(host, Op::MakeDir { path: path.into(), mode: 0o755, owner, group })
 }
 
