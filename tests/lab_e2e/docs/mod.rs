@@ -3,6 +3,10 @@
 //! Each test is a procedure. It names the sections to follow, causes the failures that they recover
 //! from, and checks the result. The commands and the HCL come only from the Markdown.
 //! CONTRIBUTING.md lists the attributes that a code block can have.
+//!
+//! Where a page names a file or a password, the test creates it, so that only addresses are
+//! substituted. Hidden test code would make the pages hard to edit, and readers could not correct
+//! pages that are generated from tests.
 
 mod adoption;
 mod backups;
