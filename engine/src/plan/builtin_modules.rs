@@ -15,20 +15,25 @@ use crate::value::{Text, Value};
 /// Returns the changed objects of built-in modules, each with its block's entry in the module's
 /// `local.review`, or null.
 pub fn objects(
-    (config, graph): (&Config, &ConfigGraph),
+    config: &Config,
+    graph: &ConfigGraph,
     tables: &Tables,
     plan: &Plan,
     sources: &[Source],
 ) -> BTreeMap<InstanceAddr, Value> {
-    let entry = |addr: &InstanceAddr, source: &Source| {
+    let review_entry = |addr: &InstanceAddr, source: &Source| {
         let node = graph.find(&Node::Local(addr.module.path(), "review".into()))?;
         let review = tables.value(node, source.instance?.module)?;
         Some(review.attr(&addr.block.to_string())?.clone().sensitive_if(review.is_sensitive()))
     };
-    (plan.objects.iter().zip(sources))
-        .filter(|(of, _)| !of.is_unchanged() && is_builtin(config, &of.addr))
-        .map(|(of, source)| (of.addr.clone(), entry(&of.addr, source).unwrap_or(Value::NULL)))
-        .collect()
+    let mut objects = BTreeMap::new();
+    for (object, source) in plan.objects.iter().zip(sources) {
+        if !object.is_unchanged() && is_builtin(config, &object.addr) {
+            let review = review_entry(&object.addr, source).unwrap_or(Value::NULL);
+            objects.insert(object.addr.clone(), review);
+        }
+    }
+    objects
 }
 
 fn is_builtin(config: &Config, addr: &InstanceAddr) -> bool {

@@ -48,7 +48,7 @@ pub fn of(
     let is_changing = |object: &&PlannedObject| object.change.action() != Action::NoOp;
     let changing =
         plan.objects.iter().filter(is_changing).map(|object| object.addr.config()).collect();
-    let mut tracer = Tracer { config, changing, known: HashMap::default() };
+    let mut tracer = Tracer { config, changing, traced: HashMap::default() };
     let objects = plan.objects.iter().filter_map(|object| {
         let causes = tracer.causes(object, configured.get(&object.addr));
         (!causes.is_empty()).then(|| (object.addr.clone(), causes))
@@ -62,16 +62,18 @@ static NOTHING: Value = Value::Null(Type::Any);
 struct Tracer<'a> {
     config: &'a Config,
     changing: BTreeSet<ConfigAddr>,
-    known: HashMap<(ModulePath, Span), Rc<BTreeSet<Cause>>>,
+    traced: HashMap<(ModulePath, Span), Rc<BTreeSet<Cause>>>,
 }
 
 impl Tracer<'_> {
+    /// Returns the causes of an object's changed attributes. New and deleted objects have none.
     fn causes(&mut self, object: &PlannedObject, configured: Option<&Value>) -> Causes {
-        let (before, after) = (object.change.before(), object.change.after());
+        let Some(before) = object.change.before() else { return Causes::new() };
+        let Some(after) = object.change.after() else { return Causes::new() };
         let addr = object.addr.config();
         let module = self.config.modules.get(&addr.module);
         let block = module.and_then(|module| module.blocks.get(&addr.block));
-        let (Some(before), Some(after), Some(block)) = (before, after, block) else {
+        let Some(block) = block else {
             return Causes::new();
         };
         // An omitted attribute is derived from the others, so it is a cause only if no configured
@@ -106,11 +108,11 @@ impl Tracer<'_> {
         within: &BlockAddr,
     ) -> Rc<BTreeSet<Cause>> {
         let place = (module.clone(), expr.span());
-        if let Some(known) = self.known.get(&place) {
-            return known.clone();
+        if let Some(traced) = self.traced.get(&place) {
+            return traced.clone();
         }
         // Stops the recursion for a self-referencing expression, which is reported elsewhere.
-        self.known.insert(place.clone(), Rc::default());
+        self.traced.insert(place.clone(), Rc::default());
         let mut found = BTreeSet::new();
         for reference in references(expr) {
             found.extend(self.follow(&reference, module, within));
@@ -120,10 +122,11 @@ impl Tracer<'_> {
             found.insert(Cause::Line(self.config.sources.lines(expr.span())));
         }
         let found = Rc::new(found);
-        self.known.insert(place, found.clone());
+        self.traced.insert(place, found.clone());
         found
     }
 
+    /// Finds the causes behind one reference, by tracing the expression that defines it.
     fn follow(
         &mut self,
         reference: &Reference,
@@ -138,7 +141,7 @@ impl Tracer<'_> {
             ("var" | "local" | "module", _) => config.definition(reference, module),
             // `each.key` and `count.index` identify the object, so they never change.
             ("each", Some(name)) if &**name == "value" => {
-                let block = config.modules.get(module).and_then(|m| m.blocks.get(within));
+                let block = config.modules.get(module).and_then(|module| module.blocks.get(within));
                 block.and_then(|block| match &block.repetition {
                     Repetition::Single | Repetition::Count(_) => None,
                     Repetition::ForEach(expr) => Some((expr, module.clone())),
@@ -159,7 +162,8 @@ impl Tracer<'_> {
             "data" => (Mode::Data, reference.path.first(), reference.path.get(1)),
             _ => (Mode::Managed, Some(&reference.root), reference.path.first()),
         };
-        let (Some(kind), Some(name)) = (kind, name) else { return BTreeSet::new() };
+        let Some(kind) = kind else { return BTreeSet::new() };
+        let Some(name) = name else { return BTreeSet::new() };
         let block = BlockAddr { mode, kind: kind.clone(), name: name.clone() };
         let addr = ConfigAddr { module: module.clone(), block };
         self.changing.contains(&addr).then_some(Cause::Object(addr)).into_iter().collect()
@@ -216,7 +220,8 @@ resource "terraform_data" "b" { input = "b" }
         let files = [("main.hcl", ROOT), ("m/main.hcl", CHILD)];
         let files: MemoryFiles =
             files.map(|(name, text)| (name, text.as_bytes().to_vec())).into_iter().collect();
-        let (mut sources, mut diagnostics) = (Sources::default(), Diagnostics::default());
+        let mut sources = Sources::default();
+        let mut diagnostics = Diagnostics::default();
         load(".", &files, &BTreeMap::new(), &mut sources, &mut diagnostics).unwrap()
     }
 

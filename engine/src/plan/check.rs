@@ -28,7 +28,7 @@ fn check_create_before_destroy(plan: &Plan, registry: &Registry, diagnostics: &m
         let managed_files = managed_files(object, object.change.after(), registry);
         let lost = managed_files
             .iter()
-            .find(|(host, path)| destroy.iter().any(|s| removes_file(s, host, path)));
+            .find(|(host, path)| destroy.iter().any(|step| removes_file(step, host, path)));
         if let Some((host, path)) = lost {
             let detail = format!(
                 "{} is replaced with create_before_destroy, but the old and new objects both use \
@@ -47,49 +47,69 @@ fn check_create_before_destroy(plan: &Plan, registry: &Registry, diagnostics: &m
 /// Refuses two objects that manage the same file, and a removal that deletes another object's file.
 /// An imported object has no steps, so an object's files are derived from its queries.
 fn check_path_conflicts(plan: &Plan, registry: &Registry, diagnostics: &mut Diagnostics) {
-    let mut claims = Vec::new();
+    let mut conflicts = Vec::new();
     let mut owners: BTreeMap<(Host, String), &PlannedObject> = BTreeMap::new();
     for object in &plan.objects {
-        for place in managed_files(object, object.change.after(), registry) {
-            let other = *owners.entry(place.clone()).or_insert(object);
-            if other.addr != object.addr {
-                claims.push((other, object, place));
+        for (host, path) in managed_files(object, object.change.after(), registry) {
+            let owner = *owners.entry((host.clone(), path.clone())).or_insert(object);
+            if owner.addr != object.addr {
+                conflicts.push(Conflict { owner, other: object, host, path });
             }
         }
     }
-    // Deposed objects are already ordered before their successors.
-    let current = plan.objects.iter().filter(|object| object.addr.deposed.is_none());
-    for object in current.filter(|object| object.change.action() == Action::Delete) {
-        // So are former members.
-        if object.addr.is_on_lost_host() && registry.has_member_type(&object.addr) {
+    for object in plan.objects.iter().filter(|object| object.change.action() == Action::Delete) {
+        // Deposed objects and former members are already ordered before their successors.
+        let is_former_member =
+            object.addr.is_on_lost_host() && registry.has_member_type(&object.addr);
+        if object.addr.deposed.is_some() || is_former_member {
             continue;
         }
         for step in object.change.steps() {
-            let taken = owners.iter().find(|((host, path), _)| removes_file(step, host, path));
-            claims.extend(taken.map(|(place, owner)| (*owner, object, place.clone())));
+            let removed = owners.iter().find(|((host, path), _)| removes_file(step, host, path));
+            if let Some(((host, path), owner)) = removed {
+                conflicts.push(Conflict {
+                    owner,
+                    other: object,
+                    host: host.clone(),
+                    path: path.clone(),
+                });
+            }
         }
     }
-    let reassigned = reassigned_names_error(&plan.machines, &claims);
-    diagnostics.extend_with(reassigned.or_else(|| conflict_error(&claims)));
+    // Reassigned host names are the cause of such conflicts, so they are reported instead.
+    let reassigned = reassigned_names_error(&plan.machines, &conflicts);
+    diagnostics.extend_with(reassigned.or_else(|| conflict_error(&conflicts)));
 }
 
-/// Two objects, and the file that both claim.
-type Claim<'a> = (&'a PlannedObject, &'a PlannedObject, (Host, String));
+/// A file that one object manages, and that another one manages too or deletes.
+struct Conflict<'a> {
+    owner: &'a PlannedObject,
+    other: &'a PlannedObject,
+    host: Host,
+    path: String,
+}
+
+/// Returns the previous name of a host's machine, if the host's name was another machine's.
+fn describe_reassignment(host: &Host, machines: &[Machine]) -> Option<String> {
+    let connection = Machine::new(host, "".into()).connection;
+    let current = machines.iter().find(|machine| machine.connection == connection)?;
+    let under_other_name =
+        machines.iter().find(|other| other.id == current.id && other.name() != current.name())?;
+    let previous_name = under_other_name.name()?;
+    let was_name_of_other_machine =
+        machines.iter().any(|other| other.id != current.id && other.name() == current.name());
+    if !was_name_of_other_machine {
+        return None;
+    }
+    Some(format!("{} is now the machine that was {previous_name}", host.name))
+}
 
 /// Reports host names that now refer to different machines, for example after an entry was removed
 /// from a list whose indices determine the names: `infra1 is now the machine that was infra2`.
-fn reassigned_names_error(machines: &[Machine], claims: &[Claim<'_>]) -> Option<Diagnostic> {
-    let hosts: BTreeSet<&Host> = claims.iter().map(|(_, _, (host, _))| host).collect();
-    let describe = |host: &Host| {
-        let connection = Machine::new(host, "".into()).connection;
-        let now = machines.iter().find(|machine| machine.connection == connection)?;
-        let was = |other: &&Machine| other.id == now.id && other.name() != now.name();
-        let previous = machines.iter().find(was)?.name()?;
-        let is_taken = |other: &Machine| other.id != now.id && other.name() == now.name();
-        let is_taken = machines.iter().any(is_taken);
-        is_taken.then(|| format!("{} is now the machine that was {previous}", host.name))
-    };
-    let reassignments: Vec<String> = hosts.into_iter().filter_map(describe).collect();
+fn reassigned_names_error(machines: &[Machine], conflicts: &[Conflict<'_>]) -> Option<Diagnostic> {
+    let hosts: BTreeSet<&Host> = conflicts.iter().map(|conflict| &conflict.host).collect();
+    let reassignments: Vec<String> =
+        hosts.into_iter().filter_map(|host| describe_reassignment(host, machines)).collect();
     if reassignments.is_empty() {
         return None;
     }
@@ -104,14 +124,14 @@ fn reassigned_names_error(machines: &[Machine], claims: &[Claim<'_>]) -> Option<
 
 /// Returns a single error for all conflicting files, because two copies of a module conflict on
 /// dozens of them.
-fn conflict_error(claims: &[Claim<'_>]) -> Option<Diagnostic> {
-    let (one, other, (host, path)) = claims.first()?;
-    let more = match claims.len() - 1 {
+fn conflict_error(conflicts: &[Conflict<'_>]) -> Option<Diagnostic> {
+    let Conflict { owner, other, host, path } = conflicts.first()?;
+    let more = match conflicts.len() - 1 {
         0 => String::new(),
         1 => " One more file has the same conflict.".to_owned(),
         more => format!(" {more} more files have the same conflict."),
     };
-    let detail = format!("{} and {} both manage {path} on {host}.{more}", one.addr, other.addr);
+    let detail = format!("{} and {} both manage {path} on {host}.{more}", owner.addr, other.addr);
     let error = Diagnostic::error("Two objects manage the same file", detail);
     Some(error.about(other.addr.to_string()).help("Remove one of them, or change its path."))
 }
@@ -122,23 +142,27 @@ pub(super) fn managed_files(
     attrs: Option<&Value>,
     registry: &Registry,
 ) -> Vec<(Host, String)> {
-    let asks = attrs.into_iter().flat_map(|attrs| registry.look(&object.addr, attrs));
-    asks.filter_map(|ask| match ask.query {
-        Query::File { path, .. } => Some((ask.host, path)),
-        _ => None,
-    })
-    .collect()
+    let Some(attrs) = attrs else { return Vec::new() };
+    let mut files = Vec::new();
+    for ask in registry.look(&object.addr, attrs) {
+        if let Query::File { path, .. } = ask.query {
+            files.push((ask.host, path));
+        }
+    }
+    files
 }
 
 /// True if a step removes a file.
-pub(super) fn removes_file(step: &Step, on: &Host, file: &str) -> bool {
-    let below = |dir: &str| file.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'));
-    step.host.as_ref() == Some(on)
-        && match &step.op {
-            Op::RemoveFile { path, .. } | Op::HideFile { path } => path == file,
-            Op::RemoveTree { path, .. } | Op::SetAside { path, .. } => below(path),
-            _ => false,
-        }
+pub(super) fn removes_file(step: &Step, host: &Host, file: &str) -> bool {
+    if step.host.as_ref() != Some(host) {
+        return false;
+    }
+    let is_below = |dir: &str| file.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'));
+    match &step.op {
+        Op::RemoveFile { path, .. } | Op::HideFile { path } => path == file,
+        Op::RemoveTree { path, .. } | Op::SetAside { path, .. } => is_below(path),
+        _ => false,
+    }
 }
 
 /// Reports objects that have steps but no change.

@@ -19,8 +19,10 @@ impl<'a> Dependencies<'a> {
     pub fn of(config_graph: &'a ConfigGraph, tables: &'a Tables) -> Self {
         let mut found = Dependencies { config_graph, tables, transitive: HashMap::default() };
         for &node in &config_graph.order {
-            let is_value = !matches!(config_graph.nodes[node], Node::Block(..));
-            for module in (0..found.modules(node)).filter(|_| is_value) {
+            if matches!(config_graph.nodes[node], Node::Block(..)) {
+                continue;
+            }
+            for module in 0..found.modules(node) {
                 let value = NodeRef::Value(node, module);
                 found.transitive.insert(value, found.objects(value));
             }
@@ -36,59 +38,75 @@ impl<'a> Dependencies<'a> {
     /// Returns the dependencies of an instance or block. An instance that refers to a block with
     /// the same keys depends only on the instance with its own key: a member waits for its own
     /// certificate.
-    pub(crate) fn of_object(&self, of: NodeRef) -> Vec<NodeRef> {
-        let objects = self.objects(of).into_iter();
-        let NodeRef::Instance(InstanceRef { node, module, index }) = of else {
-            return objects.collect();
+    pub(crate) fn of_object(&self, dependent: NodeRef) -> Vec<NodeRef> {
+        let dependencies = self.objects(dependent).into_iter();
+        let NodeRef::Instance(InstanceRef { node, module, index }) = dependent else {
+            return dependencies.collect();
         };
-        let key = self.tables.instances(node, module).and_then(|all| all.keys[index].as_ref());
-        let counterpart = |on: NodeRef| {
-            let NodeRef::Block(node, module) = on else { return on };
-            let same = || self.tables.instances(node, module)?.find(key?);
-            same().map_or(on, |index| NodeRef::Instance(InstanceRef { node, module, index }))
+        let instances = self.tables.instances(node, module);
+        let Some(key) = instances.and_then(|instances| instances.keys[index].as_ref()) else {
+            return dependencies.collect();
         };
-        objects.map(counterpart).collect()
+        let counterpart = |dependency: NodeRef| {
+            let NodeRef::Block(node, module) = dependency else { return dependency };
+            match self.tables.instances(node, module).and_then(|instances| instances.find(key)) {
+                Some(index) => NodeRef::Instance(InstanceRef { node, module, index }),
+                None => dependency,
+            }
+        };
+        dependencies.map(counterpart).collect()
     }
 
-    /// Returns true if the block `on` has only keys that the block containing `of` also has.
-    pub fn is_for_siblings(&self, of: NodeRef, on: NodeRef) -> bool {
-        let (NodeRef::Instance(of), NodeRef::Block(node, module)) = (of, on) else { return false };
-        let both =
-            self.tables.instances(of.node, of.module).zip(self.tables.instances(node, module));
-        both.is_some_and(|(own, other)| {
-            other.keys.iter().all(|key| key.as_ref().is_some_and(|key| own.find(key).is_some()))
-        })
+    /// Returns true if the block `dependency` has only keys that the block of `dependent` also has.
+    pub fn is_for_siblings(&self, dependent: NodeRef, dependency: NodeRef) -> bool {
+        let NodeRef::Instance(instance) = dependent else { return false };
+        let NodeRef::Block(node, module) = dependency else { return false };
+        let Some(siblings) = self.tables.instances(instance.node, instance.module) else {
+            return false;
+        };
+        let Some(block) = self.tables.instances(node, module) else { return false };
+        block.keys.iter().all(|key| key.as_ref().is_some_and(|key| siblings.find(key).is_some()))
     }
 
-    fn objects(&self, of: NodeRef) -> BTreeSet<NodeRef> {
+    /// Returns the blocks and instances that a node depends on, directly or through values.
+    fn objects(&self, dependent: NodeRef) -> BTreeSet<NodeRef> {
         let mut objects = BTreeSet::new();
-        for on in self.tables.deps(of).iter().copied().chain(self.unreferenced(of)) {
-            match on {
-                NodeRef::Value(..) => {
-                    objects.extend(self.transitive.get(&on).into_iter().flatten())
-                }
-                NodeRef::Block(..) | NodeRef::Instance(..) => drop(objects.insert(on)),
+        let referenced = self.tables.deps(dependent).iter().copied();
+        for dependency in referenced.chain(self.unreferenced(dependent)) {
+            if let NodeRef::Value(..) = dependency {
+                objects.extend(self.transitive.get(&dependency).into_iter().flatten());
+            } else {
+                objects.insert(dependency);
             }
         }
         objects
     }
 
     /// Returns the dependencies that no expression references: `depends_on` and the module call.
-    fn unreferenced(&self, of: NodeRef) -> Vec<NodeRef> {
-        let (node, module) = of.place();
-        let referenced: HashSet<usize> =
-            self.tables.deps(of).iter().map(|on| on.place().0).collect();
-        let own = self.config_graph.nodes[node].module();
-        let each = |on: usize| {
-            let together = self.config_graph.nodes[on].module() == own;
-            let modules = if together { module..module + 1 } else { 0..self.modules(on) };
-            modules.map(move |module| match self.config_graph.nodes[on] {
-                Node::Block(..) => NodeRef::Block(on, module),
-                _ => NodeRef::Value(on, module),
-            })
-        };
-        let others =
-            self.config_graph.graph.dependencies(node).filter(|on| !referenced.contains(on));
-        others.flat_map(each).collect()
+    fn unreferenced(&self, dependent: NodeRef) -> Vec<NodeRef> {
+        let (node, module) = dependent.place();
+        let mut referenced: HashSet<usize> = HashSet::default();
+        for dependency in self.tables.deps(dependent) {
+            let (referenced_node, _) = dependency.place();
+            referenced.insert(referenced_node);
+        }
+        let nodes = &self.config_graph.nodes;
+        let mut unreferenced = Vec::new();
+        for dependency in self.config_graph.graph.dependencies(node) {
+            if referenced.contains(&dependency) {
+                continue;
+            }
+            // In another module, every instance of that module counts.
+            let is_in_same_module = nodes[dependency].module() == nodes[node].module();
+            let modules =
+                if is_in_same_module { module..module + 1 } else { 0..self.modules(dependency) };
+            for module in modules {
+                unreferenced.push(match nodes[dependency] {
+                    Node::Block(..) => NodeRef::Block(dependency, module),
+                    _ => NodeRef::Value(dependency, module),
+                });
+            }
+        }
+        unreferenced
     }
 }

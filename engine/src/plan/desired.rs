@@ -10,6 +10,7 @@ use crate::evaluation::{
     Configured, EvalMode, Evaluator, Inputs, InstanceAt, InstanceHandler, NodeRef, Tables, visible,
 };
 use crate::observed::Observed;
+use crate::resource::Resource;
 use crate::state::{State, Status};
 use crate::value::Value;
 
@@ -34,54 +35,68 @@ struct Collector<'a> {
 }
 
 impl Collector<'_> {
-    fn managed(&mut self, at: &InstanceAt<'_>, configured: &Configured) -> Value {
-        self.desired.objects.insert(at.addr.clone(), configured.typed.clone());
-        let stored = self.state.objects.get(&at.addr);
-        let resource = self.inputs.registry.find_resource(&at.addr.block.kind);
-        let import_id = self.options.import_id(at).filter(|_| stored.is_none());
-        let imported = import_id.zip(resource).and_then(|(id, resource)| {
-            let attrs = resource.import(id, &configured.typed).ok()?;
-            self.desired.imports.insert(at.addr.clone(), attrs);
-            let seen = self.observed.objects.get(&at.addr)?;
-            ImportedObject::find(id, &at.addr, configured, &**resource, Some(seen)).ok()
-        });
-        // A partially created object lacks values, so objects derived from them would be missed.
-        let created = stored.filter(|stored| stored.status != Status::Creating);
-        let value = created.zip(resource).and_then(|(stored, resource)| {
-            stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
-        });
-        let value = value.or(imported.map(|imported| imported.seen));
+    /// Records a resource, and returns the best available guess of its value.
+    fn managed(&mut self, instance: &InstanceAt<'_>, configured: &Configured) -> Value {
+        let addr = &instance.addr;
+        self.desired.objects.insert(addr.clone(), configured.typed.clone());
+        let Some(resource) = self.inputs.registry.find_resource(&addr.block.kind) else {
+            return configured.typed.clone();
+        };
+        let value = match self.state.objects.get(addr) {
+            // A partly created object lacks values, so objects derived from them would be missed.
+            Some(stored) if stored.status == Status::Creating => None,
+            Some(stored) => {
+                stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
+            }
+            None => self.import(instance, configured, &**resource),
+        };
         value.unwrap_or_else(|| configured.typed.clone())
     }
 
-    fn data(&mut self, at: &InstanceAt<'_>, configured: &Configured) -> Value {
-        self.desired.data.insert(at.addr.clone(), configured.clone());
-        let read = self.observed.data.get(&at.addr);
+    /// Records the import of an object, if it has one. Returns the object once it has been read.
+    fn import(
+        &mut self,
+        instance: &InstanceAt<'_>,
+        configured: &Configured,
+        resource: &dyn Resource,
+    ) -> Option<Value> {
+        let addr = &instance.addr;
+        let id = self.options.import_id(instance)?;
+        let attrs = resource.import(id, &configured.typed).ok()?;
+        self.desired.imports.insert(addr.clone(), attrs);
+        let seen = self.observed.objects.get(addr)?;
+        let imported = ImportedObject::find(id, addr, configured, resource, Some(seen)).ok()?;
+        Some(imported.seen)
+    }
+
+    fn data(&mut self, instance: &InstanceAt<'_>, configured: &Configured) -> Value {
+        self.desired.data.insert(instance.addr.clone(), configured.clone());
+        let read = self.observed.data.get(&instance.addr);
         if let Some((_, result)) = read.filter(|(config, _)| *config == configured.typed) {
             return result.clone();
         }
-        let source = self.inputs.registry.find_data_source(&at.addr.block.kind);
-        source.map_or_else(|| configured.typed.clone(), |s| s.unread(&configured.typed))
+        let source = self.inputs.registry.find_data_source(&instance.addr.block.kind);
+        source.map_or_else(|| configured.typed.clone(), |source| source.unread(&configured.typed))
     }
 }
 
 impl InstanceHandler for Collector<'_> {
     fn decide(
         &mut self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         _: &mut Diagnostics,
     ) -> Result<(Value, bool), Reported> {
-        let value = match at.addr.block.mode {
-            Mode::Managed => self.managed(at, configured),
-            Mode::Data => self.data(at, configured),
+        let value = match instance.addr.block.mode {
+            Mode::Managed => self.managed(instance, configured),
+            Mode::Data => self.data(instance, configured),
         };
         if !self.is_partial {
             return Ok((value, false));
         }
         // A partial plan needs to know which objects the unknown values depend on.
-        self.desired.places.insert(NodeRef::Instance(at.place), at.addr.clone());
-        Ok((visible(&value, &at.addr), false))
+        self.desired.places.insert(NodeRef::Instance(instance.place), instance.addr.clone());
+        Ok((visible(&value, &instance.addr), false))
     }
 }
 
@@ -90,8 +105,9 @@ pub fn configured_values(
     inputs: &Inputs,
     config_graph: &ConfigGraph,
 ) -> Vec<(InstanceAddr, Value)> {
-    let (state, observed, options) =
-        (State::default(), Observed::default(), PlanOptions::default());
+    let state = State::default();
+    let observed = Observed::default();
+    let options = PlanOptions::default();
     let desired = Desired::find(inputs, config_graph, &state, &observed, &options);
     let data = desired.data.iter().filter_map(|(addr, configured)| {
         let source = inputs.registry.find_data_source(&addr.block.kind)?;
@@ -110,8 +126,13 @@ impl Desired {
         options: &PlanOptions,
     ) -> Desired {
         let mut evaluator = Evaluator::new(inputs, config_graph, EvalMode::Lenient);
-        let (objects, imports, data, places) = Default::default();
-        let desired = Desired { objects, imports, data, places, tables: evaluator.tables.clone() };
+        let desired = Desired {
+            objects: BTreeMap::new(),
+            imports: BTreeMap::new(),
+            data: BTreeMap::new(),
+            places: BTreeMap::new(),
+            tables: evaluator.tables.clone(),
+        };
         let is_partial = options.extent != Extent::All || !observed.failed.is_empty();
         let mut collector = Collector { state, observed, inputs, options, desired, is_partial };
         evaluator.run(&mut collector, &mut Diagnostics::default());

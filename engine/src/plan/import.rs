@@ -44,34 +44,28 @@ impl ImportedObject {
 
     /// Returns the object for the state. Unknown attributes become null.
     pub fn prior(&self) -> Value {
-        self.seen.with_parts(|_, value| match value.is_wholly_known() {
-            true => value.clone(),
-            false => Value::Null(value.type_of()),
+        self.seen.with_parts(|_, value| {
+            if value.is_wholly_known() { value.clone() } else { Value::Null(value.type_of()) }
         })
     }
 
     /// Turns a change without steps into a no-op if the object already has all planned values.
     /// Values that cannot be observed are assumed to match.
     pub fn simplify(&self, change: Change) -> Change {
-        match change {
-            Change::Update { before, planned } => {
-                let as_planned = filled(&self.seen, &planned.after);
-                let is_complete = planned.steps.is_empty() && planned.after.is_wholly_known();
-                match is_complete && as_planned == planned.after {
-                    true => Change::NoOp { object: planned.after },
-                    false => Change::Update { before, planned },
-                }
-            }
-            change => change,
+        let Change::Update { before, planned } = change else { return change };
+        let is_complete = planned.steps.is_empty() && planned.after.is_wholly_known();
+        if is_complete && filled(&self.seen, &planned.after) == planned.after {
+            return Change::NoOp { object: planned.after };
         }
+        Change::Update { before, planned }
     }
 }
 
 /// Fills the unknown attributes of `object` with those of `from`.
 fn filled(object: &Value, from: &Value) -> Value {
     let attrs = object.entries().into_iter().flatten().map(|(name, value)| {
-        let known = from.attr(name).filter(|_| !value.is_wholly_known());
-        (name.clone(), known.unwrap_or(value).clone())
+        let filled = if value.is_wholly_known() { value } else { from.attr(name).unwrap_or(value) };
+        (name.clone(), filled.clone())
     });
     Value::object(attrs.collect::<Vec<_>>())
 }
@@ -104,9 +98,10 @@ pub(super) fn undeclared(addr: &InstanceAddr) -> Diagnostic {
         "The configuration for the given import target {addr} does not exist. All target instances \
          must have an associated configuration to be imported."
     );
-    let place = match addr.module.0.is_empty() {
-        true => "the root module".to_owned(),
-        false => addr.module.path().to_string(),
+    let place = if addr.module.0.is_empty() {
+        "the root module".to_owned()
+    } else {
+        addr.module.path().to_string()
     };
     let help = match &addr.key {
         Some(key) => format!(

@@ -330,8 +330,7 @@ impl UnreachableHost {
     /// Returns the message for the user.
     pub fn diagnostic(&self) -> Diagnostic {
         let mut diagnostic = self.error.diagnostic();
-        let of = |mode| self.objects.iter().filter(move |addr| addr.block.mode == mode);
-        match of(Mode::Managed).count() {
+        match self.objects.iter().filter(|addr| addr.block.mode == Mode::Managed).count() {
             0 => {}
             1 => diagnostic.detail.push_str("\nOne object is skipped as a result."),
             count => {
@@ -339,14 +338,17 @@ impl UnreachableHost {
                 diagnostic.detail.push_str(&skipped);
             }
         }
-        let exclude = of(Mode::Data).next().map(|addr| {
-            format!(
+        // Excluding a data source excludes the host that it reads.
+        if let Some(data_source) = self.objects.iter().find(|addr| addr.block.mode == Mode::Data) {
+            let exclude = format!(
                 "To plan and apply without contacting this host, add: -exclude={}",
-                shell_quoted(addr)
-            )
-        });
-        let help = diagnostic.help.take().into_iter().chain(exclude).collect::<Vec<_>>();
-        diagnostic.help = (!help.is_empty()).then(|| help.join("\n"));
+                shell_quoted(data_source)
+            );
+            diagnostic.help = Some(match diagnostic.help.take() {
+                Some(help) => format!("{help}\n{exclude}"),
+                None => exclude,
+            });
+        }
         diagnostic
     }
 }
@@ -468,15 +470,17 @@ impl Plan {
         let mut secrets = Secrets::default();
         for object in &self.objects {
             let Some(planned) = object.change.planned() else { continue };
-            let schema = registry.find_resource(&object.addr.block.kind).map(|kind| kind.schema());
-            let sealed = schema.into_iter().flat_map(|schema| &schema.attrs);
-            secrets.seals |= sealed
-                .filter(|attr| attr.is_sealed)
-                .any(|attr| planned.after.attr(attr.name).is_some_and(Value::is_unknown));
-            match planned.unseals.as_ref().map(|secret| (secret.is_unknown(), secret.as_str())) {
-                Some((true, _)) => secrets.opens_own = true,
-                Some((_, Some(sealed))) => _ = secrets.opened.insert(sealed.into()),
-                _ => {}
+            if let Some(resource) = registry.find_resource(&object.addr.block.kind) {
+                // A sealed attribute that is still unknown gets its value during apply.
+                for attr in resource.schema().attrs.iter().filter(|attr| attr.is_sealed) {
+                    secrets.seals |= planned.after.attr(attr.name).is_some_and(Value::is_unknown);
+                }
+            }
+            let Some(secret) = &planned.unseals else { continue };
+            if secret.is_unknown() {
+                secrets.opens_own = true;
+            } else if let Some(ciphertext) = secret.as_str() {
+                secrets.opened.insert(ciphertext.into());
             }
         }
         secrets

@@ -70,8 +70,8 @@ impl PlanOptions {
     }
 
     /// Returns an instance's import ID. Only a normal plan imports.
-    pub(crate) fn import_id<'i>(&self, at: &InstanceAt<'i>) -> Option<&'i Text> {
-        at.import_id.filter(|_| self.goal == Goal::Converge)
+    pub(crate) fn import_id<'i>(&self, instance: &InstanceAt<'i>) -> Option<&'i Text> {
+        if self.goal == Goal::Converge { instance.import_id } else { None }
     }
 
     /// Returns true if the options select an object directly, not just as a target's dependency.
@@ -130,16 +130,21 @@ impl Target {
     /// True if an object is the target or belongs to it. A module without a key means all its
     /// instances.
     pub fn contains(&self, addr: &InstanceAddr) -> bool {
-        let steps = &self.module.0;
-        let within = addr.module.0.len() >= steps.len()
-            && (steps.iter().zip(&addr.module.0))
-                .all(|((name, key), (at, k))| name == at && (key.is_none() || key == k));
-        within
-            && self.object.as_ref().is_none_or(|(block, key)| {
-                addr.module.0.len() == steps.len()
-                    && addr.block == *block
-                    && (key.is_none() || addr.key == *key)
-            })
+        let target_path = &self.module.0;
+        let object_path = &addr.module.0;
+        if object_path.len() < target_path.len() {
+            return false;
+        }
+        for ((target_name, target_key), (name, key)) in target_path.iter().zip(object_path) {
+            let key_matches = target_key.is_none() || target_key == key;
+            if target_name != name || !key_matches {
+                return false;
+            }
+        }
+        // A module also contains the objects of the modules that it calls.
+        let Some((block, key)) = &self.object else { return true };
+        let key_matches = key.is_none() || addr.key == *key;
+        object_path.len() == target_path.len() && addr.block == *block && key_matches
     }
 
     /// Like [`Target::contains`], but a module also includes what it has left on lost hosts. The
@@ -159,11 +164,12 @@ impl Target {
         match (&self.object, &to.object) {
             (None, None) => {
                 let mut module = to.module.clone();
-                let same_end = self.module.0.last().is_some_and(|(_, key)| key.is_none());
-                let own = addr.module.0.get(self.module.0.len() - 1)?;
+                let moves_all_instances =
+                    self.module.0.last().is_some_and(|(_, key)| key.is_none());
+                let (_, instance_key) = addr.module.0.get(self.module.0.len() - 1)?;
                 // Without a key the move applies to all instances, and each keeps its key.
-                if let (true, Some((_, key @ None))) = (same_end, module.0.last_mut()) {
-                    *key = own.1.clone();
+                if moves_all_instances && let Some((_, key @ None)) = module.0.last_mut() {
+                    *key = instance_key.clone();
                 }
                 module.0.extend(rest.iter().cloned());
                 Some(InstanceAddr { module, ..addr.clone() })
@@ -175,8 +181,12 @@ impl Target {
                     (None, Some(_)) if addr.key.is_some() => return None,
                     (_, key) => key.clone(),
                 };
-                let (module, block) = (to.module.clone(), block.clone());
-                Some(InstanceAddr { module, block, key, deposed: addr.deposed })
+                Some(InstanceAddr {
+                    module: to.module.clone(),
+                    block: block.clone(),
+                    key,
+                    deposed: addr.deposed,
+                })
             }
             _ => None,
         }
@@ -201,8 +211,13 @@ impl From<InstanceAddr> for Target {
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((block, key)) = &self.object else { return self.module.fmt(f) };
-        let (module, block, key) = (self.module.clone(), block.clone(), key.clone());
-        InstanceAddr { module, block, key, deposed: None }.fmt(f)
+        let addr = InstanceAddr {
+            module: self.module.clone(),
+            block: block.clone(),
+            key: key.clone(),
+            deposed: None,
+        };
+        addr.fmt(f)
     }
 }
 

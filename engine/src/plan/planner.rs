@@ -1,4 +1,7 @@
 //! Creates a plan from the configuration, the state and the observations. Planning is pure.
+//!
+//! Each stage evaluates the configuration again. That takes linear time, and a cache would leak
+//! values from one stage into another.
 
 mod change;
 mod checks;
@@ -48,7 +51,7 @@ use crate::refactor::Prior;
 use crate::state::{LostHost, State, Stored, StoredOutput, known, reconnected};
 use crate::value::{Text, Type, Value};
 use crate::world::{Host, WorldError};
-use change::create_before_destroy;
+use change::{ManagedChange, create_before_destroy};
 use members::{ClustersByMember, Turns};
 use safety::Scope;
 
@@ -106,58 +109,64 @@ pub fn make(
     diagnostics: &mut Diagnostics,
 ) -> Result<Planning, Reported> {
     let prior = Prior::of(recorded).readdressed(&observed.renamed);
-    observed.remarks.iter().for_each(|(_, remark)| diagnostics.push(remark.clone()));
+    for (_, remark) in &observed.remarks {
+        diagnostics.push(remark.clone());
+    }
     let machines = observed.machines(&inputs.registry);
     machines::check(&machines, diagnostics);
     let (state, reconnected) = reconnected(&prior.state, &machines);
-    let failed: BTreeSet<Host> = observed.failed.keys().cloned().collect();
-    let is_partial = options.extent != Extent::All || !failed.is_empty();
+
+    // Finding the desired objects takes an evaluation of its own, which most plans do not need.
+    let find_desired = || Desired::find(inputs, config_graph, &state, observed, options);
+    let unreachable: BTreeSet<Host> = observed.failed.keys().cloned().collect();
+    let is_partial = options.extent != Extent::All || !unreachable.is_empty();
     let has_restore = state.clusters.iter().any(|record| record.unfinished_restore().is_some());
-    let desired = (is_partial || has_restore)
-        .then(|| Desired::find(inputs, config_graph, &state, observed, options));
-    let targeting = desired.as_ref().map_or_else(
-        || Targeting::everything(inputs),
-        |desired| Targeting::of(options, inputs, config_graph, &state, desired, &failed),
-    );
-    if options.goal == Goal::Converge && member_types::are_mixed(inputs, &state) {
-        let desired = Desired::find(inputs, config_graph, &state, observed, options);
-        if let Some(error) = member_types::check(inputs, &state, &desired) {
-            return Err(diagnostics.error(error));
+    let desired = if is_partial || has_restore { Some(find_desired()) } else { None };
+    let targeting = match &desired {
+        Some(desired) => {
+            Targeting::of(options, inputs, config_graph, &state, desired, &unreachable)
         }
+        None => Targeting::everything(inputs),
+    };
+    if options.goal == Goal::Converge
+        && member_types::are_mixed(inputs, &state)
+        && let Some(error) = member_types::check(inputs, &state, &find_desired())
+    {
+        return Err(diagnostics.error(error));
     }
     if let Some(desired) = &desired {
-        let scope = (options, &targeting);
-        diagnostics.extend_with(checks::unfinished_restore(
-            &state,
-            &inputs.registry,
-            desired,
-            scope,
-        ));
+        let refusal =
+            checks::unfinished_restore(&state, &inputs.registry, desired, options, &targeting);
+        diagnostics.extend_with(refusal);
     }
     diagnostics.reported()?;
+
     let mut lost_hosts = state.decode_lost_hosts(&inputs.registry);
     // What a removed module has left on a lost host is forgotten with it, and never cleaned up.
     for lost in &mut lost_hosts {
         lost.objects.retain(|object| !targeting.removed().contains(object.original));
     }
     lost_hosts.retain(|lost| !lost.objects.is_empty());
-    let planner = || {
+    let new_planner = || {
         let mut planner =
             Planner::new(inputs, config_graph, &state, &lost_hosts, observed, options, &targeting);
         planner.plan.machines = known(&prior.state, &machines);
         planner
     };
-    let before = diagnostics.clone();
-    let mut first = planner();
-    let tables = first.changes(&prior, &reconnected, diagnostics)?;
-    if first.plan.rollouts.is_empty() {
-        return first.finish(tables, recorded, diagnostics);
+
+    let earlier_diagnostics = diagnostics.clone();
+    let mut first_pass = new_planner();
+    let tables = first_pass.plan_changes(&prior, &reconnected, diagnostics)?;
+    if first_pass.plan.rollouts.is_empty() {
+        return first_pass.finish(tables, recorded, diagnostics);
     }
-    // Plan again: a member's steps depend on the membership at its position in the rollout.
-    *diagnostics = before;
-    let mut second = Planner { turns: first.turns(), ..planner() };
-    let tables = second.changes(&prior, &reconnected, diagnostics)?;
-    second.finish(tables, recorded, diagnostics)
+    // Plan again, now that the rollouts are ordered: a member's steps depend on who is in the
+    // cluster at its turn. When members predicted that themselves, one removed a member that had
+    // just rejoined.
+    *diagnostics = earlier_diagnostics;
+    let mut second_pass = Planner { turns: first_pass.turns(), ..new_planner() };
+    let tables = second_pass.plan_changes(&prior, &reconnected, diagnostics)?;
+    second_pass.finish(tables, recorded, diagnostics)
 }
 
 struct Planner<'a> {
@@ -177,7 +186,9 @@ struct Planner<'a> {
     targeting: &'a Targeting,
     /// Blocks whose new objects are created before the old ones are removed.
     create_before_destroy: BTreeSet<ConfigAddr>,
+    /// The blocks that each node of the configuration graph refers to.
     references: Vec<Arc<BTreeSet<ConfigAddr>>>,
+    /// The objects that are in the plan so far.
     visited: HashSet<InstanceAddr>,
     /// The configuration of each object that changes.
     configured: HashMap<InstanceAddr, Value>,
@@ -203,6 +214,7 @@ impl<'a> Planner<'a> {
             error: error.clone(),
             objects: targeting.unreached(host),
         };
+        // A lost host holds nothing up: the plan goes on without it, and warns.
         let failed = observed.failed.iter().filter(|(host, _)| !targeting.is_lost(host));
         let plan = Plan {
             base: (state.lineage.clone(), state.serial),
@@ -245,7 +257,7 @@ impl<'a> Planner<'a> {
     /// Declared objects are planned first, because orphans are only known afterwards. Member
     /// changes are ordered last, because they refer to objects by index and deferring data sources
     /// removes entries from the list.
-    fn changes(
+    fn plan_changes(
         &mut self,
         prior: &Prior,
         reconnected: &BTreeSet<InstanceAddr>,
@@ -254,7 +266,9 @@ impl<'a> Planner<'a> {
         let mut evaluator = Evaluator::new(self.inputs, self.config_graph, EvalMode::Strict);
         evaluator.errors_ignored = self.targeting.out_of_scope();
         if self.options.goal != Goal::Destroy {
-            self.check_peer_urls().map_or(Ok(()), |error| Err(diagnostics.error(error)))?;
+            if let Some(error) = self.check_peer_urls() {
+                return Err(diagnostics.error(error));
+            }
             evaluator.run(self, diagnostics);
             self.explain_existing_files(diagnostics);
             diagnostics.reported()?;
@@ -263,11 +277,11 @@ impl<'a> Planner<'a> {
             self.refuse_destruction(diagnostics);
             diagnostics.reported()?;
         }
-        self.orphans(diagnostics);
+        self.plan_orphans(diagnostics);
         self.record_new_connections(&prior.state, reconnected);
         self.record_lost_hosts();
         self.plan_returned_hosts();
-        self.outputs(&evaluator.tables);
+        self.plan_outputs(&evaluator.tables);
         for object in &mut self.plan.objects {
             object.moved_from = prior.moved_from.get(&object.addr).cloned();
         }
@@ -320,15 +334,24 @@ impl<'a> Planner<'a> {
             lost_hosts,
         };
         if is_final {
-            let (visited, targeting) = (&self.visited, self.targeting);
-            let scope = Scope { inputs, config_graph, recorded, state, visited, targeting };
+            let scope = Scope {
+                inputs,
+                config_graph,
+                recorded,
+                state,
+                visited: &self.visited,
+                targeting: self.targeting,
+            };
             let (findings, safeguards) = scope.verify(&planning, &self.clusters);
             planning.plan.safeguards = safeguards;
-            findings.into_iter().for_each(|finding| diagnostics.push(finding));
+            for finding in findings {
+                diagnostics.push(finding);
+            }
         }
         // The objects of removed modules keep running, so the verifier has seen them as unchanged.
         removed_modules::forget(&mut planning, state, inputs, self.targeting, diagnostics);
-        diagnostics.reported().map(|()| planning)
+        diagnostics.reported()?;
+        Ok(planning)
     }
 
     /// Replaces the errors about files that already exist with one that gives their cause.
@@ -347,19 +370,25 @@ impl<'a> Planner<'a> {
 
     /// Adds what only a reviewer needs.
     fn annotate(&mut self, tables: &Tables) {
-        let (plan, config) = (&mut self.plan, &*self.inputs.config);
+        let plan = &mut self.plan;
+        let config = &*self.inputs.config;
         plan.upgraded_from = self.state.upgraded_from().cloned();
         plan.causes = super::cause::of(config, plan, &self.configured);
-        let config = (config, self.config_graph);
-        plan.builtin = super::builtin_modules::objects(config, tables, plan, &self.sources);
+        plan.builtin =
+            super::builtin_modules::objects(config, self.config_graph, tables, plan, &self.sources);
         plan.previously_reviewed = super::builtin_modules::previous_values(plan, self.state);
-        let first =
-            self.clusters.iter().filter(|(addr, of)| of.members.keys().next() == Some(addr));
-        plan.conditions = first.map(|(addr, of)| (addr.clone(), of.condition.clone())).collect();
+        for (addr, cluster) in &self.clusters {
+            let is_first_member = cluster.members.keys().next() == Some(addr);
+            if is_first_member {
+                plan.conditions.insert(addr.clone(), cluster.condition.clone());
+            }
+        }
         // New members of a running cluster copy its data, so they do not start empty.
-        let bootstraps = |member| self.clusters.get(member).is_some_and(|cluster| cluster.is_new());
-        let earlier = self.observed.earlier_data.iter().filter(|found| bootstraps(&found.member));
-        plan.earlier_data = earlier.cloned().collect();
+        for found in &self.observed.earlier_data {
+            if self.clusters.get(&found.member).is_some_and(|cluster| cluster.is_new()) {
+                plan.earlier_data.push(found.clone());
+            }
+        }
     }
 
     fn push(&mut self, object: PlannedObject, source: Source) {
@@ -377,100 +406,121 @@ fn unreadable(addr: &InstanceAddr, error: &dyn std::fmt::Display) -> Diagnostic 
 impl InstanceHandler for Planner<'_> {
     fn decide(
         &mut self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         diagnostics: &mut Diagnostics,
     ) -> Result<(Value, bool), Reported> {
-        match at.addr.block.mode {
-            Mode::Managed => self.managed(at, configured, diagnostics),
-            Mode::Data => Ok(self.data(at, configured)),
+        match instance.addr.block.mode {
+            Mode::Managed => self.decide_managed(instance, configured, diagnostics),
+            Mode::Data => Ok(self.decide_data(instance, configured)),
         }
     }
 }
 
 impl Planner<'_> {
-    fn managed(
+    /// Adds a resource to the plan. Returns the value that other expressions see, and whether the
+    /// object changes.
+    fn decide_managed(
         &mut self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         diagnostics: &mut Diagnostics,
     ) -> Result<(Value, bool), Reported> {
-        let Some(resource) = self.inputs.registry.find_resource(&at.addr.block.kind).cloned()
-        else {
-            let detail = format!("{} has no registered resource type.", at.addr);
+        let addr = &instance.addr;
+        let Some(resource) = self.inputs.registry.find_resource(&addr.block.kind).cloned() else {
+            let detail = format!("{addr} has no registered resource type.");
             return Err(diagnostics.error(Diagnostic::bug("Unknown resource type", detail)));
         };
-        if !self.targeting.covers(&at.addr) {
-            self.skipped.push((at.addr.clone(), configured.typed.clone()));
-            return Ok((self.as_stored(&at.addr, configured, &*resource), false));
+        // The plan leaves this object as it is, so that is how its dependents must see it.
+        if !self.targeting.covers(addr) {
+            self.skipped.push((addr.clone(), configured.typed.clone()));
+            return Ok((self.as_stored(addr, configured, &*resource), false));
         }
-        let (change, drift, request, importing) = self
-            .plan_managed(at, configured, &*resource)
+        let ManagedChange { change, drift, request, importing } = self
+            .plan_managed(instance, configured, &*resource)
             .map_err(|diagnostic| diagnostics.error(diagnostic))?;
         if let Some(planned) = change.planned() {
             self.plan.warnings.extend(planned.warnings.iter().cloned());
         }
         let after = change.after().cloned().unwrap_or(Value::NULL);
-        let after = visible(&after, &at.addr);
-        let changes = change.action() != Action::NoOp;
-        if changes {
-            self.configured.insert(at.addr.clone(), configured.raw.clone());
+        let after = visible(&after, addr);
+        let is_changed = change.action() != Action::NoOp;
+        if is_changed {
+            self.configured.insert(addr.clone(), configured.raw.clone());
         }
-        let (addr, moved_from) = (at.addr.clone(), None);
-        let object = PlannedObject { addr, change, drift, moved_from, importing };
-        let depends_on = self.references[at.place.node].clone();
-        let instance = Some(at.place);
-        let source = Source { instance, depends_on, request: Some(request), ..Source::default() };
+        let object =
+            PlannedObject { addr: addr.clone(), change, drift, moved_from: None, importing };
+        let source = Source {
+            instance: Some(instance.place),
+            depends_on: self.references[instance.place.node].clone(),
+            request: Some(request),
+            ..Source::default()
+        };
         self.push(object, source);
-        Ok((after, changes))
+        Ok((after, is_changed))
     }
 
-    fn data(&mut self, at: &InstanceAt<'_>, configured: &Configured) -> (Value, bool) {
-        let read = self.observed.data.get(&at.addr);
-        let known = read.filter(|(config, _)| *config == configured.typed && !at.pending);
-        if let Some((_, result)) = known {
+    /// Returns the value of a data source, and whether it is left to be read during apply.
+    fn decide_data(&mut self, instance: &InstanceAt<'_>, configured: &Configured) -> (Value, bool) {
+        let addr = &instance.addr;
+        // A result is outdated if it is for other arguments, or a dependency is about to change.
+        if let Some((arguments, result)) = self.observed.data.get(addr)
+            && *arguments == configured.typed
+            && !instance.pending
+        {
             return (result.clone(), false);
         }
-        let source = self.inputs.registry.find_data_source(&at.addr.block.kind);
-        let after =
-            source.map_or_else(|| configured.typed.clone(), |s| s.unread(&configured.typed));
-        if !self.targeting.covers(&at.addr) {
+        let after = match self.inputs.registry.find_data_source(&addr.block.kind) {
+            Some(data_source) => data_source.unread(&configured.typed),
+            None => configured.typed.clone(),
+        };
+        if !self.targeting.covers(addr) {
             return (after, false);
         }
-        let change = Change::Read { after: after.clone() };
-        let object = PlannedObject::new(at.addr.clone(), change);
-        self.push(object, Source { instance: Some(at.place), ..Source::default() });
+        let object = PlannedObject::new(addr.clone(), Change::Read { after: after.clone() });
+        self.push(object, Source { instance: Some(instance.place), ..Source::default() });
         (after, true)
     }
 
     /// Plans the outputs of the root module.
-    fn outputs(&mut self, tables: &Tables) {
+    fn plan_outputs(&mut self, tables: &Tables) {
         let goal = self.options.goal;
-        // If only some objects are destroyed, outputs stay as they are, as in Terraform.
-        if goal == Goal::RenewOnly || goal == Goal::Destroy && self.targeting.is_partial() {
+        if goal == Goal::RenewOnly {
             return;
         }
-        let root = ModulePath::default();
-        let before = |stored: &StoredOutput, like: Option<&Value>| {
+        // If only some objects are destroyed, outputs stay as they are, as in Terraform.
+        if goal == Goal::Destroy && self.targeting.is_partial() {
+            return;
+        }
+        let stored_value = |stored: &StoredOutput, like: Option<&Value>| {
             stored.record.value_like(&Type::Any, like).ok()
         };
+        let root = ModulePath::default();
         let declared = self.inputs.config.modules.get(&root).map(|module| &module.outputs);
         for name in declared.into_iter().flat_map(|outputs| outputs.keys()) {
             let node = self.config_graph.find(&Node::Output(root.clone(), name.clone()));
+            // An output that depends on a skipped object keeps its stored value.
             if node.is_some_and(|node| !self.targeting.covers_value(node)) {
                 continue;
             }
-            let after = node.and_then(|node| tables.value(node, 0)).filter(|v| !v.is_null());
-            let after = after.filter(|_| goal != Goal::Destroy).cloned();
-            let before = self.state.outputs.get(name).and_then(|o| before(o, after.as_ref()));
+            let after = match node.and_then(|node| tables.value(node, 0)) {
+                Some(value) if !value.is_null() && goal != Goal::Destroy => Some(value.clone()),
+                _ => None,
+            };
+            let stored = self.state.outputs.get(name);
+            let before = stored.and_then(|stored| stored_value(stored, after.as_ref()));
             if before.is_some() || after.is_some() {
                 self.plan.outputs.insert(name.clone(), OutputChange { before, after });
             }
         }
-        let all = declared.is_none_or(BTreeMap::is_empty) || !self.targeting.is_partial();
-        for (name, stored) in self.state.outputs.iter().filter(|_| all) {
-            let gone = || OutputChange { before: before(stored, None), after: None };
-            self.plan.outputs.entry(name.clone()).or_insert_with(gone);
+        // The remaining stored outputs are removed, unless some may just have been skipped.
+        let has_declared = declared.is_some_and(|outputs| !outputs.is_empty());
+        if has_declared && self.targeting.is_partial() {
+            return;
+        }
+        for (name, stored) in &self.state.outputs {
+            let removal = || OutputChange { before: stored_value(stored, None), after: None };
+            self.plan.outputs.entry(name.clone()).or_insert_with(removal);
         }
     }
 }

@@ -1,4 +1,7 @@
 //! Turns the changes of a plan into a dependency graph of jobs.
+//!
+//! References determine the order, so module authors do not number their steps. The submodules add
+//! the orders that no reference expresses.
 
 mod member_inputs;
 mod members;
@@ -52,15 +55,21 @@ pub fn schedule(
     scheduler.add_reference_edges();
     scheduler.add_depends_on_edges();
     scheduler.add_planned_edges();
-    let moved = planning.plan.objects.iter();
-    let moved = moved.filter_map(|object| Some((object.addr.clone(), object.moved_from.clone()?)));
-    let prior = Prior::of(state).readdressed(&moved.collect());
+    // Removals follow the dependencies in the state, which must have the addresses of the plan.
+    let mut moved = BTreeMap::new();
+    for object in &planning.plan.objects {
+        if let Some(from) = &object.moved_from {
+            moved.insert(object.addr.clone(), from.clone());
+        }
+    }
+    let prior = Prior::of(state).readdressed(&moved);
     scheduler.order_replacement_phases();
     scheduler.remove_displaced_first();
     scheduler.delete_dependents_first(&prior.state);
     scheduler.one_member_at_a_time();
     scheduler.stop_before_bootstrap();
     scheduler.initial_members_first();
+    // These two give way to the edges that exist by now, so they come last.
     scheduler.one_input_at_a_time(&prior.state);
     scheduler.remove_dependents_first(&prior.state);
     match scheduler.graph.order() {
@@ -85,18 +94,19 @@ struct Scheduler<'a> {
 }
 
 impl Scheduler<'_> {
-    fn modules(&self, path: &ModulePath) -> usize {
+    fn module_instance_count(&self, path: &ModulePath) -> usize {
         self.planning.tables.instances_of(path).len()
     }
 
+    /// Adds a job for each value and object, and a gate that waits for all instances of each block.
     fn add_jobs(&mut self) {
         for (node, config_node) in self.config_graph.nodes.iter().enumerate() {
-            for module in 0..self.modules(config_node.module()) {
-                let (of, job) = match config_node {
+            for module in 0..self.module_instance_count(config_node.module()) {
+                let (node_ref, job) = match config_node {
                     Node::Block(..) => (NodeRef::Block(node, module), Job::Gate),
                     _ => (NodeRef::Value(node, module), Job::Value(node, module)),
                 };
-                self.jobs.insert(of, self.graph.add(job));
+                self.jobs.insert(node_ref, self.graph.add(job));
             }
         }
         for (index, source) in self.planning.sources.iter().enumerate() {
@@ -105,22 +115,25 @@ impl Scheduler<'_> {
             if self.planning.plan.objects[index].change.has_two_phases() {
                 self.removals.insert(index, self.graph.add(Job::Remove(index)));
             }
-            if let Some(at) = source.instance {
-                self.jobs.insert(NodeRef::Instance(at), job);
-                self.wait(self.job(NodeRef::Block(at.node, at.module)), Some(job));
+            if let Some(instance) = source.instance {
+                self.jobs.insert(NodeRef::Instance(instance), job);
+                self.wait(self.job(NodeRef::Block(instance.node, instance.module)), Some(job));
             }
         }
     }
 
+    /// Makes `job` wait for `on`, if the plan has both.
     fn wait(&mut self, job: Option<usize>, on: Option<usize>) {
-        if let (Some(job), Some(on)) = (job, on) {
+        if let Some(job) = job
+            && let Some(on) = on
+        {
             self.graph.add_dependency(job, on);
         }
     }
 
     /// Returns the job of a node. A data source that was already read has none.
-    fn job(&self, of: NodeRef) -> Option<usize> {
-        self.jobs.get(&of).copied()
+    fn job(&self, node_ref: NodeRef) -> Option<usize> {
+        self.jobs.get(&node_ref).copied()
     }
 
     /// Returns the job of a node in one module instance.
@@ -134,12 +147,17 @@ impl Scheduler<'_> {
 
     /// Makes each job wait for the nodes that its expressions refer to.
     fn add_reference_edges(&mut self) {
-        let jobs: Vec<(NodeRef, usize)> = self.jobs.iter().map(|(of, job)| (*of, *job)).collect();
-        for (of, job) in jobs.into_iter().filter(|(of, _)| !matches!(of, NodeRef::Block(..))) {
-            for on in self.planning.tables.deps(of) {
-                self.wait(Some(job), self.job(*on));
+        let jobs: Vec<(NodeRef, usize)> =
+            self.jobs.iter().map(|(node_ref, job)| (*node_ref, *job)).collect();
+        for (node_ref, job) in jobs {
+            // The job of a block is only a gate. Its instances have the references.
+            if matches!(node_ref, NodeRef::Block(..)) {
+                continue;
             }
-            let (node, module) = of.place();
+            for dependency in self.planning.tables.deps(node_ref) {
+                self.wait(Some(job), self.job(*dependency));
+            }
+            let (node, module) = node_ref.place();
             self.wait(Some(job), self.call_of(node, module));
         }
     }
@@ -165,7 +183,7 @@ impl Scheduler<'_> {
     fn add_depends_on_edges(&mut self) {
         for (node, config_node) in self.config_graph.nodes.iter().enumerate() {
             let path = config_node.module();
-            for module in 0..self.modules(path) {
+            for module in 0..self.module_instance_count(path) {
                 self.add_depends_on_edges_of(node, path, module);
             }
         }
@@ -180,16 +198,24 @@ impl Scheduler<'_> {
             Node::Output(_, name) => config.outputs.get(name).map(|output| &output.depends_on),
             Node::Variable(..) | Node::Local(..) => None,
         };
-        let Some(depends_on) = depends_on.filter(|all| !all.is_empty()) else { return };
+        let Some(depends_on) = depends_on else { return };
+        if depends_on.is_empty() {
+            return;
+        }
+        // A block has a job for each instance. Any other node has one job, for its value.
         let instances = self.planning.tables.instance_refs(node, module).map(NodeRef::Instance);
-        let own = instances.chain([NodeRef::Value(node, module)]);
-        let jobs: Vec<usize> = own.filter_map(|of| self.job(of)).collect();
-        let before = depends_on.iter().flat_map(|on| self.jobs_before(path, module, &on.on));
-        for on in before.collect::<Vec<_>>() {
-            jobs.iter().for_each(|job| self.graph.add_dependency(*job, on));
+        let node_refs = instances.chain([NodeRef::Value(node, module)]);
+        let jobs: Vec<usize> = node_refs.filter_map(|node_ref| self.job(node_ref)).collect();
+        for entry in depends_on.iter() {
+            for earlier in self.jobs_before(path, module, &entry.on) {
+                for job in &jobs {
+                    self.graph.add_dependency(*job, earlier);
+                }
+            }
         }
     }
 
+    /// Returns the jobs that one entry of `depends_on` names.
     fn jobs_before(&self, path: &ModulePath, module: usize, on: &DependsOn) -> Vec<usize> {
         let node = match on {
             DependsOn::Module(name) => return self.done_of_children(path, module, name),
@@ -202,22 +228,32 @@ impl Scheduler<'_> {
         self.job_in(module, &node).into_iter().collect()
     }
 
+    /// Returns the `Done` job of each module instance that the call `name` creates.
     fn done_of_children(&self, path: &ModulePath, module: usize, name: &Text) -> Vec<usize> {
-        let inner = path.child(name.clone());
-        let children = self.planning.tables.instances_of(&inner).iter().enumerate();
-        let mine = children.filter(|(_, at)| at.parent == module);
-        let done = Node::Done(inner);
-        mine.filter_map(|(index, _)| self.job_in(index, &done)).collect()
+        let child_path = path.child(name.clone());
+        let done = Node::Done(child_path.clone());
+        let mut jobs = Vec::new();
+        for (index, child) in self.planning.tables.instances_of(&child_path).iter().enumerate() {
+            if child.parent == module {
+                jobs.extend(self.job_in(index, &done));
+            }
+        }
+        jobs
     }
 
+    /// Makes the `Done` job of a module instance wait for its blocks, outputs and child modules.
     fn done_waits_for_all(&mut self, node: usize, path: &ModulePath, module: usize) {
         let done = self.job(NodeRef::Value(node, module));
         let Some(config) = self.config.modules.get(path) else { return };
         let blocks = config.blocks.keys().map(|addr| Node::Block(path.clone(), addr.clone()));
         let outputs = config.outputs.keys().map(|name| Node::Output(path.clone(), name.clone()));
-        let own = blocks.chain(outputs).filter_map(|node| self.job_in(module, &node));
-        let children = config.calls.keys().flat_map(|n| self.done_of_children(path, module, n));
-        let all: Vec<usize> = own.chain(children).collect();
-        all.into_iter().for_each(|on| self.wait(done, Some(on)));
+        for part in blocks.chain(outputs) {
+            self.wait(done, self.job_in(module, &part));
+        }
+        for name in config.calls.keys() {
+            for child in self.done_of_children(path, module, name) {
+                self.wait(done, Some(child));
+            }
+        }
     }
 }

@@ -1,5 +1,5 @@
 //! Determines the scope of a plan: the objects selected on the command line, minus those on
-//! unreachable hosts and their dependents.
+//! unreachable hosts and their dependents. An unreachable host therefore blocks no other host.
 
 mod select;
 
@@ -58,10 +58,10 @@ impl Targeting {
         desired: &Desired,
         failed: &BTreeSet<Host>,
     ) -> Targeting {
-        match options.extent == Extent::All && failed.is_empty() {
-            true => Targeting::everything(inputs),
-            false => Selector::new(options, inputs, config_graph, state, desired, failed).select(),
+        if options.extent == Extent::All && failed.is_empty() {
+            return Targeting::everything(inputs);
         }
+        Selector::new(options, inputs, config_graph, state, desired, failed).select()
     }
 
     /// Returns true if the plan may skip objects.
@@ -80,8 +80,8 @@ impl Targeting {
             Extent::All | Extent::Except(_) => true,
             // Destroying a target also destroys its dependents.
             Extent::Only(targets) => {
-                let depends = is_in(&self.dependents, addr);
-                matches_any(targets, addr) || (depends && self.goal == Goal::Destroy)
+                let goes_with_target = self.goal == Goal::Destroy && is_in(&self.dependents, addr);
+                matches_any(targets, addr) || goes_with_target
             }
         };
         in_extent && !is_in(&self.kept, addr) && !self.removed.contains(addr)
@@ -133,7 +133,8 @@ type Slot = (ConfigAddr, Option<Key>);
 /// The recorded dependencies between blocks, in one direction.
 struct Links {
     next: BTreeMap<ConfigAddr, BTreeSet<ConfigAddr>>,
-    known: BTreeSet<Slot>,
+    /// The instances in the state.
+    stored: BTreeSet<Slot>,
 }
 
 impl Links {
@@ -146,7 +147,7 @@ impl Links {
                 next.entry(from).or_default().insert(to);
             }
         }
-        Links { next, known: state.objects.keys().map(slot).collect() }
+        Links { next, stored: state.objects.keys().map(slot).collect() }
     }
 
     /// Returns all reachable slots. An instance links to the instance with the same key, if the
@@ -154,11 +155,9 @@ impl Links {
     fn reach(&self, from: impl IntoIterator<Item = Slot>) -> BTreeSet<Slot> {
         let mut queue: Vec<Slot> = from.into_iter().collect();
         let mut reached = BTreeSet::new();
-        while let Some((config, key)) = queue.pop() {
-            for on in self.next.get(&config).into_iter().flatten() {
-                let mut same = [key.clone(), key.as_ref().and_then(owner)].into_iter();
-                let same = same.find(|key| self.known.contains(&(on.clone(), key.clone())));
-                let slot = (on.clone(), same.flatten());
+        while let Some((block, key)) = queue.pop() {
+            for linked_block in self.next.get(&block).into_iter().flatten() {
+                let slot = self.counterpart(linked_block, key.as_ref());
                 if reached.insert(slot.clone()) {
                     queue.push(slot);
                 }
@@ -166,12 +165,24 @@ impl Links {
         }
         reached
     }
+
+    /// Returns the instance of `block` that belongs to `key`, or else all its instances.
+    fn counterpart(&self, block: &ConfigAddr, key: Option<&Key>) -> Slot {
+        for candidate in [key.cloned(), key.and_then(owner)] {
+            let slot = (block.clone(), candidate);
+            if self.stored.contains(&slot) {
+                return slot;
+            }
+        }
+        (block.clone(), None)
+    }
 }
 
 /// Returns the part of a key before the first slash.
 fn owner(key: &Key) -> Option<Key> {
     let Key::Name(name) = key else { return None };
-    Some(Key::Name(name.split_once('/')?.0.into()))
+    let (owner, _) = name.split_once('/')?;
+    Some(Key::Name(owner.into()))
 }
 
 fn slot(addr: &InstanceAddr) -> Slot {

@@ -17,6 +17,26 @@ use crate::schema::{Attr, Schema};
 use crate::state::Status;
 use crate::value::{Text, Value};
 
+/// The result of planning one configured object.
+pub(super) struct ManagedChange {
+    pub change: Change,
+    pub drift: Option<Drift>,
+    /// The request that was passed to the resource type.
+    pub request: Request,
+    /// The import ID, if the object is being imported.
+    pub importing: Option<Text>,
+}
+
+/// What exists at the location of a configured object.
+#[derive(Default)]
+struct Existing {
+    /// The object itself, if it was completely created and still exists.
+    prior: Option<Value>,
+    /// Something that the state does not own, or that an interrupted creation has left.
+    found: Option<Value>,
+    drift: Option<Drift>,
+}
+
 impl Planner<'_> {
     /// Returns the stored value of an object that this plan does not cover.
     pub(super) fn as_stored(
@@ -25,73 +45,74 @@ impl Planner<'_> {
         configured: &Configured,
         resource: &dyn Resource,
     ) -> Value {
-        let stored = self.state.objects.get(addr);
-        let value = stored.and_then(|stored| {
+        let ty = resource.schema().ty();
+        let value = match self.state.objects.get(addr) {
             // An interrupted creation has recorded its unknown values as null.
-            if stored.status == Status::Creating {
-                return Some(configured.typed.clone());
-            }
-            stored.record.value_like(resource.schema().ty(), Some(&configured.typed)).ok()
-        });
-        visible(&value.unwrap_or_else(|| Value::unknown(resource.schema().ty().clone())), addr)
+            Some(stored) if stored.status == Status::Creating => Some(configured.typed.clone()),
+            Some(stored) => stored.record.value_like(ty, Some(&configured.typed)).ok(),
+            None => None,
+        };
+        visible(&value.unwrap_or_else(|| Value::unknown(ty.clone())), addr)
     }
 
+    /// Plans a configured object from its entry in the state and from what is on its host.
     pub(super) fn plan_managed(
         &mut self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         resource: &dyn Resource,
-    ) -> Result<(Change, Option<Drift>, Request, Option<Text>), Diagnostic> {
+    ) -> Result<ManagedChange, Diagnostic> {
+        let addr = &instance.addr;
         let schema = resource.schema();
-        let stored = self.stored.get(&at.addr).copied();
-        if let (None, Some(id)) = (stored, self.options.import_id(at)) {
-            let seen = self.observed.objects.get(&at.addr);
-            let imported = ImportedObject::find(id, &at.addr, configured, resource, seen)?;
-            return self.plan_imported(at, configured, resource, &imported);
+        let stored = self.stored.get(addr).copied();
+        let seen = self.observed.objects.get(addr);
+        // An `import` block has no effect once its object is in the state.
+        if stored.is_none()
+            && let Some(id) = self.options.import_id(instance)
+        {
+            let imported = ImportedObject::find(id, addr, configured, resource, seen)?;
+            return self.plan_imported(instance, configured, resource, &imported);
         }
-        if resource.membership().is_some() && self.options.is_in_restore(&at.addr) {
+        if resource.membership().is_some() && self.options.is_in_restore(addr) {
             // The restore removes the member's files before this change runs.
-            let request = Request { in_flight: true, ..self.request(at) };
-            let planned = request.plan(resource, configured, None, &at.addr)?;
-            return Ok((Change::Create { planned }, None, request, None));
+            let request = Request { in_flight: true, ..self.request(instance) };
+            let change =
+                Change::Create { planned: request.plan(resource, configured, None, addr)? };
+            return Ok(ManagedChange { change, drift: None, request, importing: None });
         }
-        let seen = self.observed.objects.get(&at.addr);
         let stored_value = stored
             .map(|stored| stored.revealed_by(schema, Some(&configured.typed), seen))
             .transpose()
-            .map_err(|error| unreadable(&at.addr, &error))?;
+            .map_err(|error| unreadable(addr, &error))?;
         let status = stored.map(|stored| stored.status);
-        let (prior, found, drift) = classify(schema, status, stored_value, seen);
-        if let Some(partial) = found.as_ref().filter(|_| status == Some(Status::Creating)) {
-            let known = |value: &&Value| !value.is_null() && value.is_wholly_known();
-            let because = replacing(schema, |attr| {
-                let partial = partial.attr(attr.name).filter(known);
-                let desired = configured.typed.attr(attr.name).filter(known);
-                partial.zip(desired).is_some_and(|(partial, desired)| partial != desired)
-            });
+        let Existing { prior, found, drift } = classify(schema, status, stored_value, seen);
+        if status == Some(Status::Creating)
+            && let Some(partial) = &found
+        {
+            let because =
+                replacing(schema, |attr| is_known_to_differ(attr, partial, &configured.typed));
             if !because.is_empty() {
-                return self.replace_partial(at, configured, resource, partial, because);
+                return self.replace_partial(instance, configured, resource, partial, because);
             }
         }
         // Overwrite what a lost host has left as if resuming a change. Members are exempt: their
         // probe results decide whether their data is stale.
-        let moves = prior.iter().any(|old| host_address(old) != host_address(&configured.typed));
-        let inherits = (found.is_some() || moves)
-            && self.inherits(&at.addr, &configured.typed)?
-            && !self.clusters.contains_key(&at.addr);
-        let mut request = Request {
-            prior,
-            found,
-            lost: match &drift {
-                Some(Drift::Gone { stored }) => Some(stored.clone()),
-                _ => None,
-            },
-            in_flight: status.is_some_and(Status::is_in_flight)
-                || inherits
-                || self.waits_for_member_recovery(at, resource),
-            ..self.request(at)
+        let changes_host =
+            prior.as_ref().is_some_and(|old| host_address(old) != host_address(&configured.typed));
+        let may_have_predecessor = found.is_some() || changes_host;
+        let overwrites_predecessor = may_have_predecessor
+            && self.inherits(addr, &configured.typed)?
+            && !self.clusters.contains_key(addr);
+        let in_flight = status.is_some_and(Status::is_in_flight)
+            || overwrites_predecessor
+            || self.waits_for_member_recovery(instance, resource);
+        let lost = match &drift {
+            Some(Drift::Gone { stored }) => Some(stored.clone()),
+            _ => None,
         };
-        let change = match (self.change(at, configured, resource, &mut request, status)?, &drift) {
+        let mut request = Request { prior, found, lost, in_flight, ..self.request(instance) };
+        let change = self.change(instance, configured, resource, &mut request, status)?;
+        let change = match (change, &drift) {
             // The object already matches the plan, so only the state needs updating.
             (Change::NoOp { object }, Some(Drift::Changed { stored, .. })) => {
                 let planned = Planned::new(object, Vec::new());
@@ -99,37 +120,37 @@ impl Planner<'_> {
             }
             (change, _) => change,
         };
-        Ok((change, drift, request, None))
+        Ok(ManagedChange { change, drift, request, importing: None })
     }
 
     /// Replaces a partially created object that is not at the configured location. Nothing depends
     /// on it yet.
     fn replace_partial(
         &mut self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         resource: &dyn Resource,
         partial: &Value,
         because: Vec<ReplaceReason>,
-    ) -> Result<(Change, Option<Drift>, Request, Option<Text>), Diagnostic> {
-        let request = self.request(at);
-        let refused = |refusal| configured.refused(refusal, &at.addr);
+    ) -> Result<ManagedChange, Diagnostic> {
+        let request = self.request(instance);
+        let refused = |refusal| configured.refused(refusal, &instance.addr);
         resource.check_replace(partial).map_err(refused)?;
-        let planned = request.plan(resource, configured, None, &at.addr)?;
-        let destroy_request = self.destroy_request(&at.addr, partial, None, None);
-        let destroy = self.removal(&at.addr, resource, &destroy_request, &planned.steps)?;
-        let (before, order) = (partial.clone(), ReplaceOrder::DestroyThenCreate);
-        let change = Change::Replace { before, destroy, planned, because, order };
-        Ok((change, None, request, None))
+        let planned = request.plan(resource, configured, None, &instance.addr)?;
+        let destroy_request = self.destroy_request(&instance.addr, partial, None, None);
+        let destroy = self.removal(&instance.addr, resource, &destroy_request, &planned.steps)?;
+        let order = ReplaceOrder::DestroyThenCreate;
+        let change = Change::Replace { before: partial.clone(), destroy, planned, because, order };
+        Ok(ManagedChange { change, drift: None, request, importing: None })
     }
 
     /// Returns the request for an object that does not exist yet.
-    fn request(&self, at: &InstanceAt<'_>) -> Request {
+    fn request(&self, instance: &InstanceAt<'_>) -> Request {
         Request {
             now: self.inputs.now,
-            ignore: at.block.lifecycle.ignore_changes.clone(),
-            cluster: self.clusters.get(&at.addr).cloned(),
-            turn: self.turns.get(&(at.addr.clone(), ChangePhase::CreateOrUpdate)).cloned(),
+            ignore: instance.block.lifecycle.ignore_changes.clone(),
+            cluster: self.clusters.get(&instance.addr).cloned(),
+            turn: self.turns.get(&(instance.addr.clone(), ChangePhase::CreateOrUpdate)).cloned(),
             ..Request::default()
         }
     }
@@ -137,85 +158,97 @@ impl Planner<'_> {
     /// Plans an imported object as if it had always been in the state.
     fn plan_imported(
         &mut self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         resource: &dyn Resource,
         imported: &ImportedObject,
-    ) -> Result<(Change, Option<Drift>, Request, Option<Text>), Diagnostic> {
-        let mut request = Request { prior: Some(imported.prior()), ..self.request(at) };
-        let change = self.change(at, configured, resource, &mut request, Some(Status::Ready))?;
-        Ok((imported.simplify(change), None, request, Some(imported.id.clone())))
+    ) -> Result<ManagedChange, Diagnostic> {
+        let mut request = Request { prior: Some(imported.prior()), ..self.request(instance) };
+        let change =
+            self.change(instance, configured, resource, &mut request, Some(Status::Ready))?;
+        let change = imported.simplify(change);
+        Ok(ManagedChange { change, drift: None, request, importing: Some(imported.id.clone()) })
     }
 
+    /// Decides whether an object is created, replaced, updated or left alone.
     fn change(
         &mut self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         resource: &dyn Resource,
         request: &mut Request,
         status: Option<Status>,
     ) -> Result<Change, Diagnostic> {
-        let Some(prior) = &request.prior.clone() else {
-            let planned = request.plan(resource, configured, None, &at.addr)?;
+        let addr = &instance.addr;
+        let Some(prior) = request.prior.clone() else {
+            let planned = request.plan(resource, configured, None, addr)?;
             return Ok(Change::Create { planned });
         };
-        let planned = request.plan(resource, configured, Some(prior), &at.addr)?;
+        let planned = request.plan(resource, configured, Some(&prior), addr)?;
         let differs = |attr: &Attr| prior.attr(attr.name) != planned.after.attr(attr.name);
         let mut because = replacing(resource.schema(), differs);
-        because.extend(planned.replace.clone().map(ReplaceReason::Type));
-        because.extend((status == Some(Status::Tainted)).then_some(ReplaceReason::Tainted));
-        because.extend(self.options.replace.contains(&at.addr).then_some(ReplaceReason::Requested));
-        let forces_replacement = |why: &ReplaceReason| {
-            matches!(why, ReplaceReason::Attribute(_) | ReplaceReason::Type(_))
-        };
-        if !because.is_empty()
-            && resource.renews_in_place()
-            && !because.iter().any(forces_replacement)
-        {
-            request.renew = true;
-            let planned = request.plan(resource, configured, Some(prior), &at.addr)?;
-            return Ok(Change::Update { before: prior.clone(), planned });
+        if let Some(reason) = &planned.replace {
+            because.push(ReplaceReason::Type(reason.clone()));
+        }
+        let cannot_update_in_place = !because.is_empty();
+        if status == Some(Status::Tainted) {
+            because.push(ReplaceReason::Tainted);
+        }
+        if self.options.replace.contains(addr) {
+            because.push(ReplaceReason::Requested);
         }
         if !because.is_empty() {
-            return self.replacement(at, configured, resource, request, prior, because);
+            if cannot_update_in_place || !resource.renews_in_place() {
+                return self.replacement(instance, configured, resource, request, &prior, because);
+            }
+            // Only the user wants a new object, and this type can make one without a removal.
+            request.renew = true;
+            let planned = request.plan(resource, configured, Some(&prior), addr)?;
+            return Ok(Change::Update { before: prior, planned });
         }
-        let unsettled = status.is_some_and(|status| status != Status::Ready);
-        if planned.steps.is_empty() && planned.after == *prior && !unsettled {
+        // Even without steps, it takes an update to record an unfinished object as ready.
+        let is_unfinished = status.is_some_and(|status| status != Status::Ready);
+        if planned.steps.is_empty() && planned.after == prior && !is_unfinished {
             // An unchanged object may still have warnings, such as a CA that expires soon.
             self.plan.warnings.extend(planned.warnings);
-            return Ok(Change::NoOp { object: prior.clone() });
+            return Ok(Change::NoOp { object: prior });
         }
-        Ok(Change::Update { before: prior.clone(), planned })
+        Ok(Change::Update { before: prior, planned })
     }
 
+    /// Plans both phases of a replacement, unless `prevent_destroy` or the type forbids it.
     fn replacement(
         &self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         configured: &Configured,
         resource: &dyn Resource,
         request: &Request,
         prior: &Value,
         because: Vec<ReplaceReason>,
     ) -> Result<Change, Diagnostic> {
-        self.may_destroy(&at.addr)?;
-        let lost = resource.check_replace(prior).map_err(|refusal| {
-            let diagnostic = configured.refused(refusal, &at.addr);
-            explain_refused_replacement(diagnostic, &at.addr, &because)
+        let addr = &instance.addr;
+        self.may_destroy(addr)?;
+        let losses = resource.check_replace(prior).map_err(|refusal| {
+            explain_refused_replacement(configured.refused(refusal, addr), addr, &because)
         })?;
-        let mut planned = request.plan(resource, configured, None, &at.addr)?;
-        let place = |loss: Diagnostic| loss.about(at.addr.to_string()).at(configured.places.header);
-        planned.warnings.extend(lost.into_iter().map(place));
-        let leaves = self.clusters.get(&at.addr).filter(|cluster| cluster.running().is_some());
-        // A member must leave its cluster before another can join under the same name.
-        let order = match self.create_before_destroy.contains(&at.addr.config()) && leaves.is_none()
-        {
-            true => ReplaceOrder::CreateThenDestroy,
-            false => ReplaceOrder::DestroyThenCreate,
+        let mut planned = request.plan(resource, configured, None, addr)?;
+        let locate = |loss: Diagnostic| loss.about(addr.to_string()).at(configured.places.header);
+        planned.warnings.extend(losses.into_iter().map(locate));
+        let cluster = self.clusters.get(addr).map(Arc::as_ref);
+        let cluster_to_leave = cluster.filter(|cluster| cluster.running().is_some());
+        let order = if cluster_to_leave.is_some() {
+            // A member must leave its cluster before another can join under the same name. A
+            // temporary member cannot go first, because a member's files have fixed paths.
+            ReplaceOrder::DestroyThenCreate
+        } else if self.create_before_destroy.contains(&addr.config()) {
+            ReplaceOrder::CreateThenDestroy
+        } else {
+            ReplaceOrder::DestroyThenCreate
         };
-        let turn = self.turns.get(&(at.addr.clone(), ChangePhase::Removal)).map(|turn| &**turn);
-        let destroy_request = self.destroy_request(&at.addr, prior, leaves.map(|s| &**s), turn);
-        let destroy = self.removal(&at.addr, resource, &destroy_request, &planned.steps)?;
-        if self.stays_on_host(&at.addr) {
+        let turn = self.turns.get(&(addr.clone(), ChangePhase::Removal)).map(Arc::as_ref);
+        let destroy_request = self.destroy_request(addr, prior, cluster_to_leave, turn);
+        let destroy = self.removal(addr, resource, &destroy_request, &planned.steps)?;
+        if self.stays_on_host(addr) {
             planned.notes.push("the old object was imported and stays on its host".to_owned());
         }
         Ok(Change::Replace { before: prior.clone(), destroy, planned, because, order })
@@ -229,43 +262,62 @@ pub(super) fn create_before_destroy(
     config_graph: &ConfigGraph,
     references: &[Arc<BTreeSet<ConfigAddr>>],
 ) -> BTreeSet<ConfigAddr> {
-    let mut all = BTreeSet::new();
     let mut queue: Vec<ConfigAddr> = Vec::new();
     for (path, module) in &config.modules {
-        let blocks = module.blocks.values().filter(|block| block.lifecycle.create_before_destroy);
-        let addrs = blocks.map(|block| block.addr.clone());
-        queue.extend(addrs.map(|block| ConfigAddr { module: path.clone(), block }));
-    }
-    while let Some(addr) = queue.pop() {
-        let node = config_graph.find(&Node::Block(addr.module.clone(), addr.block.clone()));
-        if all.insert(addr) {
-            queue.extend(node.into_iter().flat_map(|node| references[node].iter().cloned()));
+        for block in module.blocks.values().filter(|block| block.lifecycle.create_before_destroy) {
+            queue.push(ConfigAddr { module: path.clone(), block: block.addr.clone() });
         }
     }
-    all
+    let mut blocks = BTreeSet::new();
+    while let Some(addr) = queue.pop() {
+        let node = config_graph.find(&Node::Block(addr.module.clone(), addr.block.clone()));
+        let is_new = blocks.insert(addr);
+        if is_new && let Some(node) = node {
+            queue.extend(references[node].iter().cloned());
+        }
+    }
+    blocks
 }
 
-/// Returns the current object, any unmanaged object at its location, and the drift.
+/// Compares an object's entry in the state with its host. `seen` is `None` if it was not queried.
 fn classify(
     schema: &Schema,
     status: Option<Status>,
     stored: Option<Value>,
     seen: Option<&Seen>,
-) -> (Option<Value>, Option<Value>, Option<Drift>) {
-    match (status, stored, seen) {
-        (None | Some(Status::Creating), _, Some(Seen::Present(seen))) => {
-            (None, Some(seen.clone()), None)
-        }
-        (None | Some(Status::Creating), ..) | (Some(_), None, _) => (None, None, None),
-        (Some(Status::Deleting), Some(_), Some(Seen::Absent)) => (None, None, None),
-        (Some(_), Some(stored), Some(Seen::Absent)) => (None, None, Some(Drift::Gone { stored })),
-        (Some(_), Some(stored), Some(Seen::Present(seen))) => {
-            let drift = (!schema.is_same(&stored, seen))
-                .then(|| Drift::Changed { stored, seen: seen.clone() });
-            (Some(seen.clone()), None, drift)
-        }
-        (Some(_), Some(stored), None) => (Some(stored), None, None),
+) -> Existing {
+    let was_created = !matches!(status, None | Some(Status::Creating));
+    if !was_created {
+        return match seen {
+            Some(Seen::Present(seen)) => {
+                Existing { found: Some(seen.clone()), ..Existing::default() }
+            }
+            Some(Seen::Absent) | None => Existing::default(),
+        };
     }
+    let Some(stored) = stored else { return Existing::default() };
+    match seen {
+        // An interrupted run has deleted it, so its absence is no drift.
+        Some(Seen::Absent) if status == Some(Status::Deleting) => Existing::default(),
+        Some(Seen::Absent) => {
+            Existing { drift: Some(Drift::Gone { stored }), ..Existing::default() }
+        }
+        Some(Seen::Present(seen)) => {
+            let has_drifted = !schema.is_same(&stored, seen);
+            let drift = has_drifted.then(|| Drift::Changed { stored, seen: seen.clone() });
+            Existing { prior: Some(seen.clone()), found: None, drift }
+        }
+        None => Existing { prior: Some(stored), ..Existing::default() },
+    }
+}
+
+/// Returns true if both objects have a value for an attribute, and the values differ. An
+/// interrupted creation has recorded its unknown values as null, so null proves no difference.
+fn is_known_to_differ(attr: &Attr, partial: &Value, configured: &Value) -> bool {
+    let is_known = |value: &Value| !value.is_null() && value.is_wholly_known();
+    let Some(old) = partial.attr(attr.name) else { return false };
+    let Some(new) = configured.attr(attr.name) else { return false };
+    is_known(old) && is_known(new) && old != new
 }
 
 /// Returns a reason for each changed attribute that forces replacement.

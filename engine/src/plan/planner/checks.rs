@@ -25,32 +25,45 @@ pub(super) fn unfinished_restore(
     state: &State,
     registry: &Registry,
     desired: &Desired,
-    (options, targeting): (&PlanOptions, &Targeting),
+    options: &PlanOptions,
+    targeting: &Targeting,
 ) -> Option<Diagnostic> {
     let changes_members = matches!(options.goal, Goal::Converge | Goal::Destroy);
     if !changes_members {
         return None;
     }
-    state.clusters.iter().find_map(|record| {
-        let error = record.unfinished_error()?;
+    for record in &state.clusters {
+        let Some(error) = record.unfinished_error() else { continue };
         let mut members = state.members_of(record, registry);
         for (addr, attrs) in &desired.objects {
             if state.is_member_of(record, addr, attrs, registry) {
                 members.push(addr);
             }
         }
-        let is_allowed = members.iter().any(|addr| options.is_in_restore(addr))
-            || options.goal == Goal::Destroy && members.iter().all(|addr| options.selects(addr));
+        let continues_restore = members.iter().any(|addr| options.is_in_restore(addr));
+        let destroys_whole_cluster =
+            options.goal == Goal::Destroy && members.iter().all(|addr| options.selects(addr));
+        if continues_restore || destroys_whole_cluster {
+            continue;
+        }
         let declared = desired.objects.keys().filter(|addr| targeting.covers(addr));
-        let stored = state.objects.keys().filter(|addr| !desired.objects.contains_key(addr));
-        let mut covered = declared.chain(stored.filter(|addr| targeting.covers_stored(addr)));
-        let is_beside = |addr: &InstanceAddr, member: &InstanceAddr| {
-            addr.module == member.module
-                && (!addr.module.0.is_empty() || addr.block == member.block)
-        };
-        let touches = covered.any(|addr| members.iter().any(|member| is_beside(addr, member)));
-        (touches && !is_allowed).then_some(error)
-    })
+        let orphans = state.objects.keys().filter(|addr| !desired.objects.contains_key(addr));
+        let mut covered = declared.chain(orphans.filter(|addr| targeting.covers_stored(addr)));
+        if covered.any(|addr| members.iter().any(|member| is_beside(addr, member))) {
+            return Some(error);
+        }
+    }
+    None
+}
+
+/// Returns true for an object in the module of a member. The root module can hold unrelated
+/// objects, so there only the member's own block counts.
+fn is_beside(addr: &InstanceAddr, member: &InstanceAddr) -> bool {
+    if addr.module != member.module {
+        return false;
+    }
+    let is_root = addr.module.0.is_empty();
+    !is_root || addr.block == member.block
 }
 
 impl Planner<'_> {
@@ -75,34 +88,33 @@ impl Planner<'_> {
     /// Checks that the addresses given on the command line exist.
     pub(super) fn check_cli_addresses(&mut self, prior: &Prior<'_>, diagnostics: &mut Diagnostics) {
         for addr in &self.options.replace {
-            match self.plan.objects.iter().find(|object| object.addr == *addr) {
-                None => diagnostics.push(self.nothing_to_replace(addr)),
-                Some(of) if matches!(of.change, Change::Delete { .. } | Change::Forget { .. }) => {
-                    let detail = format!("{addr} is not configured, so it will only be destroyed.");
-                    self.plan.warnings.push(Diagnostic::warning("Object is not replaced", detail));
-                }
-                Some(_) => {}
+            let Some(object) = self.plan.objects.iter().find(|object| object.addr == *addr) else {
+                diagnostics.push(self.nothing_to_replace(addr));
+                continue;
+            };
+            if matches!(object.change, Change::Delete { .. } | Change::Forget { .. }) {
+                let detail = format!("{addr} is not configured, so it will only be destroyed.");
+                self.plan.warnings.push(Diagnostic::warning("Object is not replaced", detail));
             }
         }
-        // Report only the first renamed object that an option refers to.
-        let is_named_before = |(to, from): &(&InstanceAddr, &InstanceAddr)| {
-            let names = |target: &Target| target.contains(from) && !target.contains(to);
-            self.options.targets().iter().any(names)
-        };
-        if let Some((to, from)) = self.observed.renamed.iter().find(is_named_before) {
-            let detail = format!("{from} has been renamed to {to} in the configuration.");
-            let error = Diagnostic::error("Target was renamed", detail);
-            diagnostics.push(error.help("Use the new address in this option."));
+        for (to, from) in &self.observed.renamed {
+            let has_only_old_name = |target: &Target| target.contains(from) && !target.contains(to);
+            if self.options.targets().iter().any(has_only_old_name) {
+                let detail = format!("{from} has been renamed to {to} in the configuration.");
+                let error = Diagnostic::error("Target was renamed", detail);
+                diagnostics.push(error.help("Use the new address in this option."));
+                // A renamed module would repeat this error for each of its objects.
+                break;
+            }
         }
         let stored: Vec<_> = self.state.all_objects().map(|(addr, _)| addr).collect();
         for target in self.options.targets() {
             // Accept the old address of a moved object, because the move was already reported.
-            let moved = prior.moved_from.values();
-            let seen = self.visited.iter().chain(&stored).chain(moved);
-            let blocks = self.config_graph.nodes.iter().filter_map(Node::block);
-            if !blocks.into_iter().any(|a| target.touches(&a))
-                && !seen.into_iter().any(|a| target.contains(a))
-            {
+            let mut objects = self.visited.iter().chain(&stored).chain(prior.moved_from.values());
+            let mut blocks = self.config_graph.nodes.iter().filter_map(Node::block);
+            let has_match = blocks.any(|block| target.touches(&block))
+                || objects.any(|addr| target.contains(addr));
+            if !has_match {
                 let detail = format!("{target} is not in the configuration or the state.");
                 diagnostics.push(Diagnostic::error("Target matches nothing", detail));
             }
@@ -120,7 +132,7 @@ impl Planner<'_> {
         };
         let siblings = objects.iter().filter(same_block).take(MAX_SUGGESTIONS);
         let options: Vec<_> =
-            siblings.map(|o| format!("  -replace={}", shell_quoted(&o.addr))).collect();
+            siblings.map(|sibling| format!("  -replace={}", shell_quoted(&sibling.addr))).collect();
         let names: Vec<String> = objects.iter().map(|object| object.addr.to_string()).collect();
         let help = match (moved, options.is_empty()) {
             (Some(object), _) => format!("It has moved to {}.", object.addr),
@@ -133,10 +145,13 @@ impl Planner<'_> {
 
     /// Refuses a plan under clock skew if it issues certificates, or if it changes members that
     /// reject queries: the skew may make their certificates appear expired.
+    ///
+    /// Only the relevant hosts count. Otherwise one wrong clock would block renewal for every
+    /// cluster.
     pub(super) fn check_clocks(&self, diagnostics: &mut Diagnostics) {
         let rejects_queries = |addr: &InstanceAddr| {
-            let status = self.clusters.get(addr).map(|cluster| &cluster.condition);
-            matches!(status, Some(ClusterCondition::QueryFailed { .. }))
+            let condition = self.clusters.get(addr).map(|cluster| &cluster.condition);
+            matches!(condition, Some(ClusterCondition::QueryFailed { .. }))
         };
         let hosts = LazyCell::new(|| {
             clock_skew::relevant_hosts(&self.plan, &self.inputs.registry, rejects_queries)

@@ -14,17 +14,17 @@ impl Planner<'_> {
     /// the successor is yet to be created, the deposed object is destroyed first. Otherwise the
     /// successor owns the path, and the deposed object is only removed from the state.
     pub(super) fn order_after_deposed(&mut self) {
-        let deposed = (0..self.plan.objects.len())
-            .filter(|index| self.plan.objects[*index].addr.deposed.is_some());
-        for old_index in deposed.collect::<Vec<_>>() {
+        for old_index in 0..self.plan.objects.len() {
+            if self.plan.objects[old_index].addr.deposed.is_none() {
+                continue;
+            }
             let Some(successor) = self.successor_of(old_index) else { continue };
-            match self.occupies_path(successor, old_index) {
-                false => self.removed_before.push((old_index, successor)),
-                true => {
-                    let object = &mut self.plan.objects[old_index];
-                    let before = object.change.before().cloned().unwrap_or(Value::NULL);
-                    object.change = Change::Forget { before };
-                }
+            if self.occupies_path(successor, old_index) {
+                let object = &mut self.plan.objects[old_index];
+                let before = object.change.before().cloned().unwrap_or(Value::NULL);
+                object.change = Change::Forget { before };
+            } else {
+                self.removed_before.push((old_index, successor));
             }
         }
     }
@@ -32,30 +32,32 @@ impl Planner<'_> {
     /// Handles replacements whose old path another object needs. The old object is destroyed first,
     /// unless the other object already occupies the path, in which case the files are kept.
     pub(super) fn order_after_moved(&mut self) {
-        let moves = |index: &usize| self.plan.objects[*index].change.has_two_phases();
-        let moving: Vec<usize> = (0..self.plan.objects.len()).filter(moves).collect();
-        if moving.is_empty() {
+        let is_replaced = |index: &usize| self.plan.objects[*index].change.has_two_phases();
+        let replaced: Vec<usize> = (0..self.plan.objects.len()).filter(is_replaced).collect();
+        if replaced.is_empty() {
             return;
         }
-        let mut owners = BTreeMap::new();
+        let mut next_owners: BTreeMap<(Host, String), usize> = BTreeMap::new();
         for (index, object) in self.plan.objects.iter().enumerate() {
-            let places = managed_files(object, object.change.after(), &self.inputs.registry);
-            owners.extend(places.into_iter().map(|place| (place, index)));
+            for file in managed_files(object, object.change.after(), &self.inputs.registry) {
+                next_owners.insert(file, index);
+            }
         }
-        for old_index in moving {
+        for old_index in replaced {
             let steps = self.plan.objects[old_index].change.steps();
-            let taken = |((host, path), owner): (&(Host, String), &usize)| {
-                let taken =
-                    *owner != old_index && steps.iter().any(|s| removes_file(s, host, path));
-                taken.then_some(*owner)
-            };
-            let successors: BTreeSet<usize> = owners.iter().filter_map(taken).collect();
+            let mut successors = BTreeSet::new();
+            for ((host, path), owner) in &next_owners {
+                if *owner != old_index && steps.iter().any(|step| removes_file(step, host, path)) {
+                    successors.insert(*owner);
+                }
+            }
             for successor in successors {
                 if !self.occupies_path(successor, old_index) {
                     self.removed_before.push((old_index, successor));
-                } else if let Change::Replace { destroy, .. } =
-                    &mut self.plan.objects[old_index].change
-                {
+                    continue;
+                }
+                // The destroy steps would delete a file that is now the successor's.
+                if let Change::Replace { destroy, .. } = &mut self.plan.objects[old_index].change {
                     destroy.clear();
                 }
             }
@@ -66,40 +68,36 @@ impl Planner<'_> {
     /// member that also moves needs its certificates and kubelet until it has left. Does not apply
     /// if another instance of the block moves to the old host.
     pub(super) fn create_relocated_first(&mut self) {
-        let ordered: BTreeSet<usize> = self
+        if !self.plan.objects.iter().any(|object| changes_host(&object.change)) {
+            return;
+        }
+        let registry = &self.inputs.registry;
+        let mut next_hosts: BTreeSet<(ConfigAddr, Host)> = BTreeSet::new();
+        for object in &self.plan.objects {
+            let Some(after) = object.change.after() else { continue };
+            for ask in registry.look(&object.addr, after) {
+                next_hosts.insert((object.addr.config(), ask.host));
+            }
+        }
+        let already_ordered: BTreeSet<usize> = self
             .removed_before
             .iter()
             .flat_map(|(old_index, successor)| [*old_index, *successor])
             .collect();
-        let registry = &self.inputs.registry;
-        let locations = |object: &PlannedObject| {
-            let asks = object.change.after().map(|after| registry.look(&object.addr, after));
-            let config = object.addr.config();
-            asks.into_iter().flatten().map(move |ask| (config.clone(), ask.host))
-        };
-        let changes_host = |object: &PlannedObject| match &object.change {
-            Change::Replace { destroy, planned, .. } => {
-                have_disjoint_hosts(destroy, &planned.steps)
-            }
-            _ => false,
-        };
-        if !self.plan.objects.iter().any(changes_host) {
-            return;
-        }
-        let locations: BTreeSet<(ConfigAddr, Host)> =
-            self.plan.objects.iter().flat_map(locations).collect();
         for (index, object) in self.plan.objects.iter_mut().enumerate() {
-            let config = object.addr.config();
-            let is_wanted = |step: &Step| {
-                step.host.clone().is_some_and(|host| locations.contains(&(config.clone(), host)))
-            };
-            let is_member = registry.membership(&object.addr).is_some();
-            if let Change::Replace { destroy, planned, order, .. } = &mut object.change
-                && !is_member
-                && !ordered.contains(&index)
-                && have_disjoint_hosts(destroy, &planned.steps)
-                && !destroy.iter().any(is_wanted)
-            {
+            if !changes_host(&object.change) || already_ordered.contains(&index) {
+                continue;
+            }
+            // A member must leave its cluster before another can join under the same name.
+            if registry.membership(&object.addr).is_some() {
+                continue;
+            }
+            let block = object.addr.config();
+            let Change::Replace { destroy, order, .. } = &mut object.change else { continue };
+            let mut old_hosts = destroy.iter().filter_map(|step| step.host.clone());
+            let is_old_host_reused =
+                old_hosts.any(|host| next_hosts.contains(&(block.clone(), host)));
+            if !is_old_host_reused {
                 *order = ReplaceOrder::CreateThenDestroy;
             }
         }
@@ -108,11 +106,15 @@ impl Planner<'_> {
     /// Returns the object that will take over the path of an old object.
     fn successor_of(&self, old_index: usize) -> Option<usize> {
         let steps = self.plan.objects[old_index].change.steps();
-        let mut objects = self.plan.objects.iter().enumerate().filter(|_| !steps.is_empty());
-        let found = objects.find(|(index, object)| {
-            *index != old_index && self.is_taken(&steps, object, object.change.after())
-        });
-        found.map(|(index, _)| index)
+        if steps.is_empty() {
+            return None;
+        }
+        for (index, object) in self.plan.objects.iter().enumerate() {
+            if index != old_index && self.removes_file_of(&steps, object, object.change.after()) {
+                return Some(index);
+            }
+        }
+        None
     }
 
     /// Returns true if an object already occupies the old object's path, or is imported there.
@@ -121,21 +123,32 @@ impl Planner<'_> {
         if let Change::Create { planned } = &object.change {
             return planned.steps.is_empty();
         }
-        self.is_taken(&self.plan.objects[old_index].change.steps(), object, object.change.before())
+        self.removes_file_of(
+            &self.plan.objects[old_index].change.steps(),
+            object,
+            object.change.before(),
+        )
     }
 
     /// Returns true if `steps` remove a file that `object` manages, given its `attrs`.
-    fn is_taken(&self, steps: &[&Step], object: &PlannedObject, attrs: Option<&Value>) -> bool {
+    fn removes_file_of(
+        &self,
+        steps: &[&Step],
+        object: &PlannedObject,
+        attrs: Option<&Value>,
+    ) -> bool {
         let places = managed_files(object, attrs, &self.inputs.registry);
         places.iter().any(|(host, path)| steps.iter().any(|step| removes_file(step, host, path)))
     }
 }
 
-/// True if both lists have steps on hosts, but no host in common.
-fn have_disjoint_hosts(destroy: &[Step], create: &[Step]) -> bool {
+/// Returns true for a replacement whose phases both have steps on hosts, but no host in common.
+fn changes_host(change: &Change) -> bool {
+    let Change::Replace { destroy, planned, .. } = change else { return false };
     let hosts = |steps: &[Step]| -> BTreeSet<Host> {
         steps.iter().filter_map(|step| step.host.clone()).collect()
     };
-    let (old, new) = (hosts(destroy), hosts(create));
-    !old.is_empty() && !new.is_empty() && old.is_disjoint(&new)
+    let old_hosts = hosts(destroy);
+    let new_hosts = hosts(&planned.steps);
+    !old_hosts.is_empty() && !new_hosts.is_empty() && old_hosts.is_disjoint(&new_hosts)
 }

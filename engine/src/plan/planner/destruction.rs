@@ -1,7 +1,11 @@
 //! Only `quorate destroy` destroys a cluster, or deletes keys that its data is useless without.
 //!
 //! A deleted block, a bad merge and a wrong `count` all look the same to a plan, and a pipeline
-//! applies them without a prompt.
+//! applies them without a prompt. A warning would not do, because a pipeline does not read it.
+//!
+//! The rule asks whether the configuration still has a member, not whether the plan leaves one, so
+//! `-target` cannot take a cluster apart. The keys count as the only copy even while the nodes run,
+//! because a plan cannot decrypt the earlier ones to compare them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +40,7 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns the instances of the configuration, whether or not the plan covers them.
     fn declared(&self) -> impl Iterator<Item = &InstanceAddr> {
         self.visited.iter().chain(self.targeting.skipped())
     }
@@ -62,8 +67,8 @@ impl Planner<'_> {
             if self.targeting.removed().contains(addr) {
                 continue;
             }
-            let stored = stored.value(addr, registry);
-            let member = ObservedMember { existing: stored, ..self.state.recorded_member(addr) };
+            let existing = stored.value(addr, registry);
+            let member = ObservedMember { existing, ..self.state.recorded_member(addr) };
             let key = member.existing.as_ref().and_then(|attrs| membership.member_key(attrs));
             // Without a peer URL or an ID, nothing says that the object is in a cluster.
             if key.is_some() || member.id.is_some() {
@@ -141,8 +146,8 @@ impl Planner<'_> {
         let paths: BTreeSet<_> = objects.iter().map(|addr| addr.module.path()).collect();
         // A `removed` block takes every instance of a module, with everything in it.
         let whole_module = paths.first().filter(|path| {
-            let is_used = self.declared().any(|declared| path.contains(declared));
-            paths.len() == 1 && !path.0.is_empty() && !is_used
+            let is_still_declared = self.declared().any(|declared| path.contains(declared));
+            paths.len() == 1 && !path.0.is_empty() && !is_still_declared
         });
         match whole_module {
             Some(path) => format!(

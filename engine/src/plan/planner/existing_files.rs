@@ -20,47 +20,56 @@ If you renamed a module, run: quorate state mv module.OLD module.NEW";
 
 /// Merges the diagnostics for individual conflicts into one if they share a cause.
 pub(super) fn explain_obstacles(diagnostics: &mut Diagnostics) {
-    let refused = diagnostics.iter().filter(|refused| refused.obstacle.is_some());
-    let refused: Vec<Diagnostic> = refused.cloned().collect();
-    let obstacles = refused.iter().filter_map(|refused| refused.obstacle.as_deref());
-    let obstacles: Vec<&Obstacle> = obstacles.collect();
-    let in_use = obstacles.iter().find_map(|obstacle| obstacle.in_use);
-    let message = match (in_use, obstacles.len()) {
-        (Some(summary), _) => unmanaged_files_error(summary, &obstacles),
-        (None, _) if obstacles.iter().any(|at| at.removed_by.is_some()) => {
-            leftover_files_error(&obstacles)
-        }
-        (None, 0) => return,
-        (None, 1) => with_imports(refused[0].clone(), &refused),
-        (None, _) => {
-            with_imports(unmanaged_files_error("Files already exist", &obstacles), &refused)
-        }
+    let refusals: Vec<Diagnostic> =
+        diagnostics.iter().filter(|error| error.obstacle.is_some()).cloned().collect();
+    if refusals.is_empty() {
+        return;
+    }
+    let obstacles: Vec<&Obstacle> =
+        refusals.iter().filter_map(|refusal| refusal.obstacle.as_deref()).collect();
+    // If any file is in use, the advice must not be to remove files.
+    let merged = if let Some(summary) = obstacles.iter().find_map(|obstacle| obstacle.in_use) {
+        unmanaged_files_error(summary, &obstacles)
+    } else if obstacles.iter().any(|obstacle| obstacle.removed_by.is_some()) {
+        leftover_files_error(&obstacles)
+    } else if let [only] = &refusals[..] {
+        with_imports(only.clone(), &refusals)
+    } else {
+        with_imports(unmanaged_files_error("Files already exist", &obstacles), &refusals)
     };
-    diagnostics.retain(|refused| refused.obstacle.is_none());
-    diagnostics.push(message);
+    diagnostics.retain(|error| error.obstacle.is_none());
+    diagnostics.push(merged);
 }
 
 /// Adds the blocks that import the conflicting files.
-fn with_imports(error: Diagnostic, refused: &[Diagnostic]) -> Diagnostic {
-    let object = |of: &Diagnostic| Some((of.address.clone()?, of.obstacle.as_ref()?.path.clone()));
-    let objects: BTreeSet<(String, String)> = refused.iter().filter_map(object).collect();
-    let block =
-        |(to, id): &(String, String)| format!("\nimport {{\n  to = {to}\n  id = {id:?}\n}}");
-    let (help, blocks) =
-        (error.help.clone().unwrap_or_default(), String::from_iter(objects.iter().map(block)));
-    error
-        .help(format!("{help}\nTo import, add this to the configuration:{blocks}"))
-        .next(NextStep::Import { objects })
+fn with_imports(error: Diagnostic, refusals: &[Diagnostic]) -> Diagnostic {
+    let mut objects: BTreeSet<(String, String)> = BTreeSet::new();
+    for refusal in refusals {
+        let Some(address) = &refusal.address else { continue };
+        let Some(obstacle) = &refusal.obstacle else { continue };
+        objects.insert((address.clone(), obstacle.path.clone()));
+    }
+    let mut help = error.help.clone().unwrap_or_default();
+    help += "\nTo import, add this to the configuration:";
+    for (to, id) in &objects {
+        help += &format!("\nimport {{\n  to = {to}\n  id = {id:?}\n}}");
+    }
+    error.help(help).next(NextStep::Import { objects })
 }
 
 /// Reports files left behind by another tool, with the command that removes them.
 fn leftover_files_error(obstacles: &[&Obstacle]) -> Diagnostic {
-    let commands: BTreeMap<&str, &str> =
-        obstacles.iter().filter_map(|at| Some((&*at.host, at.removed_by?))).collect();
+    let commands: BTreeMap<&str, &str> = obstacles
+        .iter()
+        .filter_map(|obstacle| Some((&*obstacle.host, obstacle.removed_by?)))
+        .collect();
     let run = commands.iter().map(|(host, command)| format!("  - {host}: {command}"));
-    let others = obstacles.iter().any(|at| !commands.contains_key(&*at.host));
-    let others =
-        if others { format!("\nOn the other hosts: {RECOVER_STATE_HELP}") } else { String::new() };
+    let has_other_hosts = obstacles.iter().any(|obstacle| !commands.contains_key(&*obstacle.host));
+    let others = if has_other_hosts {
+        format!("\nOn the other hosts: {RECOVER_STATE_HELP}")
+    } else {
+        String::new()
+    };
     let detail = format!(
         "Another tool left files behind at paths that this plan would create:\n{}\nNothing was \
          changed.",
@@ -69,14 +78,16 @@ fn leftover_files_error(obstacles: &[&Obstacle]) -> Diagnostic {
     let help = format!(
         "No running process was found to use them. To remove them and the tool's other leftovers, \
          run on each host:\n{}{others}",
-        rows(run.collect::<Vec<_>>().into_iter())
+        rows(run)
     );
     Diagnostic::error("Files already exist", detail).help(help)
 }
 
 fn places(obstacles: &[&Obstacle]) -> String {
-    let places: BTreeSet<String> =
-        obstacles.iter().map(|at| format!("  - {}: {}", at.host, at.path)).collect();
+    let places: BTreeSet<String> = obstacles
+        .iter()
+        .map(|obstacle| format!("  - {}: {}", obstacle.host, obstacle.path))
+        .collect();
     rows(places.into_iter())
 }
 
@@ -89,8 +100,12 @@ fn unmanaged_files_error(summary: &'static str, obstacles: &[&Obstacle]) -> Diag
     Diagnostic::error(summary, detail).help(RECOVER_STATE_HELP).next(NextStep::RestoreState)
 }
 
-fn rows(all: impl ExactSizeIterator<Item = String>) -> String {
-    let more = all.len().saturating_sub(MAX_LISTED);
-    let more = (more > 0).then(|| format!("  - and {more} more"));
-    all.take(MAX_LISTED).chain(more).collect::<Vec<_>>().join("\n")
+fn rows(lines: impl Iterator<Item = String>) -> String {
+    let mut lines: Vec<String> = lines.collect();
+    if lines.len() > MAX_LISTED {
+        let more = lines.len() - MAX_LISTED;
+        lines.truncate(MAX_LISTED);
+        lines.push(format!("  - and {more} more"));
+    }
+    lines.join("\n")
 }

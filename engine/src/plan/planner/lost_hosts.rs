@@ -1,4 +1,7 @@
 //! Records the objects of a host that is lost.
+//!
+//! All its objects are recorded. Remembering only the member would leave keys, firewall rules and
+//! timers that nothing owns if the host returns.
 
 use super::Planner;
 use crate::addr::{InstanceAddr, ModuleInstance, shell_quoted};
@@ -18,15 +21,16 @@ impl Planner<'_> {
             let is_replaced = configured.iter().any(|other| other.address() == address);
             let record = if is_replaced { None } else { self.record_of(host) };
             let is_name_reused = configured.iter().any(|other| other.name == host.name);
-            let subject = match is_name_reused {
-                true => format!("The previous host of {host} ({address})"),
-                false => host.with_address(),
+            let subject = if is_name_reused {
+                format!("The previous host of {host} ({address})")
+            } else {
+                host.with_address()
             };
             self.plan.warnings.push(lost_host_warning(&subject, host, record.is_some()));
             if let Some(record) = record {
-                let known = self.newly_lost.entry(address).or_default();
-                known.machine_id = record.machine_id;
-                known.objects.extend(record.objects);
+                let lost = self.newly_lost.entry(address).or_default();
+                lost.machine_id = record.machine_id;
+                lost.objects.extend(record.objects);
             }
         }
     }
@@ -84,13 +88,14 @@ fn lost_host_warning(subject: &str, host: &Host, is_recorded: bool) -> Diagnosti
         "{subject} is unreachable and no longer in the configuration. Its files, including keys \
          and data, stay there."
     );
-    let help = match is_recorded {
-        true => format!(
+    let help = if is_recorded {
+        format!(
             "`plan` and `status` keep watching for its member. If the machine is gone, run this \
              afterward:\n  quorate state rm {}",
             shell_quoted(ModuleInstance::lost_host(&address))
-        ),
-        false => format!("If that machine becomes available again at {address}, wipe it."),
+        )
+    } else {
+        format!("If that machine becomes available again at {address}, wipe it.")
     };
     let next = NextStep::Wipe { host: address.to_string() };
     Diagnostic::warning("Host treated as permanently lost", detail).help(help).next(next)

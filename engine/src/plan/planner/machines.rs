@@ -9,7 +9,7 @@ use crate::plan::check::removes_file;
 use crate::plan::{Change, Goal};
 use crate::resource::{DestroyRequest, Planned, Resource};
 use crate::state::{Machine, Origin, State};
-use crate::world::{Host, Op, Step};
+use crate::world::{Op, Step};
 
 /// Adapts a removal step so that it stops an imported member without deleting files. The file that
 /// starts the member is renamed so that it cannot start again.
@@ -23,11 +23,11 @@ fn without_deletion(step: Step) -> Option<Step> {
 
 /// Returns true if one of `steps` writes a file that `removal` deletes.
 fn is_written(removal: &Step, steps: &[Step]) -> bool {
-    let is_it = |step: &Step| match (&step.host, &step.op) {
+    let writes_removed_file = |step: &Step| match (&step.host, &step.op) {
         (Some(host), Op::WriteFile { path, .. }) => removes_file(removal, host, path),
         _ => false,
     };
-    steps.iter().any(is_it)
+    steps.iter().any(writes_removed_file)
 }
 
 /// Refuses two hosts that are the same machine, because its failure would stop two members.
@@ -35,9 +35,12 @@ pub(super) fn check(machines: &[Machine], diagnostics: &mut Diagnostics) {
     for (index, machine) in machines.iter().enumerate() {
         let is_same = |other: &&Machine| other.id == machine.id && other.name() != machine.name();
         let Some(other) = machines[..index].iter().find(is_same) else { continue };
-        let [a, b] = [other, machine].map(|machine| machine.name().unwrap_or_default());
-        let detail =
-            format!("{a} and {b} are the same machine: both have the machine-id {}.", machine.id);
+        let detail = format!(
+            "{} and {} are the same machine: both have the machine-id {}.",
+            other.name().unwrap_or_default(),
+            machine.name().unwrap_or_default(),
+            machine.id
+        );
         let help = "Correct the address of one host. If they were cloned from one disk, regenerate \
                     one ID with `rm -f /etc/machine-id /var/lib/dbus/machine-id && \
                     systemd-machine-id-setup` and reboot that host while all other members are \
@@ -57,10 +60,12 @@ impl Planner<'_> {
         for object in objects.filter(|object| reconnected.contains(&object.addr)) {
             let Change::NoOp { object: after } = &object.change else { continue };
             let resource = self.inputs.registry.find_resource(&object.addr.block.kind);
-            let stored = before.objects.get(&object.addr).zip(resource);
-            let old = stored.and_then(|(stored, resource)| {
-                stored.record.value_like(resource.schema().ty(), Some(after)).ok()
-            });
+            let old = match (before.objects.get(&object.addr), resource) {
+                (Some(stored), Some(resource)) => {
+                    stored.record.value_like(resource.schema().ty(), Some(after)).ok()
+                }
+                _ => None,
+            };
             let planned = Planned::new(after.clone(), Vec::new());
             let before = old.unwrap_or_else(|| after.clone());
             object.change = Change::Update { before, planned };
@@ -79,25 +84,34 @@ impl Planner<'_> {
         request: &DestroyRequest<'_>,
         successor: &[Step],
     ) -> Result<Vec<Step>, Diagnostic> {
-        let steps = resource.destroy(request);
+        let mut steps = resource.destroy(request);
         let is_member = resource.membership().is_some();
-        let mut steps: Vec<Step> = match self.stays_on_host(addr) {
-            _ if steps.is_empty() && is_member => return Err(unknown_location(addr)),
-            true if is_member => steps.into_iter().filter_map(without_deletion).collect(),
-            true => steps.into_iter().filter(|step| is_written(step, successor)).collect(),
-            false => steps,
-        };
-        let is_gone =
-            |host: &Host| self.targeting.is_lost(host) || self.is_left_to_record(addr, host);
-        steps.retain(|step| !step.host.as_ref().is_some_and(is_gone));
+        if is_member && steps.is_empty() {
+            return Err(unknown_location(addr));
+        }
+        if self.stays_on_host(addr) {
+            if is_member {
+                steps = steps.into_iter().filter_map(without_deletion).collect();
+            } else {
+                steps.retain(|step| is_written(step, successor));
+            }
+        }
+        steps.retain(|step| match &step.host {
+            Some(host) => !self.targeting.is_lost(host) && !self.is_left_to_record(addr, host),
+            None => true,
+        });
         Ok(steps)
     }
 
     /// Returns true if an object stays on its host because it was imported and its destruction was
-    /// not explicitly requested.
+    /// not explicitly requested. This differs from Terraform: Quorate did not create the object,
+    /// and cannot know what else uses it.
     pub(super) fn stays_on_host(&self, addr: &InstanceAddr) -> bool {
-        let is_known = self.state.objects.get(addr);
-        let is_imported = is_known.is_none_or(|stored| stored.origin == Origin::Imported);
+        let is_imported = match self.state.objects.get(addr) {
+            Some(stored) => stored.origin == Origin::Imported,
+            // This plan imports it.
+            None => true,
+        };
         let is_requested =
             self.options.goal == Goal::Destroy || self.options.replace.contains(addr);
         is_imported && !is_requested

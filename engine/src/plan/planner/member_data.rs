@@ -24,17 +24,18 @@ pub struct MemberAction {
 impl Planner<'_> {
     /// Returns the actions that the plan takes on the members that were probed.
     pub(super) fn member_actions(&self) -> Vec<MemberAction> {
-        let mut all = Vec::new();
+        let mut actions = Vec::new();
         for object in &self.plan.objects {
             let Some(cluster) = self.clusters.get(&object.addr) else { continue };
             let Some(member) = cluster.members.get(&object.addr) else { continue };
             for action in self.actions_on(object, member) {
-                all.push(MemberAction { addr: object.addr.clone(), action });
+                actions.push(MemberAction { addr: object.addr.clone(), action });
             }
         }
-        all
+        actions
     }
 
+    /// Describes the change of a member in the terms of the lineage table.
     fn actions_on(&self, object: &PlannedObject, member: &ObservedMember) -> Vec<DataAction> {
         let mut changes = object.change.member_changes().iter();
         let joins_or_leaves = changes.any(|change| change.kind != MemberChangeKind::Restart)

@@ -2,7 +2,8 @@
 //!
 //! Certificates, binaries and packages are separate objects in the graph, but a bad one takes the
 //! member down. The member's resource type therefore adds checks to such a change, and the
-//! scheduler orders the change with that member's step of the rolling update.
+//! scheduler orders the change with that member's step of the rolling update. As attributes of the
+//! member, they could not be targeted, replaced or imported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,12 +34,9 @@ pub struct Reader {
 impl Reader {
     /// Adds the member's checks to the change of one of its inputs.
     pub fn protect(&self, planned: Planned) -> Planned {
-        match self.resource.membership().zip(self.cluster.members.get(&self.addr)) {
-            Some((of, member)) => {
-                of.protect(member, self.seen.as_ref(), &self.cluster, self.in_flight, planned)
-            }
-            None => planned,
-        }
+        let Some(membership) = self.resource.membership() else { return planned };
+        let Some(member) = self.cluster.members.get(&self.addr) else { return planned };
+        membership.protect(member, self.seen.as_ref(), &self.cluster, self.in_flight, planned)
     }
 
     /// Evaluates a wait that [`Reader::protect`] added. Returns `None` for other steps.
@@ -47,8 +45,9 @@ impl Reader {
     }
 
     fn reads(&self, step: &Step) -> bool {
-        let both = self.resource.membership().zip(self.cluster.members.get(&self.addr));
-        both.is_some_and(|(membership, member)| membership.reads(member, &step.op))
+        let Some(membership) = self.resource.membership() else { return false };
+        let Some(member) = self.cluster.members.get(&self.addr) else { return false };
+        membership.reads(member, &step.op)
     }
 }
 
@@ -60,6 +59,7 @@ impl Planner<'_> {
         let replaced = self.plan.objects.iter().filter(is_replaced);
         let replaced: BTreeSet<InstanceAddr> = replaced.map(|object| object.addr.clone()).collect();
         for (object, source) in self.plan.objects.iter_mut().zip(&mut self.sources) {
+            // A member's own change already has its checks and its turn.
             if self.clusters.contains_key(&object.addr) {
                 continue;
             }
@@ -78,15 +78,16 @@ impl Planner<'_> {
                 Change::Delete { steps, .. } => {
                     *steps = reader.protect(Planned::new(Value::NULL, steps.clone())).steps;
                 }
-                // The member needs the old files until it has restarted with the new ones.
-                Change::Replace { destroy, planned, order, .. }
-                    if !replaced.contains(&reader.addr)
-                        && destroy.iter().any(|step| is_dropped(step, reader, planned)) =>
-                {
-                    *order = ReplaceOrder::CreateThenDestroy;
+                Change::Replace { destroy, planned, order, .. } => {
+                    // The member needs the old files until it has restarted with the new ones.
+                    let member_stays = !replaced.contains(&reader.addr);
+                    if member_stays && destroy.iter().any(|step| is_dropped(step, reader, planned))
+                    {
+                        *order = ReplaceOrder::CreateThenDestroy;
+                    }
                     continue;
                 }
-                _ => continue,
+                Change::NoOp { .. } | Change::Read { .. } | Change::Forget { .. } => continue,
             }
             source.reader = Some(reader.clone());
         }
@@ -95,38 +96,51 @@ impl Planner<'_> {
     /// Returns the members that may be running and that stay in their cluster. That includes
     /// partially created members, and members that run until a restore replaces their data.
     fn readers_by_host(&self) -> BTreeMap<Host, Vec<Reader>> {
-        let mut readers: BTreeMap<Host, Vec<Reader>> = BTreeMap::new();
-        let deleted = self.plan.objects.iter().filter(|object| object.change.after().is_none());
-        let deleted: Vec<_> = deleted.filter(|o| self.clusters.contains_key(&o.addr)).collect();
-        for (addr, cluster) in self.clusters.iter().collect::<BTreeMap<_, _>>() {
-            let is_exempt = cluster.is_new() || deleted.iter().any(|object| object.addr == *addr);
-            let stored = cluster.members.get(addr).and_then(|member| member.recorded.as_ref());
-            let host = stored.and_then(host_of).filter(|_| !is_exempt);
-            let resource = self.inputs.registry.find_resource(&addr.block.kind).cloned();
-            if let Some((host, resource)) = host.zip(resource) {
-                let seen = self.observed.objects.get(addr).cloned();
-                let (addr, cluster) = (addr.clone(), cluster.clone());
-                readers.entry(host).or_default().push(Reader {
-                    addr,
-                    resource,
-                    cluster,
-                    seen,
-                    in_flight: false,
-                });
+        let mut deleted_members = BTreeSet::new();
+        for object in &self.plan.objects {
+            if object.change.after().is_none() && self.clusters.contains_key(&object.addr) {
+                deleted_members.insert(&object.addr);
             }
+        }
+        let mut readers: BTreeMap<Host, Vec<Reader>> = BTreeMap::new();
+        let sorted_members: BTreeMap<_, _> = self.clusters.iter().collect();
+        for (addr, cluster) in sorted_members {
+            if cluster.is_new() || deleted_members.contains(addr) {
+                continue;
+            }
+            let Some(member) = cluster.members.get(addr) else { continue };
+            let Some(host) = member.recorded.as_ref().and_then(host_of) else { continue };
+            let Some(resource) = self.inputs.registry.find_resource(&addr.block.kind) else {
+                continue;
+            };
+            readers.entry(host).or_default().push(Reader {
+                addr: addr.clone(),
+                resource: resource.clone(),
+                cluster: cluster.clone(),
+                seen: self.observed.objects.get(addr).cloned(),
+                in_flight: false,
+            });
         }
         readers
     }
 
     /// Returns the members in the state whose hosts the plan changes in any way.
-    pub(super) fn members_on_changed_hosts(&self) -> Vec<InstanceAddr> {
-        let (hosts, registry) = (self.plan.changed_hosts(), &self.inputs.registry);
-        let objects = self.state.objects.iter().filter(|_| !hosts.is_empty());
-        let affected = objects.filter_map(|(addr, stored)| {
-            let (membership, attrs) = (registry.membership(addr)?, stored.value(addr, registry)?);
-            (membership.has_api(&attrs) && hosts.contains(&host_of(&attrs)?)).then(|| addr.clone())
-        });
-        affected.collect()
+    pub(super) fn members_on_changed_hosts(&self) -> BTreeSet<InstanceAddr> {
+        let registry = &self.inputs.registry;
+        let changed_hosts = self.plan.changed_hosts();
+        let mut members = BTreeSet::new();
+        if changed_hosts.is_empty() {
+            return members;
+        }
+        for (addr, stored) in &self.state.objects {
+            let Some(membership) = registry.membership(addr) else { continue };
+            let Some(attrs) = stored.value(addr, registry) else { continue };
+            let Some(host) = host_of(&attrs) else { continue };
+            if membership.has_api(&attrs) && changed_hosts.contains(&host) {
+                members.insert(addr.clone());
+            }
+        }
+        members
     }
 
     /// Returns the clusters that have a member on a changed host, and their members' probe results.
@@ -134,19 +148,22 @@ impl Planner<'_> {
     pub(super) fn affected_clusters(
         &self,
     ) -> (Vec<Arc<ObservedCluster>>, BTreeMap<InstanceAddr, ObservedMember>) {
-        let hosts = self.plan.changed_hosts();
-        let is_affected = |member: &ObservedMember| {
-            let mut attrs = member.existing.iter().chain(&member.configured);
-            attrs.any(|attrs| host_of(attrs).is_some_and(|host| hosts.contains(&host)))
+        let changed_hosts = self.plan.changed_hosts();
+        // A member that moves has two hosts, and a change on either one counts.
+        let is_on_changed_host = |member: &ObservedMember| {
+            let mut hosts = member.existing.iter().chain(&member.configured).filter_map(host_of);
+            hosts.any(|host| changed_hosts.contains(&host))
         };
-        let (mut clusters, mut members) = (Vec::new(), BTreeMap::new());
+        let mut clusters = Vec::new();
+        let mut members = BTreeMap::new();
         for (addr, member) in self.observed.members.iter().flatten() {
-            let cluster = self.clusters.get(addr).filter(|all| {
-                matches!(all.condition, ClusterCondition::SplitBrain(_))
-                    || all.members.values().any(is_affected)
-            });
-            let Some(cluster) = cluster else { continue };
-            if cluster.members.keys().next() == Some(addr) {
+            let Some(cluster) = self.clusters.get(addr) else { continue };
+            let is_split = matches!(cluster.condition, ClusterCondition::SplitBrain(_));
+            if !is_split && !cluster.members.values().any(is_on_changed_host) {
+                continue;
+            }
+            let is_first_member = cluster.members.keys().next() == Some(addr);
+            if is_first_member {
                 clusters.push(cluster.clone());
             }
             members.insert(addr.clone(), member.clone());
@@ -158,7 +175,8 @@ impl Planner<'_> {
 /// Returns `true` if a step removes a file that the member reads and `planned` does not rewrite.
 fn is_dropped(step: &Step, reader: &Reader, planned: &Planned) -> bool {
     let Op::RemoveFile { path, .. } = &step.op else { return false };
-    let rewrites = |new: &Step| matches!(&new.op, Op::WriteFile { path: at, .. } if at == path);
+    let rewrites =
+        |new: &Step| matches!(&new.op, Op::WriteFile { path: written, .. } if written == path);
     reader.reads(step) && !planned.steps.iter().any(rewrites)
 }
 

@@ -1,7 +1,8 @@
 //! Ensures that the members of a cluster have one resource type, which never changes.
 //!
 //! Without this check, a new module `source` would destroy all members and bootstrap an empty
-//! cluster.
+//! cluster. Members are not switched in place, because every other change and interruption would
+//! have to account for that. The way to another type is to restore a snapshot into a new cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +19,8 @@ pub(super) fn are_mixed(inputs: &Inputs, state: &State) -> bool {
     let declared = inputs.config.modules.values().flat_map(|module| module.blocks.keys());
     let blocks = declared.chain(state.objects.keys().map(|addr| &addr.block));
     let kinds = blocks.filter(|block| block.mode == Mode::Managed).map(|block| &block.kind);
-    let resources = BTreeSet::from_iter(kinds).into_iter();
-    let resources = resources.filter_map(|kind| inputs.registry.find_resource(kind));
+    let kinds: BTreeSet<_> = kinds.collect();
+    let resources = kinds.into_iter().filter_map(|kind| inputs.registry.find_resource(kind));
     resources.filter(|resource| resource.membership().is_some()).count() > 1
 }
 
@@ -29,33 +30,39 @@ pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option
     let membership = |addr: &InstanceAddr| inputs.registry.membership(addr);
     let unmanaged = RemovedModules::of(&inputs.config);
     let stored = state.objects.keys().filter(|addr| !unmanaged.contains(addr));
-    let addrs = stored.chain(desired.objects.keys());
-    let members = addrs.filter(|addr| membership(addr).is_some()).map(|addr| {
-        let object = state.objects.get(addr);
-        let stored = object.and_then(|stored| stored.value(addr, &inputs.registry));
-        let desired = desired.objects.get(addr).cloned();
-        (
-            addr.clone(),
-            ObservedMember { existing: stored, configured: desired, ..state.recorded_member(addr) },
-        )
-    });
-    let members: BTreeMap<_, _> = members.collect();
-    let differs = |[a, b]: &[&InstanceAddr; 2]| a.block.kind != b.block.kind;
-    let created = members.keys().filter(|addr| !state.objects.contains_key(*addr));
-    let removed = members.keys().filter(|addr| !desired.objects.contains_key(*addr));
-    let replaced = removed.flat_map(|old| created.clone().map(move |new| [old, new]));
-    let clusters = group_into_clusters(&members, &membership);
-    let peers = clusters.iter().flat_map(|cluster| {
-        let all = cluster.members.keys();
-        all.clone().zip(all.skip(1)).map(<[_; 2]>::from)
-    });
-    replaced.chain(peers).find(differs).map(refusal)
+    let mut members = BTreeMap::new();
+    for addr in stored.chain(desired.objects.keys()).filter(|addr| membership(addr).is_some()) {
+        let member = ObservedMember {
+            existing: state
+                .objects
+                .get(addr)
+                .and_then(|stored| stored.value(addr, &inputs.registry)),
+            configured: desired.objects.get(addr).cloned(),
+            ..state.recorded_member(addr)
+        };
+        members.insert(addr.clone(), member);
+    }
+    for removed in members.keys().filter(|addr| !desired.objects.contains_key(*addr)) {
+        for created in members.keys().filter(|addr| !state.objects.contains_key(*addr)) {
+            if removed.block.kind != created.block.kind {
+                return Some(refusal(removed, created));
+            }
+        }
+    }
+    for cluster in group_into_clusters(&members, &membership) {
+        for (member, next) in cluster.members.keys().zip(cluster.members.keys().skip(1)) {
+            if member.block.kind != next.block.kind {
+                return Some(refusal(member, next));
+            }
+        }
+    }
+    None
 }
 
-fn refusal([one, other]: [&InstanceAddr; 2]) -> Diagnostic {
+fn refusal(first: &InstanceAddr, second: &InstanceAddr) -> Diagnostic {
     let detail = format!(
-        "{one} and {other} have different resource types. A cluster cannot change the type of its \
-         members, or have members of both types. Nothing was changed."
+        "{first} and {second} have different resource types. A cluster cannot change the type of \
+         its members, or have members of both types. Nothing was changed."
     );
     let help = "Revert the module's `source` or the resource type. To move the data to a cluster \
                 of the other type, run `quorate snapshot save FILE`, create that cluster on new \

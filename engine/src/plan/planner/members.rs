@@ -23,46 +23,50 @@ use crate::value::Text;
 /// The cluster of each probed member.
 pub(crate) type ClustersByMember = HashMap<InstanceAddr, Arc<ObservedCluster>>;
 
-/// The member changes in one cluster, each with the object change that performs it.
-type MemberChanges = Vec<(ChangeRef, MemberChange)>;
+/// The member changes in one cluster.
+struct ClusterChanges {
+    cluster: Arc<ObservedCluster>,
+    /// Each member change, with the object change that performs it.
+    changes: Vec<(ChangeRef, MemberChange)>,
+}
 
 /// Each member's place in its rollout, by change phase. Known once the rollouts are ordered.
 pub(super) type Turns = HashMap<(InstanceAddr, ChangePhase), Arc<Turn>>;
 
 /// Groups the probed members into clusters.
 pub(crate) fn observed_clusters(
-    mut peers: BTreeMap<InstanceAddr, ObservedMember>,
+    mut members: BTreeMap<InstanceAddr, ObservedMember>,
     observed: &Observed,
     lost_hosts: &[DecodedHost<'_>],
     registry: &Registry,
     options: &PlanOptions,
 ) -> ClustersByMember {
     let membership = |addr: &InstanceAddr| registry.membership(addr);
-    for (addr, peer) in &mut peers {
-        let Some(desired) = &peer.configured else { continue };
-        if !follows_former_member(addr, desired, lost_hosts, observed, registry) {
+    for (addr, member) in &mut members {
+        let Some(configured) = &member.configured else { continue };
+        if !follows_former_member(addr, configured, lost_hosts, observed, registry) {
             continue;
         }
         // A member that moves there was probed on its previous host.
-        if peer.existing.is_some() {
-            peer.follows_former_member = true;
+        if member.existing.is_some() {
+            member.follows_former_member = true;
             continue;
         }
         // The probe of a new member has found the former one, which may have gained quorum since.
-        if peer.probe.as_ref().is_some_and(|probe| !probe.has_leader()) {
-            peer.follows_former_member = true;
-            peer.probe = Some(ProbeResult::NoData);
+        if member.probe.as_ref().is_some_and(|probe| !probe.has_leader()) {
+            member.follows_former_member = true;
+            member.probe = Some(ProbeResult::NoData);
         }
     }
-    let mut all = ClustersByMember::default();
-    for mut cluster in group_into_clusters(&peers, &membership) {
+    let mut clusters = ClustersByMember::default();
+    for mut cluster in group_into_clusters(&members, &membership) {
         if cluster.members.keys().any(|addr| options.is_in_restore(addr)) {
             cluster.condition = ClusterCondition::Restoring;
         }
         let cluster = Arc::new(cluster);
-        all.extend(cluster.members.keys().map(|addr| (addr.clone(), cluster.clone())));
+        clusters.extend(cluster.members.keys().map(|addr| (addr.clone(), cluster.clone())));
     }
-    all
+    clusters
 }
 
 impl Planner<'_> {
@@ -74,51 +78,53 @@ impl Planner<'_> {
         &self,
         addr: &InstanceAddr,
     ) -> Result<Option<Arc<ObservedCluster>>, Diagnostic> {
-        let Some(cluster) = self.clusters.get(addr).filter(|s| self.others_stay(s, addr)) else {
+        let Some(cluster) = self.clusters.get(addr) else { return Ok(None) };
+        if !self.others_stay(cluster, addr) {
             return Ok(None);
-        };
+        }
         match cluster.condition {
             ClusterCondition::Running(_) => Ok(Some(cluster.clone())),
+            // There is no member list yet, or a restore is about to replace it.
             ClusterCondition::NotBootstrapped
             | ClusterCondition::Bootstrapping(_)
             | ClusterCondition::Restoring => Ok(None),
             _ => {
                 let membership = self.inputs.registry.membership(addr);
-                let advice = membership.and_then(|of| of.rejection_advice());
+                let advice = membership.and_then(|membership| membership.rejection_advice());
                 Err(removal_blocked(addr, &cluster.condition, advice))
             }
         }
     }
 
-    fn others_stay(&self, cluster: &ObservedCluster, addr: &InstanceAddr) -> bool {
-        let stays = |(other, peer): (&InstanceAddr, &ObservedMember)| {
-            let declared = peer.configured.is_some() && self.options.goal != Goal::Destroy;
-            let is_out_of_scope = !self.targeting.covers_stored(other);
-            other != addr && (declared || (peer.existing.is_some() && is_out_of_scope))
-        };
-        cluster.members.iter().any(stays)
+    /// Returns true if the cluster has a member other than `leaving` after this plan.
+    fn others_stay(&self, cluster: &ObservedCluster, leaving: &InstanceAddr) -> bool {
+        cluster.members.iter().filter(|(addr, _)| *addr != leaving).any(|(addr, member)| {
+            let is_wanted = member.configured.is_some() && self.options.goal != Goal::Destroy;
+            let is_left_alone = member.existing.is_some() && !self.targeting.covers_stored(addr);
+            is_wanted || is_left_alone
+        })
     }
 
-    /// Returns true if an object must wait until the end of the apply, because the plan changes an
-    /// unhealthy member that it depends on. Members that start without quorum do not wait for each
-    /// other.
+    /// Returns true if an object must wait until the end of the apply, because the plan changes a
+    /// member that it depends on and that may be down. Members that start without quorum do not
+    /// wait for each other.
     pub(super) fn waits_for_member_recovery(
         &self,
-        at: &InstanceAt<'_>,
+        instance: &InstanceAt<'_>,
         resource: &dyn Resource,
     ) -> bool {
         if !resource.waits_for_members() || self.clusters.is_empty() {
             return false;
         }
-        let references = &self.references[at.place.node];
+        let references = &self.references[instance.place.node];
         let mut changed = self.plan.objects.iter().filter(|object| {
             !object.change.steps().is_empty() && references.contains(&object.addr.config())
         });
-        changed.any(|object| self.is_unhealthy(&object.addr))
+        changed.any(|object| self.may_be_down(&object.addr))
     }
 
     /// Returns true if a member is down, or its cluster cannot report its health.
-    fn is_unhealthy(&self, addr: &InstanceAddr) -> bool {
+    fn may_be_down(&self, addr: &InstanceAddr) -> bool {
         let Some(cluster) = self.clusters.get(addr) else { return false };
         let listed = cluster.members.get(addr).and_then(|member| member.listed.as_ref());
         match &cluster.condition {
@@ -135,25 +141,28 @@ impl Planner<'_> {
         let waits_for_members = |addr: &InstanceAddr| {
             registry.find_resource(&addr.block.kind).is_some_and(|kind| kind.waits_for_members())
         };
-        let changes = |object: &PlannedObject| {
-            !object.change.steps().is_empty() || matches!(object.change, Change::Delete { .. })
-        };
-        let remarked: BTreeSet<&InstanceAddr> =
+        let with_remarks: BTreeSet<&InstanceAddr> =
             self.observed.remarks.iter().map(|(about, _)| about).collect();
-        let mut touched = BTreeSet::from_iter(self.members_on_changed_hosts());
+        let mut to_probe = self.members_on_changed_hosts();
         for (object, source) in self.plan.objects.iter().zip(&self.sources) {
             let addr = &object.addr;
-            let is_affected = changes(object) || remarked.contains(addr);
-            if is_member(addr) && is_affected {
-                touched.insert(addr.clone());
-            } else if is_affected && waits_for_members(addr) {
-                let all = self.state.objects.keys().filter(|addr| is_member(addr));
-                let used = all.filter(|addr| source.depends_on.contains(&addr.config()));
-                touched.extend(used.cloned());
+            let has_steps = !object.change.steps().is_empty();
+            // A member on a lost host has no steps until its cluster is probed.
+            let is_deleted = matches!(object.change, Change::Delete { .. });
+            let is_affected = has_steps || is_deleted || with_remarks.contains(addr);
+            if !is_affected {
+                continue;
+            }
+            if is_member(addr) {
+                to_probe.insert(addr.clone());
+            } else if waits_for_members(addr) {
+                let members = self.state.objects.keys().filter(|addr| is_member(addr));
+                let awaited = members.filter(|member| source.depends_on.contains(&member.config()));
+                to_probe.extend(awaited.cloned());
             }
         }
-        touched.retain(|addr| !self.clusters.contains_key(addr));
-        touched
+        to_probe.retain(|addr| !self.clusters.contains_key(addr));
+        to_probe
     }
 
     /// Refuses to change a member that was not probed. Such a member was planned as if no cluster
@@ -179,68 +188,85 @@ impl Planner<'_> {
     /// Refuses modules whose members share a peer URL, which would be taken for one cluster.
     pub(super) fn check_peer_urls(&self) -> Option<Diagnostic> {
         let mut owners = BTreeMap::new();
-        self.observed.members.iter().flatten().find_map(|(addr, member)| {
-            let (kind, attrs) =
-                self.inputs.registry.membership(addr).zip(member.configured.as_ref())?;
-            let url = kind.member_key(attrs).filter(|_| kind.has_api(attrs))?.peer_url;
-            let other = owners.insert(url.clone(), addr).filter(|of| of.module != addr.module)?;
-            let detail = format!("{other} and {addr} both have {url}. Nothing was changed.");
-            let help = "Correct the address. If these are separate networks, give each cluster its \
-                        own directory and state.";
-            Some(Diagnostic::error("Duplicate peer URL", detail).help(help))
-        })
+        for (addr, member) in self.observed.members.iter().flatten() {
+            let Some(membership) = self.inputs.registry.membership(addr) else { continue };
+            let Some(configured) = &member.configured else { continue };
+            if !membership.has_api(configured) {
+                continue;
+            }
+            let Some(key) = membership.member_key(configured) else { continue };
+            let url = key.peer_url;
+            let Some(other) = owners.insert(url.clone(), addr) else { continue };
+            if other.module != addr.module {
+                let detail = format!("{other} and {addr} both have {url}. Nothing was changed.");
+                let help = "Correct the address. If these are separate networks, give each cluster \
+                            its own directory and state.";
+                return Some(Diagnostic::error("Duplicate peer URL", detail).help(help));
+            }
+        }
+        None
     }
 
     /// Orders the member changes of each running cluster, and checks that they preserve quorum.
     pub(super) fn plan_rollouts(&mut self, diagnostics: &mut Diagnostics) {
-        let mut services: Vec<(Arc<ObservedCluster>, MemberChanges)> = Vec::new();
-        for (object, planned) in self.plan.objects.iter().enumerate() {
-            let Some(cluster) = self.clusters.get(&planned.addr) else { continue };
-            let leaves = self.leaves(planned).map(|next| (ChangePhase::Removal, next));
-            let stays = planned
-                .change
-                .member_changes()
-                .iter()
-                .map(|next| (ChangePhase::CreateOrUpdate, next.clone()));
-            let member_changes = leaves.into_iter().chain(stays);
-            let member_changes =
-                member_changes.map(|(phase, next)| (ChangeRef { object, phase }, next));
-            match services.iter_mut().find(|(known, _)| Arc::ptr_eq(known, cluster)) {
-                Some((_, all)) => all.extend(member_changes),
-                None => services.push((cluster.clone(), member_changes.collect())),
+        let by_cluster = self.changes_by_cluster();
+        for ClusterChanges { cluster, .. } in &by_cluster {
+            if let ClusterCondition::SplitBrain(cluster_ids) = &cluster.condition {
+                self.plan.warnings.push(split_brain_error(cluster_ids));
             }
         }
-        let split = services.iter().filter_map(|(cluster, _)| match &cluster.condition {
-            ClusterCondition::SplitBrain(clusters) => Some(split_brain_error(clusters)),
-            _ => None,
-        });
-        self.plan.warnings.extend(split);
         let actions = self.member_actions();
-        for (cluster, member_changes) in &services {
+        for ClusterChanges { cluster, changes } in by_cluster {
             // Advice about the quorum would be wrong if the data is not the right one.
-            if let Some(refusal) = refuse_actions(cluster, &actions) {
+            if let Some(refusal) = refuse_actions(&cluster, &actions) {
                 diagnostics.push(refusal);
                 continue;
             }
             let Some(running) = cluster.running() else { continue };
-            if member_changes.is_empty() {
+            if changes.is_empty() {
                 continue;
             }
-            match Rollout::of(running.clone(), member_changes.clone()) {
+            match Rollout::of(running.clone(), changes) {
                 Ok(rollout) => self.plan.rollouts.push(rollout),
                 Err((index, reason)) => {
-                    diagnostics.push(self.refused(&self.plan.objects[index], &reason, cluster));
+                    diagnostics.push(self.refused(&self.plan.objects[index], &reason, &cluster));
                     // Warnings about the members may explain why they are down.
-                    let addrs: BTreeSet<String> =
-                        cluster.members.keys().map(ToString::to_string).collect();
-                    let about = |warning: &&Diagnostic| {
-                        warning.address.as_ref().is_some_and(|addr| addrs.contains(addr))
-                    };
-                    let warnings = self.plan.warnings.iter().filter(about);
-                    warnings.for_each(|warning| diagnostics.push(warning.clone()));
+                    for warning in self.warnings_about(&cluster) {
+                        diagnostics.push(warning.clone());
+                    }
                 }
             }
         }
+    }
+
+    /// Returns each probed cluster that has a member in the plan, even if no member changes.
+    fn changes_by_cluster(&self) -> Vec<ClusterChanges> {
+        let mut by_cluster: Vec<ClusterChanges> = Vec::new();
+        for (index, object) in self.plan.objects.iter().enumerate() {
+            let Some(cluster) = self.clusters.get(&object.addr) else { continue };
+            let mut changes = Vec::new();
+            if let Some(leave) = self.leaves(object) {
+                changes.push((ChangeRef { object: index, phase: ChangePhase::Removal }, leave));
+            }
+            for change in object.change.member_changes() {
+                let owner = ChangeRef { object: index, phase: ChangePhase::CreateOrUpdate };
+                changes.push((owner, change.clone()));
+            }
+            match by_cluster.iter_mut().find(|entry| Arc::ptr_eq(&entry.cluster, cluster)) {
+                Some(entry) => entry.changes.extend(changes),
+                None => by_cluster.push(ClusterChanges { cluster: cluster.clone(), changes }),
+            }
+        }
+        by_cluster
+    }
+
+    /// Returns the plan's warnings about the members of a cluster.
+    fn warnings_about(&self, cluster: &ObservedCluster) -> Vec<&Diagnostic> {
+        let members: BTreeSet<String> = cluster.members.keys().map(ToString::to_string).collect();
+        let is_about_member = |warning: &&Diagnostic| {
+            warning.address.as_ref().is_some_and(|addr| members.contains(addr))
+        };
+        self.plan.warnings.iter().filter(is_about_member).collect()
     }
 
     /// Explains why a member change is unsafe and how to proceed.
@@ -253,55 +279,61 @@ impl Planner<'_> {
         let addr = &object.addr;
         let detail = format!("Cannot change {addr}: {reason}. Nothing was changed.");
         let refused = Diagnostic::error("The quorum would be lost", detail).about(addr.to_string());
-        let Some(now) = cluster.running() else { return refused };
+        let Some(running) = cluster.running() else { return refused };
         if let Some(help) = start_first(cluster, addr) {
             return refused.help(help);
         }
-        let is_down = |member: &&Member| reason.down().contains(&member.name);
-        let mut down = now.members.iter().filter(is_down);
-        let next = reason.next_step(now);
-        // A member that starts with an expired certificate never serves, so it appears to be down.
-        let mut advised = self.plan.warnings.iter().filter(|warning| warning.next.is_some());
-        let has_other_cause = advised.any(|warning| {
-            cluster.members.keys().any(|addr| warning.address == Some(addr.to_string()))
-        });
-        let may_have_expired = |member: &ObservedMember| match member.probe {
-            Some(ProbeResult::Down(_)) => !has_other_cause,
-            _ => matches!(member.probe, Some(ProbeResult::QueryFailed { .. })),
-        };
+        let next = reason.next_step(running);
         // A member with a leader proves quorum, even if too few members were probed to count it.
-        let has_quorum = next.is_none() || now.voters_up() > 0;
-        match down.find(|member| has_quorum && !cluster.is_managed(member)) {
-            Some(Member { id, name, peer_url, .. }) => {
-                let membership = self.inputs.registry.membership(addr);
-                let remove = membership.map(|of| of.remove_command(id)).unwrap_or_default();
-                let help = format!(
-                    "{name} is not in the state or the configuration, so it was not probed and \
-                     counts as down. Check the member at {peer_url}. If it is running, restore the \
-                     state that contains it. Only if it is permanently lost, remove it with \
-                     `{remove}`."
-                );
-                refused.help(help).next(NextStep::RemoveMember { id: id.to_string() })
-            }
-            None if next.is_none() && cluster.members.values().any(may_have_expired) => {
-                let help = format!(
-                    "{} If a member is running but its certificates have expired, run `quorate \
-                     apply -renew-only` first.",
-                    reason.remediation(now)
-                );
-                refused.help(help).next(NextStep::Renew)
-            }
-            None => refused.help(reason.remediation(now)).maybe_next(next),
+        let has_quorum = next.is_none() || running.voters_up() > 0;
+        let mut down = running.members.iter().filter(|member| reason.down().contains(&member.name));
+        // Without quorum, no member can be removed, so this advice would not work.
+        if has_quorum && let Some(unmanaged) = down.find(|member| !cluster.is_managed(member)) {
+            let Member { id, name, peer_url, .. } = unmanaged;
+            let membership = self.inputs.registry.membership(addr);
+            let remove =
+                membership.map(|membership| membership.remove_command(id)).unwrap_or_default();
+            let help = format!(
+                "{name} is not in the state or the configuration, so it was not probed and counts \
+                 as down. Check the member at {peer_url}. If it is running, restore the state that \
+                 contains it. Only if it is permanently lost, remove it with `{remove}`."
+            );
+            return refused.help(help).next(NextStep::RemoveMember { id: id.to_string() });
         }
+        if next.is_none() && self.may_have_expired_certificates(cluster) {
+            let help = format!(
+                "{} If a member is running but its certificates have expired, run `quorate apply \
+                 -renew-only` first.",
+                reason.remediation(running)
+            );
+            return refused.help(help).next(NextStep::Renew);
+        }
+        refused.help(reason.remediation(running)).maybe_next(next)
+    }
+
+    /// Returns true if an expired certificate could explain the probe result of any member.
+    fn may_have_expired_certificates(&self, cluster: &ObservedCluster) -> bool {
+        let has_other_cause =
+            self.warnings_about(cluster).iter().any(|warning| warning.next.is_some());
+        cluster.members.values().any(|member| match member.probe {
+            // A member that starts with an expired certificate never serves, so it appears down.
+            Some(ProbeResult::Down(_)) => !has_other_cause,
+            Some(ProbeResult::QueryFailed { .. }) => true,
+            _ => false,
+        })
     }
 
     /// Returns the `Leave` change for a destroyed member, unless it has already left its cluster.
     pub(super) fn leaves(&self, object: &PlannedObject) -> Option<MemberChange> {
-        let is_deleted = matches!(object.change, Change::Delete { .. });
-        let leaves = || self.cluster_to_leave(&object.addr).is_ok_and(|cluster| cluster.is_some());
-        let is_destroyed = object.change.has_two_phases() || is_deleted && leaves();
-        let cluster = self.clusters.get(&object.addr).filter(|_| is_destroyed)?;
-        let Member { name, peer_url, .. } = cluster.members.get(&object.addr)?.listed.as_ref()?;
+        let must_leave = match object.change {
+            Change::Delete { .. } => matches!(self.cluster_to_leave(&object.addr), Ok(Some(_))),
+            _ => object.change.has_two_phases(),
+        };
+        if !must_leave {
+            return None;
+        }
+        let member = self.clusters.get(&object.addr)?.members.get(&object.addr)?;
+        let Member { name, peer_url, .. } = member.listed.as_ref()?;
         Some(MemberChange::new(MemberChangeKind::Leave, name, peer_url))
     }
 
@@ -324,10 +356,10 @@ impl Planner<'_> {
 
 fn removal_blocked(
     addr: &InstanceAddr,
-    status: &ClusterCondition,
+    condition: &ClusterCondition,
     advice: Option<&str>,
 ) -> Diagnostic {
-    let because = match status {
+    let because = match condition {
         ClusterCondition::QueryFailed { member, why, .. } => format!(" ({member} {why})"),
         _ => String::new(),
     };
@@ -336,7 +368,7 @@ fn removal_blocked(
          member list{because}. Its data may be needed to regain quorum. Nothing was changed."
     );
     let refused = Diagnostic::error("Cannot remove member", detail).about(addr.to_string());
-    if matches!(status, ClusterCondition::QueryFailed { .. }) {
+    if matches!(condition, ClusterCondition::QueryFailed { .. }) {
         let advice = advice.map(|advice| format!(" {advice}")).unwrap_or_default();
         let help = format!(
             "If certificates have expired, run `quorate apply -renew-only` first.{advice} A slow \
@@ -345,7 +377,7 @@ fn removal_blocked(
         );
         return refused.help(help).next(NextStep::Renew);
     }
-    if let ClusterCondition::MemberListMismatch(lists) = status {
+    if let ClusterCondition::MemberListMismatch(lists) = condition {
         let row = |(name, list): (&Text, &Vec<Text>)| format!("\n  - {name}: {}", list.join(", "));
         return refused.help(format!(
             "If the membership has just changed, wait a few seconds and plan again. If one member \
@@ -371,15 +403,37 @@ fn split_brain_error(clusters: &BTreeMap<Text, ClusterId>) -> Diagnostic {
 /// Returns how to regain quorum, if starting the stopped members would do so while the change of
 /// the `refused` member has to wait for an unreachable host.
 fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<String> {
-    let (now, all) = (cluster.running()?, cluster.members.iter());
-    all.clone().find(|(_, of)| of.probe.is_none() && now.voters_up() == 0)?;
-    let voters = all.filter(|(_, of)| of.listed.as_ref().is_some_and(|own| own.is_voter));
-    let running = voters.clone().filter(|(_, of)| of.view().is_some()).count();
-    let stopped =
-        voters.filter(|of| of.0 != refused && matches!(of.1.probe, Some(ProbeResult::Down(_))));
-    let targets = Vec::from_iter(stopped.map(|of| format!(" -target={}", shell_quoted(of.0))));
-    let help = "That has to wait until the unreachable hosts are back or removed. To regain quorum \
-                now, start only the stopped members:\n  quorate apply";
-    (running < now.quorum() && running + targets.len() >= now.quorum())
-        .then(|| help.to_owned() + &targets.concat())
+    let running = cluster.running()?;
+    let has_unreachable_member = cluster.members.values().any(|member| member.probe.is_none());
+    if !has_unreachable_member {
+        return None;
+    }
+    // A voter with a leader proves that the cluster has quorum already.
+    if running.voters_up() > 0 {
+        return None;
+    }
+    let mut responding_voters = 0;
+    let mut stopped_voters = Vec::new();
+    for (addr, member) in &cluster.members {
+        let is_voter = member.listed.as_ref().is_some_and(|listed| listed.is_voter);
+        if !is_voter {
+            continue;
+        }
+        match member.probe {
+            Some(ProbeResult::Responding(_)) => responding_voters += 1,
+            Some(ProbeResult::Down(_)) if addr != refused => stopped_voters.push(addr),
+            _ => {}
+        }
+    }
+    let too_few_respond = responding_voters < running.quorum();
+    let starting_is_enough = responding_voters + stopped_voters.len() >= running.quorum();
+    if !too_few_respond || !starting_is_enough {
+        return None;
+    }
+    let targets: String =
+        stopped_voters.into_iter().map(|addr| format!(" -target={}", shell_quoted(addr))).collect();
+    Some(format!(
+        "That has to wait until the unreachable hosts are back or removed. To regain quorum now, \
+         start only the stopped members:\n  quorate apply{targets}"
+    ))
 }

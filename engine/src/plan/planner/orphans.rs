@@ -14,32 +14,30 @@ use crate::state::{Status, Stored};
 use crate::value::Value;
 
 impl Planner<'_> {
-    /// Plans the removal of objects that are in the state but not in the configuration, dependents
-    /// first.
-    pub(super) fn orphans(&mut self, diagnostics: &mut Diagnostics) {
+    /// Plans the removal of objects that are in the state but not in the configuration.
+    pub(super) fn plan_orphans(&mut self, diagnostics: &mut Diagnostics) {
         let state = self.state;
-        let targeting = self.targeting;
-        let orphans: Vec<_> = (state.objects.iter())
-            .filter(|(addr, _)| !self.visited.contains(*addr) && targeting.covers_stored(addr))
-            .collect();
-        for (addr, stored) in orphans {
-            let orphan = match self.options.goal {
-                Goal::RenewOnly => {
-                    self.renew(addr, stored).unwrap_or_else(|error| diagnostics.push(error));
-                    continue;
+        for (addr, stored) in &state.objects {
+            if self.visited.contains(addr) || !self.targeting.covers_stored(addr) {
+                continue;
+            }
+            // A renewal deletes nothing, even if the configuration has dropped the object.
+            if self.options.goal == Goal::RenewOnly {
+                if let Err(error) = self.renew(addr, stored) {
+                    diagnostics.push(error);
                 }
-                Goal::Converge | Goal::Destroy => self.delete(addr, stored),
-            };
-            match orphan {
+                continue;
+            }
+            match self.delete(addr, stored) {
                 Ok(object) => {
                     let depends_on = stored.depends_on.clone();
                     self.push(object, Source { depends_on, ..Source::default() });
                 }
-                Err(diagnostic) => diagnostics.push(diagnostic),
+                Err(error) => diagnostics.push(error),
             }
         }
-        let forgotten = |object: &&PlannedObject| matches!(object.change, Change::Forget { .. });
-        let forgotten = self.plan.objects.iter().filter(forgotten);
+        let is_forgotten = |object: &&PlannedObject| matches!(object.change, Change::Forget { .. });
+        let forgotten = self.plan.objects.iter().filter(is_forgotten);
         let imported: Vec<InstanceAddr> = forgotten.map(|object| object.addr.clone()).collect();
         self.warn_about_imported(&imported);
     }
@@ -71,52 +69,51 @@ impl Planner<'_> {
         DestroyRequest { prior, leaves, listed, turn, is_destroy, is_bootstrapping }
     }
 
+    /// Plans the removal of one object. An imported object that stays on its host is forgotten.
     fn delete(&self, addr: &InstanceAddr, stored: &Stored) -> Result<PlannedObject, Diagnostic> {
         let Some(resource) = self.inputs.registry.find_resource(&addr.block.kind) else {
             let detail = format!("The state contains {addr}, whose type is not supported.");
             return Err(Diagnostic::error("Unknown resource type in the state", detail));
         };
+        // `prevent_destroy` protects the current object, not one that was already replaced.
         if addr.deposed.is_none() {
             self.may_destroy(addr)?;
         }
-        let value =
-            stored.record.value(resource.schema().ty()).map_err(|e| unreadable(addr, &e))?;
-        let leaves = self.cluster_to_leave(addr)?;
-        let leaves = leaves.as_deref();
-        let (before, because) = match self.observed.objects.get(addr) {
-            // An interrupted create may have left directories that only the destroy steps remove. A
-            // member whose files are missing is still in the cluster's member list.
-            Some(Seen::Absent)
-                if !matches!(stored.status, Status::Creating | Status::Deleting)
-                    && leaves.is_none() =>
-            {
-                (None, DeleteReason::AlreadyGone)
+        let recorded = stored
+            .record
+            .value(resource.schema().ty())
+            .map_err(|error| unreadable(addr, &error))?;
+        let cluster_to_leave = self.cluster_to_leave(addr)?;
+        // An interrupted run may have left directories that only the destroy steps remove. A
+        // member whose files are missing is still in the cluster's member list.
+        let was_interrupted = matches!(stored.status, Status::Creating | Status::Deleting);
+        let may_have_remains = was_interrupted || cluster_to_leave.is_some();
+        let before = match self.observed.objects.get(addr) {
+            Some(Seen::Absent) if !may_have_remains => {
+                let because = DeleteReason::AlreadyGone;
+                let change = Change::Delete { before: None, steps: Vec::new(), because };
+                return Ok(PlannedObject::new(addr.clone(), change));
             }
-            Some(Seen::Present(seen)) => (Some(seen.clone()), self.reason(addr)),
-            _ => (Some(value), self.reason(addr)),
+            Some(Seen::Present(seen)) => seen.clone(),
+            Some(Seen::Absent) | None => recorded,
         };
-        let turn = self.turns.get(&(addr.clone(), ChangePhase::Removal)).map(|turn| &**turn);
-        let request = before.as_ref().map(|prior| self.destroy_request(addr, prior, leaves, turn));
-        let steps = match &request {
-            Some(request) => self.removal(addr, &**resource, request, &[])?,
-            None => Vec::new(),
-        };
-        let had_steps = || request.is_some_and(|request| !resource.destroy(&request).is_empty());
+        let turn = self.turns.get(&(addr.clone(), ChangePhase::Removal)).map(Arc::as_ref);
+        let request = self.destroy_request(addr, &before, cluster_to_leave.as_deref(), turn);
+        let steps = self.removal(addr, &**resource, &request, &[])?;
+        let leaves_files_behind =
+            steps.is_empty() && self.stays_on_host(addr) && !resource.destroy(&request).is_empty();
         // A member on a lost host has no steps until its cluster is probed, but must still be
         // removed from the member list.
-        if steps.is_empty()
-            && resource.membership().is_none()
-            && self.stays_on_host(addr)
-            && had_steps()
-            && let Some(before) = before
-        {
-            return Ok(PlannedObject::new(addr.clone(), Change::Forget { before }));
-        }
-        let change = Change::Delete { before, steps, because };
+        let is_member = resource.membership().is_some();
+        let change = if leaves_files_behind && !is_member {
+            Change::Forget { before }
+        } else {
+            Change::Delete { before: Some(before), steps, because: self.delete_reason(addr) }
+        };
         Ok(PlannedObject::new(addr.clone(), change))
     }
 
-    fn reason(&self, addr: &InstanceAddr) -> DeleteReason {
+    fn delete_reason(&self, addr: &InstanceAddr) -> DeleteReason {
         if addr.deposed.is_some() {
             return DeleteReason::Deposed;
         }
@@ -136,19 +133,17 @@ impl Planner<'_> {
         self.inputs.config.modules.get(&addr.module.path())?.blocks.get(&addr.block)
     }
 
+    /// Refuses to destroy an object whose block has `prevent_destroy`.
     pub(super) fn may_destroy(&self, addr: &InstanceAddr) -> Result<(), Diagnostic> {
-        match self.block(addr) {
-            Some(block) if block.lifecycle.prevent_destroy => {
-                let detail = format!(
-                    "{addr} has lifecycle.prevent_destroy set, but the plan calls for it to be \
-                     destroyed."
-                );
-                let diagnostic = Diagnostic::error("Instance cannot be destroyed", detail);
-                Err(diagnostic.at(block.span).about(addr.to_string()).help(
-                    "Set prevent_destroy to false, or revert the change that destroys the object.",
-                ))
-            }
-            _ => Ok(()),
+        let Some(block) = self.block(addr) else { return Ok(()) };
+        if !block.lifecycle.prevent_destroy {
+            return Ok(());
         }
+        let detail = format!(
+            "{addr} has lifecycle.prevent_destroy set, but the plan calls for it to be destroyed."
+        );
+        let help = "Set prevent_destroy to false, or revert the change that destroys the object.";
+        let error = Diagnostic::error("Instance cannot be destroyed", detail);
+        Err(error.at(block.span).about(addr.to_string()).help(help))
     }
 }

@@ -1,7 +1,8 @@
 //! Explains a change that gives a member's name to another host, and a new name to its host.
 //!
 //! Objects are keyed by member name, so the plan takes this for a move of the member and a new
-//! member on top of its files. Two applies reach the same result.
+//! member on top of its files. Two applies reach the same result. Keying objects by machine would
+//! avoid this, but put machine IDs in addresses.
 
 use super::Planner;
 use crate::addr::InstanceAddr;
@@ -66,6 +67,7 @@ impl Planner<'_> {
         self.objects_of(moved).iter().any(|(_, address)| *address == new.address)
     }
 
+    /// Names the two applies that work. A move that has begun must be finished first.
     fn error(&self, moved: &Placement<'_>, new: &Placement<'_>) -> Diagnostic {
         let has_begun = (self.objects_of(moved).iter())
             .any(|(status, address)| status.is_in_flight() || *address != new.address);
@@ -75,15 +77,16 @@ impl Planner<'_> {
             "This change moves {old_name} from {old_host} to {new_host}, and adds {new_name} on \
              {old_host}, which still has the files of {old_name}. Nothing was changed."
         );
-        let steps = match has_begun {
-            true => format!(
+        let steps = if has_begun {
+            format!(
                 "  1. Without {new_name}, to finish moving {old_name} to {new_host}.\n  \
                  2. With {new_name} on {old_host} again."
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "  1. Without {old_name}, to rename the member on {old_host} to {new_name}.\n  \
                  2. With {old_name} on {new_host} again."
-            ),
+            )
         };
         Diagnostic::error("Cannot reuse a name and its host in one change", detail)
             .about(new.addr.to_string())

@@ -1,6 +1,9 @@
 //! Plans `removed` blocks: the objects of a module leave the state, and no host is changed.
 //!
 //! `destroy` treats these modules in the same way, because their blocks say `destroy = false`.
+//!
+//! A block takes only whole modules. The planner and the verifier treat their objects as out of
+//! scope, so they are no special case in membership.
 
 use std::collections::BTreeMap;
 

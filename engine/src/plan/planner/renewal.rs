@@ -1,4 +1,7 @@
 //! Renews objects from their stored attributes, regardless of the current configuration.
+//!
+//! Expired certificates must be renewed before members can change. Applying the previous
+//! configuration with `-exclude` would not do: after a partial apply, none matches the hosts.
 
 use std::sync::Arc;
 
@@ -8,49 +11,73 @@ use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::{Configured, Locations};
 use crate::payload::Payload;
 use crate::plan::{Change, PlannedObject};
-use crate::resource::Seen;
+use crate::resource::{Resource, Seen};
 use crate::state::{Status, Stored};
 use crate::value::Value;
+
+/// An object as it is on its host, with a configuration that is reconstructed without the HCL.
+struct Renewable {
+    /// See [`Configured::typed`].
+    typed: Value,
+    /// See [`Configured::raw`].
+    raw: Value,
+    seen: Value,
+}
+
+impl Renewable {
+    /// Returns `None` if the resource type has nothing to renew.
+    ///
+    /// # Errors
+    /// Fails if the object on the host is not the `recorded` one. A state can be outdated.
+    fn of(
+        resource: &dyn Resource,
+        recorded: &Value,
+        seen: &Value,
+        dependencies: &[Value],
+    ) -> Result<Option<Renewable>, Diagnostic> {
+        let config = resource.recorded_config(recorded, seen, dependencies)?;
+        Ok(config.map(|raw| Renewable { typed: recorded.clone(), raw, seen: seen.clone() }))
+    }
+}
 
 impl Planner<'_> {
     /// Plans the renewal of an object if it is due. Objects that are missing from their host or
     /// only partially created are left for a normal plan.
     pub(super) fn renew(&mut self, addr: &InstanceAddr, stored: &Stored) -> Result<(), Diagnostic> {
+        if stored.status == Status::Creating {
+            return Ok(());
+        }
         let registry = &self.inputs.registry;
-        let seen = self.observed.objects.get(addr).filter(|_| stored.status != Status::Creating);
-        let resource = registry.find_resource(&addr.block.kind);
-        let Some((resource, Seen::Present(seen))) = resource.zip(seen) else { return Ok(()) };
-        let value = stored.record.value(resource.schema().ty());
-        let value = value.map_err(|error| unreadable(addr, &error))?;
-        let used = self.stored.iter().filter(|(of, _)| stored.depends_on.contains(&of.config()));
-        let used: Vec<Value> = used.filter_map(|(of, stored)| stored.value(of, registry)).collect();
-        let (now, in_flight) = (self.inputs.now, stored.status.is_in_flight());
-        let config = |object: &Value, seen: &Value| {
-            let recorded = resource.recorded_config(object, seen, &used)?;
-            Ok(recorded.map(|config| ((object.clone(), config), seen.clone())))
-        };
-        let recorded = config(&value, seen).or_else(|skipped: Diagnostic| {
-            // What an interrupted run wrote is renewed as if it had been imported.
-            let found = in_flight.then(|| resource.complete_import(seen.clone()).ok()).flatten();
-            found.and_then(|found| config(&found, &found).ok()).ok_or(skipped)
-        });
-        let recorded = recorded.unwrap_or_else(|skipped| {
-            // An interrupted run explains the difference, so no other state needs to be restored.
-            let next = skipped.next.clone().filter(|_| !in_flight);
-            // A full plan is refused while a member's certificate is expired.
-            let next = next.or_else(|| Some(Payload::new(NextStep::ApplyObject)));
-            let help = format!(
-                "If it is managed by another state, restore that state. Otherwise, to replace it \
-                 and change no member, run: quorate apply -target={}",
-                shell_quoted(addr)
-            );
-            let skipped = Diagnostic { next, ..skipped }.help(help);
-            self.plan.warnings.push(skipped.about(addr.to_string()));
-            None
-        });
-        let Some((config, seen)) = recorded else { return Ok(()) };
-        let request = Request { prior: Some(seen), in_flight, now, ..Request::default() };
-        self.update_from_state(addr, stored, config, request)
+        let Some(resource) = registry.find_resource(&addr.block.kind) else { return Ok(()) };
+        let Some(Seen::Present(seen)) = self.observed.objects.get(addr) else { return Ok(()) };
+        let recorded = stored
+            .record
+            .value(resource.schema().ty())
+            .map_err(|error| unreadable(addr, &error))?;
+        let mut dependencies = Vec::new();
+        for (other_addr, other) in &self.stored {
+            if stored.depends_on.contains(&other_addr.config()) {
+                dependencies.extend(other.value(other_addr, registry));
+            }
+        }
+        let in_flight = stored.status.is_in_flight();
+        let mut renewable = Renewable::of(&**resource, &recorded, seen, &dependencies);
+        // What an interrupted run wrote is renewed as if it had been imported.
+        if renewable.is_err()
+            && in_flight
+            && let Ok(found) = resource.complete_import(seen.clone())
+            && let Ok(imported) = Renewable::of(&**resource, &found, &found, &dependencies)
+        {
+            renewable = Ok(imported);
+        }
+        match renewable {
+            Ok(Some(renewable)) => self.update_from_state(addr, stored, &**resource, renewable),
+            Ok(None) => Ok(()),
+            Err(mismatch) => {
+                self.plan.warnings.push(skipped_warning(addr, mismatch, in_flight));
+                Ok(())
+            }
+        }
     }
 
     /// Plans an object with a configuration that comes from the state, if that takes any step.
@@ -58,21 +85,44 @@ impl Planner<'_> {
         &mut self,
         addr: &InstanceAddr,
         stored: &Stored,
-        (typed, raw): (Value, Value),
-        request: Request,
+        resource: &dyn Resource,
+        Renewable { typed, raw, seen }: Renewable,
     ) -> Result<(), Diagnostic> {
-        let resource = self.inputs.registry.find_resource(&addr.block.kind);
-        let Some((resource, seen)) = resource.zip(request.prior.clone()) else { return Ok(()) };
+        let request = Request {
+            prior: Some(seen.clone()),
+            in_flight: stored.status.is_in_flight(),
+            now: self.inputs.now,
+            ..Request::default()
+        };
         let recorded = Configured { raw, typed, places: Arc::new(Locations::none(addr.config())) };
-        let planned = request.plan(&**resource, &recorded, Some(&seen), addr)?;
+        let planned = request.plan(resource, &recorded, Some(&seen), addr)?;
         self.plan.warnings.extend(planned.warnings.iter().cloned());
         if planned.steps.is_empty() {
             return Ok(());
         }
         let change = Change::Update { before: seen, planned };
-        let (depends_on, recorded) = (stored.depends_on.clone(), Some(recorded));
-        let source = Source { depends_on, request: Some(request), recorded, ..Source::default() };
+        let source = Source {
+            depends_on: stored.depends_on.clone(),
+            request: Some(request),
+            recorded: Some(recorded),
+            ..Source::default()
+        };
         self.push(PlannedObject::new(addr.clone(), change), source);
         Ok(())
     }
+}
+
+/// Adds advice to the reason why an object is not renewed.
+fn skipped_warning(addr: &InstanceAddr, mut warning: Diagnostic, in_flight: bool) -> Diagnostic {
+    // An interrupted run explains the difference, so no other state needs to be restored.
+    if in_flight || warning.next.is_none() {
+        // A full plan is refused while a member's certificate is expired.
+        warning.next = Some(Payload::new(NextStep::ApplyObject));
+    }
+    let help = format!(
+        "If it is managed by another state, restore that state. Otherwise, to replace it and \
+         change no member, run: quorate apply -target={}",
+        shell_quoted(addr)
+    );
+    warning.help(help).about(addr.to_string())
 }

@@ -36,7 +36,8 @@ pub struct Request {
 }
 
 impl Request {
-    /// Asks the resource type to plan.
+    /// Asks the resource type to plan, and keeps sensitive values out of the result. `prior` is
+    /// `None` to plan a new object, which then replaces [`Request::prior`] if there is one.
     pub fn plan(
         &self,
         resource: &dyn Resource,
@@ -49,7 +50,7 @@ impl Request {
             prior,
             found: self.found.as_ref(),
             lost: self.lost.as_ref(),
-            replaced: self.prior.as_ref().filter(|_| prior.is_none()),
+            replaced: if prior.is_none() { self.prior.as_ref() } else { None },
             config: &configured.raw,
             proposed: &proposed,
             in_flight: self.in_flight,
@@ -89,19 +90,26 @@ fn proposed(
 ) -> Value {
     let attrs = schema.attrs.iter().map(|attr| {
         let written = configured.typed.attr(attr.name).cloned().unwrap_or(Value::NULL);
-        let computed = match attr.role {
+        let is_computed = match attr.role {
             Role::Computed => true,
             Role::OptionalComputed => configured.raw.attr(attr.name).is_none_or(Value::is_null),
             Role::Required | Role::Optional(_) => false,
         };
-        let kept = prior.and_then(|prior| prior.attr(attr.name)).filter(|value| !value.is_null());
-        let is_listed = matches!(ignore, IgnoreChanges::Names(names) if names.contains(&attr.key));
-        let value = match kept {
-            Some(kept) if computed => kept.clone(),
-            Some(kept) if (attr.same)(&written, kept) => kept.clone(),
-            Some(kept) if is_listed || *ignore == IgnoreChanges::All => kept.clone(),
+        let previous =
+            prior.and_then(|prior| prior.attr(attr.name)).filter(|value| !value.is_null());
+        let is_ignored_by_name =
+            matches!(ignore, IgnoreChanges::Names(names) if names.contains(&attr.key));
+        let value = match previous {
+            Some(previous) if is_computed => previous.clone(),
+            // Another spelling of the same value is no change.
+            Some(previous) if (attr.same)(&written, previous) => previous.clone(),
+            Some(previous) if is_ignored_by_name || *ignore == IgnoreChanges::All => {
+                previous.clone()
+            }
             // An ignored attribute that was null stays null.
-            None if prior.is_some() && !computed && is_listed => Value::Null(written.type_of()),
+            None if prior.is_some() && !is_computed && is_ignored_by_name => {
+                Value::Null(written.type_of())
+            }
             _ => written,
         };
         (attr.key.clone(), value)

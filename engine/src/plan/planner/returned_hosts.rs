@@ -41,7 +41,7 @@ fn verdict(lost: &DecodedHost<'_>, observed: &Observed) -> Option<Verdict> {
 /// Returns true if a configured member takes the place of a former member that can be retired.
 pub(super) fn follows_former_member(
     addr: &InstanceAddr,
-    desired: &Value,
+    configured: &Value,
     lost_hosts: &[DecodedHost<'_>],
     observed: &Observed,
     registry: &Registry,
@@ -50,7 +50,7 @@ pub(super) fn follows_former_member(
         if !verdict(lost, observed).is_some_and(Verdict::allows_reuse) {
             return false;
         }
-        let footprint = Footprint::of(addr, desired, registry);
+        let footprint = Footprint::of(addr, configured, registry);
         lost.former_members().any(|former| former.footprint.overlaps(&footprint))
     })
 }
@@ -228,7 +228,7 @@ impl Planner<'_> {
         }
         for (addr, stored) in &self.state.objects {
             let is_dropped = self.visited.contains(addr) && self.is_left_to_record(addr, host);
-            if let (false, Some(attrs)) = (is_dropped, stored.value(addr, registry)) {
+            if !is_dropped && let Some(attrs) = stored.value(addr, registry) {
                 add(addr, &attrs, Owner::Stored);
             }
         }
@@ -238,6 +238,8 @@ impl Planner<'_> {
         owners
     }
 
+    /// Decides what happens to an object of a returned host. What another object owns, or is going
+    /// to own, is never destroyed.
     fn fate(
         &self,
         object: &LostObject<'_>,
@@ -250,6 +252,7 @@ impl Planner<'_> {
             Some((_, Owner::Skipped)) => return Fate::Reserved,
             None => {}
         }
+        // Files are deleted without being read first, so the machine ID must match too.
         if verdict != Verdict::SameMachine {
             return Fate::Forgotten;
         }
@@ -263,8 +266,8 @@ impl Planner<'_> {
         Fate::Destroyed(steps)
     }
 
-    /// Returns an object's destroy steps, except those on other hosts. They belong to the apply that
-    /// gave up the host, and could now affect a successor, such as a node with the same name.
+    /// Returns an object's destroy steps, except those on other hosts. They belong to the apply
+    /// that gave up the host, and could now affect a successor, such as a node with the same name.
     fn steps_on_own_host(&self, object: &LostObject<'_>) -> Vec<Step> {
         let resource = self.inputs.registry.find_resource(&object.addr.block.kind);
         let Some(resource) = resource else { return Vec::new() };

@@ -43,40 +43,47 @@ impl Scope<'_> {
     ) -> (Vec<Diagnostic>, Safeguards) {
         let Scope { inputs, config_graph, recorded, state, visited, targeting } = self;
         let registry = &inputs.registry;
-        let Some((verifier, safeguarder)) = registry.verifier.filter(|_| !planning.plan.is_no_op())
-        else {
+        let Some((verifier, safeguarder)) = registry.verifier else { return Default::default() };
+        if planning.plan.is_no_op() {
             return Default::default();
-        };
-        let skipped = state.objects.iter().filter(|(addr, _)| !visited.contains(*addr));
-        let skipped =
-            skipped.filter_map(|(addr, stored)| Some((addr, stored.value(addr, registry)?)));
-        let skipped: Vec<(&InstanceAddr, Value)> = skipped.collect();
-        let planned = planning.plan.objects.iter().enumerate();
-        // The objects of a lost host belong to no cluster, although its name may have passed on.
-        let planned = planned.filter(|(_, object)| !object.addr.is_on_lost_host());
-        let planned = planned.map(|(index, object)| ScheduledObject::planned(index, object));
-        let unchanged =
-            skipped.iter().map(|(addr, object)| ScheduledObject::unchanged(addr, object));
-        let mut objects: Vec<_> = planned.chain(unchanged).collect();
+        }
+        let mut skipped: Vec<(&InstanceAddr, Value)> = Vec::new();
+        for (addr, stored) in state.objects.iter().filter(|(addr, _)| !visited.contains(*addr)) {
+            if let Some(attrs) = stored.value(addr, registry) {
+                skipped.push((addr, attrs));
+            }
+        }
+        let mut objects = Vec::new();
+        for (index, object) in planning.plan.objects.iter().enumerate() {
+            // A lost host's objects belong to no cluster, although its name may have passed on.
+            if !object.addr.is_on_lost_host() {
+                objects.push(ScheduledObject::planned(index, object));
+            }
+        }
+        // The plan can break an object that it does not cover, so the verifier must see it too.
+        for (addr, attrs) in &skipped {
+            objects.push(ScheduledObject::unchanged(addr, attrs));
+        }
         for object in &mut objects {
-            object.before = object.before.or_else(|| unfinished_member(clusters, object.addr));
-            object
-                .depends_on
-                .extend(state.objects.get(object.addr).iter().flat_map(|of| &*of.depends_on));
+            if object.before.is_none() {
+                object.before = unfinished_member(clusters, object.addr);
+            }
+            if let Some(stored) = state.objects.get(object.addr) {
+                object.depends_on.extend(stored.depends_on.iter());
+            }
         }
         let jobs = LazyCell::new(|| {
             let graph = schedule(planning, config_graph, &inputs.config, recorded).ok()?.graph;
             let nodes: FxHashMap<Job, usize> =
-                (0..graph.len()).map(|at| (*graph.get(at), at)).collect();
+                (0..graph.len()).map(|node| (*graph.get(node), node)).collect();
             Some((graph, nodes))
         });
-        // A plan that cannot be scheduled is never applied, and the caller reports why.
-        let precedes = |first, then| {
+        let precedes = |earlier: Job, later: Job| {
+            // A plan that cannot be scheduled is never applied, and the caller reports why.
             let Some((graph, nodes)) = &*jobs else { return true };
-            nodes
-                .get(&then)
-                .zip(nodes.get(&first))
-                .is_some_and(|(job, on)| graph.depends_on(*job, *on))
+            let Some(earlier) = nodes.get(&earlier) else { return false };
+            let Some(later) = nodes.get(&later) else { return false };
+            graph.depends_on(*later, *earlier)
         };
         let clusters = all_clusters(&objects, clusters, state, registry);
         let is_lost = &|host: &Host| targeting.is_lost(host);
@@ -89,7 +96,8 @@ impl Scope<'_> {
 /// Returns the recorded attributes of a member that votes although its creation was interrupted.
 fn unfinished_member<'c>(clusters: &'c ClustersByMember, addr: &InstanceAddr) -> Option<&'c Value> {
     let member = clusters.get(addr)?.members.get(addr)?;
-    member.recorded.as_ref().filter(|_| member.probe.as_ref().is_some_and(ProbeResult::has_leader))
+    let is_up = member.probe.as_ref().is_some_and(ProbeResult::has_leader);
+    if is_up { member.recorded.as_ref() } else { None }
 }
 
 /// Returns the probed clusters, and those that the remaining member objects form.
@@ -99,38 +107,42 @@ fn all_clusters(
     state: &State,
     registry: &Registry,
 ) -> Vec<Arc<ObservedCluster>> {
-    let members = objects.iter().filter(|object| registry.membership(object.addr).is_some());
-    let unprobed = members.filter(|object| !probed.contains_key(object.addr)).map(|object| {
-        let (stored, desired) = (object.before.cloned(), object.after.cloned());
-        (
-            object.addr.clone(),
-            ObservedMember {
-                existing: stored,
-                configured: desired,
-                ..state.recorded_member(object.addr)
-            },
-        )
-    });
-    let unprobed = group_into_clusters(&unprobed.collect(), &|addr| registry.membership(addr));
-    let probed: BTreeMap<_, _> =
-        probed.values().map(|one| (one.members.keys().next(), one)).collect();
-    probed.into_values().cloned().chain(unprobed.into_iter().map(Arc::new)).collect()
+    let mut unprobed = BTreeMap::new();
+    for object in objects.iter().filter(|object| registry.membership(object.addr).is_some()) {
+        if probed.contains_key(object.addr) {
+            continue;
+        }
+        let member = ObservedMember {
+            existing: object.before.cloned(),
+            configured: object.after.cloned(),
+            ..state.recorded_member(object.addr)
+        };
+        unprobed.insert(object.addr.clone(), member);
+    }
+    let unprobed = group_into_clusters(&unprobed, &|addr| registry.membership(addr));
+    // `probed` has each cluster once for each of its members, in no particular order.
+    let by_first_member: BTreeMap<_, _> =
+        probed.values().map(|cluster| (cluster.members.keys().next(), cluster)).collect();
+    by_first_member.into_values().cloned().chain(unprobed.into_iter().map(Arc::new)).collect()
 }
 
 impl<'a> ScheduledObject<'a> {
-    fn planned(
-        index: usize,
-        PlannedObject { addr, change, importing, .. }: &'a PlannedObject,
-    ) -> Self {
+    fn planned(index: usize, object: &'a PlannedObject) -> Self {
+        let change = &object.change;
         let destroy = match change {
             Change::Replace { destroy, .. } => Some((Job::Remove(index), &**destroy)),
             Change::Delete { steps, .. } => Some((Job::Object(index), &**steps)),
             _ => None,
         };
         let apply = change.planned().map(|planned| (Job::Object(index), &*planned.steps));
-        let [destroy, apply] = [destroy, apply].map(|job| job.filter(|job| !job.1.is_empty()));
-        let (after, member_changes) = (change.after(), change.member_changes());
-        let (is_imported, object) = (importing.is_some(), Self::unchanged(addr, change.before()));
-        Self { after, destroy, apply, member_changes, is_planned: true, is_imported, ..object }
+        Self {
+            after: change.after(),
+            destroy: destroy.filter(|(_, steps)| !steps.is_empty()),
+            apply: apply.filter(|(_, steps)| !steps.is_empty()),
+            member_changes: change.member_changes(),
+            is_planned: true,
+            is_imported: object.importing.is_some(),
+            ..Self::unchanged(&object.addr, change.before())
+        }
     }
 }

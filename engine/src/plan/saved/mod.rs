@@ -2,7 +2,8 @@
 //!
 //! Because `plan::make` is pure, a saved plan is applied by recomputing it from the saved inputs
 //! and the state, and comparing the result with the saved plan. `show` displays the saved plan
-//! directly and needs no identity.
+//! directly and needs no identity. The schedule is not stored: it would be a second format that
+//! could contradict the first.
 //!
 //! Each sensitive value is replaced by an index into a list, which is sealed as a whole. Files that
 //! contain a sensitive value are sealed along with it.
@@ -94,10 +95,11 @@ struct Base {
 
 impl Base {
     fn of(state: &State) -> Base {
-        let objects = state.all_objects().map(|(addr, o)| (addr.to_string(), version(o)));
-        let outputs = state.outputs.iter().map(|(name, o)| (format!("output {name}"), version(o)));
-        let (lineage, versions) = (state.lineage.clone(), objects.chain(outputs).collect());
-        Base { lineage, serial: state.serial, versions }
+        let objects = state.all_objects().map(|(addr, object)| (addr.to_string(), version(object)));
+        let outputs =
+            state.outputs.iter().map(|(name, output)| (format!("output {name}"), version(output)));
+        let versions = objects.chain(outputs).collect();
+        Base { lineage: state.lineage.clone(), serial: state.serial, versions }
     }
 }
 
@@ -146,9 +148,11 @@ fn split_by_secrecy(inputs: &Inputs, files: &FileSnapshot, secrets: &[Value]) ->
         sources.partition(|(_, text)| secrets.iter().any(|secret| occurs_in(secret, text)));
     let contents = files.contents.iter();
     let files = contents.map(|(path, bytes)| (path.clone(), STANDARD.encode(bytes))).collect();
-    match secrets.is_empty() && !mentions_secrets(inputs) {
-        true => (Texts { config, files }, Texts { config: hidden, ..Texts::default() }),
-        false => (Texts { config, ..Texts::default() }, Texts { config: hidden, files }),
+    let files_may_be_secret = !secrets.is_empty() || mentions_secrets(inputs);
+    if files_may_be_secret {
+        (Texts { config, ..Texts::default() }, Texts { config: hidden, files })
+    } else {
+        (Texts { config, files }, Texts { config: hidden, ..Texts::default() })
     }
 }
 
@@ -233,12 +237,14 @@ impl Saved {
 
     /// Compares a state with the one that the plan is based on.
     pub fn state_change(&self, state: &State) -> Option<StateChange> {
-        let (then, now) = (&self.state, Base::of(state));
+        let saved = &self.state;
+        let current = Base::of(state);
         // A state that was never written is given a new lineage each time.
-        if then.serial > 0 && then.lineage != now.lineage {
+        let was_written = saved.serial > 0;
+        if was_written && saved.lineage != current.lineage {
             return Some(StateChange::Lineage);
         }
-        let changed: Vec<String> = differing(&then.versions, &now.versions).cloned().collect();
+        let changed: Vec<String> = differing(&saved.versions, &current.versions).cloned().collect();
         (!changed.is_empty()).then_some(StateChange::Contents(changed))
     }
 
@@ -275,13 +281,15 @@ impl Saved {
     /// Returns the name of an object or output that differs.
     pub fn verify(&self, plan: &Plan, saved_inputs: &SavedInputs) -> Result<(), String> {
         let mut secrets = saved_inputs.secrets.clone();
-        let now = with_secrets(&mut secrets, || serde_json::to_value(plan)).unwrap_or_default();
-        let then = &self.plan;
-        if now == *then {
+        let recomputed =
+            with_secrets(&mut secrets, || serde_json::to_value(plan)).unwrap_or_default();
+        if recomputed == self.plan {
             return Ok(());
         }
-        let (then, now) = (named_parts(then), named_parts(&now));
-        Err(differing(&then, &now).next().cloned().unwrap_or_else(|| "the plan".to_owned()))
+        let saved_parts = named_parts(&self.plan);
+        let recomputed_parts = named_parts(&recomputed);
+        let first_difference = differing(&saved_parts, &recomputed_parts).next().cloned();
+        Err(first_difference.unwrap_or_else(|| "the plan".to_owned()))
     }
 }
 

@@ -31,19 +31,23 @@ struct Turn {
 impl Scheduler<'_> {
     /// Orders the input changes of each existing cluster so that they affect one member at a time.
     pub(super) fn one_input_at_a_time(&mut self, state: &State) {
-        let mut turns = self.turns();
+        let mut turns_by_member = self.turns();
         for cluster in &self.planning.clusters {
             if cluster.is_new() {
                 continue;
             }
             let members = self.in_rollout_order(cluster, state).into_iter();
-            let mut turns: Vec<Turn> = members.filter_map(|addr| turns.remove(addr)).collect();
-            // A member that stays down must not get an input that no other member has verified.
-            turns.sort_by_key(|turn| turn.is_down && turn.member.is_empty());
+            let mut turns: Vec<Turn> =
+                members.filter_map(|addr| turns_by_member.remove(addr)).collect();
+            // A member that stays down goes last, so that it gets no input that no other member
+            // has verified.
+            let stays_down = |turn: &Turn| turn.is_down && turn.member.is_empty();
+            turns.sort_by_key(stays_down);
             self.chain(&turns, cluster.running().is_some());
         }
     }
 
+    /// Groups the jobs of the plan by the member that they affect.
     fn turns(&self) -> BTreeMap<InstanceAddr, Turn> {
         let mut turns: BTreeMap<InstanceAddr, Turn> = BTreeMap::new();
         let objects = self.planning.plan.objects.iter().zip(&self.planning.sources);
@@ -51,18 +55,22 @@ impl Scheduler<'_> {
             let job = self.objects[index];
             if let Some(reader) = &source.reader {
                 let turn = turns.entry(reader.addr.clone()).or_default();
-                let probe =
-                    reader.cluster.members.get(&reader.addr).and_then(|of| of.probe.as_ref());
+                let member = reader.cluster.members.get(&reader.addr);
+                let probe = member.and_then(|member| member.probe.as_ref());
                 turn.is_down = matches!(probe, Some(ProbeResult::Down(_)));
-                let is_resumed = reader.in_flight && object.change.rollback().is_some();
-                turn.resumed.extend(is_resumed.then_some(job));
+                if reader.in_flight && object.change.rollback().is_some() {
+                    turn.resumed.push(job);
+                }
                 match object.change.after() {
                     Some(_) => turn.inputs.push(job),
                     None => turn.removals.push(job),
                 }
             } else if self.takes_a_turn(index) {
-                let jobs = self.removals.get(&index).copied().into_iter().chain([job]);
-                turns.entry(object.addr.clone()).or_default().member.extend(jobs);
+                let turn = turns.entry(object.addr.clone()).or_default();
+                if let Some(removal) = self.removals.get(&index) {
+                    turn.member.push(*removal);
+                }
+                turn.member.push(job);
             }
         }
         turns
@@ -72,11 +80,15 @@ impl Scheduler<'_> {
     /// that only waits for quorum must not block the members that restore quorum.
     fn takes_a_turn(&self, index: usize) -> bool {
         let object = &self.planning.plan.objects[index];
-        let starts = || {
-            object.change.member_changes().is_empty()
-                && object.change.planned().is_some_and(|planned| !planned.steps.is_empty())
-        };
-        self.planning.assumed.contains_key(&object.addr) && (self.is_member(index) || starts())
+        let is_probed_member = self.planning.assumed.contains_key(&object.addr);
+        if !is_probed_member {
+            return false;
+        }
+        if self.is_in_rollout(index) {
+            return true;
+        }
+        let has_steps = object.change.planned().is_some_and(|planned| !planned.steps.is_empty());
+        has_steps && object.change.member_changes().is_empty()
     }
 
     /// Returns a cluster's members in rollout order, starting with those not in the rollout. If the
@@ -88,68 +100,94 @@ impl Scheduler<'_> {
         state: &State,
     ) -> Vec<&'c InstanceAddr> {
         let plan = &self.planning.plan;
-        let rollout = plan.rollouts.iter().find(|one| Some(&one.before) == cluster.running());
-        let stage = |addr: &InstanceAddr| {
+        let rollout =
+            plan.rollouts.iter().find(|rollout| Some(&rollout.before) == cluster.running());
+        let last_stage = |addr: &InstanceAddr| {
             let mut stages = rollout?.stages.iter();
             stages.rposition(|stage| plan.objects[stage.owner.object].addr == *addr)
         };
-        let mut members: Vec<_> = cluster.members.keys().collect();
-        let is_down = matches!(cluster.condition, ClusterCondition::Down(_));
-        let has_failed = |addr: &&&InstanceAddr| {
-            is_down && state.objects.get(*addr).is_some_and(|stored| stored.status.is_in_flight())
-        };
+        let mut failed = Vec::new();
+        if matches!(cluster.condition, ClusterCondition::Down(_)) {
+            for addr in cluster.members.keys() {
+                if state.objects.get(addr).is_some_and(|stored| stored.status.is_in_flight()) {
+                    failed.push(addr);
+                }
+            }
+        }
         // If a second member has failed too, the change itself is suspect and must not spread.
-        let last = match members.iter().filter(has_failed).collect::<Vec<_>>()[..] {
-            [only] => Some(*only),
-            _ => None,
-        };
-        members.sort_by_key(|addr| (stage(addr), last == Some(*addr)));
+        let goes_last = |addr: &InstanceAddr| failed.len() == 1 && failed[0] == addr;
+        let mut members: Vec<&InstanceAddr> = cluster.members.keys().collect();
+        // `None` sorts before every stage, and `false` before `true`.
+        members.sort_by_key(|addr| (last_stage(addr), goes_last(addr)));
         members
     }
 
     /// Makes each input change wait for all earlier jobs. A cluster that is not running has no
     /// rollout, so the jobs of its members are ordered here too.
     fn chain(&mut self, turns: &[Turn], has_rollout: bool) {
-        let is_shared = |turn: &Turn, input: usize| {
-            // Later members wait for this member's restart, but not for its input as such.
-            let waiting = self.waiting_for(input, &turn.member);
-            let others = turns.iter().filter(|other| !std::ptr::eq(*other, turn));
-            others.flat_map(|other| &other.member).any(|job| waiting.contains(job))
-        };
-        // A member that is down may restart first, but still gets its certificate last.
-        let mut serving_first = Vec::from_iter(turns);
-        serving_first.sort_by_key(|turn| turn.is_down);
-        let inputs = serving_first
-            .into_iter()
-            .flat_map(|turn| turn.inputs.iter().map(move |job| (turn, *job)));
-        let shared = inputs.filter(|(turn, job)| is_shared(turn, *job)).map(|(_, job)| job);
-        let resumed: Vec<usize> = turns.iter().flat_map(|turn| &turn.resumed).copied().collect();
-        let shared = shared.filter(|job| !resumed.contains(job));
-        let first: Vec<usize> = resumed.iter().copied().chain(shared).collect();
-        let rolling = turns.iter().flat_map(|turn| {
-            turn.inputs.iter().filter(|job| !first.contains(job)).chain(&turn.member)
-        });
-        let removals = turns.iter().flat_map(|turn| &turn.removals);
-        let jobs: Vec<usize> = first.iter().chain(rolling).chain(removals).copied().collect();
-        let is_member = |job: &usize| turns.iter().any(|turn| turn.member.contains(job));
+        let jobs = self.jobs_in_order(turns);
+        let is_member_job = |job: &usize| turns.iter().any(|turn| turn.member.contains(job));
         for (position, job) in jobs.iter().enumerate() {
-            // The dependencies of the configuration take precedence over this order.
-            let waiting = self.waiting_for(*job, &[]);
-            let is_ordered = |earlier: &usize| {
-                waiting.contains(earlier) || has_rollout && is_member(job) && is_member(earlier)
-            };
-            for earlier in jobs[..position].iter().filter(|earlier| !is_ordered(earlier)) {
-                self.graph.add_dependency(*job, *earlier);
+            let dependents = self.waiting_for(*job, &[]);
+            for earlier in &jobs[..position] {
+                // The dependencies of the configuration take precedence over this order.
+                if dependents.contains(earlier) {
+                    continue;
+                }
+                let is_ordered_by_rollout =
+                    has_rollout && is_member_job(job) && is_member_job(earlier);
+                if !is_ordered_by_rollout {
+                    self.graph.add_dependency(*job, *earlier);
+                }
             }
         }
     }
 
+    /// Returns the jobs of all turns in the order in which they should run.
+    fn jobs_in_order(&self, turns: &[Turn]) -> Vec<usize> {
+        // What an interrupted run wrote may be bad, so it is verified or rolled back first.
+        let resumed: Vec<usize> = turns.iter().flat_map(|turn| &turn.resumed).copied().collect();
+        let mut before_restarts = resumed.clone();
+        // A member that is down may restart first, but still gets its certificate last. It cannot
+        // test one, so it would accept a bad one and lose the previous pair.
+        let mut serving_first: Vec<&Turn> = turns.iter().collect();
+        serving_first.sort_by_key(|turn| turn.is_down);
+        for turn in serving_first {
+            for input in &turn.inputs {
+                if !resumed.contains(input) && self.is_awaited_by_others(*input, turn, turns) {
+                    before_restarts.push(*input);
+                }
+            }
+        }
+        let mut jobs = before_restarts.clone();
+        for turn in turns {
+            jobs.extend(turn.inputs.iter().filter(|input| !before_restarts.contains(input)));
+            jobs.extend(&turn.member);
+        }
+        for turn in turns {
+            jobs.extend(&turn.removals);
+        }
+        jobs
+    }
+
+    /// Returns true if the member of another turn waits for an input of `turn`.
+    fn is_awaited_by_others(&self, input: usize, turn: &Turn, turns: &[Turn]) -> bool {
+        // Later members wait for this member's restart, but not for its input as such.
+        let dependents = self.waiting_for(input, &turn.member);
+        let others = turns.iter().filter(|other| !std::ptr::eq(*other, turn));
+        others.flat_map(|other| &other.member).any(|job| dependents.contains(job))
+    }
+
     /// Returns the jobs that wait for a job, directly or through any jobs but the `skipped` ones.
     fn waiting_for(&self, job: usize, skipped: &[usize]) -> BTreeSet<usize> {
-        let (mut found, mut queue) = (BTreeSet::new(), vec![job]);
+        let mut found = BTreeSet::new();
+        let mut queue = vec![job];
         while let Some(job) = queue.pop() {
-            let dependents = self.graph.dependents(job).filter(|next| !skipped.contains(next));
-            queue.extend(dependents.filter(|dependent| found.insert(*dependent)));
+            for dependent in self.graph.dependents(job) {
+                if !skipped.contains(&dependent) && found.insert(dependent) {
+                    queue.push(dependent);
+                }
+            }
         }
         found
     }

@@ -5,28 +5,29 @@ use std::collections::BTreeSet;
 use super::{Job, Scheduler};
 use crate::diag::Diagnostic;
 use crate::graph::Cycle;
-use crate::quorum::{
-    ChangePhase, ChangeRef, ClusterCondition, MemberChange, MemberChangeKind, Stage,
-};
+use crate::quorum::{ChangePhase, ChangeRef, ClusterCondition, MemberChange, MemberChangeKind};
 
 impl Scheduler<'_> {
     /// Makes the members of a running cluster change one at a time, in rollout order. A failure
     /// skips the remaining members.
     pub(super) fn one_member_at_a_time(&mut self) {
         for rollout in &self.planning.plan.rollouts {
-            // Each phase of a replacement has its own job.
-            let turn = |stage: &Stage| {
-                let ChangeRef { object, phase } = stage.owner;
-                let removal = self.removals.get(&object).filter(|_| phase == ChangePhase::Removal);
-                (*removal.unwrap_or(&self.objects[object]), object)
-            };
-            let mut turns: Vec<_> = rollout.stages.iter().map(turn).collect();
-            turns.dedup();
-            for pair in turns.windows(2) {
-                let ((earlier, first), (later, second)) = (pair[0], pair[1]);
-                self.member_order.push((second, first));
-                self.graph.add_dependency(later, earlier);
+            let mut owners: Vec<ChangeRef> =
+                rollout.stages.iter().map(|stage| stage.owner).collect();
+            // One job can perform several stages in a row, and must not wait for itself.
+            owners.dedup_by_key(|owner| self.job_of_change(*owner));
+            for (earlier, later) in owners.iter().zip(owners.iter().skip(1)) {
+                self.member_order.push((later.object, earlier.object));
+                self.graph.add_dependency(self.job_of_change(*later), self.job_of_change(*earlier));
             }
+        }
+    }
+
+    /// Returns the job that performs a change. Each phase of a replacement has its own job.
+    fn job_of_change(&self, ChangeRef { object, phase }: ChangeRef) -> usize {
+        match self.removals.get(&object) {
+            Some(removal) if phase == ChangePhase::Removal => *removal,
+            _ => self.objects[object],
         }
     }
 
@@ -57,9 +58,12 @@ impl Scheduler<'_> {
             let needed_by_removals = self.dependencies_of(&removals);
             let mut starters = self.dependencies_of(&members);
             starters.retain(|job| matches!(self.graph.get(*job), Job::Object(_)));
+            // A job that a removal needs cannot also wait for it.
             starters.retain(|job| !removals.contains(job) && !needed_by_removals.contains(job));
             for job in starters.into_iter().chain(members) {
-                removals.iter().for_each(|removal| self.graph.add_dependency(job, *removal));
+                for removal in &removals {
+                    self.graph.add_dependency(job, *removal);
+                }
             }
         }
     }
@@ -77,23 +81,36 @@ impl Scheduler<'_> {
     /// Returns true if an object is removed from a cluster that waits for its initial members.
     pub(super) fn leaves_bootstrap(&self, index: usize) -> bool {
         let object = &self.planning.plan.objects[index];
-        let own = self.planning.clusters.iter().find(|of| of.members.contains_key(&object.addr));
-        object.change.after().is_none()
-            && own.is_some_and(|own| matches!(own.condition, ClusterCondition::Bootstrapping(_)))
+        if object.change.after().is_some() {
+            return false;
+        }
+        let mut clusters = self.planning.clusters.iter();
+        let cluster = clusters.find(|cluster| cluster.members.contains_key(&object.addr));
+        cluster
+            .is_some_and(|cluster| matches!(cluster.condition, ClusterCondition::Bootstrapping(_)))
     }
 
     /// Makes the permanent learner of a new cluster wait for the members that form it.
     pub(super) fn initial_members_first(&mut self) {
         let is_join = |change: &MemberChange| change.kind == MemberChangeKind::Join;
+        // A running cluster has a rollout, which orders its joins.
         for cluster in self.planning.clusters.iter().filter(|cluster| cluster.running().is_none()) {
-            let objects = self.planning.plan.objects.iter().zip(&self.objects);
-            let members = objects
-                .filter(|(of, _)| of.change.after().is_some())
-                .filter(|(of, _)| cluster.members.contains_key(&of.addr));
-            let (joining, initial): (Vec<_>, Vec<_>) =
-                members.partition(|(of, _)| of.change.member_changes().iter().any(is_join));
-            for (_, later) in joining {
-                initial.iter().for_each(|(_, job)| self.graph.add_dependency(*later, **job));
+            let mut initial = Vec::new();
+            let mut joining = Vec::new();
+            for (object, job) in self.planning.plan.objects.iter().zip(&self.objects) {
+                if object.change.after().is_none() || !cluster.members.contains_key(&object.addr) {
+                    continue;
+                }
+                if object.change.member_changes().iter().any(is_join) {
+                    joining.push(*job);
+                } else {
+                    initial.push(*job);
+                }
+            }
+            for later in joining {
+                for earlier in &initial {
+                    self.graph.add_dependency(later, *earlier);
+                }
             }
         }
     }
@@ -102,10 +119,11 @@ impl Scheduler<'_> {
     pub(super) fn cycle_error(&self, cycle: &Cycle) -> Diagnostic {
         let objects = &self.planning.plan.objects;
         let jobs: Vec<Job> = cycle.0.iter().map(|job| *self.graph.get(*job)).collect();
-        let has = |object: usize| {
+        let is_in_cycle = |object: usize| {
             jobs.contains(&Job::Object(object)) || jobs.contains(&Job::Remove(object))
         };
-        let contradicts = |(later, earlier): &&(usize, usize)| has(*later) && has(*earlier);
+        let contradicts =
+            |(later, earlier): &&(usize, usize)| is_in_cycle(*later) && is_in_cycle(*earlier);
         if let Some((later, earlier)) = self.member_order.iter().find(contradicts) {
             return self.member_order_error(*later, *earlier);
         }
@@ -121,7 +139,8 @@ impl Scheduler<'_> {
 
     fn member_order_error(&self, later: usize, earlier: usize) -> Diagnostic {
         let objects = &self.planning.plan.objects;
-        let (later, earlier) = (&objects[later], &objects[earlier]);
+        let later = &objects[later];
+        let earlier = &objects[earlier];
         let detail = format!(
             "{0} and {1} are members of the same cluster, which change one at a time: members that \
              are down first, the leader last. {0} must change before {1}, but the configuration \

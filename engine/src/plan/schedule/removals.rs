@@ -30,16 +30,18 @@ impl Scheduler<'_> {
                 self.graph.add_dependency(removal, create);
                 continue;
             }
-            if self.is_member(index) {
+            if self.is_in_rollout(index) {
                 let before: Vec<usize> = self.graph.dependencies(create).collect();
-                before.into_iter().for_each(|on| self.graph.add_dependency(removal, on));
+                for dependency in before {
+                    self.graph.add_dependency(removal, dependency);
+                }
             }
             self.graph.add_dependency(create, removal);
         }
     }
 
     /// True if a change disrupts a member of a cluster.
-    pub(super) fn is_member(&self, index: usize) -> bool {
+    pub(super) fn is_in_rollout(&self, index: usize) -> bool {
         let mut stages = self.planning.plan.rollouts.iter().flat_map(|rollout| &rollout.stages);
         stages.any(|stage| stage.owner.object == index)
     }
@@ -55,29 +57,43 @@ impl Scheduler<'_> {
     /// Returns the job that destroys an object, if it must wait for the object's dependents.
     fn removal_after_users(&self, index: usize) -> Option<usize> {
         if self.is_removed(index) {
-            let mut early = self.planning.removed_before.iter();
-            let is_early = early.any(|(old, _)| *old == index) || self.leaves_bootstrap(index);
-            let waits = !is_early && !self.is_leaving_without_clients(index);
-            return waits.then(|| self.objects[index]);
+            // Other changes wait for these removals, so the removals cannot wait for them.
+            let frees_a_path = self.planning.removed_before.iter().any(|(old, _)| *old == index);
+            if frees_a_path
+                || self.leaves_bootstrap(index)
+                || self.is_leaving_without_clients(index)
+            {
+                return None;
+            }
+            return Some(self.objects[index]);
+        }
+        // The dependents wait for the new object, which here waits for the removal.
+        if !self.creates_before_destroy(index) {
+            return None;
         }
         // A member's removal must not wait for dependents: the next member waits for the removal.
-        let can_wait = self.creates_before_destroy(index) && !self.is_member(index);
-        self.removals.get(&index).copied().filter(|_| can_wait)
+        if self.is_in_rollout(index) {
+            return None;
+        }
+        self.removals.get(&index).copied()
     }
 
     /// Returns true if an object is a member that is being removed, and is down or a learner. Such
     /// a member has no clients, and leaves before other members join.
     fn is_leaving_without_clients(&self, index: usize) -> bool {
-        self.planning.plan.rollouts.iter().any(|rollout| {
+        for rollout in &self.planning.plan.rollouts {
             // An object may first remove other members, so its last stage is its own change.
-            let own = rollout.stages.iter().rfind(|stage| stage.owner.object == index);
-            let is_unused = |name: &str| {
-                rollout.before.find(name).is_some_and(|m| !m.has_leader || !m.is_voter)
-            };
-            own.is_some_and(|s| {
-                s.change.kind == MemberChangeKind::Leave && is_unused(&s.change.member)
-            })
-        })
+            let last_stage = rollout.stages.iter().rfind(|stage| stage.owner.object == index);
+            let Some(stage) = last_stage else { continue };
+            if stage.change.kind != MemberChangeKind::Leave {
+                continue;
+            }
+            let Some(member) = rollout.before.find(&stage.change.member) else { continue };
+            if !member.has_leader || !member.is_voter {
+                return true;
+            }
+        }
+        false
     }
 
     /// Makes the removals of a block's objects wait for the changes of all the block's dependents.
@@ -91,9 +107,10 @@ impl Scheduler<'_> {
         }
         for (gate, index) in self.users(state, &gates) {
             self.graph.add_dependency(gate, self.objects[index]);
-            let removal = self.removals.get(&index).copied();
-            let removal = removal.filter(|_| self.creates_before_destroy(index));
-            self.wait(Some(gate), removal);
+            // The dependent's old object outlives the creation of its new one, and still uses this.
+            if self.creates_before_destroy(index) {
+                self.wait(Some(gate), self.removals.get(&index).copied());
+            }
         }
         for (gate, index) in self.clients(state, &gates) {
             self.graph.add_dependency(gate, self.objects[index]);
@@ -104,15 +121,21 @@ impl Scheduler<'_> {
     /// loses members. These clients switch to the remaining members before a member leaves.
     fn clients(&self, state: &State, gates: &BTreeMap<ConfigAddr, usize>) -> Vec<(usize, usize)> {
         let objects = &self.planning.plan.objects;
-        let leaves = |index: &usize| self.is_removed(*index) && self.is_member(*index);
-        let blocks: BTreeSet<ConfigAddr> =
-            (0..objects.len()).filter(leaves).map(|index| objects[index].addr.config()).collect();
+        let mut shrinking_blocks = BTreeSet::new();
+        for (index, object) in objects.iter().enumerate() {
+            if self.is_removed(index) && self.is_in_rollout(index) {
+                shrinking_blocks.insert(object.addr.config());
+            }
+        }
         let mut clients = Vec::new();
-        for (block, gate) in blocks.iter().filter_map(|block| gates.get_key_value(block)) {
+        for block in &shrinking_blocks {
+            let Some(gate) = gates.get(block) else { continue };
             let dependents = self.transitive_dependents(state, block);
-            let users =
-                objects.iter().enumerate().filter(|(_, o)| dependents.contains(&o.addr.config()));
-            clients.extend(users.map(|(index, _)| (*gate, index)));
+            for (index, object) in objects.iter().enumerate() {
+                if dependents.contains(&object.addr.config()) {
+                    clients.push((*gate, index));
+                }
+            }
         }
         clients
     }
@@ -122,9 +145,12 @@ impl Scheduler<'_> {
         let mut users = Vec::new();
         for (index, object) in self.planning.plan.objects.iter().enumerate() {
             let Some(stored) = state.objects.get(&object.addr) else { continue };
-            let own = object.addr.config();
-            let on = stored.depends_on.iter().filter(|config| **config != own);
-            users.extend(on.filter_map(|config| Some((*gates.get(config)?, index))));
+            let block = object.addr.config();
+            for dependency in stored.depends_on.iter().filter(|dependency| **dependency != block) {
+                if let Some(gate) = gates.get(dependency) {
+                    users.push((*gate, index));
+                }
+            }
         }
         users
     }
@@ -140,13 +166,17 @@ impl Scheduler<'_> {
                 self.graph.add_dependency(*removal, gate);
             }
         }
-        let soft_edges: Vec<(usize, usize)> = (self.users(state, &gates).into_iter())
-            .filter_map(|(gate, index)| Some((gate, self.early_removal(index)?)))
-            .collect();
-        soft_edges.iter().for_each(|(gate, job)| self.graph.add_dependency(*gate, *job));
+        let mut soft_edges = Vec::new();
+        for (gate, index) in self.users(state, &gates) {
+            if let Some(job) = self.early_removal(index) {
+                self.graph.add_dependency(gate, job);
+                soft_edges.push((gate, job));
+            }
+        }
         if soft_edges.is_empty() || self.graph.order().is_ok() {
             return;
         }
+        // An edge is part of a cycle if both ends are in one strongly connected component.
         let component = self.graph.components();
         for (gate, job) in soft_edges {
             if component[gate] == component[job] {
@@ -157,15 +187,15 @@ impl Scheduler<'_> {
 
     /// Returns the blocks that transitively depend on a block, in the state or in the plan.
     fn transitive_dependents(&self, state: &State, block: &ConfigAddr) -> BTreeSet<ConfigAddr> {
-        let known = state.objects.iter().map(|(addr, stored)| (addr, &stored.depends_on));
+        let stored = state.objects.iter().map(|(addr, stored)| (addr, &stored.depends_on));
         let planned = self.planning.plan.objects.iter().zip(&self.planning.sources);
         let planned = planned.map(|(object, source)| (&object.addr, &source.depends_on));
-        let all: Vec<_> = known.chain(planned).collect();
+        let objects: Vec<_> = stored.chain(planned).collect();
         let mut dependents = BTreeSet::from([block.clone()]);
-        let mut before = 0;
-        while before < dependents.len() {
-            before = dependents.len();
-            for (addr, depends_on) in &all {
+        let mut previous_count = 0;
+        while previous_count < dependents.len() {
+            previous_count = dependents.len();
+            for (addr, depends_on) in &objects {
                 if depends_on.iter().any(|config| dependents.contains(config)) {
                     dependents.insert(addr.config());
                 }
@@ -177,9 +207,12 @@ impl Scheduler<'_> {
 
     /// Returns the job that removes an object, if it is a separate job and stops no member.
     fn early_removal(&self, index: usize) -> Option<usize> {
-        match self.is_removed(index) {
-            true => Some(self.objects[index]),
-            false => self.removals.get(&index).copied().filter(|_| !self.is_member(index)),
+        if self.is_removed(index) {
+            return Some(self.objects[index]);
         }
+        if self.is_in_rollout(index) {
+            return None;
+        }
+        self.removals.get(&index).copied()
     }
 }

@@ -14,8 +14,21 @@ use crate::state::State;
 use crate::value::{Text, Value};
 use crate::world::Host;
 
-/// Why an object is skipped: an unreachable host, or `None` for a command-line exclusion.
-type Reason = Option<Host>;
+/// Why an object is skipped.
+#[derive(Clone)]
+enum Reason {
+    /// The command line excludes it, or something that it needs.
+    Excluded,
+    /// It needs this host, which is unreachable.
+    Unreachable(Host),
+}
+
+/// How much of a block is in scope.
+#[derive(Clone, Copy)]
+struct Coverage {
+    any_instance: bool,
+    every_instance: bool,
+}
 
 pub(super) struct Selector<'a> {
     options: &'a PlanOptions,
@@ -47,7 +60,8 @@ impl<'a> Selector<'a> {
         desired: &'a Desired,
         failed: &BTreeSet<Host>,
     ) -> Self {
-        let members = desired.objects.keys().filter(|of| inputs.registry.membership(of).is_some());
+        let members =
+            desired.objects.keys().filter(|addr| inputs.registry.membership(addr).is_some());
         let mut selector = Selector {
             options,
             inputs,
@@ -69,7 +83,8 @@ impl<'a> Selector<'a> {
         };
         selector.scope.lost = selector.lost_hosts(failed);
         let failed = failed.difference(&selector.scope.lost).cloned();
-        selector.skipped_hosts = failed.map(|host| (host.clone(), Some(host))).collect();
+        selector.skipped_hosts =
+            failed.map(|host| (host.clone(), Reason::Unreachable(host))).collect();
         selector
     }
 
@@ -97,68 +112,94 @@ impl<'a> Selector<'a> {
             let asks = self.inputs.registry.look(addr, attrs).into_iter();
             declared.extend(asks.map(|ask| ask.host));
         }
-        match declared.is_subset(failed) {
-            true => BTreeSet::new(),
-            false => failed.difference(&declared).cloned().collect(),
+        let none_is_reachable = declared.is_subset(failed);
+        if none_is_reachable {
+            return BTreeSet::new();
         }
+        failed.difference(&declared).cloned().collect()
     }
 
+    /// Returns the scope: what `-target` selects, if it is used, except what must be skipped.
     pub fn select(mut self) -> Targeting {
         self.skip_excluded_hosts();
         let managed = self.blocks(Mode::Managed);
-        managed.iter().for_each(|(node, module)| self.mark_skipped(*node, *module));
-        let within = self.within();
-        let mut in_scope = vec![(false, true); self.config_graph.nodes.len()];
+        for (node, module) in &managed {
+            self.mark_skipped(*node, *module);
+        }
+        let targeted = self.targets_with_dependencies();
+        let no_instances = Coverage { any_instance: false, every_instance: true };
+        let mut coverage = vec![no_instances; self.config_graph.nodes.len()];
         for (node, module) in managed {
-            for dep in self.instances(node, module) {
-                let named = within.as_ref().is_none_or(|within| within.contains(&dep));
-                let reason = self.skipped.get(&dep);
-                let addr = self.desired.places.get(&dep);
-                if let (true, Some(Some(host)), Some(addr)) = (named, reason, addr) {
-                    self.scope.unreached.entry(host.clone()).or_default().insert(addr.clone());
+            for instance in self.instances(node, module) {
+                let is_wanted = match &targeted {
+                    Some(targeted) => targeted.contains(&instance),
+                    None => true,
+                };
+                let reason = self.skipped.get(&instance).cloned();
+                let is_covered = is_wanted && reason.is_none();
+                coverage[node].any_instance |= is_covered;
+                coverage[node].every_instance &= is_covered;
+                let Some(addr) = self.desired.places.get(&instance) else { continue };
+                if !is_covered {
+                    self.scope.skipped.insert(addr.clone());
                 }
-                let is_in = named && reason.is_none();
-                self.scope.skipped.extend(addr.filter(|_| !is_in).cloned());
-                in_scope[node] = (in_scope[node].0 | is_in, in_scope[node].1 & is_in);
+                // A host is not to blame for an object that `-target` leaves out anyway.
+                if is_wanted && let Some(reason) = reason {
+                    self.record_if_unreachable(addr, reason);
+                }
             }
         }
         self.keep_stored();
-        self.limit_queried_hosts(&mut in_scope);
-        let overlooked = propagate_scope(self.config_graph, |node| in_scope[node].0);
-        self.scope.out_of_scope = overlooked.into_iter().map(|whole| !whole).collect();
-        self.scope.fully_covered = propagate_scope(self.config_graph, |node| in_scope[node].1);
+        self.limit_queried_hosts(&mut coverage);
+        let partly_covered = propagate_scope(self.config_graph, |node| coverage[node].any_instance);
+        self.scope.out_of_scope =
+            partly_covered.into_iter().map(|is_covered| !is_covered).collect();
+        self.scope.fully_covered =
+            propagate_scope(self.config_graph, |node| coverage[node].every_instance);
         self.scope
+    }
+
+    /// Lists a skipped object under the unreachable host that is the reason, if one is.
+    fn record_if_unreachable(&mut self, addr: &InstanceAddr, reason: Reason) {
+        if let Reason::Unreachable(host) = reason {
+            self.scope.unreached.entry(host).or_default().insert(addr.clone());
+        }
     }
 
     /// Returns the blocks in the order of their dependencies, each with an instance of its module.
     fn blocks(&self, mode: Mode) -> Vec<(usize, usize)> {
-        let config_graph = self.config_graph;
-        let is = |node: &usize| matches!(&config_graph.nodes[*node], Node::Block(_, a) if a.mode == mode);
-        let modules = |node| (0..self.dependencies.modules(node)).map(move |module| (node, module));
-        config_graph.order.iter().copied().filter(is).flat_map(modules).collect()
+        let mut blocks = Vec::new();
+        for &node in &self.config_graph.order {
+            let Node::Block(_, addr) = &self.config_graph.nodes[node] else { continue };
+            if addr.mode == mode {
+                blocks.extend((0..self.dependencies.modules(node)).map(|module| (node, module)));
+            }
+        }
+        blocks
     }
 
     /// Returns the instances of a block, or the block itself if it has none.
     fn instances(&self, node: usize, module: usize) -> Vec<NodeRef> {
         let places = self.desired.tables.instance_refs(node, module);
-        let all: Vec<NodeRef> = places.map(NodeRef::Instance).collect();
-        if all.is_empty() { vec![NodeRef::Block(node, module)] } else { all }
+        let instances: Vec<NodeRef> = places.map(NodeRef::Instance).collect();
+        if instances.is_empty() { vec![NodeRef::Block(node, module)] } else { instances }
     }
 
-    /// Marks the hosts excluded on the command line as skipped.
+    /// Marks the hosts of excluded data sources as skipped, and the results of data sources on
+    /// skipped hosts as unknown.
     fn skip_excluded_hosts(&mut self) {
         for addr in self.desired.data.keys() {
             let hosts = self.hosts_of_data(addr);
             if self.is_excluded(addr) {
-                self.scope.excluded.extend(hosts.iter().cloned());
-                self.skipped_hosts.extend(hosts.iter().map(|host| (host.clone(), None)));
+                for host in &hosts {
+                    self.scope.excluded.insert(host.clone());
+                    self.skipped_hosts.insert(host.clone(), Reason::Excluded);
+                }
             }
-            if let Some(reason) =
-                hosts.iter().find_map(|host| self.skipped_hosts.get(host)).cloned()
-            {
+            let reason = hosts.iter().find_map(|host| self.skipped_hosts.get(host)).cloned();
+            if let Some(reason) = reason {
                 self.mark_unknown(addr, &reason);
-                let unreached = reason.map(|host| self.scope.unreached.entry(host).or_default());
-                unreached.into_iter().for_each(|objects| objects.extend([addr.clone()]));
+                self.record_if_unreachable(addr, reason);
             }
         }
     }
@@ -166,46 +207,65 @@ impl<'a> Selector<'a> {
     /// Records which instances of a block are skipped. Their dependencies must already have been
     /// processed.
     fn mark_skipped(&mut self, node: usize, module: usize) {
-        for dep in self.instances(node, module) {
-            let addr = self.desired.places.get(&dep);
-            let own = addr.and_then(|addr| self.own_reason(addr));
-            let Some(reason) = own.or_else(|| self.dependency_reason(dep)) else { continue };
-            if let Some(addr) = addr.filter(|addr| !self.state.objects.contains_key(addr)) {
+        for instance in self.instances(node, module) {
+            let addr = self.desired.places.get(&instance);
+            let direct_reason = addr.and_then(|addr| self.own_reason(addr));
+            let reason = direct_reason.or_else(|| self.dependency_reason(instance));
+            let Some(reason) = reason else { continue };
+            // A skipped object has the values in the state. One that is not there yet has none.
+            if let Some(addr) = addr
+                && !self.state.objects.contains_key(addr)
+            {
                 self.mark_unknown(addr, &reason);
             }
             self.skipped.insert(NodeRef::Block(node, module), reason.clone());
-            self.skipped.insert(dep, reason);
+            self.skipped.insert(instance, reason);
         }
     }
 
     /// Returns the reason to skip an object because a dependency is skipped. An object can still be
     /// destroyed when its dependency is skipped.
-    fn dependency_reason(&self, dep: NodeRef) -> Option<Reason> {
-        let reason = self.needs(dep).into_iter().find_map(|on| self.skipped.get(&on));
-        reason.filter(|_| self.options.goal != Goal::Destroy).cloned()
+    fn dependency_reason(&self, instance: NodeRef) -> Option<Reason> {
+        if self.options.goal == Goal::Destroy {
+            return None;
+        }
+        self.needs(instance).iter().find_map(|dependency| self.skipped.get(dependency)).cloned()
     }
 
     /// Returns an object's dependencies. The objects of a member do not depend on a block that has
     /// instances only for other members.
-    fn needs(&self, dep: NodeRef) -> Vec<NodeRef> {
-        let addr = self.desired.places.get(&dep);
-        let is_member = addr.is_some_and(|addr| self.members.contains(&(&addr.module, &addr.key)));
-        let mut needs = self.dependencies.of_object(dep);
-        needs.retain(|on| !is_member || !self.dependencies.is_for_siblings(dep, *on));
+    fn needs(&self, instance: NodeRef) -> Vec<NodeRef> {
+        let addr = self.desired.places.get(&instance);
+        let belongs_to_member =
+            addr.is_some_and(|addr| self.members.contains(&(&addr.module, &addr.key)));
+        let mut needs = self.dependencies.of_object(instance);
+        if belongs_to_member {
+            needs.retain(|dependency| !self.dependencies.is_for_siblings(instance, *dependency));
+        }
         needs
     }
 
+    /// Returns why an object is skipped for its own sake: it is excluded, is on a skipped host, or
+    /// has an attribute that stays unknown. Also records the object's hosts.
     fn own_reason(&mut self, addr: &InstanceAddr) -> Option<Reason> {
         let hosts = self.hosts_of(addr);
         let host_reason = hosts.iter().find_map(|host| self.skipped_hosts.get(host)).cloned();
         self.hosts.insert(addr.clone(), hosts);
         if self.is_excluded(addr) {
-            return Some(None);
+            return Some(Reason::Excluded);
         }
-        let attrs = self.desired.objects.get(addr).and_then(Value::entries);
-        let mut waits =
-            attrs.into_iter().flat_map(|attrs| attrs.values().filter_map(Value::waits_for));
-        host_reason.or_else(|| waits.find_map(|on| self.unknown.get(&on)).cloned())
+        if host_reason.is_some() {
+            return host_reason;
+        }
+        self.awaited_by(addr).iter().find_map(|value| self.unknown.get(value)).cloned()
+    }
+
+    /// Returns the names of the unknown values that an object's attributes wait for.
+    fn awaited_by(&self, addr: &InstanceAddr) -> Vec<Text> {
+        let Some(attrs) = self.desired.objects.get(addr).and_then(Value::entries) else {
+            return Vec::new();
+        };
+        attrs.values().filter_map(Value::waits_for).collect()
     }
 
     fn is_excluded(&self, addr: &InstanceAddr) -> bool {
@@ -218,10 +278,11 @@ impl<'a> Selector<'a> {
 
     /// Returns the hosts that a data source reads.
     fn hosts_of_data(&self, addr: &InstanceAddr) -> Vec<Host> {
-        let source = self.inputs.registry.find_data_source(&addr.block.kind);
-        let config = self.desired.data.get(addr);
-        let asks = source.zip(config).map(|(source, config)| source.look(&config.typed));
-        asks.into_iter().flatten().map(|ask| ask.host).collect()
+        let Some(source) = self.inputs.registry.find_data_source(&addr.block.kind) else {
+            return Vec::new();
+        };
+        let Some(config) = self.desired.data.get(addr) else { return Vec::new() };
+        source.look(&config.typed).into_iter().map(|ask| ask.host).collect()
     }
 
     /// Returns the hosts that an object is on, according to the configuration and the state.
@@ -234,6 +295,7 @@ impl<'a> Selector<'a> {
         asks.map(|ask| ask.host).collect()
     }
 
+    /// Returns the names by which unknown values refer to an object's attributes.
     fn attrs_of(&self, addr: &InstanceAddr) -> Vec<Text> {
         let schema = self.inputs.registry.schema(addr.block.mode, &addr.block.kind);
         let attrs = schema.into_iter().flat_map(|schema| &schema.attrs);
@@ -245,105 +307,134 @@ impl<'a> Selector<'a> {
     }
 
     /// Returns the targets and their transitive dependencies, if `-target` is used.
-    fn within(&self) -> Option<HashSet<NodeRef>> {
+    fn targets_with_dependencies(&self) -> Option<HashSet<NodeRef>> {
         let Extent::Only(targets) = &self.options.extent else { return None };
-        let named = self.desired.places.iter().filter(|(_, addr)| matches_any(targets, addr));
-        let mut queue: Vec<NodeRef> = named.map(|(dep, _)| *dep).collect();
-        for (node, module) in self.blocks(Mode::Managed) {
-            let addr = self.config_graph.nodes[node].block();
-            let named = addr.is_some_and(|addr| targets.iter().any(|t| t.touches(&addr)));
-            let empty = self.instances(node, module).into_iter();
-            queue.extend(empty.filter(|dep| named && matches!(dep, NodeRef::Block(..))));
-        }
-        let mut within = HashSet::default();
-        while let Some(dep) = queue.pop() {
-            if within.insert(dep) {
-                queue.extend(self.needs(dep));
-                if let NodeRef::Block(node, module) = dep {
-                    queue.extend(self.instances(node, module));
-                }
+        let mut queue = Vec::new();
+        for (instance, addr) in &self.desired.places {
+            if matches_any(targets, addr) {
+                queue.push(*instance);
             }
         }
-        Some(within)
+        // A block without instances has no address to match, but can still be a target.
+        for (node, module) in self.blocks(Mode::Managed) {
+            let Some(block) = self.config_graph.nodes[node].block() else { continue };
+            let has_instances = self.desired.tables.instance_refs(node, module).next().is_some();
+            if !has_instances && targets.iter().any(|target| target.touches(&block)) {
+                queue.push(NodeRef::Block(node, module));
+            }
+        }
+        let mut reached = HashSet::default();
+        while let Some(node_ref) = queue.pop() {
+            if !reached.insert(node_ref) {
+                continue;
+            }
+            queue.extend(self.needs(node_ref));
+            if let NodeRef::Block(node, module) = node_ref {
+                queue.extend(self.instances(node, module));
+            }
+        }
+        Some(reached)
     }
 
     /// Keeps the skipped objects in the state, along with their dependencies and dependents.
     fn keep_stored(&mut self) {
         let state = self.state;
         let declared: HashSet<&InstanceAddr> = self.desired.places.values().collect();
-        let mut stay = Vec::new();
+        let mut staying = Vec::new();
         for addr in state.objects.keys() {
             if declared.contains(addr) || self.scope.removed.contains(addr) {
                 continue;
             }
             if let Some(reason) = self.own_reason(addr) {
-                let host = reason.map(|host| self.scope.unreached.entry(host).or_default());
-                host.into_iter().for_each(|objects| objects.extend([addr.clone()]));
-                stay.push(slot(addr));
+                self.record_if_unreachable(addr, reason);
+                staying.push(slot(addr));
             }
         }
-        let skipped = self.skipped.keys().filter_map(|dep| self.desired.places.get(dep));
-        stay.extend(skipped.filter(|addr| state.objects.contains_key(addr)).map(slot));
-        let sources = Links::new(state, |user, source| (user, source));
-        let users = Links::new(state, |user, source| (source, user));
-        self.scope.kept = sources.reach(stay.iter().cloned());
+        let skipped = self.skipped.keys().filter_map(|instance| self.desired.places.get(instance));
+        staying.extend(skipped.filter(|addr| state.objects.contains_key(addr)).map(slot));
+        let to_dependencies = Links::new(state, |dependent, dependency| (dependent, dependency));
+        let to_dependents = Links::new(state, |dependent, dependency| (dependency, dependent));
+        // An object that stays must not lose what it uses.
+        self.scope.kept = to_dependencies.reach(staying.iter().cloned());
+        // `destroy` removes dependents first, so it can remove those of an object that stays.
         if self.options.goal != Goal::Destroy {
-            self.scope.kept.extend(users.reach(stay.iter().cloned()));
+            self.scope.kept.extend(to_dependents.reach(staying.iter().cloned()));
         }
-        self.scope.kept.extend(stay);
-        let named = state.objects.keys().filter(|addr| matches_any(self.options.targets(), addr));
-        self.scope.dependents = users.reach(named.map(|addr| (addr.config(), None)));
+        self.scope.kept.extend(staying);
+        let targets = state.objects.keys().filter(|addr| matches_any(self.options.targets(), addr));
+        self.scope.dependents = to_dependents.reach(targets.map(|addr| (addr.config(), None)));
     }
 
     /// Skips the data sources of hosts that no object in scope is on or depends on.
-    fn limit_queried_hosts(&mut self, in_scope: &mut [(bool, bool)]) {
-        let mut busy: BTreeMap<&Host, bool> = BTreeMap::new();
-        let mut waits: BTreeSet<Text> = BTreeSet::new();
+    fn limit_queried_hosts(&mut self, coverage: &mut [Coverage]) {
+        let mut has_covered_object: BTreeMap<&Host, bool> = BTreeMap::new();
+        let mut awaited: BTreeSet<Text> = BTreeSet::new();
         for (addr, hosts) in &self.hosts {
-            let is_in = !self.scope.skipped.contains(addr);
-            hosts.iter().for_each(|host| *busy.entry(host).or_default() |= is_in);
-            let attrs = self.desired.objects.get(addr).filter(|_| is_in);
-            let attrs = attrs.and_then(Value::entries).into_iter().flatten();
-            waits.extend(attrs.filter_map(|(_, value)| value.waits_for()));
-        }
-        let only = matches!(self.options.extent, Extent::Only(_));
-        let is_queried = |addr: &InstanceAddr| {
-            let is_awaited = || self.attrs_of(addr).iter().any(|name| waits.contains(name));
-            if !self.reads_host(addr) {
-                // Its arguments stay unknown if they depend on a host that is not queried.
-                return self.desired.data.get(addr).is_some_and(|data| data.raw.is_wholly_known())
-                    || is_awaited();
+            let is_covered = !self.scope.skipped.contains(addr);
+            for host in hosts {
+                *has_covered_object.entry(host).or_default() |= is_covered;
             }
-            let hosts = self.hosts_of_data(addr);
-            let needed = |host: &Host| busy.get(host).copied().unwrap_or(!only);
-            let is_skipped = hosts.iter().any(|host| self.skipped_hosts.contains_key(host));
-            !is_skipped
-                && (self.options.extent == Extent::All
-                    || (only && matches_any(self.options.targets(), addr))
-                    || hosts.iter().any(needed)
-                    || is_awaited())
-        };
+            if is_covered {
+                awaited.extend(self.awaited_by(addr));
+            }
+        }
         let mut unqueried = Vec::new();
         for (node, module) in self.blocks(Mode::Data) {
-            let addrs = self.instances(node, module);
-            let addrs = addrs.iter().filter_map(|dep| self.desired.places.get(dep));
-            let mine: Vec<_> = addrs.filter(|addr| !is_queried(addr)).cloned().collect();
-            in_scope[node] = (true, in_scope[node].1 & mine.is_empty());
-            unqueried.extend(mine);
+            coverage[node].any_instance = true;
+            for instance in self.instances(node, module) {
+                let Some(addr) = self.desired.places.get(&instance) else { continue };
+                if !self.is_queried(addr, &has_covered_object, &awaited) {
+                    coverage[node].every_instance = false;
+                    unqueried.push(addr.clone());
+                }
+            }
         }
         self.scope.skipped.extend(unqueried);
+    }
+
+    /// Returns true if the plan reads a data source. `has_covered_object` has the hosts with any
+    /// object, and `awaited` the unknown values that the objects in scope wait for.
+    fn is_queried(
+        &self,
+        addr: &InstanceAddr,
+        has_covered_object: &BTreeMap<&Host, bool>,
+        awaited: &BTreeSet<Text>,
+    ) -> bool {
+        let is_awaited = || self.attrs_of(addr).iter().any(|name| awaited.contains(name));
+        if !self.reads_host(addr) {
+            // Its arguments stay unknown if they depend on a host that is not queried.
+            let has_arguments =
+                self.desired.data.get(addr).is_some_and(|data| data.raw.is_wholly_known());
+            return has_arguments || is_awaited();
+        }
+        let hosts = self.hosts_of_data(addr);
+        if hosts.iter().any(|host| self.skipped_hosts.contains_key(host)) {
+            return false;
+        }
+        // A host without any object is left out by `-target`, but not by `-exclude`.
+        let is_needed = match &self.options.extent {
+            Extent::All => true,
+            Extent::Only(targets) => {
+                matches_any(targets, addr)
+                    || hosts.iter().any(|host| has_covered_object.get(host) == Some(&true))
+            }
+            Extent::Except(_) => {
+                hosts.iter().any(|host| has_covered_object.get(host) != Some(&false))
+            }
+        };
+        is_needed || is_awaited()
     }
 }
 
 /// Returns, for each node, whether all blocks that it depends on are `inside`. For a block, returns
 /// whether the block itself is.
 fn propagate_scope(config_graph: &ConfigGraph, inside: impl Fn(usize) -> bool) -> Vec<bool> {
-    let mut whole = vec![true; config_graph.nodes.len()];
+    let mut is_inside = vec![true; config_graph.nodes.len()];
     for &node in &config_graph.order {
-        whole[node] = match &config_graph.nodes[node] {
+        is_inside[node] = match &config_graph.nodes[node] {
             Node::Block(..) => inside(node),
-            _ => config_graph.graph.dependencies(node).all(|on| whole[on]),
+            _ => config_graph.graph.dependencies(node).all(|on| is_inside[on]),
         };
     }
-    whole
+    is_inside
 }
