@@ -1,12 +1,15 @@
 //! Protects files used by members that are not in the state. Such members may belong to another
 //! state or have been removed from this one, so only their hosts can report that they are running.
+//!
+//! This costs one round trip for each host that loses files without a member change. The member
+//! list cannot be used instead, because it is unavailable when certificates have expired.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::event::IgnoreEvents;
 use crate::observe::{join_all, query_host};
-use crate::plan::{Change, Plan, PlannedObject};
+use crate::plan::{Change, Plan};
 use crate::resource::Registry;
 use crate::world::{Host, Look, Op, Query, Reply};
 
@@ -22,27 +25,34 @@ pub(crate) async fn check(
     let checks = registry.executables().into_iter().flat_map(|executable| {
         deleted.iter().map(move |(host, paths)| check_host(host, executable, paths, look))
     });
-    join_all(checks).await.into_iter().flatten().for_each(|refusal| diagnostics.push(refusal));
+    for refusal in join_all(checks).await.into_iter().flatten() {
+        diagnostics.push(refusal);
+    }
 }
 
 /// Returns the files of deleted objects by host. Skips hosts on which the plan changes a member,
 /// because that member stops using its files before they are deleted.
 fn deleted_files<'p>(plan: &'p Plan, registry: &Registry) -> BTreeMap<&'p Host, Vec<&'p str>> {
-    let steps = |object: &'p PlannedObject| object.change.steps();
-    let members = plan.objects.iter().filter(|object| registry.has_member_type(&object.addr));
-    let changed = BTreeSet::from_iter(members.flat_map(steps).filter_map(|of| of.host.as_ref()));
-    let deleted =
-        plan.objects.iter().filter(|object| matches!(object.change, Change::Delete { .. }));
+    let mut hosts_with_member_change = BTreeSet::new();
+    for member in plan.objects.iter().filter(|object| registry.has_member_type(&object.addr)) {
+        let steps = member.change.steps();
+        hosts_with_member_change.extend(steps.into_iter().filter_map(|step| step.host.as_ref()));
+    }
     let mut files: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for step in deleted.flat_map(steps) {
-        let host = step.host.as_ref().filter(|host| !changed.contains(host));
-        if let (Some(host), Op::RemoveFile { path, .. }) = (host, &step.op) {
-            files.entry(host).or_default().push(&**path);
+    for object in &plan.objects {
+        let Change::Delete { steps, .. } = &object.change else { continue };
+        for step in steps {
+            let Some(host) = &step.host else { continue };
+            let Op::RemoveFile { path, .. } = &step.op else { continue };
+            if !hosts_with_member_change.contains(host) {
+                files.entry(host).or_default().push(&**path);
+            }
         }
     }
     files
 }
 
+/// Returns an error if a process of `executable` on the host reads any of `paths`.
 async fn check_host(
     host: &Host,
     executable: &str,
@@ -51,21 +61,23 @@ async fn check_host(
 ) -> Option<Diagnostic> {
     let query =
         |path: &&str| Query::Readers { executable: executable.into(), path: (*path).into() };
-    let replies = match query_host(
-        host.clone(),
-        paths.iter().map(query).collect(),
-        look,
-        &IgnoreEvents,
-    )
-    .await
-    {
-        (_, Ok(replies)) => replies,
-        (_, Err(error)) => return Some(error.diagnostic()),
+    let queries = paths.iter().map(query).collect();
+    let (_, result) = query_host(host.clone(), queries, look, &IgnoreEvents).await;
+    let replies = match result {
+        Ok(replies) => replies,
+        // A failed query does not show that the files are unused.
+        Err(error) => return Some(error.diagnostic()),
     };
-    let is_read = |reply: &Reply| matches!(reply, Reply::Processes(readers) if !readers.is_empty());
-    let read = paths.iter().zip(&replies).filter(|(_, reply)| is_read(reply));
-    let rows: String = read.map(|(path, _)| format!("\n  - {path}")).collect();
-    (!rows.is_empty()).then(|| refusal(host, executable, &rows))
+    let mut rows = String::new();
+    for (path, reply) in paths.iter().zip(&replies) {
+        if matches!(reply, Reply::Processes(readers) if !readers.is_empty()) {
+            rows += &format!("\n  - {path}");
+        }
+    }
+    if rows.is_empty() {
+        return None;
+    }
+    Some(refusal(host, executable, &rows))
 }
 
 fn refusal(host: &Host, executable: &str, rows: &str) -> Diagnostic {

@@ -1,6 +1,7 @@
 //! Reads everything a plan needs from the hosts, with one round trip per host and wave.
 //!
-//! This module has read-only access to the hosts.
+//! This module has read-only access to the hosts. There is no `-refresh=false`, because the state
+//! does not know which members have data, or which API servers have started since the last apply.
 
 #![expect(clippy::disallowed_methods, reason = "events report the duration of each host query")]
 
@@ -26,7 +27,7 @@ use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::resource::{Env, Seen};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
-use crate::state::{State, Status, Stored, reconnected};
+use crate::state::{State, Status, reconnected};
 use crate::value::Value;
 use crate::world::{Ask, FailureEffect, Host, Look, Query, Reply, WorldError};
 
@@ -81,10 +82,11 @@ pub async fn observe(
     if !has_external_objects(inputs, state) {
         return Ok(observed);
     }
+    // The replies of one wave can make further objects known, which the next wave queries.
     for _ in 0..MAX_WAVES {
         let machines = observed.machines(&inputs.registry);
-        let (reached, _) = reconnected(&prior.state, &machines);
-        let state = &*reached;
+        let (reconnected_state, _) = reconnected(&prior.state, &machines);
+        let state = &*reconnected_state;
         let mut desired = Desired::find(inputs, config_graph, state, &observed, options);
         let mut renamed = renamed(state, &desired.objects, &inputs.registry);
         // A `removed` block says that the module has no successor.
@@ -92,11 +94,13 @@ pub async fn observe(
         let reverted = reinstated(state, &desired.objects, &inputs.registry).into_iter();
         renamed.extend(reverted.filter(|(to, _)| !prior.moved_from.contains_key(to)));
         if !renamed.is_empty() {
-            drop(reached);
+            drop(reconnected_state);
             prior = prior.readdressed(&renamed);
             // These objects were observed as new before the rename was detected. Discard those
             // results, so that the next wave refreshes the objects from their prior state.
-            renamed.keys().chain(renamed.values()).for_each(|of| drop(observed.objects.remove(of)));
+            for addr in renamed.keys().chain(renamed.values()) {
+                observed.objects.remove(addr);
+            }
             // An object can move again in a later wave, so keep its address in the state.
             observed.renamed.clone_from(&prior.moved_from);
             continue;
@@ -104,13 +108,13 @@ pub async fn observe(
         let failed = observed.failed.keys().cloned().collect();
         let targeting = Targeting::of(options, inputs, config_graph, state, &desired, &failed);
         desired.keep(&targeting);
-        let import_id = !desired.imports.is_empty();
+        let has_imports = !desired.imports.is_empty();
         let lookups = lookups(inputs, state, &observed, desired, &targeting);
         if lookups.is_empty() {
             break;
         }
         // Only data sources and imports can change the set of desired objects.
-        let last = !import_id && lookups.iter().all(|lookup| lookup.data.is_none());
+        let is_last_wave = !has_imports && lookups.iter().all(|lookup| lookup.data.is_none());
         let started = context.clock();
         let answers = ask_all(&lookups, look, events, &mut observed.failed).await;
         let asked = started..=context.clock();
@@ -118,7 +122,7 @@ pub async fn observe(
         for (lookup, replies) in lookups.into_iter().zip(answers) {
             record_replies(inputs, lookup, replies, &asked, &mut observed, diagnostics);
         }
-        if last || diagnostics.has_errors() {
+        if is_last_wave || diagnostics.has_errors() {
             break;
         }
     }
@@ -127,9 +131,10 @@ pub async fn observe(
     }
     if !options.restore.is_empty() {
         // The members that a restore replaces need no probe, so the first plan can have them.
-        let none = BTreeSet::new();
-        let listed = probe_members(inputs, config_graph, state, options, &none, context, &observed);
-        observed.members = Some(listed.await.0);
+        let touched = BTreeSet::new();
+        let (members, _) =
+            probe_members(inputs, config_graph, state, options, &touched, context, &observed).await;
+        observed.members = Some(members);
     } else if options.goal != Goal::Destroy {
         let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
         if options.goal == Goal::Converge {
@@ -157,9 +162,13 @@ pub(crate) async fn query_clocks(
     for (host, answer) in answers {
         match answer {
             Ok(replies) => {
-                replies.iter().for_each(|facts| observed.clock_skew.compare(&host, facts, &asked))
+                for facts in &replies {
+                    observed.clock_skew.compare(&host, facts, &asked);
+                }
             }
-            Err(error) => drop(observed.failed.insert(host, error)),
+            Err(error) => {
+                observed.failed.insert(host, error);
+            }
         }
     }
 }
@@ -172,21 +181,27 @@ pub async fn refresh_remarks(
     before: &Observed,
     look: &dyn Look,
 ) -> Vec<Diagnostic> {
-    let about: BTreeSet<&InstanceAddr> = before.remarks.iter().map(|(addr, _)| addr).collect();
-    let lookups = about.into_iter().filter_map(|addr| {
-        let attrs = state.objects.get(addr)?.value(addr, &inputs.registry)?;
+    let with_remarks: BTreeSet<&InstanceAddr> =
+        before.remarks.iter().map(|(addr, _)| addr).collect();
+    let mut lookups = Vec::new();
+    for addr in with_remarks {
+        let Some(stored) = state.objects.get(addr) else { continue };
+        let Some(attrs) = stored.value(addr, &inputs.registry) else { continue };
         let asks = inputs.registry.look(addr, &attrs);
-        Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
-    });
-    let lookups: Vec<Lookup> = lookups.collect();
+        lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
+    }
     let answers = ask_all(&lookups, look, &IgnoreEvents, &mut BTreeMap::new()).await;
-    let remarks = lookups.into_iter().zip(answers).filter_map(|(lookup, replies)| {
-        let Lookup { addr, attrs, .. } = lookup;
-        let remarks = inputs.registry.find_resource(&addr.block.kind)?.remarks(&attrs, &replies?);
-        Some(remarks.into_iter().map(move |remark| remark.about(addr.to_string())))
-    });
     let findings = inspect(inputs, state, before, look).await;
-    remarks.flatten().chain(findings.into_iter().map(|(_, finding)| finding)).collect()
+    let mut remarks = Vec::new();
+    for (Lookup { addr, attrs, .. }, replies) in lookups.into_iter().zip(answers) {
+        let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { continue };
+        let Some(replies) = replies else { continue };
+        for remark in resource.remarks(&attrs, &replies) {
+            remarks.push(remark.about(addr.to_string()));
+        }
+    }
+    remarks.extend(findings.into_iter().map(|(_, finding)| finding));
+    remarks
 }
 
 /// Probes all members of the clusters that the `touched` objects belong to, including members
@@ -211,22 +226,23 @@ pub(crate) async fn probe_members(
     let is_skipped = |host: &Host| observed.failed.contains_key(host) || targeting.excludes(host);
     let membership = |addr: &InstanceAddr| inputs.registry.membership(addr);
     let mut member_objects = member_objects(inputs, &state, &desired.objects, observed);
-    let imported =
-        member_objects.iter_mut().filter(|(addr, _)| desired.imports.contains_key(*addr));
-    for (addr, member) in imported.filter(|(_, member)| member.existing.is_none()) {
-        member.existing = imported_member(inputs, addr, observed);
+    for (addr, member) in &mut member_objects {
+        if member.existing.is_none() && desired.imports.contains_key(addr) {
+            member.existing = imported_member(inputs, addr, observed);
+        }
     }
     // The members of a block may share no peer URL if all were replaced and the old ones have
     // not left yet. Only probing shows whether they form one cluster.
     let blocks: BTreeSet<_> = touched.iter().map(block_of).collect();
-    let all = group_into_clusters(&member_objects, &membership).into_iter();
-    let is_wanted = |of: &InstanceAddr| blocks.contains(&block_of(of)) || options.is_in_restore(of);
-    let affected = all.filter(|cluster| cluster.members.keys().any(is_wanted));
+    let clusters = group_into_clusters(&member_objects, &membership).into_iter();
+    let is_wanted =
+        |addr: &InstanceAddr| blocks.contains(&block_of(addr)) || options.is_in_restore(addr);
+    let affected = clusters.filter(|cluster| cluster.members.keys().any(is_wanted));
     for (addr, member) in affected.flat_map(|cluster| cluster.members) {
         let attrs = member.attrs().cloned().unwrap_or(Value::NULL);
         let asks = membership(&addr).map_or(Vec::new(), |membership| membership.look(&attrs));
-        let is_reached = !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host));
-        if is_reached && !options.is_in_restore(&addr) {
+        let can_be_probed = !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host));
+        if can_be_probed && !options.is_in_restore(&addr) {
             lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
         }
         let is_replaced = options.replace.contains(&addr);
@@ -234,6 +250,7 @@ pub(crate) async fn probe_members(
     }
     let mut remarks = run_probes(inputs, lookups.clone(), context, &mut members).await;
     // One dropped connection must not refuse a plan, so a member is down only if two probes fail.
+    // A member that has timed out is not probed again, because that would double the wait.
     lookups.retain(|lookup| {
         let probe = members.get(&lookup.addr).and_then(|member| member.probe.as_ref());
         matches!(probe, None | Some(ProbeResult::Down(_)))
@@ -251,28 +268,53 @@ async fn probe_open_changes(
     members: &mut BTreeMap<InstanceAddr, ObservedMember>,
     is_skipped: impl Fn(&Host) -> bool,
 ) {
-    let other_end = |(addr, own): (&InstanceAddr, &ObservedMember)| {
-        let target = own
-            .interrupted_change
-            .as_ref()
-            .filter(|_| own.probe.is_some() && own.view().is_none())?;
-        let (membership, probed) = inputs.registry.membership(addr).zip(own.attrs())?;
-        let stored = [target].into_iter().chain(&own.recorded).find(|end| {
-            let asks = membership.look(end);
-            asks != membership.look(probed) && !asks.iter().any(|ask| is_skipped(&ask.host))
-        });
-        Some((addr.clone(), ObservedMember { existing: Some(stored?.clone()), ..<_>::default() }))
-    };
-    let mut found = members.iter().filter_map(other_end).collect();
-    probe_in_place(inputs, context, &mut found).await;
-    found.retain(|_, end| end.view().is_some() || end.probe.iter().any(ProbeResult::has_leader));
-    for (addr, end) in found {
-        let own = members.entry(addr).or_default();
-        (own.existing, own.probe) = (own.existing.take().or(end.existing), end.probe);
+    let mut other_ends = BTreeMap::new();
+    for (addr, member) in members.iter() {
+        if let Some(attrs) = other_end_of_change(inputs, addr, member, &is_skipped) {
+            let other_end =
+                ObservedMember { existing: Some(attrs.clone()), ..ObservedMember::default() };
+            other_ends.insert(addr.clone(), other_end);
+        }
+    }
+    probe_in_place(inputs, context, &mut other_ends).await;
+    for (addr, other_end) in other_ends {
+        let responds = other_end.view().is_some();
+        let is_up = other_end.probe.as_ref().is_some_and(ProbeResult::has_leader);
+        // Without a sign of life there, the result of the first probe stands.
+        if !responds && !is_up {
+            continue;
+        }
+        let member = members.entry(addr).or_default();
+        member.probe = other_end.probe;
+        if member.existing.is_none() {
+            member.existing = other_end.existing;
+        }
     }
 }
 
-/// Probes members at their stored location.
+/// Returns the attributes with which a silent member may be running instead of the probed ones. An
+/// interrupted change leaves it with either the new or the recorded attributes.
+fn other_end_of_change<'m>(
+    inputs: &Inputs,
+    addr: &InstanceAddr,
+    member: &'m ObservedMember,
+    is_skipped: &impl Fn(&Host) -> bool,
+) -> Option<&'m Value> {
+    let interrupted_change = member.interrupted_change.as_ref()?;
+    let was_probed = member.probe.is_some();
+    let responds = member.view().is_some();
+    if !was_probed || responds {
+        return None;
+    }
+    let membership = inputs.registry.membership(addr)?;
+    let already_asked = membership.look(member.attrs()?);
+    [interrupted_change].into_iter().chain(&member.recorded).find(|attrs| {
+        let asks = membership.look(attrs);
+        asks != already_asked && !asks.iter().any(|ask| is_skipped(&ask.host))
+    })
+}
+
+/// Probes members with their existing attributes.
 pub(crate) async fn probe_in_place(
     inputs: &Inputs,
     context: ObserveContext<'_>,
@@ -294,16 +336,18 @@ fn imported_member(inputs: &Inputs, addr: &InstanceAddr, observed: &Observed) ->
     Some(propagate(resource.schema(), seen, resource.complete_import(seen.clone()).ok()?))
 }
 
+/// Probes members once, and sets their probe results. Returns the warnings about each member.
 async fn run_probes(
     inputs: &Inputs,
     lookups: Vec<Lookup>,
     context: ObserveContext<'_>,
     members: &mut BTreeMap<InstanceAddr, ObservedMember>,
 ) -> Vec<(InstanceAddr, Diagnostic)> {
-    let (mut unreachable, mut remarks) = (BTreeMap::new(), Vec::new());
+    let mut unreachable = BTreeMap::new();
     let answers = ask_all(&lookups, context.look, context.events, &mut unreachable).await;
+    let mut remarks = Vec::new();
     for (Lookup { addr, attrs, asks, .. }, replies) in lookups.into_iter().zip(answers) {
-        let Some((membership, replies)) = inputs.registry.membership(&addr).zip(replies) else {
+        let Some(replies) = replies else {
             if let Some(error) = asks.iter().find_map(|ask| unreachable.get(&ask.host)) {
                 let detail = format!("{}\nThe member counts as down.", error.detail);
                 let warning = Diagnostic::warning("Cannot probe member", detail);
@@ -311,27 +355,30 @@ async fn run_probes(
             }
             continue;
         };
+        let Some(membership) = inputs.registry.membership(&addr) else { continue };
         let (probe, findings) = membership.probe_result(&addr, &attrs, &replies);
         // Another member may still be running at this member's new location.
-        let is_other =
-            members.iter().any(|(of, member)| *of != addr && is_same_member(&member.probe, &probe));
-        if let Some(member) = members.get_mut(&addr).filter(|_| !is_other) {
-            member.probe = Some(probe);
-            let redacted = |remark| Secrets::of(&attrs).redact_diagnostic(remark);
-            let about = |remark| (addr.clone(), redacted(remark).about(addr.to_string()));
-            remarks.extend(findings.into_iter().map(about));
+        let is_from_other_member = members
+            .iter()
+            .any(|(other_addr, other)| *other_addr != addr && is_response_of(&probe, other));
+        if is_from_other_member {
+            continue;
+        }
+        let Some(member) = members.get_mut(&addr) else { continue };
+        member.probe = Some(probe);
+        for finding in findings {
+            let redacted = Secrets::of(&attrs).redact_diagnostic(finding);
+            remarks.push((addr.clone(), redacted.about(addr.to_string())));
         }
     }
     remarks
 }
 
-/// Returns true if two probe results come from the same member.
-fn is_same_member(known: &Option<ProbeResult>, probe: &ProbeResult) -> bool {
-    let member_id = |probe: &ProbeResult| match probe {
-        ProbeResult::Responding(view) => Some((view.cluster_id.clone(), view.member_id.clone())),
-        _ => None,
-    };
-    member_id(probe).is_some_and(|id| known.as_ref().and_then(member_id) == Some(id))
+/// Returns true if a probe result has the IDs with which `member` has already responded.
+fn is_response_of(probe: &ProbeResult, member: &ObservedMember) -> bool {
+    let ProbeResult::Responding(response) = probe else { return false };
+    let Some(view) = member.view() else { return false };
+    response.cluster_id == view.cluster_id && response.member_id == view.member_id
 }
 
 /// Returns the objects that are cluster members.
@@ -345,21 +392,22 @@ fn member_objects(
     let addrs: BTreeSet<&InstanceAddr> = state.objects.keys().chain(desired.keys()).collect();
     for addr in addrs.into_iter().filter(|addr| inputs.registry.membership(addr).is_some()) {
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { continue };
-        let desired = desired.get(addr).cloned();
-        // A partially created object uses its configured location. If it is being removed, it uses
-        // its stored location instead, because other members may list it.
-        let is_known = |stored: &&Stored| stored.status != Status::Creating || desired.is_none();
-        let object = state.objects.get(addr);
-        let recorded = object.and_then(|stored| {
-            stored.revealed_by(resource.schema(), desired.as_ref(), observed.objects.get(addr)).ok()
+        let schema = resource.schema();
+        let configured = desired.get(addr).cloned();
+        let stored = state.objects.get(addr);
+        let recorded = stored.and_then(|stored| {
+            stored.revealed_by(schema, configured.as_ref(), observed.objects.get(addr)).ok()
         });
-        let stored = recorded.clone().filter(|_| object.filter(is_known).is_some());
-        let target = object.and_then(|stored| stored.at_target(resource.schema()));
+        // A partially created object uses its configured location. If it is being removed, it uses
+        // its recorded location instead, because other members may list it.
+        let is_partially_created = stored.is_some_and(|stored| stored.status == Status::Creating);
+        let existing =
+            if is_partially_created && configured.is_some() { None } else { recorded.clone() };
         let member = ObservedMember {
-            existing: stored,
-            configured: desired,
+            existing,
+            configured,
             recorded,
-            interrupted_change: target,
+            interrupted_change: stored.and_then(|stored| stored.at_target(schema)),
             ..state.recorded_member(addr)
         };
         member_objects.insert(addr.clone(), member);
@@ -393,8 +441,8 @@ fn refuse_without_hosts(
 /// Returns true if any configured or stored object exists outside the state. If none does, there is
 /// nothing to query and the configuration need not be evaluated.
 fn has_external_objects(inputs: &Inputs, state: &State) -> bool {
-    if inputs.config.modules.values().any(|m| !m.imports.is_empty()) || !state.lost_hosts.is_empty()
-    {
+    let has_imports = inputs.config.modules.values().any(|module| !module.imports.is_empty());
+    if has_imports || !state.lost_hosts.is_empty() {
         return true;
     }
     let configured = inputs.config.modules.values().flat_map(|module| module.blocks.keys());
@@ -405,6 +453,7 @@ fn has_external_objects(inputs: &Inputs, state: &State) -> bool {
     })
 }
 
+/// Returns the queries of the next wave: those for what is known by now, but has not been read.
 fn lookups(
     inputs: &Inputs,
     state: &State,
@@ -414,37 +463,26 @@ fn lookups(
 ) -> Vec<Lookup> {
     let mut lookups = Vec::new();
     for (addr, config) in desired.data.iter().filter(|(_, config)| config.raw.is_wholly_known()) {
-        let read = observed.data.get(addr).is_some_and(|(with, _)| *with == config.typed);
-        let source = inputs.registry.find_data_source(&addr.block.kind).filter(|_| !read);
-        let Some(source) = source else { continue };
-        let (attrs, asks) = (config.typed.clone(), source.look(&config.typed));
+        let was_read =
+            observed.data.get(addr).is_some_and(|(arguments, _)| *arguments == config.typed);
+        if was_read {
+            continue;
+        }
+        let Some(source) = inputs.registry.find_data_source(&addr.block.kind) else { continue };
+        let asks = source.look(&config.typed);
+        let attrs = config.typed.clone();
         lookups.push(Lookup { addr: addr.clone(), attrs, data: Some(config.clone()), asks });
     }
-    let stored = state
+    let orphans = state
         .objects
         .keys()
         .filter(|addr| !desired.objects.contains_key(*addr) && targeting.covers_stored(addr));
-    for addr in stored.chain(desired.objects.keys()) {
-        if observed.objects.contains_key(addr) || addr.block.mode == Mode::Data {
-            continue;
-        }
-        let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { continue };
-        let like = desired.objects.get(addr);
-        let attrs = match state.objects.get(addr) {
-            Some(stored) => (stored.record.value_like(resource.schema().ty(), like).ok())
-                .map(|stored| resource.to_refresh(stored, like.unwrap_or(&Value::NULL))),
-            None => desired.imports.get(addr).or(like).cloned(),
-        };
-        let Some(attrs) = attrs else { continue };
-        let asks = resource.look(&attrs);
-        let is_stored = state.objects.contains_key(addr);
-        if !asks.is_empty() || is_stored || desired.imports.contains_key(addr) {
-            lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
+    for addr in orphans.chain(desired.objects.keys()) {
+        if addr.block.mode == Mode::Managed && !observed.objects.contains_key(addr) {
+            lookups.extend(object_lookup(inputs, state, &desired, addr));
         }
     }
-    let reachable =
-        |lookup: &Lookup| lookup.asks.iter().all(|ask| !observed.failed.contains_key(&ask.host));
-    lookups.retain(reachable);
+    lookups.retain(|lookup| lookup.asks.iter().all(|ask| !observed.failed.contains_key(&ask.host)));
     // Query the configured hosts first. Their machine IDs show whether a host in the state is a
     // configured machine whose connection settings have changed.
     let declared = hosts_of(&lookups, false);
@@ -452,6 +490,34 @@ fn lookups(
         lookups.retain(|lookup| lookup.asks.iter().all(|ask| declared.contains(&ask.host)));
     }
     lookups
+}
+
+/// Returns the queries for a resource. A new one is inspected too, so that the plan does not
+/// overwrite a file that Quorate did not write, and needs no step if the object already exists.
+fn object_lookup(
+    inputs: &Inputs,
+    state: &State,
+    desired: &Desired,
+    addr: &InstanceAddr,
+) -> Option<Lookup> {
+    let resource = inputs.registry.find_resource(&addr.block.kind)?;
+    let configured = desired.objects.get(addr);
+    let stored = state.objects.get(addr);
+    let imported = desired.imports.get(addr);
+    let attrs = match stored {
+        Some(stored) => {
+            let recorded = stored.record.value_like(resource.schema().ty(), configured).ok()?;
+            resource.to_refresh(recorded, configured.unwrap_or(&Value::NULL))
+        }
+        None => imported.or(configured)?.clone(),
+    };
+    let asks = resource.look(&attrs);
+    // A new object may have queries in a later wave, once its host is known.
+    let is_new = stored.is_none() && imported.is_none();
+    if is_new && asks.is_empty() {
+        return None;
+    }
+    Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
 }
 
 /// Queries each host in one round trip. Returns the replies for each lookup, or `None` if one of
@@ -473,8 +539,12 @@ async fn ask_all(
     let mut answers: BTreeMap<Host, IntoIter<Reply>> = BTreeMap::new();
     for (host, result) in join_all(exchanges).await {
         match result {
-            Ok(replies) => drop(answers.insert(host, replies.into_iter())),
-            Err(error) => drop(failed.insert(host, error)),
+            Ok(replies) => {
+                answers.insert(host, replies.into_iter());
+            }
+            Err(error) => {
+                failed.insert(host, error);
+            }
         }
     }
     // Each host's replies are in lookup order. A lookup must consume all of its replies, even if
@@ -487,6 +557,7 @@ async fn ask_all(
     replies.collect()
 }
 
+/// Queries one host. Replies are matched with queries by position, so a wrong count is an error.
 pub(crate) async fn query_host(
     host: Host,
     queries: Vec<Query>,
@@ -500,18 +571,20 @@ pub(crate) async fn query_host(
     if result.is_ok() {
         events.emit(Event::Read { host: host.clone(), took: started.elapsed() });
     }
-    let result = result.and_then(|replies| match replies.len() == expected {
-        true => Ok(replies),
-        false => Err(WorldError {
+    let result = match result {
+        Ok(replies) if replies.len() != expected => Err(WorldError {
             summary: "Incomplete response",
             detail: format!("{host} replied to {} of {expected} queries.", replies.len()),
             help: None,
             effect: FailureEffect::NotDone,
         }),
-    });
+        result => result,
+    };
     (host, result)
 }
 
+/// Adds the result of a lookup to the observations. `replies` is `None` if one of its hosts failed.
+/// `asked` is the local time during which the hosts were queried, in Unix milliseconds.
 fn record_replies(
     inputs: &Inputs,
     lookup: Lookup,
@@ -544,7 +617,8 @@ fn record_replies(
             observed.data.insert(addr, (attrs, result));
         }
         // The instances of a block often fail for the same reason.
-        Err(refusal) if diagnostics.iter().any(|d| d.detail == refusal.diagnostic.detail) => {}
+        Err(refusal)
+            if diagnostics.iter().any(|reported| reported.detail == refusal.diagnostic.detail) => {}
         Err(refusal) => diagnostics.push(config.refused(refusal, &addr)),
     }
 }

@@ -27,7 +27,7 @@ pub async fn prepare(
     diagnostics: &mut Diagnostics,
 ) -> Result<(Planning, Observed), Reported> {
     let mut observed = observe(inputs, config_graph, state, options, context, diagnostics).await?;
-    let before = diagnostics.clone();
+    let earlier_diagnostics = diagnostics.clone();
     let mut planning = make(inputs, config_graph, state, &observed, options, diagnostics);
     if let Ok(Planning { unprobed, plan, .. }) = &planning
         && !unprobed.is_empty()
@@ -38,19 +38,24 @@ pub async fn prepare(
         observed.remarks.extend(remarks);
         find_earlier_data(inputs, plan, context.look, &mut observed).await;
         // Discard the first plan's diagnostics: the second plan reports them more accurately.
-        *diagnostics = before;
+        *diagnostics = earlier_diagnostics;
         planning = make(inputs, config_graph, state, &observed, options, diagnostics);
     }
     if planning.is_err() {
         // Report unreachable hosts first, because they may have caused the other errors.
         let others = std::mem::take(diagnostics);
-        observed.host_errors().into_iter().for_each(|cause| diagnostics.push(cause));
+        for cause in observed.host_errors() {
+            diagnostics.push(cause);
+        }
         diagnostics.extend(others);
     }
     let planning = planning?;
-    let (plan, registry, look) = (&planning.plan, &inputs.registry, context.look);
-    let in_use = files_in_use::check(plan, registry, look, diagnostics);
-    let ((), unmet) = tokio::join!(in_use, preflight(inputs, plan, look));
-    unmet.into_iter().for_each(|error| diagnostics.push(error));
-    diagnostics.reported().map(|()| (planning, observed))
+    // These checks query the hosts about the planned steps, which a pure planner cannot do.
+    let in_use = files_in_use::check(&planning.plan, &inputs.registry, context.look, diagnostics);
+    let ((), unmet) = tokio::join!(in_use, preflight(inputs, &planning.plan, context.look));
+    for error in unmet {
+        diagnostics.push(error);
+    }
+    diagnostics.reported()?;
+    Ok((planning, observed))
 }
