@@ -1,28 +1,45 @@
 //! The last copy of the data stays: whenever a member drops its data, another member has a copy.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::quorum::ProbeResult;
+use quorate_engine::quorum::{ObservedMember, ProbeResult};
 
 use super::effect::Effect;
-use super::model::{Affected, Model};
+use super::model::Model;
 use super::refusals;
 
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
-    let cluster = &model.observed;
-    let has_served = cluster.running().is_some() || model.recorded_id().is_some();
-    if !has_served || !model.remains() {
+    // Before the cluster has formed, no client can have written anything.
+    let has_served = model.observed.running().is_some() || model.recorded_id().is_some();
+    if !has_served {
         return None;
     }
-    // A member on an unreachable host is not known to have a copy.
-    let copies = cluster.members.iter().filter(|(_, member)| {
-        !matches!(member.probe, None | Some(ProbeResult::NoData | ProbeResult::WaitingForPeers))
-    });
-    let member = |addr| model.members().find(|member| member.object.addr == addr);
-    // `None` if any copy is never dropped.
-    let dropped =
-        copies.map(|(addr, _)| Some((member(addr)?, member(addr)?.job(Effect::DropData)?)));
-    let dropped: Vec<(&Affected<'_>, _)> = dropped.collect::<Option<_>>()?;
-    let is_copied = |job| model.members().any(|of| model.precedes(of.job(Effect::Promote), job));
-    let (last, _) = dropped.last().filter(|_| !dropped.iter().any(|(_, job)| is_copied(*job)))?;
-    Some(refusals::last_copy(&last.name))
+    // Destroying a cluster is meant to drop every copy.
+    if !model.remains() {
+        return None;
+    }
+    let mut last_dropped = None;
+    for (addr, observed) in &model.observed.members {
+        if !has_copy(observed) {
+            continue;
+        }
+        let Some(member) = model.members().find(|member| member.object.addr == addr) else {
+            // The member only leaves the state, and its copy stays on its host.
+            return None;
+        };
+        let Some(drop_job) = member.job(Effect::DropData) else {
+            // This copy outlives the plan.
+            return None;
+        };
+        // A learner is promoted only once it has copied the data.
+        if model.members().any(|joining| model.precedes(joining.job(Effect::Promote), drop_job)) {
+            return None;
+        }
+        last_dropped = Some(member);
+    }
+    last_dropped.map(|member| refusals::last_copy(&member.name))
+}
+
+/// A member on an unreachable host is not known to have a copy.
+fn has_copy(member: &ObservedMember) -> bool {
+    !matches!(member.probe, None | Some(ProbeResult::NoData | ProbeResult::WaitingForPeers))
 }

@@ -4,7 +4,7 @@ use quorate_engine::plan::{Job, ScheduledObject};
 use quorate_engine::quorum::MemberChangeKind;
 use quorate_engine::world::{Host, Op, Step, UnitVerb};
 
-use super::process::{Process, Setup};
+use super::process::Process;
 use crate::attrs;
 use crate::etcd::runner;
 use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY};
@@ -15,7 +15,7 @@ use crate::etcd::spec::member;
 pub(super) enum Effect<'p> {
     /// The member stops, to restart or to leave the cluster.
     Stop,
-    /// The member starts with its next setup. A joining member is added as a learner first.
+    /// The member starts with its planned setup. A joining member is added as a learner first.
     Start,
     /// The member has copied the data and is promoted.
     Promote,
@@ -34,75 +34,102 @@ pub(super) enum Effect<'p> {
 }
 
 /// Returns the effects of a member's own jobs.
-pub(super) fn of_member<'p>(process: &Process<'p>) -> Vec<(Job, Effect<'p>)> {
-    let object = process.object;
-    let mut effects = Vec::from_iter(object.destroy.map(|(job, _)| (job, Effect::Stop)));
-    if let Some((job, steps)) = object.apply {
-        let is_restarted = object.destroy.is_none() && is_restarted(process, steps);
-        let is_started = is_restarted || process.now.is_none() || object.destroy.is_some();
-        let joins = object.member_changes.iter().any(|of| of.kind == MemberChangeKind::Join);
-        let all =
-            [(is_restarted, Effect::Stop), (is_started, Effect::Start), (joins, Effect::Promote)];
-        effects.extend(all.into_iter().filter(|of| of.0).map(|(_, effect)| (job, effect)));
+pub(super) fn of_member<'p>(member: &Process<'p>) -> Vec<(Job, Effect<'p>)> {
+    let object = member.object;
+    let mut effects = Vec::new();
+    if let Some((job, _)) = object.destroy {
+        effects.push((job, Effect::Stop));
     }
-    let data_dir = object.before.and_then(|before| member::data_dir(before).ok());
-    let is_data =
-        |path: &str| data_dir.as_deref() == Some(path.strip_suffix("/member").unwrap_or(path));
-    let drops = object.steps().filter(|(_, step)| {
-        matches!(&step.op, Op::SetAside { path, .. } | Op::RemoveTree { path, .. } if is_data(path))
-    });
-    effects.extend(drops.map(|(job, _)| (job, Effect::DropData)));
+    if let Some((job, steps)) = object.apply {
+        let is_replaced = object.destroy.is_some();
+        if is_replaced || member.current.is_none() {
+            // There is no process to stop, or the destroy job has stopped it.
+            effects.push((job, Effect::Start));
+        } else if is_restarted(member, steps) {
+            effects.push((job, Effect::Stop));
+            effects.push((job, Effect::Start));
+        }
+        if object.member_changes.iter().any(|change| change.kind == MemberChangeKind::Join) {
+            effects.push((job, Effect::Promote));
+        }
+    }
+    if let Some(data_dir) = object.before.and_then(|before| member::data_dir(before).ok()) {
+        let drops = object.steps().filter(|(_, step)| drops_data(step, &data_dir));
+        effects.extend(drops.map(|(job, _)| (job, Effect::DropData)));
+    }
     effects
 }
 
+/// Returns true if a step renames or deletes a data directory, or the `member` directory in it.
+fn drops_data(step: &Step, data_dir: &str) -> bool {
+    let (Op::SetAside { path, .. } | Op::RemoveTree { path, .. }) = &step.op else { return false };
+    path.strip_suffix("/member").unwrap_or(path) == data_dir
+}
+
 /// Returns true if steps restart a member: through systemd, or by changing its pod's manifest.
-fn is_restarted(process: &Process<'_>, steps: &[Step]) -> bool {
-    let Some((now, next)) = process.now.as_ref().zip(process.next.as_ref()) else { return false };
-    let files = runner::of(next.attrs).startup_files(next.attrs).unwrap_or_default();
-    let stops = |step: &Step| match &step.op {
+fn is_restarted(member: &Process<'_>, steps: &[Step]) -> bool {
+    let Some(current) = &member.current else { return false };
+    let Some(planned) = &member.planned else { return false };
+    if !member.object.member_changes.is_empty() {
+        return true;
+    }
+    let startup_files = runner::of(planned.attrs).startup_files(planned.attrs).unwrap_or_default();
+    let stops_process = |step: &Step| match &step.op {
         Op::Unit { verb, .. } => matches!(verb, UnitVerb::Restart | UnitVerb::Stop),
         // The manifest may be written again with the same content.
-        Op::RemoveFile { path, .. } => files.iter().any(|file| file.path == *path),
+        Op::RemoveFile { path, .. } => startup_files.iter().any(|file| file.path == *path),
         _ => false,
     };
-    !process.object.member_changes.is_empty()
-        || steps.iter().any(stops)
-        || files.iter().any(|file| !attrs::same(now.attrs, next.attrs, &[file.attr]))
+    if steps.iter().any(stops_process) {
+        return true;
+    }
+    startup_files.iter().any(|file| !attrs::same(current.attrs, planned.attrs, &[file.attr]))
 }
 
 /// Returns the effects of another object on a process that has a setup on `host`.
 pub(super) fn of_input<'p>(
     process: &Process<'p>,
     host: &Host,
-    object: &'p ScheduledObject<'p>,
+    input: &'p ScheduledObject<'p>,
 ) -> Vec<(Job, Effect<'p>)> {
-    let setups = || process.now.iter().chain(&process.next).filter(|of| of.host == *host);
-    let next = || process.next.iter().filter(|next| next.host == *host);
-    let steps = object.steps().filter(|(_, step)| step.host.as_ref() == Some(host));
-    let effects = steps.filter_map(|(job, step)| match &step.op {
-        Op::RemoveFile { path, .. } if setups().any(|of| of.files.contains(path)) => {
-            Some((job, Effect::RemoveFile(path)))
+    let steps = input.steps().filter(|(_, step)| step.host.as_ref() == Some(host));
+    steps.filter_map(|(job, step)| Some((job, of_step(process, host, input, step)?))).collect()
+}
+
+/// Returns the effect on a process of one step that `input` runs on `host`.
+fn of_step<'p>(
+    process: &Process<'p>,
+    host: &Host,
+    input: &'p ScheduledObject<'p>,
+    step: &'p Step,
+) -> Option<Effect<'p>> {
+    // A process that moves has only one of its setups on this host.
+    let mut setups = process.setups().filter(|setup| setup.host == *host);
+    let planned = process.planned.as_ref().filter(|planned| planned.host == *host);
+    match &step.op {
+        Op::RemoveFile { path, .. } => {
+            let is_read = setups.any(|setup| setup.files.contains(path));
+            is_read.then_some(Effect::RemoveFile(path))
         }
-        Op::WriteFile { path, .. } if next().any(|next| next.ca_file == *path) => {
-            Some((job, Effect::WriteBundle))
+        Op::WriteFile { path, .. } if planned.is_some_and(|planned| planned.ca_file == *path) => {
+            Some(Effect::WriteBundle)
         }
         Op::WriteFile { path, .. } => {
-            let certificate =
-                object.after.filter(|of| attrs::text(of, "cert_path") == Some(path))?;
-            setups()
-                .any(|of| of.uses(certificate))
-                .then_some((job, Effect::WriteCertificate(object)))
+            let certificate = input.after?;
+            if attrs::text(certificate, "cert_path") != Some(path) {
+                return None;
+            }
+            let is_used = setups.any(|setup| setup.uses(certificate));
+            is_used.then_some(Effect::WriteCertificate(input))
         }
         Op::RemovePackages { packages } if packages.iter().any(|name| name == PACKAGE) => {
-            let is_packaged = |of: &Setup<'_>| of.files.contains(PACKAGED_BINARY);
-            next().any(is_packaged).then_some((job, Effect::RemovePackage))
+            let runs_packaged_binary = planned?.files.contains(PACKAGED_BINARY);
+            runs_packaged_binary.then_some(Effect::RemovePackage)
         }
-        Op::Unit { verb: UnitVerb::Stop, .. } if object.kind() == "kubelet_dropin" => {
-            let is_pod =
-                |of: &Setup<'_>| process.is_member() && !runner::systemd::has_unit(of.attrs);
-            next().any(is_pod).then_some((job, Effect::RemoveKubelet(object)))
+        Op::Unit { verb: UnitVerb::Stop, .. } if input.kind() == "kubelet_dropin" => {
+            let is_pod = process.is_member() && !runner::systemd::has_unit(planned?.attrs);
+            is_pod.then_some(Effect::RemoveKubelet(input))
         }
         _ => None,
-    });
-    effects.collect()
+    }
 }

@@ -13,10 +13,10 @@ use quorate_engine::world::Host;
 
 use super::effect::Effect;
 use super::model::{Affected, CLUSTER, EXTERNAL_ETCD, Model};
-use super::process::Setup;
+use super::process::{Setup, is_on};
 use super::refusals;
 use crate::attrs;
-use crate::etcd::resource::cluster::{self, ClusterAttrs};
+use crate::etcd::resource::cluster::{self, ClusterAttrs, MemberEndpoint};
 use crate::etcd::spec::member::{Lifecycle, is_learner};
 use crate::etcd::topology::clients::{has_literal_members, is_member};
 use crate::etcd::topology::probe;
@@ -26,34 +26,46 @@ use crate::kubeadm::UsedEtcd;
 
 pub(super) fn check_files(model: &Model<'_>) -> Option<Diagnostic> {
     // Without a cluster, an API server has no use for its certificates.
-    let mut processes = model.processes.iter().filter(|_| model.remains());
-    let loss = processes.find_map(|process| {
-        process.effects.iter().find_map(|(job, effect)| match effect {
-            Effect::RemoveFile(path) => lost_file(model, process, *job, path),
-            Effect::RemovePackage => Some(refusals::package_in_use(process)),
-            Effect::RemoveKubelet(kubelet) => lost_kubelet(model, process, kubelet),
-            _ => None,
-        })
-    });
-    loss.or_else(|| model.clients.iter().find_map(|client| untracked_member(model, client)))
+    if model.remains() {
+        let loss = model.processes.iter().find_map(|process| lost_dependency(model, process));
+        if loss.is_some() {
+            return loss;
+        }
+    }
+    model.clients.iter().find_map(|client| untracked_member(model, client))
 }
 
+fn lost_dependency(model: &Model<'_>, process: &Affected<'_>) -> Option<Diagnostic> {
+    process.effects.iter().find_map(|(job, effect)| match effect {
+        Effect::RemoveFile(path) => lost_file(model, process, *job, path),
+        // The running process would pass every check, but could not start again.
+        Effect::RemovePackage => Some(refusals::package_in_use(process)),
+        Effect::RemoveKubelet(kubelet) => lost_kubelet(model, process, kubelet),
+        _ => None,
+    })
+}
+
+/// A file may be removed only if the process no longer needs it, and only once a member that reads
+/// it has stopped. etcd reads its certificates at every handshake.
 fn lost_file(
     model: &Model<'_>,
     process: &Affected<'_>,
-    job: Job,
+    removal: Job,
     path: &str,
 ) -> Option<Diagnostic> {
-    let now = process.now.as_ref()?;
-    let reads = |setup: &Setup<'_>| setup.host == now.host && setup.files.contains(path);
-    if process.next.as_ref().is_some_and(reads) {
-        return Some(refusals::file_in_use(process, &now.host, path));
+    let current = process.current.as_ref()?;
+    let reads_file = |setup: &Setup<'_>| setup.host == current.host && setup.files.contains(path);
+    if process.planned.as_ref().is_some_and(reads_file) {
+        return Some(refusals::file_in_use(process, &current.host, path));
     }
-    let is_early = reads(now)
-        && process.is_member()
-        && process.is_running == Some(true)
-        && !model.precedes(process.job(Effect::Stop), job);
-    is_early.then(|| refusals::file_removed_early(process, path))
+    let is_running_member = process.is_member() && process.is_running == Some(true);
+    if !is_running_member || !reads_file(current) {
+        return None;
+    }
+    if model.precedes(process.job(Effect::Stop), removal) {
+        return None;
+    }
+    Some(refusals::file_removed_early(process, path))
 }
 
 /// Removing a `kubelet_dropin` stops the kubelet, so a pod that remains could not restart.
@@ -62,65 +74,97 @@ fn lost_kubelet(
     pod: &Affected<'_>,
     kubelet: &ScheduledObject<'_>,
 ) -> Option<Diagnostic> {
-    let host = &pod.next.as_ref()?.host;
+    let host = &pod.planned.as_ref()?.host;
     let mut kubelets = model.on(host).iter().filter(|other| other.kind() == kubelet.kind());
-    let has_next = kubelets.any(|other| is_on(other.after, host));
-    (!has_next).then(|| refusals::kubelet_in_use(kubelet.addr, host, pod.object.addr))
+    if kubelets.any(|other| is_on(other.after, host)) {
+        return None;
+    }
+    Some(refusals::kubelet_in_use(kubelet.addr, host, pod.object.addr))
 }
 
-fn is_on(object: Option<&Value>, host: &Host) -> bool {
-    object.is_some_and(|object| attrs::host(object).is_ok_and(|own| own == *host))
-}
-
-/// After `state rm`, only the `etcd_cluster` knows of a running member. Its
-/// files are unknown, so nothing may be removed from its host.
+/// After `state rm`, only the `etcd_cluster` knows of a running member. Its files are unknown, so
+/// nothing may be removed from its host.
 fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<Diagnostic> {
-    let before =
-        client.before.filter(|_| client.kind() == CLUSTER && !has_literal_members(client))?;
-    let responding = ClusterAttrs::of(before).responding()?;
-    cluster::members(before).into_iter().find_map(|member| {
-        // The host may also run a member of another cluster.
-        let listed = model.on(&member.host).iter().copied();
-        let listed = listed.filter(|of| client.depends_on.contains(&&of.addr.config()));
-        let objects = model.members().map(|of| of.object).chain(listed);
-        let tracked = objects
-            .filter(|of| is_member(of.kind()) && (of.after.is_some() || of.destroy.is_some()));
-        let is_own = |object: &Value| {
-            is_on(Some(object), &member.host)
-                || probe::client_url(object).as_ref() == Some(&member.client_url)
-        };
-        let is_untracked = responding.iter().any(|name| **name == *member.name)
-            && !tracked.flat_map(|of| [of.before, of.after]).flatten().any(is_own);
-        let removed = model.on(&member.host).iter().filter(|object| {
-            object.after.is_none() && object.destroy.is_some() && is_on(object.before, &member.host)
-        });
-        let removed: Vec<_> = removed.filter(|_| is_untracked).map(|object| object.addr).collect();
-        (!removed.is_empty()).then(|| refusals::untracked_member(&member, &removed))
-    })
+    if client.kind() != CLUSTER {
+        return None;
+    }
+    // Such members were never in the state, so they cannot have left it.
+    if has_literal_members(client) {
+        return None;
+    }
+    let recorded = client.before?;
+    let responding = ClusterAttrs::of(recorded).responding()?;
+    for member in cluster::members(recorded) {
+        let is_responding = responding.iter().any(|name| **name == *member.name);
+        if !is_responding || is_tracked(model, client, &member) {
+            continue;
+        }
+        let objects = model.on(&member.host).iter();
+        let removed: Vec<_> = objects
+            .filter(|object| object.after.is_none() && object.destroy.is_some())
+            .filter(|object| is_on(object.before, &member.host))
+            .map(|object| object.addr)
+            .collect();
+        if !removed.is_empty() {
+            return Some(refusals::untracked_member(&member, &removed));
+        }
+    }
+    None
 }
 
-/// The client URLs of a voter after the plan. One that does not move keeps its previous URL.
-fn next_urls(member: &Affected<'_>) -> Vec<String> {
-    let Some(after) = member.object.after.filter(|of| !is_learner(of)) else { return Vec::new() };
-    let stays = |before: &&Value| {
-        attrs::same(before, after, &["address", "client_port"]) && !is_moved(before, after)
+/// Returns true if a member of an `etcd_cluster` has an object that the plan keeps or destroys.
+fn is_tracked(model: &Model<'_>, cluster: &ScheduledObject<'_>, member: &MemberEndpoint) -> bool {
+    // The host may also run a member of another cluster.
+    let on_host = model.on(&member.host).iter().copied();
+    let referenced = on_host.filter(|object| cluster.depends_on.contains(&&object.addr.config()));
+    let describes_member = |attrs: &Value| {
+        is_on(Some(attrs), &member.host)
+            || probe::client_url(attrs).as_ref() == Some(&member.client_url)
     };
-    let known = member.object.before.filter(stays).and_then(|of| Lifecycle::of(of).client_url());
-    Lifecycle::of(after).client_url().into_iter().chain(known).collect()
+    let candidates = model.members().map(|process| process.object).chain(referenced);
+    candidates
+        .filter(|object| is_member(object.kind()))
+        .filter(|object| object.after.is_some() || object.destroy.is_some())
+        .flat_map(|object| object.before.into_iter().chain(object.after))
+        .any(describes_member)
 }
 
-fn is_up_after(member: &&Affected<'_>) -> bool {
+/// Returns the client URLs of a voter after the plan.
+fn planned_urls(member: &Affected<'_>) -> Vec<String> {
+    let Some(after) = member.object.after else { return Vec::new() };
+    if is_learner(after) {
+        return Vec::new();
+    }
+    let mut urls: Vec<String> = Lifecycle::of(after).client_url().into_iter().collect();
+    // A member that does not move is still reached at its previous URL, such as the DNS name under
+    // which it was adopted.
+    if let Some(before) = member.object.before
+        && attrs::same(before, after, &["address", "client_port"])
+        && !is_moved(before, after)
+    {
+        urls.extend(Lifecycle::of(before).client_url());
+    }
+    urls
+}
+
+/// Returns false for a member that is down and that the plan does not touch.
+fn may_run_after(member: &Affected<'_>) -> bool {
     member.is_running != Some(false) || member.object.apply.is_some()
 }
 
 /// Returns the endpoints that clients outside the configuration know and that the plan removes.
 /// There are none if the plan updates the API servers, which are then taken to be the only clients.
 pub(super) fn removed_endpoints(model: &Model<'_>, known: &[String]) -> Vec<String> {
-    let served: BTreeSet<String> = model.members().flat_map(next_urls).collect();
-    let mut resources = model.clients.iter().filter(|client| client.kind() == EXTERNAL_ETCD);
-    let is_updated =
-        |of: &Value| attrs::texts(of, "endpoints").iter().all(|url| served.contains(url));
-    if model.observed.members.is_empty() || resources.any(|of| of.after.is_some_and(is_updated)) {
+    // These are the clients of a cluster whose members the plan does not have.
+    if model.observed.members.is_empty() {
+        return Vec::new();
+    }
+    let served: BTreeSet<String> = model.members().flat_map(planned_urls).collect();
+    let resources = model.clients.iter().filter(|client| client.kind() == EXTERNAL_ETCD);
+    let updates_api_servers = resources
+        .filter_map(|resource| resource.after)
+        .any(|after| attrs::texts(after, "endpoints").iter().all(|url| served.contains(url)));
+    if updates_api_servers {
         return Vec::new();
     }
     known.iter().filter(|url| !served.contains(*url)).cloned().collect()
@@ -128,87 +172,162 @@ pub(super) fn removed_endpoints(model: &Model<'_>, known: &[String]) -> Vec<Stri
 
 /// Returns the recorded endpoints of each `etcd_cluster` that stays.
 pub(super) fn known_endpoints(model: &Model<'_>) -> Vec<Vec<String>> {
-    let clusters = model.clients.iter().filter(|of| of.kind() == CLUSTER && of.after.is_some());
+    let clients = model.clients.iter();
+    let clusters = clients.filter(|client| client.kind() == CLUSTER && client.after.is_some());
     clusters.filter_map(|cluster| ClusterAttrs::of(cluster.before?).endpoints()).collect()
 }
 
 /// Clients never discover new endpoints.
 pub(super) fn check_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
-    let up: BTreeSet<String> = model.members().filter(is_up_after).flat_map(next_urls).collect();
-    let known = known_endpoints(model).into_iter();
-    let lost = known.filter(|known| !known.iter().any(|url| up.contains(url)));
-    let mut removed = lost.map(|known| removed_endpoints(model, &known));
-    // An endpoint that an earlier run or a restore removed is not this plan's loss.
-    let is_listed = |of: &&Affected<'_>| {
-        model.observed.members.get(of.object.addr).is_none_or(|own| {
-            match model.observed.running() {
-                Some(_) => own.listed.is_some(),
-                None => own.probe != Some(ProbeResult::NoData),
-            }
-        })
-    };
-    let current = model
-        .members()
-        .filter(is_listed)
-        .filter_map(|member| probe::client_url(member.object.before?));
-    let current: BTreeSet<String> = current.collect();
-    if let Some(removed) = removed.find(|removed| removed.iter().any(|url| current.contains(url))) {
-        let left = model.members().filter(|member| member.object.after.is_some()).count();
-        return Some(refusals::all_endpoints_removed(&removed, left));
+    if let Some(violation) = lost_endpoints(model) {
+        return Some(violation);
     }
     let checks = [unmanaged_api_server, disconnected_api_server, restacked_member];
     checks.iter().find_map(|check| model.api_servers().find_map(|server| check(model, server)))
 }
 
+/// Clients outside the configuration must keep one of the endpoints that they know.
+fn lost_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
+    let running_after = model.members().filter(|member| may_run_after(member));
+    let served_after: BTreeSet<String> = running_after.flat_map(planned_urls).collect();
+    let current_urls: BTreeSet<String> = model
+        .members()
+        .filter(|member| is_still_in_cluster(model, member))
+        .filter_map(|member| probe::client_url(member.object.before?))
+        .collect();
+    for known in known_endpoints(model) {
+        if known.iter().any(|url| served_after.contains(url)) {
+            continue;
+        }
+        let removed = removed_endpoints(model, &known);
+        // An endpoint that an earlier run or a restore removed is not this plan's loss.
+        if removed.iter().any(|url| current_urls.contains(url)) {
+            let remaining = model.members().filter(|member| member.object.after.is_some());
+            return Some(refusals::all_endpoints_removed(&removed, remaining.count()));
+        }
+    }
+    None
+}
+
+/// Returns false if the running cluster does not list a member, or, without a member list, if the
+/// member has no data.
+fn is_still_in_cluster(model: &Model<'_>, member: &Affected<'_>) -> bool {
+    let Some(observed) = model.observed.members.get(member.object.addr) else { return true };
+    if model.observed.running().is_some() {
+        return observed.listed.is_some();
+    }
+    observed.probe != Some(ProbeResult::NoData)
+}
+
 /// An API server must be in its resource while members change, so that it is updated with them.
 fn unmanaged_api_server(model: &Model<'_>, server: &Affected<'_>) -> Option<Diagnostic> {
-    let host = &server.next.as_ref().filter(|_| model.remains())?.host;
-    let lists = |of: Option<&Value>| of?.attr("control_planes")?.attr(&server.name).map(drop);
-    if server.object.before.and(lists(server.object.after)).is_some() {
-        let leaves = model.members().any(|member| member.object.after.is_none());
-        // A node that this plan joins gets the updated endpoints.
-        let joins =
-            model.on(host).iter().any(|of| of.kind() == "kubeadm_join" && of.before.is_none());
-        let is_new = lists(server.object.before).is_none() && !joins;
-        return (is_new && leaves).then(|| refusals::new_api_server(&server.name));
+    if !model.remains() {
+        return None;
     }
-    let now = server.now.as_ref().filter(|_| lists(server.object.after).is_none())?;
+    let host = &server.planned.as_ref()?.host;
+    if lists_node(server.object.after, &server.name) {
+        added_api_server(model, server, host)
+    } else {
+        dropped_api_server(model, server, host)
+    }
+}
+
+/// Returns true if a `kubeadm_external_etcd` exists and has this control plane node.
+fn lists_node(resource: Option<&Value>, name: &str) -> bool {
+    resource.and_then(|resource| resource.attr("control_planes")?.attr(name)).is_some()
+}
+
+/// The state does not know which members an API server uses that is new in an existing resource,
+/// so no member may leave in the same plan.
+fn added_api_server(model: &Model<'_>, server: &Affected<'_>, host: &Host) -> Option<Diagnostic> {
+    let recorded = server.object.before?;
+    if lists_node(Some(recorded), &server.name) {
+        return None;
+    }
+    // A node that this plan joins gets the updated endpoints.
+    let mut objects = model.on(host).iter();
+    if objects.any(|object| object.kind() == "kubeadm_join" && object.before.is_none()) {
+        return None;
+    }
+    let removes_member = model.members().any(|member| member.object.after.is_none());
+    removes_member.then(|| refusals::new_api_server(&server.name))
+}
+
+/// An API server that keeps running outside its resource is never updated again. That is refused
+/// while Quorate still manages a member on its host, or its client certificate.
+fn dropped_api_server(model: &Model<'_>, server: &Affected<'_>, host: &Host) -> Option<Diagnostic> {
+    let current = server.current.as_ref()?;
     let has_member = model.members().any(|member| is_on(member.object.after, host));
-    let has_certificate = model.on(host).iter().filter_map(|of| of.after).any(|of| now.uses(of));
+    let mut remaining_objects = model.on(host).iter().filter_map(|object| object.after);
+    let has_certificate = remaining_objects.any(|object| current.uses(object));
     (has_member || has_certificate).then(|| refusals::abandoned_api_server(&server.name))
 }
 
 /// An API server that reaches a member must still reach one, unless it is stopped too.
+///
+/// This also keeps a cluster from being destroyed under API servers that stay: `kubeadm reset`
+/// comes first, unless the same plan removes the control plane.
 fn disconnected_api_server(model: &Model<'_>, server: &Affected<'_>) -> Option<Diagnostic> {
-    let (now, next) = server.now.as_ref().zip(server.next.as_ref())?;
-    let reaches = |setup: &Setup<'_>, member: Option<&Value>, urls: &[String]| {
-        let servers = UsedEtcd::of(setup.attrs).etcd_servers().unwrap_or_default();
-        servers.get(&server.name).into_iter().flat_map(|list| list.split(',')).any(|url| {
-            urls.iter().any(|own| own == url)
-                || LOOPBACK_CLIENT_URLS.contains(&url) && is_on(member, &setup.host)
-        })
-    };
-    let mut running = model.members().filter(|of| of.now.is_some() && of.is_running != Some(false));
-    let url = |member: &Affected<'_>| member.object.before.and_then(probe::client_url);
+    let current = server.current.as_ref()?;
+    let planned = server.planned.as_ref()?;
     // An API server that was stopped at its last refresh, as in a restore, may now use any member.
-    let is_unknown = !server.object.is_planned && server.is_running == Some(false);
-    let had_member = running.any(|member| match is_unknown && model.remains() {
-        true => url(member).is_some_and(|url| !next_urls(member).contains(&url)),
-        false => reaches(now, member.object.before, url(member).as_slice()),
+    let is_outdated = !server.object.is_planned && server.is_running == Some(false);
+    let may_use_any_member = is_outdated && model.remains();
+
+    let mut running = model
+        .members()
+        .filter(|member| member.current.is_some() && member.is_running != Some(false));
+    let has_member_to_lose = running.any(|member| {
+        let current_url = member.object.before.and_then(probe::client_url);
+        if may_use_any_member {
+            current_url.is_some_and(|url| !planned_urls(member).contains(&url))
+        } else {
+            reaches(&server.name, current, member.object.before, current_url.as_slice())
+        }
     });
-    let mut remaining = model.members().filter(is_up_after);
-    let has_member = remaining.any(|of| reaches(next, of.object.after, &next_urls(of)));
-    (had_member && !has_member)
-        .then(|| refusals::disconnected_api_server(&server.name, model.remains()))
+    if !has_member_to_lose {
+        return None;
+    }
+    let mut remaining = model.members().filter(|member| may_run_after(member));
+    let keeps_member = remaining
+        .any(|member| reaches(&server.name, planned, member.object.after, &planned_urls(member)));
+    if keeps_member {
+        return None;
+    }
+    Some(refusals::disconnected_api_server(&server.name, model.remains()))
 }
 
-/// kubeadm cannot go from external etcd back to stacked etcd.
+/// Returns true if `--etcd-servers` of the API server on `node` has one of a member's URLs, or a
+/// loopback URL while the member is on the same host.
+fn reaches(node: &str, server: &Setup<'_>, member: Option<&Value>, member_urls: &[String]) -> bool {
+    let flags_by_node = UsedEtcd::of(server.attrs).etcd_servers().unwrap_or_default();
+    let Some(etcd_servers) = flags_by_node.get(node) else { return false };
+    etcd_servers.split(',').any(|url| {
+        let is_local = LOOPBACK_CLIENT_URLS.contains(&url) && is_on(member, &server.host);
+        is_local || member_urls.iter().any(|member_url| member_url == url)
+    })
+}
+
+/// kubeadm cannot go from external etcd back to stacked etcd: `kubeadm upgrade` would not manage a
+/// member that joins on a control plane node.
 fn restacked_member(model: &Model<'_>, server: &Affected<'_>) -> Option<Diagnostic> {
-    let host = &server.next.as_ref()?.host;
-    let etcd = UsedEtcd::read(server.object.before?).ok().filter(|etcd| !etcd.has_members())?;
-    etcd.control_planes.get(&server.name).filter(|node| node.address.is_some())?;
-    let mut hosts = model.api_servers().filter_map(|of| Some(&of.next.as_ref()?.host));
-    let had_member = hosts.any(|host| model.members().any(|of| is_on(of.object.before, host)));
-    let mut joining = model.members().filter(|of| !had_member && of.job(Effect::Start).is_some());
-    joining.find(|of| is_on(of.object.after, host)).map(|of| refusals::restacked(of.object.addr))
+    let host = &server.planned.as_ref()?.host;
+    let recorded = UsedEtcd::read(server.object.before?).ok()?;
+    if recorded.has_members() {
+        return None;
+    }
+    // Without the node's address, the endpoints do not show whether a member runs on it.
+    let node = recorded.control_planes.get(&server.name)?;
+    node.address.as_ref()?;
+
+    let mut nodes = model.api_servers().filter_map(|server| server.planned.as_ref());
+    let is_stacked_already =
+        nodes.any(|node| model.members().any(|member| is_on(member.object.before, &node.host)));
+    if is_stacked_already {
+        return None;
+    }
+    let joining = model
+        .members()
+        .find(|member| member.has(Effect::Start) && is_on(member.object.after, host))?;
+    Some(refusals::restacked(joining.object.addr))
 }

@@ -4,6 +4,10 @@
 //! them. Each invariant requires only that the plan leaves the cluster no worse than before, so
 //! that a degraded cluster can be repaired. The versions of a running cluster are checked while a
 //! member is planned (`plan/upgrade.rs`), because they also decide the member's steps.
+//!
+//! A rule for each known mistake would not see the order of the jobs, and each would need its own
+//! definition of a cluster. Interpreting the steps instead of their effects would put a second
+//! simulator into the product.
 
 mod data;
 mod effect;
@@ -47,11 +51,17 @@ const INVARIANTS: [Invariant; 9] = [
 
 /// Returns, for each cluster, the first violated invariant, or else the warnings about the plan.
 pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
-    let check = |model: &Model<'_>| match INVARIANTS.iter().find_map(|check| check(model)) {
-        Some(violation) => vec![violation],
-        None => warnings::all(model),
-    };
-    // A restore stops every process, and changes no setting (`restore/settings.rs`).
-    let is_kept = |model: &&Model<'_>| model.observed.condition != ClusterCondition::Restoring;
-    Model::of(plan, &model::Index::of(plan)).iter().filter(is_kept).flat_map(check).collect()
+    let index = model::Index::of(plan);
+    let mut findings = Vec::new();
+    for model in &Model::of(plan, &index) {
+        // A restore stops every process, and changes no setting (`restore/settings.rs`).
+        if model.observed.condition == ClusterCondition::Restoring {
+            continue;
+        }
+        match INVARIANTS.iter().find_map(|check| check(model)) {
+            Some(violation) => findings.push(violation),
+            None => findings.extend(warnings::all(model)),
+        }
+    }
+    findings
 }

@@ -32,10 +32,11 @@ impl<'p> Index<'p> {
     pub fn of(plan: &'p ScheduledPlan<'p>) -> Index<'p> {
         let mut by_host: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for object in &plan.objects {
-            let host = |of: Option<&'p Value>| attrs::text(of?.attr("host")?, "name");
-            let hosts =
-                BTreeSet::from_iter(host(object.before).into_iter().chain(host(object.after)));
-            hosts.into_iter().for_each(|host| by_host.entry(host).or_default().push(object));
+            let versions = object.before.into_iter().chain(object.after);
+            let hosts: BTreeSet<&str> = versions.filter_map(host_name).collect();
+            for host in hosts {
+                by_host.entry(host).or_default().push(object);
+            }
         }
         let by_addr = plan.objects.iter().map(|object| (object.addr, object)).collect();
         let authorities = plan.objects.iter().filter(|object| object.kind() == "pki_ca").collect();
@@ -48,11 +49,17 @@ impl<'p> Index<'p> {
 
     /// Returns true if the plan removes the manifest of a host's API server.
     fn is_reset(&self, host: &Host) -> bool {
-        let mut steps = self.on(host).iter().flat_map(|object| object.steps());
-        steps.any(
-            |of| matches!(&of.1.op, Op::RemoveFile { path, .. } if path == API_SERVER_MANIFEST),
-        )
+        self.on(host).iter().any(|object| removes_file(object, API_SERVER_MANIFEST))
     }
+}
+
+fn host_name(object: &Value) -> Option<&str> {
+    attrs::text(object.attr("host")?, "name")
+}
+
+/// Returns true if a step of `object` removes the file at this path.
+pub(super) fn removes_file(object: &ScheduledObject<'_>, file: &str) -> bool {
+    object.steps().any(|(_, step)| matches!(&step.op, Op::RemoveFile { path, .. } if path == file))
 }
 
 /// A process, and what the jobs of the plan do to it.
@@ -73,10 +80,13 @@ impl<'p> Affected<'p> {
     fn of(process: Process<'p>, index: &Index<'p>) -> Affected<'p> {
         let mut effects =
             if process.is_member() { effect::of_member(&process) } else { Vec::new() };
-        for host in BTreeSet::from_iter(process.now.iter().chain(&process.next).map(|of| &of.host))
-        {
-            let inputs = index.on(host).iter().filter(|object| object.addr != process.object.addr);
-            effects.extend(inputs.flat_map(|object| effect::of_input(&process, host, object)));
+        let hosts: BTreeSet<&Host> = process.setups().map(|setup| &setup.host).collect();
+        for host in hosts {
+            for object in index.on(host) {
+                if object.addr != process.object.addr {
+                    effects.extend(effect::of_input(&process, host, object));
+                }
+            }
         }
         Affected { process, effects }
     }
@@ -85,6 +95,11 @@ impl<'p> Affected<'p> {
     pub fn job(&self, kind: Effect<'_>) -> Option<Job> {
         let is_same = |effect| std::mem::discriminant(effect) == std::mem::discriminant(&kind);
         self.effects.iter().find(|(_, effect)| is_same(effect)).map(|(job, _)| *job)
+    }
+
+    /// Returns true if any job has an effect of the same kind.
+    pub fn has(&self, kind: Effect<'_>) -> bool {
+        self.job(kind).is_some()
     }
 }
 
@@ -102,32 +117,51 @@ pub(super) struct Model<'p> {
 impl<'p> Model<'p> {
     /// Returns a model of each cluster, and one without members for the clients of other clusters.
     pub fn of(plan: &'p ScheduledPlan<'p>, index: &'p Index<'p>) -> Vec<Model<'p>> {
-        let all = plan.objects.iter().filter(|of| matches!(of.kind(), CLUSTER | EXTERNAL_ETCD));
+        let objects = plan.objects.iter();
+        let clients = objects.filter(|object| matches!(object.kind(), CLUSTER | EXTERNAL_ETCD));
+        let clients_by_cluster = clients::by_cluster(&plan.clusters, clients);
         let clusters = plan.clusters.iter().cloned().chain([Arc::default()]);
-        let is_gone = |host: &Host| index.is_reset(host) || (plan.is_lost)(host);
-        let model = |(observed, clients): (Arc<ObservedCluster>, Vec<Object<'p>>)| {
-            let members = observed.members.keys().filter_map(|addr| index.by_addr.get(addr));
-            let members = members.filter_map(|object| Process::member(object, &observed));
-            let (stay, leave): (Vec<_>, Vec<_>) = members.partition(|of| of.object.after.is_some());
-            let servers = clients.iter().filter(|client| client.kind() == EXTERNAL_ETCD);
-            let servers = servers.flat_map(|of| Process::api_servers(of, is_gone));
-            let processes = stay.into_iter().chain(leave).chain(servers);
-            let processes = processes.map(|process| Affected::of(process, index)).collect();
-            Model { plan, observed, processes, clients, index }
-        };
-        clusters.zip(clients::by_cluster(&plan.clusters, all)).map(model).collect()
+        clusters
+            .zip(clients_by_cluster)
+            .map(|(observed, clients)| Model::of_cluster(plan, index, observed, clients))
+            .collect()
+    }
+
+    fn of_cluster(
+        plan: &'p ScheduledPlan<'p>,
+        index: &'p Index<'p>,
+        observed: Arc<ObservedCluster>,
+        clients: Vec<Object<'p>>,
+    ) -> Model<'p> {
+        let objects = observed.members.keys().filter_map(|addr| index.by_addr.get(addr));
+        let members = objects.filter_map(|object| Process::member(object, &observed));
+        let (staying, leaving): (Vec<_>, Vec<_>) =
+            members.partition(|member| member.object.after.is_some());
+
+        let is_node_gone = |host: &Host| index.is_reset(host) || (plan.is_lost)(host);
+        let resources = clients.iter().filter(|client| client.kind() == EXTERNAL_ETCD);
+        let api_servers = resources.flat_map(|object| Process::api_servers(object, is_node_gone));
+
+        let processes = staying.into_iter().chain(leaving).chain(api_servers);
+        let processes = processes.map(|process| Affected::of(process, index)).collect();
+        Model { plan, observed, processes, clients, index }
     }
 
     /// Returns a model of the members' peer ports, if any of them has a CA file of its own.
+    ///
+    /// The same rules then verify the peer CA, and none of them needs a parameter for the port.
     pub fn for_peers(&self) -> Option<Model<'p>> {
-        let mut setups = self.members().flat_map(|of| of.now.iter().chain(&of.next));
-        setups.find(|setup| setup.peer_ca_file.is_some())?;
-        let processes = self.members().map(|of| {
-            let [now, next] = [&of.now, &of.next].map(|setup| setup.as_ref()?.for_peers());
-            Affected::of(Process { name: of.name.clone(), now, next, ..of.process }, self.index)
-        });
-        let (processes, observed) = (processes.collect(), self.observed.clone());
-        Some(Model { processes, observed, clients: Vec::new(), ..*self })
+        let mut setups = self.members().flat_map(|member| member.setups());
+        if !setups.any(|setup| setup.peer_ca_file.is_some()) {
+            return None;
+        }
+        let peers = self.members().map(|member| Affected::of(member.for_peers(), self.index));
+        Some(Model {
+            processes: peers.collect(),
+            observed: self.observed.clone(),
+            clients: Vec::new(),
+            ..*self
+        })
     }
 
     pub fn members(&self) -> impl Iterator<Item = &Affected<'p>> + Clone {
@@ -149,11 +183,11 @@ impl<'p> Model<'p> {
         if let Some(id) = self.observed.record().and_then(ClusterRecord::current) {
             return Some(id);
         }
-        let mut clusters = self.clients.iter().filter_map(|client| client.before);
-        clusters.find_map(|cluster| attrs::text(cluster, "cluster_id"))
+        self.clients.iter().find_map(|client| attrs::text(client.before?, "cluster_id"))
     }
 
-    /// Returns true if `first` has succeeded whenever `then` starts.
+    /// Returns true if `first` has succeeded whenever `then` starts, and false if there is no
+    /// such job.
     pub fn precedes(&self, first: Option<Job>, then: Job) -> bool {
         first.is_some_and(|first| first != then && (self.plan.precedes)(first, then))
     }

@@ -21,6 +21,7 @@ pub(super) fn refusal(
     Diagnostic::error(summary, detail + " Nothing was changed.").help(help)
 }
 
+/// Returns the advice to let Quorate manage the files of an adopted member.
 pub(super) fn manage(member: &str) -> NextStep {
     NextStep::RemoveValue { argument: "keep_existing_config", value: member.to_owned() }
 }
@@ -43,8 +44,8 @@ pub(super) fn last_copy(member: &str) -> Diagnostic {
     refusal("The last copy of the data would be lost", detail, help).next(NextStep::AddMember)
 }
 
-pub(super) fn concurrent_stops(one: &str, other: &str) -> Diagnostic {
-    let detail = format!("{one} and {other} could stop at the same time. Nothing was changed.");
+pub(super) fn concurrent_stops(first: &str, second: &str) -> Diagnostic {
+    let detail = format!("{first} and {second} could stop at the same time. Nothing was changed.");
     Diagnostic::bug("Members would stop together", detail)
 }
 
@@ -52,10 +53,9 @@ pub(super) fn file_in_use(process: &Process<'_>, host: &Host, path: &str) -> Dia
     if !process.is_member() {
         return abandoned_api_server(&process.name);
     }
-    let (name, detail) = (
-        &process.name,
-        format!("This plan would remove {path} from {host}, but the member there still needs it."),
-    );
+    let name = &process.name;
+    let detail =
+        format!("This plan would remove {path} from {host}, but the member there still needs it.");
     if process.keeps_existing_config() {
         let help = format!("Remove {name} from keep_existing_config and plan again.");
         return refusal(IN_USE, detail, help).next(manage(name));
@@ -121,24 +121,26 @@ pub(super) fn kubelet_in_use(
     refusal("An etcd pod still needs the kubelet", detail, help)
 }
 
-/// `left` is the number of members after the plan.
-pub(super) fn all_endpoints_removed(removed: &[String], left: usize) -> Diagnostic {
+/// Advises how to keep one endpoint that the clients know.
+pub(super) fn all_endpoints_removed(removed: &[String], members_after: usize) -> Diagnostic {
     let detail = format!(
         "This plan removes every endpoint that clients use to reach the cluster: {}. API servers \
          outside this configuration would lose access to etcd.",
         removed.join(", ")
     );
-    let (help, next) = match (removed, left) {
-        ([_], 0 | 1) => (
+    let has_no_other_member = removed.len() == 1 && members_after <= 1;
+    let (help, next) = if has_no_other_member {
+        (
             "Add a second member and apply. Move or remove this member once all clients have the \
              new endpoint (`--etcd-servers` for API servers).",
             NextStep::AddMember,
-        ),
-        _ => (
+        )
+    } else {
+        (
             "Keep one of these members at its current address and apply. Move or remove it once \
              all clients have the new endpoints (`--etcd-servers` for API servers).",
             NextStep::KeepMember { client_urls: removed.to_vec() },
-        ),
+        )
     };
     refusal("Clients would lose access to the cluster", detail, help).next(next)
 }
@@ -168,18 +170,15 @@ pub(super) fn disconnected_api_server(name: &str, has_other_members: bool) -> Di
         "The API server on {name} would keep running, but this plan removes or moves every etcd \
          member that it uses."
     );
-    let refused = |help| refusal("API server would lose access to etcd", detail.clone(), help);
-    match has_other_members {
-        true => refused(
-            "Plan without -target and -exclude, so that the API servers switch to the other \
-             members first.",
-        )
-        .next(NextStep::ApplyAll),
-        false => refused(
-            "To delete the Kubernetes cluster, run `kubeadm reset` on its control plane nodes \
-             first. To keep it running without Quorate, use `quorate state rm` instead.",
-        ),
+    let summary = "API server would lose access to etcd";
+    if has_other_members {
+        let help = "Plan without -target and -exclude, so that the API servers switch to the other \
+                    members first.";
+        return refusal(summary, detail, help).next(NextStep::ApplyAll);
     }
+    let help = "To delete the Kubernetes cluster, run `kubeadm reset` on its control plane nodes \
+                first. To keep it running without Quorate, use `quorate state rm` instead.";
+    refusal(summary, detail, help)
 }
 
 pub(super) fn restacked(member: &InstanceAddr) -> Diagnostic {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::addr::shell_quoted;
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::ScheduledObject;
 
 use super::handshakes::{Certificates, pem};
 use super::model::Model;
@@ -14,33 +15,50 @@ use crate::tls::crl::Serial;
 
 /// Checks only new serial numbers, so that a host with a revoked certificate can be repaired.
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
-    let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
-    let lists = |of: &Setup<'_>| model.on(&of.host).iter().filter(|of| of.kind() == "pki_crl");
+    let lists_on_host = |setup: &Setup<'_>| {
+        model.on(&setup.host).iter().filter(|object| object.kind() == "pki_crl")
+    };
+    let mut revoked_before = BTreeSet::new();
+    let mut revoked_after = BTreeSet::new();
     for member in model.members() {
-        old.extend(member.now.iter().flat_map(lists).filter_map(|of| of.before).flat_map(revoked));
-        new.extend(member.next.iter().flat_map(lists).filter_map(|of| of.after).flat_map(revoked));
+        let current_lists = member.current.iter().flat_map(lists_on_host);
+        revoked_before.extend(current_lists.filter_map(|list| list.before).flat_map(revoked));
+        let planned_lists = member.planned.iter().flat_map(lists_on_host);
+        revoked_after.extend(planned_lists.filter_map(|list| list.after).flat_map(revoked));
     }
-    let new = Some(&new - &old).filter(|new| !new.is_empty())?;
-    locked_out(model, &new).or_else(|| locked_out(&model.for_peers()?, &new))
+    let newly_revoked = &revoked_after - &revoked_before;
+    if newly_revoked.is_empty() {
+        return None;
+    }
+    locked_out(model, &newly_revoked).or_else(|| locked_out(&model.for_peers()?, &newly_revoked))
 }
 
-fn locked_out(model: &Model<'_>, new: &BTreeSet<Serial>) -> Option<Diagnostic> {
-    Certificates::of(model).in_use.iter().find_map(|object| {
-        // A host cannot prevent a revocation with a copy of another certificate.
-        let own = object.before.filter(|of| is_own(of));
-        // etcd also looks up the intermediate CAs that follow a certificate.
-        let chain = Certificate::bundle(pem(own)?).ok()?;
-        let mut serials = chain.iter().filter_map(|of| Some(of.info().ok()?.serial));
-        let serial = serials.find(|of| Serial::parse(of).is_some_and(|of| new.contains(&of)))?;
+fn locked_out(model: &Model<'_>, newly_revoked: &BTreeSet<Serial>) -> Option<Diagnostic> {
+    for certificate in Certificates::of(model).in_use {
+        let Some(serial) = revoked_serial(certificate, newly_revoked) else { continue };
         let detail = format!(
             "A member or an API server presents {serial} with {}, and would be locked out. Nothing \
              was changed.",
-            object.addr
+            certificate.addr
         );
-        Some(Diagnostic::error("Cannot revoke a certificate in use", detail).help(format!(
+        let help = format!(
             "Take {serial} out of revoked_serials until an apply has removed its member or replaced \
              the certificate. To replace it, run: quorate apply -replace={}",
-            shell_quoted(object.addr)
-        )))
-    })
+            shell_quoted(certificate.addr)
+        );
+        return Some(Diagnostic::error("Cannot revoke a certificate in use", detail).help(help));
+    }
+    None
+}
+
+/// Returns the first serial number in a certificate's file that is one of `serials`.
+fn revoked_serial(certificate: &ScheduledObject<'_>, serials: &BTreeSet<Serial>) -> Option<String> {
+    // A host cannot prevent a revocation with a copy of another certificate.
+    if !is_own(certificate.before?) {
+        return None;
+    }
+    // etcd also looks up the intermediate CAs that follow a certificate.
+    let chain = Certificate::bundle(pem(certificate.before)?).ok()?;
+    let mut presented = chain.iter().filter_map(|link| Some(link.info().ok()?.serial));
+    presented.find(|text| Serial::parse(text).is_some_and(|serial| serials.contains(&serial)))
 }

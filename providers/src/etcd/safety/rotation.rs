@@ -6,9 +6,9 @@ use quorate_engine::addr::{InstanceAddr, Key};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::plan::ScheduledObject;
 
-use super::handshakes::{Certificates, Issued, current_bundle, issuer, pem};
+use super::handshakes::{Certificates, Issued, current_bundle, issuer, member_with_fixed_cas, pem};
 use super::model::Model;
-use super::process::{Process, Setup};
+use super::process::{CaNames, Process, Setup};
 use super::refusals::{manage, refusal};
 use crate::attrs;
 use crate::tls::{Certificate, bundle};
@@ -34,151 +34,205 @@ pub(super) fn of_peer_ca(error: Diagnostic) -> Diagnostic {
 }
 
 /// Returns the names of the trusted CAs before and after the plan, if a member's differ.
-pub(super) fn trust_change(model: &Model<'_>) -> Option<[Vec<String>; 2]> {
-    let existing = model.members().filter(|of| of.object.before.and(of.object.after).is_some());
-    let mut names = Vec::from_iter(existing.map(|member| member.ca_names()));
-    if names.is_empty() {
-        // All members are replaced, so compare those that leave with those that join.
-        let any = |side: usize| {
-            model.members().map(|of| of.ca_names()[side].clone()).find(|all| !all.is_empty())
-        };
-        names.extend(any(0).zip(any(1)).map(<[_; 2]>::from));
+fn trust_change(model: &Model<'_>) -> Option<CaNames> {
+    let staying: Vec<_> = model.members().filter(|member| member.keeps_its_object()).collect();
+    if !staying.is_empty() {
+        return staying.iter().map(|member| member.ca_names()).find(CaNames::differ);
     }
-    names.into_iter().find(|[before, after]| before != after)
+    // All members are replaced, so compare those that leave with those that join.
+    let all_names = || model.members().map(|member| member.ca_names());
+    let before = all_names().map(|names| names.before).find(|before| !before.is_empty())?;
+    let after = all_names().map(|names| names.after).find(|after| !after.is_empty())?;
+    Some(CaNames { before, after }).filter(CaNames::differ)
+}
+
+/// Returns `first`, followed by the names of `second` that it lacks.
+fn merged(mut first: Vec<String>, mut second: Vec<String>) -> Vec<String> {
+    second.retain(|name| !first.contains(name));
+    first.extend(second);
+    first
 }
 
 /// Returns the step that trusts the CAs of both lists. The first CA issues the certificates.
-fn trust_both(mut value: Vec<String>, mut more: Vec<String>) -> NextStep {
-    more.retain(|name| !value.contains(name));
-    value.extend(more);
-    NextStep::ApplyFirst { argument: "certificate_authorities", value }
+fn trust_both(first: Vec<String>, second: Vec<String>) -> NextStep {
+    NextStep::ApplyFirst { argument: "certificate_authorities", value: merged(first, second) }
 }
 
-/// Returns the step of the rotation to apply first. If `is_new_first`, the new CA issues.
-fn trust_first(model: &Model<'_>, is_new_first: bool) -> Option<NextStep> {
-    // A member with `keep_existing_config` never loads a new CA.
-    if let Some(member) = model.members().find(|of| of.keeps_existing_config() && of.next.is_some())
-    {
+/// The steps of a CA rotation in which the members trust both CAs.
+#[derive(Clone, Copy)]
+enum RotationStep {
+    /// Step 1: the old CA still issues the certificates.
+    TrustNewCa,
+    /// Step 2: the new CA issues them.
+    Reissue,
+}
+
+/// Returns the advice to apply a step of the rotation first. `None` if the configuration changes no
+/// CA name, and no member is in the way.
+fn apply_first(model: &Model<'_>, step: RotationStep) -> Option<NextStep> {
+    if let Some(member) = member_with_fixed_cas(model) {
         return Some(manage(&member.name));
     }
-    let [before, after] = trust_change(model)?;
-    Some(if is_new_first { trust_both(after, before) } else { trust_both(before, after) })
+    let CaNames { before, after } = trust_change(model)?;
+    Some(match step {
+        RotationStep::TrustNewCa => trust_both(before, after),
+        RotationStep::Reissue => trust_both(after, before),
+    })
 }
 
-/// Explains why a process would reject a new certificate.
+/// Returns the CA names that the configuration asks for.
+fn configured_cas(model: &Model<'_>, holder: &Process<'_>) -> Vec<String> {
+    let mut all_names = model.members().map(|member| member.ca_names());
+    // A member that leaves has no names after the plan.
+    let changed = all_names.find(|names| names.differ() && !names.after.is_empty());
+    changed.unwrap_or_else(|| holder.ca_names()).after
+}
+
+/// Returns true if the CA file of a process already has the issuer of a new certificate.
+fn has_issuer_in_file(model: &Model<'_>, process: &Process<'_>, issued: &Issued<'_, '_>) -> bool {
+    let Some(current) = &process.current else { return false };
+    let Some(cas) = current_bundle(model, current) else { return false };
+    issuer(issued.object.after).is_some_and(|ca| bundle::holds(cas, ca))
+}
+
+/// Explains why a process would reject a new certificate, and picks the advice that helps.
 pub(super) fn untrusted_issuer(
     model: &Model<'_>,
-    all: &Certificates<'_, '_>,
-    new: &Issued<'_, '_>,
-    process: &Process<'_>,
+    certificates: &Certificates<'_, '_>,
+    issued: &Issued<'_, '_>,
+    rejecting: &Process<'_>,
 ) -> Diagnostic {
-    let (name, holder) = (&process.name, &new.holder.name);
-    let wanted = model
-        .members()
-        .map(|of| of.ca_names())
-        .find(|[before, after]| before != after && !after.is_empty());
-    let wanted = wanted.unwrap_or_else(|| new.holder.ca_names())[1].clone();
-    let both = || trust_both(process.ca_names()[0].clone(), wanted.clone());
-    let file = process.now.as_ref().and_then(|now| current_bundle(model, now));
-    let is_in_file =
-        file.zip(issuer(new.object.after)).is_some_and(|(cas, ca)| bundle::holds(cas, ca));
-    if !process.is_member() {
-        api_server_not_restarted(model, process, wanted)
-    } else if process.next.is_none() {
+    let name = &rejecting.name;
+    let configured = configured_cas(model, issued.holder);
+    if !rejecting.is_member() {
+        return api_server_not_restarted(model, rejecting, configured);
+    }
+    if rejecting.planned.is_none() {
         let detail = format!(
             "{name} is being removed and does not trust the CA of the other members' new \
              certificates. They may need it for quorum until it is removed."
         );
-        unsafe_rotation(detail).next(both())
-    } else if new.holder.now.is_none() && process.now.is_some() && !process.keeps_existing_config()
-    {
+        return unsafe_rotation(detail).next(trust_both(rejecting.ca_names().before, configured));
+    }
+    let holder_joins = issued.holder.current.is_none();
+    let can_load_new_ca = rejecting.current.is_some() && !rejecting.keeps_existing_config();
+    if holder_joins && can_load_new_ca {
+        let holder = &issued.holder.name;
         let detail = format!(
             "{holder} would join with certificates from a CA that {name} does not trust, and \
              would be rejected."
         );
-        unsafe_rotation(detail).next(both())
-    } else if is_in_file && trust_first(model, false).is_none() {
+        return unsafe_rotation(detail).next(trust_both(rejecting.ca_names().before, configured));
+    }
+    // The file is written and the configuration needs no change, so only the restart is missing.
+    let lacks_only_restart = has_issuer_in_file(model, rejecting, issued)
+        && apply_first(model, RotationStep::TrustNewCa).is_none();
+    if lacks_only_restart {
         let detail = format!(
             "{name} has not restarted since the new CA was added, and would reject certificates \
              from it."
         );
         let help = "Plan without -target and -exclude while all hosts are reachable.";
-        refusal("A member does not trust the new CA yet", detail, help).next(NextStep::ApplyAll)
-    } else {
-        one_step(model, BTreeSet::from_iter(all.issued.iter().map(|of| of.object.addr)).len())
+        return refusal("A member does not trust the new CA yet", detail, help)
+            .next(NextStep::ApplyAll);
     }
+    // Several processes can present the same certificate.
+    let distinct: BTreeSet<_> = certificates.issued.iter().map(|new| new.object.addr).collect();
+    one_step(model, distinct.len())
 }
 
+/// Advises a list of CAs that starts with those that the API server has loaded, so that one of them
+/// issues the certificates until it has restarted.
 fn api_server_not_restarted(
     model: &Model<'_>,
     server: &Process<'_>,
-    names: Vec<String>,
+    configured: Vec<String>,
 ) -> Diagnostic {
-    let loaded = server.now.as_ref().and_then(|now| now.loaded).unwrap_or_default();
     // The configuration may no longer name the CA that the API server has loaded.
-    let held = model
-        .authorities()
-        .iter()
-        .filter(|ca| pem(ca.before).is_some_and(|ca| bundle::holds(loaded, ca)));
-    let name = |ca: &&ScheduledObject<'_>| match &ca.addr.key {
-        Some(Key::Name(name)) => Some(name.to_string()),
-        _ => None,
-    };
-    let mut known = Vec::from_iter(held.filter_map(name));
-    known.sort_by_key(|name| names.iter().position(|of| of == name).unwrap_or(usize::MAX));
+    let mut loaded = loaded_ca_names(model, server);
+    let rank = |name: &String| configured.iter().position(|other| other == name);
+    loaded.sort_by_key(|name| rank(name).unwrap_or(usize::MAX));
+    let advised = merged(loaded, configured);
     let detail = format!(
         "The API server on {} may not have restarted since the new CA was added, and would reject \
          the members' new certificates.",
         server.name
     );
-    known.extend(Vec::from_iter(names.into_iter().filter(|name| !known.contains(name))));
     let help = format!(
-        "Set certificate_authorities = {known:?} and apply while all hosts are reachable. Then \
+        "Set certificate_authorities = {advised:?} and apply while all hosts are reachable. Then \
          move the new name to the front."
     );
     refusal("An API server does not trust the new CA yet", detail, help)
-        .next(NextStep::ApplyFirst { argument: "certificate_authorities", value: known })
+        .next(NextStep::ApplyFirst { argument: "certificate_authorities", value: advised })
+}
+
+/// Returns the instance keys of the `pki_ca` objects that a process has loaded.
+fn loaded_ca_names(model: &Model<'_>, process: &Process<'_>) -> Vec<String> {
+    let loaded = process.current.as_ref().and_then(|current| current.loaded_bundle);
+    let loaded = loaded.unwrap_or_default();
+    let mut names = Vec::new();
+    for authority in model.authorities() {
+        let Some(Key::Name(name)) = &authority.addr.key else { continue };
+        if pem(authority.before).is_some_and(|ca| bundle::holds(loaded, ca)) {
+            names.push(name.to_string());
+        }
+    }
+    names
+}
+
+/// Returns the subjects and fingerprints of the CAs in the current CA files.
+fn describe_trusted_cas(model: &Model<'_>, setups: &[&Setup<'_>]) -> String {
+    let descriptions: BTreeSet<String> = setups
+        .iter()
+        .filter_map(|setup| current_bundle(model, setup))
+        .flat_map(|text| Certificate::bundle(text).unwrap_or_default())
+        .filter_map(|ca| ca.info().ok())
+        .map(|ca| format!("{} (SHA-256 {})", ca.subject, ca.fingerprint))
+        .collect();
+    if descriptions.is_empty() {
+        return "the CAs in their ca.crt".to_owned();
+    }
+    descriptions.into_iter().collect::<Vec<_>>().join(" and ")
 }
 
 /// Names the CAs that the members trust, so that the operator can find the matching key.
 pub(super) fn one_step(model: &Model<'_>, certificates: usize) -> Diagnostic {
     let setups: Vec<&Setup<'_>> =
-        model.members().filter_map(|of| of.now.as_ref().or(of.next.as_ref())).collect();
-    let bundles = setups.iter().filter_map(|now| current_bundle(model, now));
-    let cas = bundles.flat_map(|text| Certificate::bundle(text).unwrap_or_default());
-    let cas = cas.filter_map(|ca| ca.info().ok());
-    let names =
-        BTreeSet::from_iter(cas.map(|ca| format!("{} (SHA-256 {})", ca.subject, ca.fingerprint)));
-    let trusted = Some(Vec::from_iter(names).join(" and ")).filter(|names| !names.is_empty());
+        model.members().filter_map(|member| member.setups().next()).collect();
     let detail = format!(
         "{certificates} certificates used by {} etcd members and their clients would be issued by \
          a CA that the members do not trust yet. The members trust {} and load CAs only at \
          startup, so they would reject each other and every client.",
         setups.len(),
-        trusted.as_deref().unwrap_or("the CAs in their ca.crt")
+        describe_trusted_cas(model, &setups)
     );
-    unsafe_rotation(detail).next(trust_first(model, false).unwrap_or(NextStep::RestoreState))
+    // If no name changes, this is no rotation, and the CA has probably been lost from the state.
+    let next = apply_first(model, RotationStep::TrustNewCa).unwrap_or(NextStep::RestoreState);
+    unsafe_rotation(detail).next(next)
 }
 
 /// Lists the certificates that step 2 missed, for example because their host was down.
 pub(super) fn not_reissued(model: &Model<'_>, late: &[&ScheduledObject<'_>]) -> Diagnostic {
-    let hosts = late.iter().filter_map(|of| Some(attrs::host(of.before?).ok()?.to_string()));
+    let hosts = late.iter().filter_map(|certificate| attrs::host(certificate.before?).ok());
+    let hosts: BTreeSet<String> = hosts.map(|host| host.to_string()).collect();
+    let hosts: Vec<String> = hosts.into_iter().collect();
+    let addrs: Vec<String> = late.iter().map(|certificate| certificate.addr.to_string()).collect();
     let detail = format!(
         "This plan removes a trusted CA whose certificates are still in use on {}: {}. Step 2 of \
          the CA rotation has not reached them.",
-        Vec::from_iter(BTreeSet::from_iter(hosts)).join(", "),
-        Vec::from_iter(late.iter().map(|object| object.addr.to_string())).join(", ")
+        hosts.join(", "),
+        addrs.join(", ")
     );
     let help = "Complete step 2: add the old name back at the end of certificate_authorities and \
                 apply while all hosts are reachable. Then remove it.";
     refusal("Certificates from the old CA are still in use", detail, help)
-        .maybe_next(trust_first(model, true))
+        .maybe_next(apply_first(model, RotationStep::Reissue))
 }
 
 /// The CAs that follow a CA which is not created yet are unknown at plan time.
 pub(super) fn new_ca_is_not_last(model: &Model<'_>) -> Diagnostic {
     let detail = "This plan creates a CA, and changes the CA that issues the certificates in use.";
-    unsafe_rotation(detail.to_owned()).maybe_next(trust_first(model, false))
+    unsafe_rotation(detail.to_owned()).maybe_next(apply_first(model, RotationStep::TrustNewCa))
 }
 
 pub(super) fn not_trusted(
@@ -189,7 +243,7 @@ pub(super) fn not_trusted(
         "{ca_file} on {host} would no longer contain the CA of certificates in use. After its next \
          start, the member or API server there would reject all connections."
     );
-    unsafe_rotation(detail).maybe_next(trust_first(model, false))
+    unsafe_rotation(detail).maybe_next(apply_first(model, RotationStep::TrustNewCa))
 }
 
 pub(super) fn cannot_load_new_ca(member: &str) -> Diagnostic {

@@ -25,31 +25,36 @@ const SNAPSHOT_COUNT: usize = 100_000;
 
 /// Returns the safeguards of all clusters.
 pub fn safeguards(plan: &ScheduledPlan<'_>) -> Safeguards {
-    let mut all = Safeguards::default();
+    let mut safeguards = Safeguards::default();
     for model in &Model::of(plan, &Index::of(plan)) {
-        let members = model.members().filter_map(|of| {
-            Some(Planned {
-                object: of.object,
-                observed: model.observed.members.get(of.object.addr)?,
-            })
+        let members = model.members().filter_map(|member| {
+            let observed = model.observed.members.get(member.object.addr)?;
+            Some(PlannedMember { object: member.object, observed })
         });
-        Rollout { model, members: members.collect() }.protect(&mut all);
+        Rollout { model, members: members.collect() }.protect(&mut safeguards);
     }
-    all
+    safeguards
 }
 
 /// A member, and what the plan does to it.
-struct Planned<'p> {
+struct PlannedMember<'p> {
     object: &'p ScheduledObject<'p>,
     observed: &'p ObservedMember,
 }
 
-/// The settings whose change puts the data at risk: the release, the user and the directories.
-type Risky = (Option<EtcdRelease>, String, Vec<String>);
+/// The settings whose change puts the data at risk.
+#[derive(PartialEq)]
+struct RiskySettings {
+    release: Option<EtcdRelease>,
+    user: String,
+    directories: Vec<String>,
+}
 
-impl Planned<'_> {
+impl PlannedMember<'_> {
+    /// Returns the member's entry in the member list, if it responded and has a leader.
     fn serving(&self) -> Option<&Member> {
-        self.observed.view().and(self.observed.listed.as_ref()).filter(|of| of.is_serving())
+        self.observed.view()?;
+        self.observed.listed.as_ref().filter(|listed| listed.is_serving())
     }
 
     fn has(&self, kind: MemberChangeKind) -> bool {
@@ -60,142 +65,219 @@ impl Planned<'_> {
         self.object.destroy.is_some() || self.has(Leave)
     }
 
-    fn risky(&self, object: &Value) -> Risky {
+    /// Returns the settings in one version of the member's object. If that names no release, the
+    /// observed one counts.
+    fn risky_settings(&self, object: &Value) -> RiskySettings {
         let release = attrs::text(object, runner::of(object).version_attr()).and_then(release_in);
-        let dirs = member::storage_dirs(object).to_vec();
-        (release.or(release_of(self.observed)), systemd::running_user(object), dirs)
+        RiskySettings {
+            release: release.or(release_of(self.observed)),
+            user: systemd::running_user(object),
+            directories: member::storage_dirs(object),
+        }
     }
 
-    /// Returns the settings before and after a risky change.
-    fn change(&self) -> Option<[Risky; 2]> {
-        let [old, new] = [self.object.before?, self.object.after?].map(|of| self.risky(of));
-        self.object.apply.filter(|_| old != new).map(|_| [old, new])
+    /// Returns the new settings, if the plan makes a risky change to an existing member.
+    fn risky_change(&self) -> Option<RiskySettings> {
+        self.object.apply?;
+        let before = self.risky_settings(self.object.before?);
+        let after = self.risky_settings(self.object.after?);
+        (before != after).then_some(after)
+    }
+
+    /// Returns true if the member has these settings, or an interrupted run was applying them.
+    fn may_have(&self, settings: &RiskySettings) -> bool {
+        let mut versions = self.observed.recorded.iter().chain(&self.observed.interrupted_change);
+        versions.any(|object| self.risky_settings(object) == *settings)
+    }
+
+    fn is_upgraded_from_3_5(&self) -> bool {
+        let Some(after) = self.object.after else { return false };
+        let Some(planned) = self.risky_settings(after).release else { return false };
+        let runs_3_5 = release_of(self.observed).map(upgrade::minor) == Some((3, 5));
+        self.has(Restart) && runs_3_5 && upgrade::minor(planned) > (3, 5)
+    }
+
+    /// Returns the number of Raft entries after which the member writes a snapshot.
+    fn snapshot_count(&self) -> usize {
+        let flags = self.object.before.map(runner::flags_of).unwrap_or_default();
+        match flags.get("snapshot-count").and_then(|count| count.parse().ok()) {
+            None | Some(0) => SNAPSHOT_COUNT,
+            Some(count) => count,
+        }
     }
 }
 
+/// The changes to the members of one cluster.
 struct Rollout<'p> {
     model: &'p Model<'p>,
-    members: Vec<Planned<'p>>,
+    members: Vec<PlannedMember<'p>>,
 }
 
 impl Rollout<'_> {
-    fn protect(&self, all: &mut Safeguards) {
-        let running = self.model.observed.running();
-        let running = running.filter(|of| !of.id.is_empty() && of.voters_up() >= of.quorum());
-        let running = running.filter(|_| self.serving().next().is_some());
+    /// Adds this cluster's steps. They belong to the whole plan: as steps of the first member, they
+    /// would follow new packages and users, so a failure would not leave everything unchanged.
+    fn protect(&self, safeguards: &mut Safeguards) {
         let mut directory = self.snapshot_directory();
-        let why_not = running.map_or(Some("the cluster is not known to have quorum"), |_| {
-            self.is_resumed().then_some("this plan finishes or reverts an earlier change")
-        });
-        if let Some(why) = why_not.filter(|_| directory.take().is_some()) {
-            all.notes.push(format!("No snapshot is taken, because {why}."));
+        let mut note_no_snapshot = |why: &str| {
+            safeguards.notes.push(format!("No snapshot is taken, because {why}."));
+        };
+        // The steps need quorum, and must not block the plan that restores it.
+        let Some(running) = self.cluster_with_quorum() else {
+            if directory.is_some() {
+                note_no_snapshot("the cluster is not known to have quorum");
+            }
+            return;
+        };
+        if directory.is_some() && self.is_resumed() {
+            note_no_snapshot("this plan finishes or reverts an earlier change");
+            directory = None;
         }
-        let Some(running) = running else { return };
-        all.before.extend(self.compare_before(running, directory));
-        all.before.extend(self.prepare_for_3_6().into_iter().flatten());
-        all.after.extend(self.compare_after());
+        safeguards.before.extend(self.compare_before(running, directory));
+        safeguards.before.extend(self.prepare_for_3_6());
+        safeguards.after.extend(self.compare_after());
     }
 
-    fn serving(&self) -> impl Iterator<Item = &Planned<'_>> + Clone {
-        self.members.iter().filter(|of| of.serving().is_some() && of.object.before.is_some())
+    /// Returns the running cluster, if it has quorum and a member that can be queried.
+    fn cluster_with_quorum(&self) -> Option<&Cluster> {
+        let running = self.model.observed.running()?;
+        // Members on simulated hosts have no cluster ID, and no process to query.
+        if running.id.is_empty() {
+            return None;
+        }
+        let has_quorum = running.voters_up() >= running.quorum();
+        let can_be_queried = self.serving().next().is_some();
+        (has_quorum && can_be_queried).then_some(running)
     }
 
-    fn step(&self, on: Option<&Value>, change: Change) -> Option<Step> {
-        Some(endpoints_from(&self.model.observed, on?)?.step(change))
+    /// Returns the existing members that respond and have a leader.
+    fn serving(&self) -> impl Iterator<Item = &PlannedMember<'_>> {
+        let members = self.members.iter();
+        members.filter(|member| member.serving().is_some() && member.object.before.is_some())
+    }
+
+    /// Returns a step that runs on a member's host, with that member's credentials.
+    fn step(&self, member: Option<&Value>, change: Change) -> Option<Step> {
+        Some(endpoints_from(&self.model.observed, member?)?.step(change))
     }
 
     /// Returns where to save a snapshot, if the plan is risky and the configuration wants one.
     fn snapshot_directory(&self) -> Option<String> {
-        let is_risky =
-            |of: &&Planned<'_>| of.change().is_some() || !self.model.remains() && of.leaves();
-        self.members.iter().find(is_risky).and(self.model.recorded_id())?;
-        let own = self.model.clients.iter().find(|client| client.kind() == CLUSTER)?;
-        cluster::ClusterAttrs::of(own.after.or(own.before)?).snapshot_before_changes()
+        let changes_settings = self.members.iter().any(|member| member.risky_change().is_some());
+        let destroys_cluster =
+            !self.model.remains() && self.members.iter().any(PlannedMember::leaves);
+        if !changes_settings && !destroys_cluster {
+            return None;
+        }
+        // A cluster that has never formed has no data to save.
+        self.model.recorded_id()?;
+        let resource = self.model.clients.iter().find(|client| client.kind() == CLUSTER)?;
+        cluster::ClusterAttrs::of(resource.after.or(resource.before)?).snapshot_before_changes()
     }
 
     /// Returns true if a member has the new settings already, or an unfinished change of them. A
     /// snapshot would then only push out the one from before that change.
     fn is_resumed(&self) -> bool {
-        let has_begun = |[_, new]: [Risky; 2]| {
-            self.members.iter().any(|of| {
-                let [recorded, target] = [&of.observed.recorded, &of.observed.interrupted_change];
-                recorded.iter().chain(target).any(|object| of.risky(object) == new)
-            })
-        };
-        self.model.remains() && self.members.iter().filter_map(Planned::change).all(has_begun)
+        if !self.model.remains() {
+            return false;
+        }
+        let mut changes = self.members.iter().filter_map(PlannedMember::risky_change);
+        changes.all(|settings| self.members.iter().any(|member| member.may_have(&settings)))
     }
 
     /// Returns the members that could copy a bad member's data, or fail etcd's startup check.
-    fn starts(&self) -> impl Iterator<Item = &Planned<'_>> {
-        self.members.iter().filter(|of| of.has(Join) || of.has(Restart) && of.serving().is_some())
+    fn starting(&self) -> impl Iterator<Item = &PlannedMember<'_>> {
+        self.members.iter().filter(|member| {
+            let restarts_while_serving = member.has(Restart) && member.serving().is_some();
+            member.has(Join) || restarts_while_serving
+        })
     }
 
-    fn leaves_first(&self, member: &Planned<'_>) -> bool {
-        let own = member.object.destroy.or(member.object.apply).map(|(job, _)| job);
-        let mut jobs = self.starts().filter_map(|of| Some(of.object.apply?.0));
-        member.leaves() && jobs.all(|job| Some(job) == own || self.model.precedes(own, job))
+    /// Returns true if a member leaves before any other member starts.
+    fn leaves_first(&self, member: &PlannedMember<'_>) -> bool {
+        if !member.leaves() {
+            return false;
+        }
+        let leave = member.object.destroy.or(member.object.apply).map(|(job, _)| job);
+        let mut starts = self.starting().filter_map(|starting| starting.object.apply);
+        // A member that rejoins leaves and starts in the same job.
+        starts.all(|(start, _)| Some(start) == leave || self.model.precedes(leave, start))
     }
 
+    /// Returns the step that compares the members' data before any change, and that saves a
+    /// snapshot if there is a `directory` for one.
     fn compare_before(&self, running: &Cluster, directory: Option<String>) -> Option<Step> {
-        let is_rollout = self.starts().next().is_some() || self.serving().any(Planned::leaves);
-        (directory.is_some() || is_rollout && running.voters_up() > 1 && self.model.remains())
-            .then_some(())?;
-        let source = self.serving().min_by_key(|of| of.leaves())?;
-        let (listed, object) = source.serving().zip(source.object.before)?;
-        let leaving = self.members.iter().filter(|of| self.leaves_first(of));
-        let leaving =
-            leaving.filter_map(|of| of.observed.listed.as_ref()).filter(|of| *of != listed);
+        let is_rollout =
+            self.starting().next().is_some() || self.serving().any(PlannedMember::leaves);
+        let has_copies_to_compare = running.voters_up() > 1;
+        let needs_comparison = is_rollout && has_copies_to_compare && self.model.remains();
+        if !needs_comparison && directory.is_none() {
+            return None;
+        }
+        // The snapshot is saved on this member's host, so prefer one that stays in the cluster.
+        let staying = self.serving().find(|member| !member.leaves());
+        let source = staying.or_else(|| self.serving().next())?;
+        let source_entry = source.serving()?;
+        let source_attrs = source.object.before?;
+
         let mut task = compare_data(&self.model.observed);
-        task.ignored.extend(leaving.map(|of| of.name.to_string()));
-        let down = running.members.iter().filter(|of| !of.has_leader);
-        task.down.extend(down.map(|of| of.name.to_string()));
+        // No member can copy the data of one that leaves first. Comparing it would block the
+        // removal of a corrupt member.
+        for member in self.members.iter().filter(|member| self.leaves_first(member)) {
+            if let Some(listed) = &member.observed.listed
+                && listed != source_entry
+            {
+                task.ignored.extend([listed.name.to_string()]);
+            }
+        }
+        let down = running.members.iter().filter(|member| !member.has_leader);
+        task.down.extend(down.map(|member| member.name.to_string()));
         task.snapshot = directory.map(|directory| SaveSnapshot {
-            member: listed.name.to_string(),
-            client_url: listed.client_url.to_string(),
-            data_dir: member::data_dir(object).unwrap_or_default(),
+            member: source_entry.name.to_string(),
+            client_url: source_entry.client_url.to_string(),
+            data_dir: member::data_dir(source_attrs).unwrap_or_default(),
             directory,
-            tools: Tools::of(object),
+            tools: Tools::of(source_attrs),
         });
-        self.step(Some(object), Change::CompareData(task))
+        self.step(Some(source_attrs), Change::CompareData(task))
     }
 
+    /// Returns the step that compares the members' data after any of them has restarted or joined.
     fn compare_after(&self) -> Option<Step> {
-        let mut remaining = self.members.iter().filter(|of| of.object.after.is_some());
-        remaining.clone().nth(1)?;
-        let changed = remaining.find(|of| of.has(Restart) || of.has(Join))?;
+        let mut remaining = self.members.iter().filter(|member| member.object.after.is_some());
+        if remaining.clone().count() < 2 {
+            return None;
+        }
+        let changed = remaining.find(|member| member.has(Restart) || member.has(Join))?;
         self.step(changed.object.after, Change::CompareData(compare_data(&self.model.observed)))
     }
 
-    /// Returns the steps before an upgrade from etcd 3.5. The Raft snapshot comes first, because
-    /// the log still has the v2 keys that were deleted since the last one.
-    fn prepare_for_3_6(&self) -> Option<Vec<Step>> {
-        let upgraded = self.serving().filter(|of| {
-            let next = of.object.after.and_then(|after| of.risky(after).0).map(upgrade::minor);
-            of.has(Restart)
-                && release_of(of.observed).map(upgrade::minor) == Some((3, 5))
-                && next > Some((3, 5))
-        });
-        let first = upgraded.clone().next()?.object.before;
-        let count = |of: &Planned<'_>| {
-            runner::flags_of(of.object.before?).get("snapshot-count")?.parse().ok()
-        };
-        let total = self
-            .serving()
-            .map(|of| count(of).filter(|n| *n > 0).unwrap_or(SNAPSHOT_COUNT))
-            .max()?;
+    /// Returns the steps before an upgrade from etcd 3.5.
+    ///
+    /// Without a new Raft snapshot, 3.6 can exit because it finds etcd 3.4 requests in its log
+    /// (etcd issue 20809). Forcing one saves a second rolling restart. It comes before the check of
+    /// the v2 store, because the log still has the v2 keys that were deleted since the last one.
+    fn prepare_for_3_6(&self) -> Vec<Step> {
+        let upgraded: Vec<_> =
+            self.serving().filter(|member| member.is_upgraded_from_3_5()).collect();
+        let Some(first) = upgraded.first() else { return Vec::new() };
+        // Enough entries that every member writes a snapshot.
+        let total = self.serving().map(PlannedMember::snapshot_count).max().unwrap_or_default();
         // A few steps show the progress.
-        let size = total.max(SNAPSHOT_COUNT).div_ceil(4);
-        let snapshots = (0..total).step_by(size).map(|written| {
-            let entries = size.min(total - written);
-            self.step(first, Change::WriteSnapshots { entries, written, total })
-        });
-        Some(snapshots.chain(upgraded.map(|of| self.check_v2_store(of))).flatten().collect())
+        let entries_per_step = total.max(SNAPSHOT_COUNT).div_ceil(4);
+        let mut steps = Vec::new();
+        for written in (0..total).step_by(entries_per_step) {
+            let entries = entries_per_step.min(total - written);
+            let change = Change::WriteSnapshots { entries, written, total };
+            steps.extend(self.step(first.object.before, change));
+        }
+        steps.extend(upgraded.iter().filter_map(|member| self.check_v2_store(member)));
+        steps
     }
 
-    fn check_v2_store(&self, of: &Planned<'_>) -> Option<Step> {
-        let object = of.object.before?;
+    fn check_v2_store(&self, upgraded: &PlannedMember<'_>) -> Option<Step> {
+        let object = upgraded.object.before?;
         let task = CheckV2Store {
-            member: of.serving()?.name.to_string(),
+            member: upgraded.serving()?.name.to_string(),
             user: systemd::running_user(object),
             data_dir: member::data_dir(object).ok()?,
             wal_dir: runner::wal_dir(runner::of(object), object),

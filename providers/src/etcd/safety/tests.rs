@@ -32,8 +32,13 @@ struct Object {
 }
 
 fn unchanged(addr: &str, value: Value) -> Object {
-    let (addr, before, after) = (addr.parse().unwrap(), Some(value.clone()), Some(value));
-    Object { addr, before, after, steps: Vec::new(), member_changes: Vec::new() }
+    Object {
+        addr: addr.parse().unwrap(),
+        before: Some(value.clone()),
+        after: Some(value),
+        steps: Vec::new(),
+        member_changes: Vec::new(),
+    }
 }
 
 fn removed(object: Object, steps: Vec<Step>) -> Object {
@@ -63,7 +68,7 @@ fn member(name: &str) -> Object {
 
 fn changed(kind: MemberChangeKind, name: &str) -> Object {
     let steps = vec![Step::on(&host(name), Op::DaemonReload)];
-    let before = member(name).before.filter(|_| kind != MemberChangeKind::Join);
+    let before = if kind == MemberChangeKind::Join { None } else { member(name).before };
     Object {
         before,
         steps,
@@ -73,8 +78,8 @@ fn changed(kind: MemberChangeKind, name: &str) -> Object {
 }
 
 fn leaving(name: &str) -> Object {
-    let (path, what) = ("/var/lib/etcd/member".to_owned(), String::new());
-    removed(member(name), vec![Step::on(&host(name), Op::SetAside { path, what })])
+    let set_aside = Op::SetAside { path: "/var/lib/etcd/member".to_owned(), what: String::new() };
+    removed(member(name), vec![Step::on(&host(name), set_aside)])
 }
 
 fn removed_certificate(name: &str) -> Object {
@@ -133,31 +138,31 @@ fn with_plan<T>(
             Some(own) if down.contains(&own) => ProbeResult::Down(None),
             Some(own) => healthy(own, &names),
         });
-        let (stored, desired) = (object.before.clone(), object.after.clone());
-        (
-            object.addr.clone(),
-            ObservedMember { existing: stored, configured: desired, probe, ..Default::default() },
-        )
+        let existing = object.before.clone();
+        let configured = object.after.clone();
+        (object.addr.clone(), ObservedMember { existing, configured, probe, ..Default::default() })
     });
-    let clusters =
-        group_into_clusters(&BTreeMap::from_iter(members), &|of| registry.membership(of));
+    let clusters = group_into_clusters(&members.collect::<BTreeMap<_, _>>(), &|addr| {
+        registry.membership(addr)
+    });
     let block = member("a").addr.config();
     let scheduled = objects.iter().enumerate().map(|(index, object)| {
-        let job = Some((Job::Object(index), &*object.steps)).filter(|job| !job.1.is_empty());
+        let job = Some((Job::Object(index), &*object.steps)).filter(|(_, steps)| !steps.is_empty());
         ScheduledObject {
             is_planned: true,
             is_imported: false,
             addr: &object.addr,
             before: object.before.as_ref(),
             after: object.after.as_ref(),
-            destroy: job.filter(|_| object.after.is_none()),
-            apply: job.filter(|_| object.after.is_some()),
+            destroy: if object.after.is_none() { job } else { None },
+            apply: if object.after.is_some() { job } else { None },
             member_changes: &object.member_changes,
             depends_on: vec![&block],
         }
     });
     let precedes = |a, b| is_ordered && matches!((a, b), (Job::Object(a), Job::Object(b)) if a < b);
-    let (objects, clusters) = (scheduled.collect(), clusters.into_iter().map(Arc::new).collect());
+    let objects = scheduled.collect();
+    let clusters = clusters.into_iter().map(Arc::new).collect();
     check(&ScheduledPlan { objects, clusters, precedes: &precedes, is_lost: &|_| false, now: 0 })
 }
 
@@ -175,7 +180,7 @@ fn member_that_distrusts_a_new_ca_stops_before_its_certificates_are_written() {
     const OLD: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/ca.crt");
     const NEW: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/peer.crt");
     let trusting = |object: Object, bundle: &str| {
-        let with = |of: Value| attrs::with(&of, [("ca_certificate_pem", bundle.into())]);
+        let with = |member: Value| attrs::with(&member, [("ca_certificate_pem", bundle.into())]);
         Object { before: object.before.map(with), after: object.after.map(with), ..object }
     };
     let issued_by = |ca: &str| {

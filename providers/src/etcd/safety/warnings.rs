@@ -9,14 +9,21 @@ use super::in_use::{known_endpoints, removed_endpoints};
 use super::model::Model;
 
 pub(super) fn all(model: &Model<'_>) -> Vec<Diagnostic> {
-    let all = [expired_ca, new_endpoints, not_revoked, destroys_adopted_cluster];
-    all.iter().filter_map(|warning| warning(model)).collect()
+    let warnings = [expired_ca, new_endpoints, not_revoked, destroys_adopted_cluster];
+    warnings.iter().filter_map(|warning| warning(model)).collect()
 }
 
+/// An expired CA is replaced on all members at once. They already reject each other's certificates,
+/// so there is no quorum to protect.
 fn expired_ca(model: &Model<'_>) -> Option<Diagnostic> {
-    let members = model.members().filter(|of| of.now.is_some() && of.next.is_some()).count();
-    let certificates = (members > 0).then(|| Certificates::of(model))?;
-    (certificates.have_expired() && !certificates.issued.is_empty()).then_some(())?;
+    let members = model.members().filter(|member| member.continues()).count();
+    if members == 0 {
+        return None;
+    }
+    let certificates = Certificates::of(model);
+    if !certificates.all_authorities_expired() || certificates.issued.is_empty() {
+        return None;
+    }
     let detail = format!(
         "The cluster's CA has expired, so neither clients nor peers can connect to the members. \
          All {members} members restart at once with certificates from the new CA and are \
@@ -30,37 +37,54 @@ fn expired_ca(model: &Model<'_>) -> Option<Diagnostic> {
 
 fn new_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
     let removed = removed_endpoints(model, &known_endpoints(model).concat());
+    if removed.is_empty() {
+        return None;
+    }
     let list = removed.join(", ");
     let detail = format!("After this plan, no member serves {list}, which clients may still use.");
     let help = "Update `--etcd-servers` on API servers outside this configuration. The `endpoints` \
                 output lists the URLs.";
-    (!removed.is_empty())
-        .then(|| Diagnostic::warning("Clients need the new endpoints", detail).help(help))
+    Some(Diagnostic::warning("Clients need the new endpoints", detail).help(help))
 }
 
+/// Removing a member from a cluster that keeps other members does not revoke its certificates.
 fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
-    model.members().find(|of| of.object.before.and(of.object.after).is_some())?;
-    let (remaining, removed): (Vec<_>, Vec<_>) = model.members().partition(|of| of.next.is_some());
-    let removed = removed.iter().filter(|old| remaining.iter().all(|new| new.name != old.name));
-    let names = Vec::from_iter(removed.map(|member| &*member.name)).join(", ");
+    if !model.members().any(|member| member.keeps_its_object()) {
+        return None;
+    }
+    let (remaining, removed): (Vec<_>, Vec<_>) =
+        model.members().partition(|member| member.planned.is_some());
+    let names: Vec<&str> = removed
+        .iter()
+        .map(|member| member.name.as_str())
+        .filter(|name| !remaining.iter().any(|member| member.name == *name))
+        .collect();
+    let names = names.join(", ");
+    if names.is_empty() {
+        return None;
+    }
     let detail = format!(
         "The certificates of {names} are not revoked. Until they expire, any copy of their keys \
          can read and write all data."
     );
     let help = "To revoke them, run `quorate cert list` after this apply, and add their serial \
                 numbers to revoked_serials.";
-    let warning = Diagnostic::warning("Certificates of removed members stay valid", detail);
-    (!names.is_empty()).then(|| warning.help(help))
+    Some(Diagnostic::warning("Certificates of removed members stay valid", detail).help(help))
 }
 
 /// The operator of an adopted cluster may only want to stop managing it.
 fn destroys_adopted_cluster(model: &Model<'_>) -> Option<Diagnostic> {
-    let adopted = model.members().filter(|of| !model.remains() && of.keeps_existing_config());
-    let module = adopted.clone().next()?.object.addr.module.to_string();
-    let mut steps = adopted.flat_map(|member| member.object.steps());
-    let consequence = match steps.any(|(_, step)| matches!(step.op, Op::RemoveTree { .. })) {
-        true => "and deletes their data, certificates and settings",
-        false => "and deletes their certificates and settings. Their data is kept",
+    if model.remains() {
+        return None;
+    }
+    let adopted: Vec<_> = model.members().filter(|member| member.keeps_existing_config()).collect();
+    let module = adopted.first()?.object.addr.module.to_string();
+    let mut steps = adopted.iter().flat_map(|member| member.object.steps());
+    let deletes_data = steps.any(|(_, step)| matches!(step.op, Op::RemoveTree { .. }));
+    let consequence = if deletes_data {
+        "and deletes their data, certificates and settings"
+    } else {
+        "and deletes their certificates and settings. Their data is kept"
     };
     let (place, how) = match &*module {
         "" => ("this configuration", " with \"quorate state rm\".".to_owned()),
