@@ -118,10 +118,8 @@ fn schema() -> Schema {
     // An entire `etcd_static_pod` object converts to this type.
     let urls = [Names::<Lifecycle>::client_url, Names::<Lifecycle>::health_url].into_iter();
     let parts = urls.map(|name| (name, Type::String)).chain([("host", connection_type())]);
-    let (member, doc) = (
-        Type::object(parts),
-        "The voting members by name, each an `etcd_static_pod` or an `etcd_service`.",
-    );
+    let member = Type::object(parts);
+    let doc = "The voting members by name, each an `etcd_static_pod` or an `etcd_service`.";
     // The plan shows each member's changes separately.
     let members = Attr::required(MEMBERS, Type::Map(member.into()), doc).bookkeeping();
     let attrs = [members].into_iter().chain(ClusterAttrs::schema()).collect();
@@ -140,9 +138,10 @@ impl Resource for EtcdCluster {
 
     /// The import ID is the cluster ID. It is verified against the members before it is trusted.
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
-        let all = config.attr(MEMBERS).and_then(Value::entries).map_or(0, |all| all.len());
+        let count =
+            config.attr(MEMBERS).and_then(Value::entries).map_or(0, |entries| entries.len());
         let members = members(config);
-        if attrs::any_unknown(config, &[MEMBERS]) || members.len() != all {
+        if attrs::any_unknown(config, &[MEMBERS]) || members.len() != count {
             return Err(import_id::refused(
                 "The members of the cluster are not known yet.",
                 "Import the members in the same plan, or create them first.",
@@ -154,8 +153,8 @@ impl Resource for EtcdCluster {
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(cluster) = ClusterAttrs::read(attrs) else { return Vec::new() };
-        let status = |of: &MemberEndpoint| {
-            cluster.credentials(of).ask(&of.host, Call::Status, &of.client_url)
+        let status = |member: &MemberEndpoint| {
+            cluster.credentials(member).ask(&member.host, Call::Status, &member.client_url)
         };
         queried(attrs).iter().map(status).collect()
     }
@@ -166,11 +165,11 @@ impl Resource for EtcdCluster {
         }
         let answered = queried(attrs).into_iter().zip(replies);
         let answered = answered.filter(|(_, reply)| probe::is_from_server(reply));
-        let names = Vec::from_iter(answered.map(|(member, _)| member.name.to_string()));
+        let names: Vec<String> = answered.map(|(member, _)| member.name.to_string()).collect();
         let imported = unverified_id(attrs).and_then(|id| verify_import(&id, replies));
-        let all =
+        let observed =
             [ClusterAttrs::responding(names)].into_iter().chain(imported.into_iter().flatten());
-        Seen::Present(attrs::with(attrs, all))
+        Seen::Present(attrs::with(attrs, observed))
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -179,11 +178,11 @@ impl Resource for EtcdCluster {
         }
         let members = members(request.proposed);
         let queried: Vec<_> = members.iter().filter(|member| member.is_queryable()).collect();
-        let own = ClusterAttrs::of(request.proposed);
-        let known = [endpoints(&members), ClusterAttrs::revision(own.revision())];
+        let proposed = ClusterAttrs::of(request.proposed);
+        let known = [endpoints(&members), ClusterAttrs::revision(proposed.revision())];
         let after = attrs::with(request.proposed, known);
-        let names =
-            ClusterAttrs::responding(Vec::from_iter(queried.iter().map(|of| of.name.to_string())));
+        let names: Vec<String> = queried.iter().map(|member| member.name.to_string()).collect();
+        let names = ClusterAttrs::responding(names);
         if queried.is_empty() {
             let none = [ClusterAttrs::cluster_id(None), ClusterAttrs::version(None), names];
             return Ok(Planned::new(attrs::with(&after, none), Vec::new()));
@@ -197,10 +196,8 @@ impl Resource for EtcdCluster {
         let known = request.prior.and_then(unverified_id).map(ClusterAttrs::cluster_id);
         let after = attrs::with_unknown(&after, &self.schema, &IDENTITY);
         let after = attrs::with(&after, known.into_iter().chain([names]));
-        let limit = match request.prior.filter(|_| !request.in_flight) {
-            Some(_) => AGREEMENT_TIMEOUT,
-            None => BOOTSTRAP_TIMEOUT,
-        };
+        let has_formed = request.prior.is_some() && !request.in_flight;
+        let limit = if has_formed { AGREEMENT_TIMEOUT } else { BOOTSTRAP_TIMEOUT };
         let steps = wait(&queried, request.config, &ClusterAttrs::read(request.proposed)?, limit);
         Ok(Planned::new(after, steps.into_iter().collect()))
     }
@@ -289,17 +286,28 @@ impl EtcdCluster {
 /// Returns the cluster ID given at import, if it has not been verified against the members yet.
 fn unverified_id(prior: &Value) -> Option<String> {
     let prior = ClusterAttrs::of(prior);
-    prior.cluster_id().filter(|_| prior.version().is_none())
+    if prior.version().is_some() {
+        return None;
+    }
+    prior.cluster_id()
 }
 
 /// Returns the lowest version and revision, if every member's status has this cluster ID. An import
 /// changes no host, so no health check would record the revision.
 fn verify_import(id: &str, replies: &[Reply]) -> Option<[(&'static str, Value); 2]> {
-    let own = |reply| etcd_api::status(Some(reply)).ok().filter(|of| *of.header.cluster_id == *id);
-    let all: Vec<Status> = replies.iter().map(own).collect::<Option<_>>()?;
-    let version = all.iter().map(|of| of.version.clone()).min_by_key(|of| numbers(of))?;
-    let revision = i64::try_from(all.iter().map(|of| of.header.revision).min()?).ok();
-    Some([ClusterAttrs::version(version), ClusterAttrs::revision(revision.filter(|of| *of > 0))])
+    let mut statuses = Vec::new();
+    for reply in replies {
+        let status = etcd_api::status(Some(reply)).ok()?;
+        if *status.header.cluster_id != *id {
+            return None;
+        }
+        statuses.push(status);
+    }
+    let versions = statuses.iter().map(|status| status.version.clone());
+    let version = versions.min_by_key(|version| numbers(version))?;
+    let revision = statuses.iter().map(|status| status.header.revision).min()?;
+    let revision = i64::try_from(revision).ok().filter(|revision| *revision > 0);
+    Some([ClusterAttrs::version(version), ClusterAttrs::revision(revision)])
 }
 
 /// A member, as given in the `members` attribute.
@@ -336,10 +344,9 @@ pub(crate) fn members(object: &Value) -> Vec<MemberEndpoint> {
 
 /// Returns true if an `etcd_cluster` object has this member.
 pub(crate) fn has_member(object: &Value, member: &MemberHost) -> bool {
-    let is_it = |of: &MemberEndpoint| {
-        of.host.name == member.host.name && member.endpoint.as_ref() == Some(&of.client_url)
-    };
-    members(object).iter().any(is_it)
+    members(object).iter().any(|listed| {
+        listed.host.name == member.host.name && member.endpoint.as_ref() == Some(&listed.client_url)
+    })
 }
 
 fn queried(object: &Value) -> Vec<MemberEndpoint> {
@@ -354,13 +361,13 @@ fn endpoints(members: &[MemberEndpoint]) -> (&'static str, Value) {
 impl ClusterAttrs {
     /// Returns the TLS files used to query a member from its own host.
     fn credentials(&self, member: &MemberEndpoint) -> Credentials {
-        let own = |files: &Option<BTreeMap<String, String>>, common: &String| {
+        let member_file = |files: &Option<BTreeMap<String, String>>, common: &String| {
             files.as_ref().and_then(|files| files.get(&*member.name)).unwrap_or(common).clone()
         };
         Credentials {
             ca_file: self.ca_file.clone(),
-            cert_file: own(&self.cert_files, &self.cert_file),
-            key_file: own(&self.key_files, &self.key_file),
+            cert_file: member_file(&self.cert_files, &self.cert_file),
+            key_file: member_file(&self.key_files, &self.key_file),
             has_untrusted_ca: false,
         }
     }
@@ -394,11 +401,12 @@ fn wait(
     };
     let asks: Vec<Ask> = asks.collect();
     let condition = serde_json::Value::Null;
-    let timeouts = members.iter().filter_map(|of| member::wait_timeout(configured(config, of)?));
+    let timeouts =
+        members.iter().filter_map(|member| member::wait_timeout(configured(config, member)?));
     let limit = timeouts.max().unwrap_or(limit);
-    let progress = members.iter().filter_map(|of| {
-        let data_dir = member::data_dir(configured(config, of)?).ok()?;
-        Some(activity::asks(&of.host, &data_dir, of.health_url.as_deref(), []))
+    let progress = members.iter().filter_map(|member| {
+        let data_dir = member::data_dir(configured(config, member)?).ok()?;
+        Some(activity::asks(&member.host, &data_dir, member.health_url.as_deref(), []))
     });
     let progress = progress.collect();
     (!asks.is_empty()).then(|| Step::local(Op::Await { condition, what, asks, progress, limit }))
@@ -407,9 +415,12 @@ fn wait(
 /// Probes the next member's peer URL from each member's host. etcd itself takes half a minute to
 /// report a firewall between members.
 fn probes(members: &[&MemberEndpoint], config: &Value, cluster: &ClusterAttrs) -> Vec<Ask> {
+    if members.len() < 2 {
+        return Vec::new();
+    }
     let peer_url = |member: &MemberEndpoint| Lifecycle::of(configured(config, member)?).peer_url();
     let next = members.iter().cycle().skip(1);
-    let pairs = members.iter().zip(next).filter(|_| members.len() > 1);
+    let pairs = members.iter().zip(next);
     let probe = |(from, to): (&&MemberEndpoint, &&MemberEndpoint)| {
         // A restricted peer port rejects the client certificate.
         let peer = configured(config, from).and_then(probe::peer_credentials);
@@ -447,12 +458,13 @@ fn agreement(members: &[MemberEndpoint], poll: &Poll<'_>) -> Result<Agreement, S
     let cluster_id = ids.next().ok_or("there are no members")?;
     for (name, (_, listed)) in &reported {
         // Extra members are fine: they are removed only after all others have joined.
-        let is_listed =
-            |own: &Status| listed.members.iter().any(|of| of.id == own.header.member_id);
-        if let Some((missing, _)) = reported.iter().find(|(_, (own, _))| !is_listed(own)) {
-            let known: BTreeSet<&str> = listed.members.iter().map(|known| &*known.name).collect();
-            let known: Vec<&str> = known.into_iter().collect();
-            return Err(format!("{name} does not list {missing}, only {}", known.join(", ")));
+        let is_listed = |status: &Status| {
+            listed.members.iter().any(|entry| entry.id == status.header.member_id)
+        };
+        if let Some((missing, _)) = reported.iter().find(|(_, (status, _))| !is_listed(status)) {
+            let names: BTreeSet<&str> = listed.members.iter().map(|entry| &*entry.name).collect();
+            let names: Vec<&str> = names.into_iter().collect();
+            return Err(format!("{name} does not list {missing}, only {}", names.join(", ")));
         }
     }
     let lowest = reported.values().map(|(status, _)| &status.version);

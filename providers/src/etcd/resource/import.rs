@@ -36,11 +36,15 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
         port_of(first(url)?).filter(|port| *port != configured).map(i64::from)
     };
     // Query the member with the certificates it currently uses.
-    let own = Certificates::of(seen);
+    let recorded_files = Certificates::of(seen);
     let certificates = [
-        own.peer_cert_file().map(|_| Certificates::peer_cert_file(text("peer-cert-file"))),
-        own.peer_key_file().map(|_| Certificates::peer_key_file(text("peer-key-file"))),
-        own.peer_ca_file().map(|_| Certificates::peer_ca_file(text("peer-trusted-ca-file"))),
+        recorded_files
+            .peer_cert_file()
+            .map(|_| Certificates::peer_cert_file(text("peer-cert-file"))),
+        recorded_files.peer_key_file().map(|_| Certificates::peer_key_file(text("peer-key-file"))),
+        recorded_files
+            .peer_ca_file()
+            .map(|_| Certificates::peer_ca_file(text("peer-trusted-ca-file"))),
         text("trusted-ca-file").map(Certificates::ca_file),
         text("cert-file").map(Certificates::cert_file),
         text("key-file").map(Certificates::key_file),
@@ -67,7 +71,8 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
 /// Records the host in a member's peer URL, if the configuration has another one.
 fn with_peer_host(seen: &Value, host: &str) -> Value {
     let (address, network) = member::network(seen).ok().unzip();
-    let (network, host) = (network.unwrap_or_default(), host.to_owned());
+    let network = network.unwrap_or_default();
+    let host = host.to_owned();
     let changes = match host.parse::<IpAddr>() {
         _ if address.is_some_and(|address| network.peer_host(address) == host) => vec![],
         Err(_) => vec![Inputs::peer_dns_name(host)],

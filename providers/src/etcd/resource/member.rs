@@ -51,7 +51,9 @@ impl<R: Runner + Default> Default for MemberType<R> {
 /// The member's host, name or data directory is unknown.
 fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step>, Refusal> {
     let prior = request.prior;
-    let (host, name, path) = (attrs::host(prior)?, member::name(prior)?, member::data_dir(prior)?);
+    let host = attrs::host(prior)?;
+    let name = member::name(prior)?;
+    let path = member::data_dir(prior)?;
     let mut steps = until_next_dirs_are_mounted(request).unwrap_or_default();
     steps.extend(membership::leave(request));
     if request.is_bootstrapping && !request.is_destroy && !files::is_simulated(prior) {
@@ -102,8 +104,9 @@ fn retirement(runner: &dyn Runner, former: &Value) -> Result<Vec<Step>, Refusal>
 /// Keeps a member in its cluster until its new directories on the same host are mounted.
 fn until_next_dirs_are_mounted(request: &DestroyRequest<'_>) -> Option<Vec<Step>> {
     let mut members = request.leaves?.members.values();
-    let own = members.find(|own| own.listed.is_some() && own.listed.as_ref() == request.listed)?;
-    Some(wait::until_new_dirs_are_mounted(request.prior, own.configured.as_ref()?))
+    let listed = request.listed?;
+    let leaving = members.find(|member| member.listed.as_ref() == Some(listed))?;
+    Some(wait::until_new_dirs_are_mounted(request.prior, leaving.configured.as_ref()?))
 }
 
 /// Returns the data directory named in the member's startup files if it differs from the state, as
@@ -159,9 +162,9 @@ impl<R: Runner> Resource for MemberType<R> {
         let parts = self.runner.startup_files(config)?;
         // The import ID is either the member's name or the path of its file.
         if Inputs::of(config).name().as_deref() != Some(id)
-            && let Some(own) = parts.iter().find(|part| part.path == id).or(parts.first())
+            && let Some(file) = parts.iter().find(|part| part.path == id).or(parts.first())
         {
-            import_id::confirm(id, config, Names::<Inputs>::name, &own.path)?;
+            import_id::confirm(id, config, Names::<Inputs>::name, &file.path)?;
         }
         attrs::host(config)?;
         Ok(files::unread(config, parts.iter().map(|part| part.path.as_str())))
@@ -186,8 +189,8 @@ impl<R: Runner> Resource for MemberType<R> {
         let data = data_dir::asks(&host, &data_dir);
         let disks = preflight::storage(attrs, data_dir);
         let disks = disks.map(|path| Ask { host: host.clone(), query: Query::Disk { path } });
-        let own = self.runner.look(attrs, &host);
-        texts.chain(data).chain(own).chain(disks).collect()
+        let runner_asks = self.runner.look(attrs, &host);
+        texts.chain(data).chain(runner_asks).chain(disks).collect()
     }
 
     /// Refuses a new member whose disks are too small. The checks cover those of existing members.
@@ -195,7 +198,7 @@ impl<R: Runner> Resource for MemberType<R> {
         let is_new = Lifecycle::of(attrs).client_url().is_none()
             && self.seen(attrs, replies) == Seen::Absent;
         let asks = if is_new { Resource::look(self, attrs) } else { Vec::new() };
-        Vec::from_iter(asks.iter().zip(replies).find_map(preflight::small_disk))
+        asks.iter().zip(replies).find_map(preflight::small_disk).into_iter().collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
@@ -237,9 +240,9 @@ impl<R: Runner> Resource for MemberType<R> {
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         // If the address is sealed in the state, the member's cluster is unknown, and that cluster
         // may depend on it.
-        let own = [Names::<Inputs>::address, Names::<Inputs>::cluster];
+        let cluster_attrs = [Names::<Inputs>::address, Names::<Inputs>::cluster];
         let is_cluster_known = request.leaves.is_some() || files::is_simulated(request.prior);
-        if !is_cluster_known && attrs::any_unknown(request.prior, &own) {
+        if !is_cluster_known && attrs::any_unknown(request.prior, &cluster_attrs) {
             return Vec::new();
         }
         // The planner refuses to remove a member that has no removal steps.
@@ -348,10 +351,13 @@ fn probe_member(
     if files::is_simulated(attrs) {
         return (result, Vec::new());
     }
-    let log = runner.log(attrs).ok().map(probe::recent).map(|of| (of.clone(), ask(of)));
+    let log = runner.log(attrs).ok().map(probe::recent).map(|query| (query.clone(), ask(query)));
     // A running process may still be starting.
-    let log = log.filter(|_| state.is_stopped && matches!(result, ProbeResult::Down(_)));
-    let fatal = log.and_then(|(query, reply)| failure_log::last_fatal_message(&query, &reply));
+    let has_exited = state.is_stopped && matches!(result, ProbeResult::Down(_));
+    let fatal = match log {
+        Some((query, reply)) if has_exited => failure_log::last_fatal_message(&query, &reply),
+        _ => None,
+    };
     let name = Inputs::of(attrs).name().unwrap_or_default();
     let exited = fatal.map(|(text, advice)| probe::exited(&name, addr, &text, advice.as_ref()));
     (result, exited.into_iter().chain(routes::warning(attrs, ask)).collect())

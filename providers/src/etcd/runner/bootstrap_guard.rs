@@ -65,7 +65,10 @@ ExecStartPre=/usr/bin/test -d \"{data_arg}\" -a -d \"{wal_arg}\"
 }
 
 fn path(object: &Value) -> Option<String> {
-    let unit = attrs::text(object, "unit_name").filter(|_| !files::is_simulated(object))?;
+    if files::is_simulated(object) {
+        return None;
+    }
+    let unit = attrs::text(object, "unit_name")?;
     Some(format!("/etc/systemd/system/{unit}.d/bootstrap-guard.conf"))
 }
 
@@ -97,7 +100,10 @@ pub(super) fn seen(reply: Option<&Reply>) -> (&'static str, Value) {
 
 /// Returns the steps that remove a member's drop-in, if it has one.
 pub(super) fn remove(object: &Value, host: &Host) -> Vec<Step> {
-    let Some(path) = path(object).filter(|_| has_drop_in(object)) else { return Vec::new() };
+    if !has_drop_in(object) {
+        return Vec::new();
+    }
+    let Some(path) = path(object) else { return Vec::new() };
     let dir = Step::on(host, Op::RemoveDir { path: parent(&path).to_owned() });
     vec![files::remove(host, &path), dir]
 }

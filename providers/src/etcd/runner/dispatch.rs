@@ -29,10 +29,11 @@ pub(crate) fn initial_size(runner: &dyn Runner, object: &Value) -> Option<usize>
     let flags = runner.known_flags(object)?;
     let is_bootstrap = Lifecycle::of(object).cluster_token().is_some()
         || flags.get("initial-cluster-state").is_none_or(|state| state == "new");
-    flags
-        .get("initial-cluster")
-        .filter(|_| is_bootstrap)
-        .map(|all| all.split(',').filter(|peer| !peer.ends_with(GUARD_URL)).count())
+    if !is_bootstrap {
+        return None;
+    }
+    let peers = flags.get("initial-cluster")?.split(',');
+    Some(peers.filter(|peer| !peer.ends_with(GUARD_URL)).count())
 }
 
 /// Returns true if a member cannot start when its data directory is empty.

@@ -196,11 +196,11 @@ pub(crate) fn schema(
     version: u32,
     doc: &'static str,
     without: &[&str],
-    own: Vec<Attr>,
+    runner_attrs: Vec<Attr>,
 ) -> Schema {
     let host = Attr::required("host", connection_type(), "The host, a `data.host`.");
     let inputs = Inputs::schema().into_iter().filter(|attr| !without.contains(&attr.name));
-    let attrs = [host].into_iter().chain(inputs).chain(LoadedCas::schema()).chain(own);
+    let attrs = [host].into_iter().chain(inputs).chain(LoadedCas::schema()).chain(runner_attrs);
     let attrs = attrs.chain(Lifecycle::schema());
     let attrs = attrs.chain(KeepExistingConfig::schema());
     Schema::new(kind, version, doc, attrs.chain(files::file_attrs()).collect())

@@ -101,13 +101,15 @@ impl Runner for Kubelet {
 
     /// Queries the data files, because etcd recreates `member/` when it restarts without its data.
     fn look(&self, object: &Value, host: &Host) -> Vec<Ask> {
+        if files::is_simulated(object) {
+            return Vec::new();
+        }
         let Ok(data_dir) = member::data_dir(object) else { return Vec::new() };
         let wal_dir = self.known_flags(object).and_then(|mut flags| flags.remove("wal-dir"));
         let wal_dir = wal_dir.filter(|path| path.starts_with('/'));
         let wal_dir = wal_dir.map(|path| path.trim_end_matches('/').to_owned());
         let wal_dir = wal_dir.unwrap_or_else(|| format!("{data_dir}/member/wal"));
         let queries = data_dir::ask_for_content(&data_dir, wal_dir).into_iter();
-        let queries = queries.filter(|_| !files::is_simulated(object));
         queries.map(|query| Ask { host: host.clone(), query }).collect()
     }
 
@@ -143,7 +145,8 @@ impl Runner for Kubelet {
     fn stop(&self, object: &Value, host: &Host) -> Result<Vec<Step>, Refusal> {
         let mut steps = interface::remove_files(self, object, host)?;
         if !files::is_simulated(object) {
-            let (name, data_dir) = (member::name(object)?, member::data_dir(object)?);
+            let name = member::name(object)?;
+            let data_dir = member::data_dir(object)?;
             let mut arguments = self.arguments(object);
             arguments.retain(|word| identifies_member(word));
             if arguments.is_empty() {

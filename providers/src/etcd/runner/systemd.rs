@@ -124,14 +124,14 @@ pub struct Systemd;
 
 impl Runner for Systemd {
     fn schema(&self) -> Schema {
-        let own = Unit::schema()
+        let runner_attrs = Unit::schema()
             .into_iter()
             .chain(Certificates::schema())
             .chain(LoadedPeerCas::schema())
             .chain(Running::schema())
             .chain(Guard::schema());
         let doc = "An etcd member run by systemd.";
-        interface::schema("etcd_service", 0, doc, &POD_ONLY, own.collect())
+        interface::schema("etcd_service", 0, doc, &POD_ONLY, runner_attrs.collect())
     }
 
     fn kind(&self) -> RunnerKind {
@@ -198,7 +198,8 @@ impl Runner for Systemd {
     }
 
     fn startup_files(&self, object: &Value) -> Result<Vec<StartupFile>, Refusal> {
-        let (mode, path) = (0o644, format!("/etc/systemd/system/{}", unit_name(object)?));
+        let mode = 0o644;
+        let path = format!("/etc/systemd/system/{}", unit_name(object)?);
         let (settings_mode, owner) = settings_access(object)?;
         Ok(vec![
             StartupFile {
@@ -229,7 +230,7 @@ impl Runner for Systemd {
     }
 
     fn look(&self, object: &Value, host: &Host) -> Vec<Ask> {
-        let name = Unit::of(object).unit_name().filter(|_| !files::is_simulated(object));
+        let name = if files::is_simulated(object) { None } else { Unit::of(object).unit_name() };
         let unit = name.map(|name| unit::ask(host, &name));
         unit.into_iter().chain(bootstrap_guard::ask(object, host)).collect()
     }
@@ -278,9 +279,10 @@ impl Runner for Systemd {
     }
 
     fn directories(&self, object: &Value, host: &Host) -> Result<Vec<Step>, Refusal> {
-        let (path, owner) = (member::data_dir(object)?, user(object)?);
-        let others = self.member(object).ok().filter(|_| !files::is_simulated(object));
-        let others = others.iter().flat_map(super::sandbox::other_directories);
+        let path = member::data_dir(object)?;
+        let owner = user(object)?;
+        let member = if files::is_simulated(object) { None } else { self.member(object).ok() };
+        let others = member.iter().flat_map(super::sandbox::other_directories);
         let create = |path| Step::on(host, Op::MakeMissingDir { path, owner: owner.clone() });
         let others: Vec<Step> = others.map(create).collect();
         // If the user already exists, Debian's package leaves its home to root, with mode 0700.
@@ -288,8 +290,8 @@ impl Runner for Systemd {
         let home = (is_packaged && parent(&path) == DATA_DIR).then(|| DATA_DIR.to_owned());
         let private =
             |path| Op::MakeDir { path, mode: 0o700, owner: owner.clone(), group: owner.clone() };
-        let own = home.into_iter().chain([path]).map(|path| Step::on(host, private(path)));
-        Ok(own.chain(others).collect())
+        let private_dirs = home.into_iter().chain([path]).map(|path| Step::on(host, private(path)));
+        Ok(private_dirs.chain(others).collect())
     }
 
     fn binaries(&self, object: &Value, _host: &Host) -> Result<Binaries, Refusal> {
@@ -462,9 +464,10 @@ impl Unit {
             }
             SettingsFormat::Yaml => format!("ExecStart={binary} --config-file={settings}"),
         };
-        let own = self.unit_settings.iter().flatten().map(|(name, of)| format!("{name}={of}\n"));
-        let own =
-            String::from_iter(own.chain(self.extra_envs.iter().flatten().map(environment_line)));
+        let directives = self.unit_settings.iter().flatten();
+        let directives = directives.map(|(name, value)| format!("{name}={value}\n"));
+        let environment = self.extra_envs.iter().flatten().map(environment_line);
+        let custom_lines: String = directives.chain(environment).collect();
         let mark = member.restarted_for.as_ref();
         let mark = mark.map_or_else(String::new, |cas| format!("# Restarted to trust {cas}.\n"));
         format!(
@@ -484,7 +487,7 @@ User={user}
 Restart=always
 RestartSec=2
 LimitNOFILE=65536
-{own}{sandbox}
+{custom_lines}{sandbox}
 
 [Install]
 WantedBy=multi-user.target

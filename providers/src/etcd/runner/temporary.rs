@@ -42,9 +42,10 @@ impl Etcd<'_> {
 
 /// Returns the command line of etcd, with `flags` and the TLS files of `member`.
 pub(crate) fn arguments(member: &Value, binaries: &Binaries, flags: &[String]) -> Vec<String> {
-    let (etcd, known) = (format!("{}/etcd", binaries.directory), super::flags_of(member));
+    let etcd = format!("{}/etcd", binaries.directory);
+    let member_flags = super::flags_of(member);
     let start = [etcd, format!("--listen-peer-urls={PEER_URL}"), "--client-cert-auth".to_owned()];
     let tls = ["cert-file", "key-file", "trusted-ca-file"].into_iter();
-    let tls = tls.filter_map(|flag| Some(format!("--{flag}={}", known.get(flag)?)));
+    let tls = tls.filter_map(|flag| Some(format!("--{flag}={}", member_flags.get(flag)?)));
     start.into_iter().chain(tls).chain(flags.iter().cloned()).collect()
 }

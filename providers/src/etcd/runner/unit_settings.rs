@@ -42,7 +42,7 @@ pub(crate) fn no_directives(value: &Value) -> Option<String> {
         let Some((_, pattern)) = DIRECTIVES.iter().find(|(known, _)| **known == **name) else {
             return Some(format!(
                 "`{name}` is not one of {}",
-                DIRECTIVES.map(|of| of.0).join(", ")
+                DIRECTIVES.map(|(directive, _)| directive).join(", ")
             ));
         };
         let text = value.as_str().filter(|text| !matches(pattern, text))?;

@@ -100,7 +100,8 @@ fn firewall_between_members_is_reported() {
 
 #[test]
 fn silent_member_plans_no_change() {
-    let (made, cluster) = (finished(), EtcdCluster::default());
+    let made = finished();
+    let cluster = EtcdCluster::default();
     let healthy = || status("c", "a0", "3.5.9");
     assert_eq!(cluster.seen(&made, &[healthy(), healthy()]), Seen::Present(made.clone()));
     for reply in [Reply::Absent, Reply::Failed("no answer within 10 seconds".to_owned())] {

@@ -144,10 +144,9 @@ fn refuses_to_replace_an_unmanaged_running_etcd() {
     let resource = EtcdService::default();
     let config = config();
     let proposed = propose(resource.schema(), &config, None);
-    let (active, enabled) = ("active".to_owned(), "enabled".to_owned());
     let unit = UnitReply {
-        active,
-        enabled,
+        active: "active".to_owned(),
+        enabled: "enabled".to_owned(),
         needs_reload: false,
         files: Vec::new(),
         overrides: Vec::new(),
@@ -193,10 +192,11 @@ fn running() -> ObservedCluster {
         is_abandoned: false,
     };
     let cluster = Cluster { id: "c".into(), members: (0..3).map(member).collect() };
-    let (stored, listed) = (Some(created(&config())), Some(member(0)));
-    let own =
-        quorate_engine::quorum::ObservedMember { existing: stored, listed, ..Default::default() };
-    let members = [("etcd_service.m".parse().unwrap(), own)].into();
+    let existing = Some(created(&config()));
+    let listed = Some(member(0));
+    let observed =
+        quorate_engine::quorum::ObservedMember { existing, listed, ..Default::default() };
+    let members = [("etcd_service.m".parse().unwrap(), observed)].into();
     let condition = ClusterCondition::Running(cluster);
     ObservedCluster { members, condition }
 }
@@ -207,7 +207,8 @@ fn rollback_removes_a_file_that_did_not_exist() {
     let resource = EtcdService::default();
     let created = created(&config());
     let changed = but(&config(), [("extra_args", Value::object([("pre-vote", "true".into())]))]);
-    let (settings, unit) = ("/etc/default/etcd", "/etc/systemd/system/etcd.service");
+    let settings = "/etc/default/etcd";
+    let unit = "/etc/systemd/system/etcd.service";
     for (gone, path, steps) in [
         (
             "unit",
@@ -220,8 +221,9 @@ fn rollback_removes_a_file_that_did_not_exist() {
         let files = files.filter(|(name, _)| ***name != *path);
         let files = Value::map(Type::Any, files.map(|(name, facts)| (name.clone(), facts.clone())));
         let prior = but(&created, [(gone, Value::Null(Type::String)), (files::FILES, files)]);
-        let (service, proposed) = (running(), propose(resource.schema(), &changed, Some(&prior)));
-        let case = PlanCase::of(&changed).proposed(&proposed).service(&service).prior(&prior);
+        let cluster = running();
+        let proposed = propose(resource.schema(), &changed, Some(&prior));
+        let case = PlanCase::of(&changed).proposed(&proposed).service(&cluster).prior(&prior);
         let rollback = resource.plan(&case.request()).unwrap().rollback.unwrap();
         assert_eq!(lines(&rollback.steps)[..2], steps);
     }
