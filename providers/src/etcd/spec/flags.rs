@@ -73,7 +73,9 @@ pub struct EtcdMember {
 pub enum StartupLimit {
     /// Four minutes. A member that needs longer to load or receive its data never starts.
     Kubeadm,
-    /// One day, which is also the highest `wait_timeout`.
+    /// One day, which is also the highest `wait_timeout`. The limit does not follow that setting,
+    /// which counts only the time without progress. The cost is that the kubelet does not restart a
+    /// member that hangs during its start.
     Extended,
 }
 
