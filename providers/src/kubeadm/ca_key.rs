@@ -24,6 +24,7 @@ record! {
     /// The parts of a `pki_ca` that hold its key pair.
     pub(super) struct Issuer {
         certificate_pem: Option<String>,
+        chain_pem: Option<String>,
         sealed_key: Option<String>,
     }
 }

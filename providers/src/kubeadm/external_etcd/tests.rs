@@ -146,3 +146,17 @@ fn ca_key_is_written_only_where_the_old_one_is() {
     assert!(matches!(rotated.steps[0].op, Op::WriteFile { expect: Expect::Present, .. }));
     assert_eq!(rotated.notes, ["the new CA key replaces kubeadm's copy of the old one on a"]);
 }
+
+#[test]
+fn key_of_an_intermediate_ca_is_not_given_to_kubeadm() {
+    let from = config(&["1", "2"], CA);
+    let mut found = replies(&from);
+    found[4] = file_reply(CA_KEY.as_bytes(), 0o600);
+    let ca = Value::object([
+        ("certificate_pem", Value::unknown(Type::String)),
+        ("chain_pem", CA.into()),
+        ("sealed_key", "sealed".into()),
+    ]);
+    let planned = plan(&from, &found, &attrs::with(&from, [("ca", ca)]), false).unwrap();
+    assert_eq!(planned.steps, []);
+}
