@@ -358,7 +358,11 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
             Names::<ControlPlaneAttrs>::cluster_configuration,
             Names::<ControlPlaneAttrs>::kubelet_configuration,
         ];
-        if let Some(name) = settings.into_iter().find(|name| is_set(name)) {
+        let mut given: Vec<&str> = settings.into_iter().filter(|name| is_set(name)).collect();
+        if !ControlPlaneAttrs::of(config).skip_phases().unwrap_or_default().is_empty() {
+            given.push(Names::<ControlPlaneAttrs>::skip_phases);
+        }
+        if let Some(&name) = given.first() {
             let detail = format!("`{name}` requires `control_plane_endpoint`.");
             return Err(attrs::invalid(name, detail));
         }
@@ -399,4 +403,16 @@ pub(super) fn initial_settings(config: &Value, node: &str) -> Result<Settings, R
     settings
         .of_new_cluster(version, &endpoint)
         .map_err(|error| attrs::unusable(Names::<ControlPlaneAttrs>::cluster_configuration, &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipped_phases_require_an_endpoint() {
+        let config = Value::object([("skip_phases", Value::tuple(["addon/kube-proxy".into()]))]);
+        let refused = check(&config).unwrap_err().diagnostic;
+        assert_eq!(refused.detail, "`skip_phases` requires `control_plane_endpoint`.");
+    }
 }
