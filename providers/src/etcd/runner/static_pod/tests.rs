@@ -18,10 +18,11 @@ use crate::testing::{
     PlanCase, but, directory_host_value, file_reply, host_value, lines, make, moves, plan, propose,
 };
 
-/// The manifest that kubeadm writes, as it is after the bootstrap.
+/// The manifest that kubeadm writes, as it is after the bootstrap, with a day to start.
 static GOLDEN: LazyLock<String> = LazyLock::new(|| {
     include_str!("../../spec/testdata/v1.29.4/guide-infra0.etcd.yaml")
         .replace("-state=new", "-state=existing")
+        .replace("failureThreshold: 24\n", "failureThreshold: 8640\n")
         .replace(
             "10.0.0.8:2380",
             "10.0.0.8:2380,bootstrap-guard=https://bootstrap-guard.invalid:2380",

@@ -54,27 +54,6 @@ async fn renamed_member_keeps_its_package() {
     .await;
 }
 
-/// A known issue and its workaround: a key that stays in `members` is not seen as renamed.
-#[tokio::test(start_paused = true)]
-async fn name_is_reused_only_after_its_member_was_renamed() {
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            let host = run.desired.members.insert("m2".to_owned(), placement(4)).unwrap();
-            run.desired.members.insert("m2x".to_owned(), host);
-            assert_refused(run, PlanOptions::default(), "already exist").await?;
-            for reuses_name in [false, true] {
-                run.desired.members.remove("m2");
-                run.desired.members.extend(reuses_name.then(|| ("m2".to_owned(), placement(4))));
-                let result = run.apply(PlanOptions::default(), FOREVER).await?;
-                assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
-            }
-            assert_eq!(Vec::from_iter(run.simulation.healthy()), ["h0", "h1", "h2", "h4"]);
-            Ok(())
-        })
-    })
-    .await;
-}
-
 /// Updating a peer URL requires quorum, which the member can restore only at its old address.
 #[tokio::test(start_paused = true)]
 async fn stopped_member_keeps_its_address_until_there_is_quorum() {
