@@ -62,8 +62,8 @@ pub trait Checks: Send + Sync {
         removals: &[&Step],
     ) -> Vec<Diagnostic>;
 
-    /// Searches the hosts of clusters whose members are all new. Returns a result for each host that
-    /// has earlier data, and for each one that could not be searched.
+    /// Searches the hosts of clusters whose members are all new. Returns a result for each host
+    /// that has earlier data, and for each one that could not be searched.
     async fn earlier_data(
         &self,
         look: &dyn Look,

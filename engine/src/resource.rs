@@ -310,8 +310,8 @@ pub trait Resource: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Names the keys in a stored object that only `quorate destroy` may delete, because data cannot
-    /// be recovered without them. The name completes a sentence: `the Kubernetes keys`.
+    /// Names the keys in a stored object that only `quorate destroy` may delete, because data
+    /// cannot be recovered without them. The name completes a sentence: `the Kubernetes keys`.
     fn irreplaceable_keys(&self, _object: &Value) -> Option<&'static str> {
         None
     }

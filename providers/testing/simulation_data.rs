@@ -29,7 +29,7 @@ pub(super) fn ask_temporary_etcd(world: &World, query: &Query) -> Option<Reply> 
     let mut dirs = world.files.keys().filter_map(|path| path.strip_suffix("/member/id"));
     let Some(dir) = dirs.find(|dir| dir.ends_with("/copy")) else { return Some(Reply::Absent) };
     let (cluster, _) = world.text(&format!("{dir}/member/id"))?.split_once(' ')?;
-    // `--force-new-cluster` keeps the cluster ID. Restored data that has never run has only a token.
+    // `--force-new-cluster` keeps the cluster ID. Restored data has only a token until it runs.
     let cluster = if cluster == "restored" { derive_id(cluster) } else { cluster.to_owned() };
     let header = Header::new(&cluster, "1", revision(world, dir));
     Some(Status::new(header, Some("1"), DEFAULT_VERSION).reply())

@@ -84,7 +84,7 @@ fn invalid_json(error: serde_json::Error) -> Box<Diagnostic> {
     Box::new(Diagnostic::bug("Cannot re-encrypt the state", format!("Invalid JSON: {error}.")))
 }
 
-/// Returns the ciphertexts of the sensitive values and sealed attributes of all objects and outputs.
+/// Returns the ciphertexts of all sensitive values and sealed attributes, in objects and outputs.
 pub fn sealed_texts<'s>(state: &'s State, registry: &Registry) -> impl Iterator<Item = &'s str> {
     let records = state.objects.values().map(|stored| &stored.record);
     let records = records.chain(state.outputs.values().map(|output| &output.record));

@@ -1,5 +1,5 @@
-//! Tests that only `destroy` destroys a cluster or deletes its Kubernetes keys, and that a `removed`
-//! block changes no host.
+//! Tests that only `destroy` destroys a cluster or deletes its Kubernetes keys, and that a
+//! `removed` block changes no host.
 
 use std::sync::Arc;
 

@@ -15,8 +15,8 @@ use crate::etcd::topology::probe;
 use crate::etcd_api::{self, Call};
 use crate::host::files;
 
-/// Returns an error if a data or WAL directory that an existing member does not use yet is on a disk
-/// without enough space. `host` is the member's host after the plan.
+/// Returns an error if a data or WAL directory that an existing member does not use yet is on a
+/// disk without enough space. `host` is the member's host after the plan.
 pub(super) async fn check(
     look: &dyn Look,
     host: &Host,

@@ -104,8 +104,8 @@ impl View<'_> {
         serving
     }
 
-    /// Returns why `apply` would refuse to add a member to the cluster that its peers serve. Returns
-    /// `None` if it would not, or if a split brain is the greater problem.
+    /// Returns why `apply` would refuse to add a member to the cluster that its peers serve.
+    /// Returns `None` if it would not, or if a split brain is the greater problem.
     pub fn denial_to_join(&self, member: &MemberHost) -> Option<Denial> {
         let mut denials = Vec::new();
         for (_, status) in self.serving_peers(member) {
