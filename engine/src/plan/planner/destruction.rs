@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Planner;
 use crate::addr::{InstanceAddr, ModuleInstance, shell_quoted};
 use crate::diag::{Diagnostic, Diagnostics};
+use crate::quorum::lineage::ClusterRecord;
 use crate::quorum::{ObservedCluster, ObservedMember, block_of, group_into_clusters};
 
 impl Planner<'_> {
@@ -79,15 +80,16 @@ impl Planner<'_> {
             let member = members.entry(object.addr.clone()).or_default();
             member.configured = object.change.after().cloned();
         }
-        // After all members were replaced or restored elsewhere, the old ones share no URL or ID
-        // with the new ones. Their block is what shows that the cluster goes on.
-        let configured_blocks: BTreeSet<_> =
-            self.declared().filter(|addr| is_member(addr)).map(block_of).collect();
-        let mut clusters = group_into_clusters(&members, &|addr| registry.membership(addr));
-        clusters.retain(|cluster| {
-            !cluster.members.keys().any(|addr| configured_blocks.contains(&block_of(addr)))
-        });
-        clusters
+        let clusters = group_into_clusters(&members, &|addr| registry.membership(addr));
+        let mut configured = Vec::new();
+        for addr in self.declared().filter(|addr| is_member(addr)) {
+            let cluster = clusters.iter().find(|cluster| cluster.members.contains_key(addr));
+            let record = cluster.and_then(record_of).cloned();
+            configured.push(ConfiguredMember { addr, record });
+        }
+        let goes_on =
+            |cluster: &ObservedCluster| configured.iter().any(|member| member.continues(cluster));
+        clusters.into_iter().filter(|cluster| !goes_on(cluster)).collect()
     }
 
     /// Returns an object's module, if the configuration has nothing of that module instance.
@@ -161,6 +163,32 @@ impl Planner<'_> {
             ),
         }
     }
+}
+
+/// A member in the configuration.
+struct ConfiguredMember<'a> {
+    addr: &'a InstanceAddr,
+    /// The record of the cluster that it belongs to or joins, if the state has one.
+    record: Option<ClusterRecord>,
+}
+
+impl ConfiguredMember<'_> {
+    /// Returns true if a cluster of the state goes on in this member.
+    fn continues(&self, cluster: &ObservedCluster) -> bool {
+        // One block with `for_each` can hold the members of several clusters.
+        if let (Some(own), Some(other)) = (&self.record, record_of(cluster))
+            && own != other
+        {
+            return false;
+        }
+        // After all members were replaced or restored elsewhere, the old ones share no URL or ID
+        // with the new ones. Their block is what shows that the cluster goes on.
+        cluster.members.keys().any(|addr| block_of(addr) == block_of(self.addr))
+    }
+}
+
+fn record_of(cluster: &ObservedCluster) -> Option<&ClusterRecord> {
+    cluster.members.values().find_map(|member| member.cluster_record.as_deref())
 }
 
 /// Returns true for an object in the module of a member, or in a module that it calls. The root
