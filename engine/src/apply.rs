@@ -6,7 +6,7 @@
 //! batches.
 //!
 //! Throughout this module, `job` is a node of the schedule, and `index` is the position of an
-//! object in the plan. A replacement has two jobs with one index.
+//! object in the plan. A replacement with destroy steps has two jobs with one index.
 
 mod batch;
 mod begin;

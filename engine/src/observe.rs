@@ -250,7 +250,7 @@ pub(crate) async fn probe_members(
     }
     let mut remarks = run_probes(inputs, lookups.clone(), context, &mut members).await;
     // One dropped connection must not refuse a plan, so a member is down only if two probes fail.
-    // A member that has timed out is not probed again, because that would double the wait.
+    // A member whose query timed out is not probed again, because that would double the wait.
     lookups.retain(|lookup| {
         let probe = members.get(&lookup.addr).and_then(|member| member.probe.as_ref());
         matches!(probe, None | Some(ProbeResult::Down(_)))

@@ -1,6 +1,6 @@
 //! The last step of an apply: checks the health of each cluster whose hosts were changed.
 //!
-//! Every step can succeed and still leave the cluster broken. A member that was already unhealthy
+//! Every step can succeed and still leave the cluster broken. A member that already had no leader
 //! and was not changed does not fail the check, so that a degraded cluster can still be maintained.
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]

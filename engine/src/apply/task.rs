@@ -414,7 +414,7 @@ fn require_planned_steps(
     Ok(())
 }
 
-/// Returns true if the operation leaves the object's own files as they are, even when it succeeds.
+/// Returns true if the operation writes no file that the object manages, even when it succeeds.
 fn only_prepares(op: &Op) -> bool {
     matches!(op, Op::MakeDir { .. } | Op::KeepCopy { .. } | Op::Validate { .. })
 }

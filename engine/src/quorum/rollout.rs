@@ -190,7 +190,7 @@ impl Ranked {
     }
 
     /// Returns the sort key. The successor of a member joins right after that member has left. It
-    /// cannot join first, because a member's files have fixed paths on its host.
+    /// cannot join first, because two members cannot share a name, or the files of one host.
     fn key(&self) -> (Rank, &str, bool, Option<ChangeRef>) {
         let is_join = self.change.kind == MemberChangeKind::Join;
         (self.rank, &self.current_name, is_join, self.owner)

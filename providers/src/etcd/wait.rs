@@ -239,7 +239,8 @@ impl Probe {
         Some(step)
     }
 
-    /// Waits until a new member is running and serves a linearizable read.
+    /// Waits until a new member is running, has a leader and, unless it is a learner, confirms
+    /// quorum with a read.
     pub fn until_healthy(self) -> Step {
         self.until(&Condition::Healthy { member: self.name.clone(), old: None, was: None })
     }

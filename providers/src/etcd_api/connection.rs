@@ -5,10 +5,12 @@
 //! after a restore, etcd would block on one until its log has reached the token's index (etcd:
 //! `isValidSimpleToken` in `server/auth/simple_token.go`).
 //!
-//! The password comes from the environment, and only this client sees it, so no query, step or
-//! state can contain it. It is not a module input, which `adopt` lacks and `status` would need the
-//! age identity for. Quorate does not issue itself a certificate with the CN `root` either, because
-//! that would override the operator's access control.
+//! The password comes from the environment. It goes only to etcd, and over standard input to
+//! `etcdctl` on a member's host, so no query, step or state can contain it.
+//!
+//! It is not a module input, which `adopt` lacks and `status` would need the age identity for.
+//! Quorate does not issue itself a certificate with the CN `root` either, because that would
+//! override the operator's access control.
 
 use std::time::Duration;
 

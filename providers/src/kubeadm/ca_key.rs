@@ -92,7 +92,7 @@ pub(super) fn plan(request: &PlanRequest<'_>, wanted: &UsedEtcd) -> Planned {
         let note = format!("the new CA key replaces kubeadm's copy of the old one on {name}");
         planned.notes.push(note);
         // The operator may have deleted the old key since the plan, to keep the new one away.
-        let file = WantedFile::new(&path(wanted), 0o600, Content::Unknown);
+        let file = WantedFile::new(path(wanted), 0o600, Content::Unknown);
         planned.steps.push(Step::on(&node.host, files::write(&file, Expect::Present)));
         planned.unseals = Some(sealed_key.clone());
     }

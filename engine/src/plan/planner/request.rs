@@ -36,8 +36,9 @@ pub struct Request {
 }
 
 impl Request {
-    /// Asks the resource type to plan, and keeps sensitive values out of the result. `prior` is
-    /// `None` to plan a new object, which then replaces [`Request::prior`] if there is one.
+    /// Asks the resource type to plan, marks sensitive values, and refuses steps that would show
+    /// one. `prior` is `None` to plan a new object, which then replaces [`Request::prior`] if there
+    /// is one.
     pub fn plan(
         &self,
         resource: &dyn Resource,

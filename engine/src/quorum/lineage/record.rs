@@ -258,9 +258,9 @@ mod tests {
     #[test]
     fn unfinished_restore_includes_the_peers_of_its_members() {
         let record = ClusterRecord::default().with_restore(&restore("b", 10));
-        let member = |own: &str, peer: &str| MemberKey {
+        let member = |host: &str, peer: &str| MemberKey {
             name: "m1".into(),
-            peer_url: format!("https://{own}:2380").into(),
+            peer_url: format!("https://{host}:2380").into(),
             peers: [("m0".into(), format!("https://{peer}:2380").into())].into(),
         };
         assert!(record.is_restoring(&member("b", "c")));

@@ -100,7 +100,7 @@ const SHARED: [Shared; 10] = [
             return Some(String::new());
         }
         let flags = member.process.flags.iter().map(|(name, value)| (&**name, &**value));
-        Some(written_paths(flags).into_iter().collect::<Vec<_>>().join(", "))
+        Some(written_paths(flags).collect::<Vec<_>>().join(", "))
     }),
     ("data directories", |member| member.process.flag("data-dir").map(str::to_owned)),
     ("images", RunningMember::image),

@@ -62,7 +62,8 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
     if may_be_serving >= majority(size) {
         return None;
     }
-    // A snapshot is older than any member's data, so it is advised only if no member has any.
+    // A member's data may be newer than any snapshot, so a snapshot is advised only if no member
+    // has any.
     let observations = members.iter().filter_map(|member| view.observation(member));
     let without_data = observations.filter(|observed| observed.has_lost_data()).count();
     let help = if without_data >= size { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };

@@ -304,8 +304,7 @@ pub(crate) fn preparation(before: &str, after: &str, cluster: Option<Minor>) -> 
         }
         return vec![Change::EnableDowngrade { to: format_minor(new) }];
     }
-    // Otherwise 3.6 can exit because it finds two learners, or etcd 3.4 requests in its log (etcd
-    // issues 20793 and 20809). The alternative would be a second rolling restart.
+    // Otherwise 3.6 can exit because it finds two learners (etcd issue 20793).
     if old == (3, 5) && new > old {
         return vec![Change::PersistVoters];
     }

@@ -13,8 +13,8 @@ pub(super) fn all(model: &Model<'_>) -> Vec<Diagnostic> {
     warnings.iter().filter_map(|warning| warning(model)).collect()
 }
 
-/// An expired CA is replaced on all members at once. They already reject each other's certificates,
-/// so there is no quorum to protect.
+/// An expired CA is replaced on all members at once. No client can connect anyway, so there is no
+/// availability to protect.
 fn expired_ca(model: &Model<'_>) -> Option<Diagnostic> {
     let members = model.members().filter(|member| member.continues()).count();
     if members == 0 {

@@ -100,8 +100,8 @@ impl Evidence {
             metrics = ask_for_metrics(object).map(|request| ask(request.query));
         }
         // Metrics are served without authentication on loopback, as kubeadm's probes need. Any
-        // local user can listen there while the member is stopped, so they count only while a
-        // process locks its database.
+        // local user can listen there while the member is stopped, so they are ignored if the host
+        // reports that no process locks its database.
         if state.is_stopped {
             metrics = None;
         }
