@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 
-use crate::bench::Bench;
+use crate::bench::{Bench, show};
 use quorate_engine::event::{Event, Events};
-use quorate_engine::plan::{Action, Goal, PlanOptions};
+use quorate_engine::plan::{Action, Goal, Plan, PlanOptions};
 
 /// A portable, deterministic RNG (splitmix64).
 struct Rng(u64);
@@ -218,8 +218,23 @@ fn removed_last(
     Ok(())
 }
 
+/// Returns the existing members that the plan restarts or replaces. An update without steps changes
+/// only the state, so it may happen while another member is down.
+fn restarted_members(before: &Graph, after: &Graph, plan: &Plan) -> BTreeSet<usize> {
+    let mut restarted = BTreeSet::new();
+    for object in &plan.objects {
+        let index: usize = object.addr.block.name[1..].parse().unwrap();
+        let is_member = after.get(&index).is_some_and(|node| node.member);
+        let has_steps = object.change.planned().is_some_and(|planned| !planned.steps.is_empty());
+        if is_member && before.contains_key(&index) && has_steps {
+            restarted.insert(index);
+        }
+    }
+    restarted
+}
+
 /// Checks that members restart one at a time, and that a failure stops the rollout.
-fn one_member_at_a_time(before: &Graph, after: &Graph, events: &[Event]) -> Result<(), String> {
+fn one_member_at_a_time(restarted: &BTreeSet<usize>, events: &[Event]) -> Result<(), String> {
     // These track which member is down, and whether a deposed object is yet to be removed.
     let mut down: Option<(usize, Action)> = None;
     let mut lost = false;
@@ -231,8 +246,7 @@ fn one_member_at_a_time(before: &Graph, after: &Graph, events: &[Event]) -> Resu
             _ => continue,
         };
         let index: usize = addr.block.name[1..].parse().unwrap();
-        let both = before.get(&index).zip(after.get(&index));
-        if !both.is_some_and(|(_, node)| node.member) {
+        if !restarted.contains(&index) {
             continue;
         }
         match (event, down) {
@@ -331,7 +345,8 @@ async fn try_graph(seed: u64) -> Result<usize, String> {
         }
         event_log.0.lock().unwrap().clear();
         let options = random_replacements(&bench, &new, &mut rng);
-        let (planned, outcome) = bench.run(&text, options, true).await?;
+        let (plan, outcome) = bench.planned(&text, options, true).await?;
+        let planned = show(&plan);
         bench.world.broken.lock().unwrap().clear();
         let outcome = outcome.unwrap();
         failures += outcome.failed.len();
@@ -341,7 +356,8 @@ async fn try_graph(seed: u64) -> Result<usize, String> {
             format!("{error}\nbefore:\n{}\nafter:\n{text}\nplan:\n{planned}", hcl(&old))
         };
         dependencies_come_first(&new, &timelines).map_err(with_context)?;
-        one_member_at_a_time(&old, &new, &events).map_err(with_context)?;
+        let restarted = restarted_members(&old, &new, &plan);
+        one_member_at_a_time(&restarted, &events).map_err(with_context)?;
         check_all_files_tracked(&bench).map_err(with_context)?;
         removed_last(&old, &new, &timelines).map_err(with_context)?;
         if outcome.is_complete() || rng.one_in(2) {
