@@ -13,7 +13,6 @@ use crate::world::{Host, Op, Query, Step};
 pub(super) fn check(plan: &Plan, registry: &Registry, diagnostics: &mut Diagnostics) {
     check_path_conflicts(plan, registry, diagnostics);
     check_create_before_destroy(plan, registry, diagnostics);
-    check_no_hidden_steps(plan, diagnostics);
 }
 
 /// Refuses `create_before_destroy` if the old and new objects share a path, because destroying the
@@ -162,17 +161,5 @@ pub(super) fn removes_file(step: &Step, host: &Host, file: &str) -> bool {
         Op::RemoveFile { path, .. } | Op::HideFile { path } => path == file,
         Op::RemoveTree { path, .. } | Op::SetAside { path, .. } => is_below(path),
         _ => false,
-    }
-}
-
-/// Reports objects that have steps but no change.
-fn check_no_hidden_steps(plan: &Plan, diagnostics: &mut Diagnostics) {
-    for object in &plan.objects {
-        let is_stepless =
-            matches!(object.change.action(), Action::NoOp | Action::Forget | Action::Read);
-        if is_stepless && !object.change.steps().is_empty() {
-            let detail = format!("{} has steps but no planned change.", object.addr);
-            diagnostics.push(Diagnostic::bug("Inconsistent plan", detail));
-        }
     }
 }
