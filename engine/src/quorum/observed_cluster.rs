@@ -614,7 +614,7 @@ fn simulated_cluster(reports: &[MemberReport]) -> Option<Cluster> {
         if *probe != Some(ProbeResult::Simulated) {
             continue;
         }
-        let peer_url = identity.stored_url.as_ref().or(identity.desired_url.as_ref());
+        let peer_url = identity.existing_url.as_ref().or(identity.configured_url.as_ref());
         members.push(Member {
             name: identity.name.clone(),
             peer_url: peer_url.cloned().unwrap_or_default(),

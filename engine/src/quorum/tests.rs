@@ -175,7 +175,7 @@ fn condition(reports: &[(&str, Option<ProbeResult>)]) -> ClusterCondition {
     let reports = reports.iter().map(|(name, probe)| MemberReport {
         identity: MemberIdentity {
             name: (*name).into(),
-            stored_url: Some((*name).into()),
+            existing_url: Some((*name).into()),
             ..MemberIdentity::default()
         },
         probe: probe.clone(),
@@ -333,11 +333,11 @@ fn objects_match_by_id_then_name_then_peer_url() {
     let object = |text| {
         let [id, name, urls] = parts(text);
         let (existing, configured) = urls.split_once('+').unwrap_or((urls, ""));
-        let [id, stored_url, desired_url] =
+        let [id, existing_url, configured_url] =
             [id, existing, configured].map(|text| (!text.is_empty()).then(|| Text::from(text)));
         let id = id
             .map(|member_id| MemberIds { cluster_id: "c".into(), member_id: (*member_id).into() });
-        MemberIdentity { id, name: name.into(), stored_url, desired_url }
+        MemberIdentity { id, name: name.into(), existing_url, configured_url }
     };
     let listed = |text| {
         let [id, name, peer_url] = parts(text);
@@ -399,7 +399,7 @@ fn removed_object_belongs_to_the_cluster_whose_member_list_has_it() {
 
 #[test]
 fn object_without_ids_is_only_in_the_cluster_that_lists_its_peer_url() {
-    let object = MemberIdentity { stored_url: Some("u".into()), ..MemberIdentity::default() };
+    let object = MemberIdentity { existing_url: Some("u".into()), ..MemberIdentity::default() };
     let is_in =
         |peer_url| object.is_in(&"c".into(), &[ListEntry { id: &"1".into(), name: "a", peer_url }]);
     assert_eq!(["u", "v"].map(is_in), [true, false]);

@@ -33,9 +33,9 @@ pub struct MemberIdentity {
     /// The name in the state, or else in the configuration. Empty if it is unknown.
     pub name: Text,
     /// The peer URL in the state.
-    pub stored_url: Option<Text>,
+    pub existing_url: Option<Text>,
     /// The peer URL in the configuration. An interrupted run may already have set it.
-    pub desired_url: Option<Text>,
+    pub configured_url: Option<Text>,
 }
 
 /// The parts of a member list entry that identify it.
@@ -82,15 +82,15 @@ impl MemberIdentity {
         Some(MemberIdentity {
             id: member.id.clone(),
             name,
-            stored_url: existing.map(|key| key.peer_url),
-            desired_url: configured.map(|key| key.peer_url),
+            existing_url: existing.map(|key| key.peer_url),
+            configured_url: configured.map(|key| key.peer_url),
         })
     }
 
     /// Returns true if the object belongs to this cluster, by its recorded ID or its peer URL.
     pub fn is_in(&self, cluster_id: &ClusterId, entries: &[ListEntry<'_>]) -> bool {
         self.id.as_ref().is_some_and(|id| id.cluster_id == *cluster_id)
-            || entries.iter().any(|entry| self.stored_url.as_deref() == Some(entry.peer_url))
+            || entries.iter().any(|entry| self.existing_url.as_deref() == Some(entry.peer_url))
     }
 
     /// Returns the strongest evidence that this object is the entry's member, if there is any.
@@ -103,13 +103,13 @@ impl MemberIdentity {
         }
         // An empty name is unknown, and so is no evidence even if both sides have it.
         if !entry.name.is_empty() && *self.name == *entry.name {
-            let exists = self.stored_url.is_some();
+            let exists = self.existing_url.is_some();
             return Some(if exists { Evidence::ExistingName } else { Evidence::ConfiguredName });
         }
-        if self.stored_url.as_deref() == Some(entry.peer_url) {
+        if self.existing_url.as_deref() == Some(entry.peer_url) {
             return Some(Evidence::ExistingUrl);
         }
-        if self.desired_url.as_deref() == Some(entry.peer_url) {
+        if self.configured_url.as_deref() == Some(entry.peer_url) {
             return Some(Evidence::ConfiguredUrl);
         }
         None

@@ -197,7 +197,7 @@ impl MemberHost {
             metrics: metrics_query(&self.host, &process.credentials(), flag),
             name: process.flag("name").map_or(self.name, str::to_owned),
             identity: MemberIdentity {
-                stored_url: process.flag("initial-advertise-peer-urls").map(Into::into),
+                existing_url: process.flag("initial-advertise-peer-urls").map(Into::into),
                 ..MemberIdentity::default()
             },
             endpoint: process.client_url().map(str::to_owned),

@@ -39,7 +39,7 @@ pub(crate) fn member_key(object: &Value) -> Option<MemberKey> {
 /// Returns the identity of a member object in the state, without its recorded IDs.
 pub(crate) fn identity(object: &Value) -> MemberIdentity {
     let Some(key) = member_key(object) else { return MemberIdentity::default() };
-    MemberIdentity { name: key.name, stored_url: Some(key.peer_url), ..MemberIdentity::default() }
+    MemberIdentity { name: key.name, existing_url: Some(key.peer_url), ..MemberIdentity::default() }
 }
 
 /// Returns where a member runs, or `None` if that is unknown.
