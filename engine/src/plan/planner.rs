@@ -274,6 +274,7 @@ impl<'a> Planner<'a> {
             diagnostics.reported()?;
         }
         if self.options.goal == Goal::Converge {
+            // Only `destroy` may delete a whole cluster, so its orphans are not even planned.
             self.refuse_destruction(diagnostics);
             diagnostics.reported()?;
         }

@@ -46,7 +46,7 @@ fn path(etcd: &UsedEtcd) -> String {
 
 /// Queries a node's CA key. kubeadm does not use it with external etcd, so it is not read then.
 pub(super) fn ask(host: &Host, etcd: &UsedEtcd) -> Ask {
-    let content = if etcd.has_members() { WantContent::Always } else { WantContent::Never };
+    let content = if etcd.has_stacked_members() { WantContent::Always } else { WantContent::Never };
     steps::ask(host, Query::File { path: path(etcd), content })
 }
 

@@ -505,7 +505,7 @@ impl UsedEtcd {
     }
 
     /// Returns true if any member runs on a control plane node.
-    pub(crate) fn has_members(&self) -> bool {
+    pub(crate) fn has_stacked_members(&self) -> bool {
         self.control_planes.values().any(|node| self.has_member_on(node))
     }
 
@@ -516,7 +516,8 @@ impl UsedEtcd {
 
     /// Warns about the point after which a rollback to stacked etcd is no longer possible.
     fn rollback_warning(&self, prior: &UsedEtcd) -> Option<Diagnostic> {
-        let removes_last_stacked_member = prior.has_members() && !self.has_members();
+        let removes_last_stacked_member =
+            prior.has_stacked_members() && !self.has_stacked_members();
         if removes_last_stacked_member {
             let summary = "Rollback to stacked etcd will no longer be possible";
             let detail = "This plan removes the last member from the control plane nodes. kubeadm \
@@ -527,7 +528,7 @@ impl UsedEtcd {
             return Some(Diagnostic::warning(summary, detail).help(help));
         }
         let switches_to_external = prior.stacked && !self.stacked;
-        if switches_to_external && self.has_members() {
+        if switches_to_external && self.has_stacked_members() {
             let summary = "Kubernetes switches to external etcd";
             let detail = "After this plan, the API servers and kubeadm use all members. You can \
                           roll back until the last member is removed from the control plane nodes.";

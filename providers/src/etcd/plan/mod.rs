@@ -286,12 +286,14 @@ impl<'r> MemberPlan<'r> {
         }
 
         let facts = in_place.facts(prior);
+        // While an interrupted change is open, a third value of a setting is refused.
         let case = in_place.case_during_open_change(facts, prior)?;
         let mut warnings = Vec::new();
         if case.keeps_the_member() {
             warnings.extend(in_place.check_in_place_change(prior, case)?);
         }
         warnings.extend(in_place.lost_data_warning(facts));
+        // A member that is loading or receiving data would have to start over if it were stopped.
         let until_idle = in_place.until_idle(prior, case)?;
         let cancel_downgrade = membership::cancel_downgrade(self.request, self.wanted_release());
 

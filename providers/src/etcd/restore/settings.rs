@@ -105,7 +105,9 @@ fn is_unchanged(name: &str, recorded: &KnownMember, planned: &KnownMember) -> bo
     (attribute.same)(old, new)
 }
 
-/// Returns true if a member may have an attribute's planned value in place of its recorded one.
+/// Returns true if a member may have an attribute's planned value in place of a recorded one that
+/// differs. A restore has none of the checks of a rolling change, so it permits only the
+/// differences that the operator cannot revert, and those that change nothing.
 fn is_allowed(
     name: &str,
     recorded: &KnownMember,

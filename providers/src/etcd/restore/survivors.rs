@@ -96,8 +96,8 @@ impl<O: Operator> Restoring<'_, O> {
         self.diagnostics.reported()?;
         if survivors.is_empty() {
             let detail = "No voting member that is reachable and not excluded has data.";
-            let help = "Bring a host with member data back online. If all are lost, restore from a \
-                        snapshot: quorate restore SNAPSHOT";
+            let help = "Bring a host with member data back online, and check that its disk is \
+                        mounted. If all are lost, restore from a snapshot: quorate restore SNAPSHOT";
             let error = Diagnostic::error("No surviving data", detail).help(help);
             return Err(error.next(NextStep::RestoreSnapshot).into());
         }

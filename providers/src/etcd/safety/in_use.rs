@@ -313,7 +313,7 @@ fn reaches(node: &str, server: &Setup<'_>, member: Option<&Value>, member_urls: 
 fn restacked_member(model: &Model<'_>, server: &Affected<'_>) -> Option<Diagnostic> {
     let host = &server.planned.as_ref()?.host;
     let recorded = UsedEtcd::read(server.object.before?).ok()?;
-    if recorded.has_members() {
+    if recorded.has_stacked_members() {
         return None;
     }
     // Without the node's address, the endpoints do not show whether a member runs on it.
