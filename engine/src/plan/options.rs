@@ -117,7 +117,12 @@ impl PlanOptions {
         Some(Diagnostic::warning("Applied changes may be incomplete", detail).help(help))
     }
 
+    /// Returns the option to warn about. `destroy -target` is the ordinary way to destroy one of
+    /// several clusters, and ignores the configuration anyway.
     fn option(&self) -> Option<&'static str> {
+        if self.goal == Goal::Destroy {
+            return None;
+        }
         match self.extent {
             Extent::All => None,
             Extent::Only(_) => Some("-target"),
