@@ -61,7 +61,7 @@ pub(crate) fn hcl(revision: u32) -> String {
         resource "kubeadm_external_etcd" "k" {{
           control_planes = {{ node1 = {{ host = data.host.node, address = "10.0.0.10" }} }}
           endpoints      = slice(["https://10.0.0.6:2379", "https://10.0.0.7:2379"], 0, {revision})
-          ca             = {{ certificate_pem = null, sealed_key = null }}
+          ca             = {{ certificate_pem = null, chain_pem = null, sealed_key = null }}
           depends_on     = [kubeadm_join.first]
         }}
         data "host" "node" {{
