@@ -128,8 +128,9 @@ fn root_trusts_no_binary_or_link_that_another_user_controls() {
     };
     let victim = || lab::on("h1", "find /victim -printf '%p %u %m %s\\n' | sort");
     lab::on("h1", "mkdir /victim && echo precious >/victim/file && install -d -o daemon /srv/own");
-    // Without a log behind the planted links, the plan would find no data and change nothing.
-    lab::on("h1", "touch /victim/1.wal /victim/.new.quorate");
+    // Without this cluster's log behind the planted links, the plan would change nothing.
+    lab::on("h1", "cd /srv/wal/etcd; for wal in *.wal; do head -c 4096 $wal >/victim/$wal; done");
+    lab::on("h1", "touch /victim/.new.quorate");
     let before = victim();
 
     // Both ends of the link belong to root, but the link in between does not.
