@@ -273,11 +273,13 @@ impl<'a> Planner<'a> {
             self.explain_existing_files(diagnostics);
             diagnostics.reported()?;
         }
-        if self.options.goal == Goal::Converge {
-            // Only `destroy` may delete a whole cluster, so its orphans are not even planned.
-            self.refuse_destruction(diagnostics);
-            diagnostics.reported()?;
+        match self.options.goal {
+            // Only `destroy` may delete a whole cluster, and only all at once.
+            Goal::Converge => self.refuse_destruction(diagnostics),
+            Goal::Destroy => self.refuse_partial_destroy(diagnostics),
+            Goal::RenewOnly => {}
         }
+        diagnostics.reported()?;
         self.plan_orphans(diagnostics);
         self.record_new_connections(&prior.state, reconnected);
         self.record_lost_hosts();

@@ -117,6 +117,11 @@ impl Targeting {
         self.lost.contains(host)
     }
 
+    /// Returns each unreachable host with the objects that are skipped because of it.
+    pub(crate) fn unreached_hosts(&self) -> &BTreeMap<Host, BTreeSet<InstanceAddr>> {
+        &self.unreached
+    }
+
     /// Returns the objects that are skipped because a host is unreachable.
     pub fn unreached(&self, host: &Host) -> Vec<InstanceAddr> {
         self.unreached.get(host).into_iter().flatten().cloned().collect()

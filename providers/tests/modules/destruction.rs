@@ -91,6 +91,22 @@ async fn options_and_unreachable_hosts_do_not_destroy_a_cluster_piece_by_piece()
 }
 
 #[tokio::test(start_paused = true)]
+async fn destroy_is_refused_until_the_member_of_a_lost_host_is_removed() {
+    let (bench, hosts, _) = running(3).await;
+    hosts[2].fault(0, HostFault::Unreachable);
+    for config in [hcl(&ALL[..3], ""), String::new()] {
+        for options in [Goal::Destroy.into(), only(Goal::Destroy, "module.etcd")] {
+            let refused = refusal(&bench, &config, options).await;
+            assert!(refused.contains("Cannot destroy the cluster"), "{refused}");
+        }
+    }
+    let remaining = hcl(&ALL[..2], "");
+    bench.run(&remaining, Goal::Converge, true).await;
+    destroy(&bench, &remaining, "module.etcd").await;
+    assert_eq!(addresses(&bench), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn plan_that_leaves_the_deleted_cluster_alone_is_accepted() {
     let (bench, _, _) = running(3).await;
     let other = "resource \"terraform_data\" \"other\" {}";

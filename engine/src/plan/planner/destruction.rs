@@ -41,6 +41,32 @@ impl Planner<'_> {
         }
     }
 
+    /// Refuses a `destroy` that cannot reach all members. It would keep every member, because they
+    /// depend on each other, but delete the tools and the snapshot job from the other hosts.
+    pub(super) fn refuse_partial_destroy(&self, diagnostics: &mut Diagnostics) {
+        let is_member = |addr: &InstanceAddr| {
+            self.state.objects.contains_key(addr) && self.inputs.registry.membership(addr).is_some()
+        };
+        let mut hosts = Vec::new();
+        for (host, skipped) in self.targeting.unreached_hosts() {
+            if skipped.iter().any(is_member) {
+                hosts.push(host.to_string());
+            }
+        }
+        if hosts.is_empty() {
+            return;
+        }
+        let detail = format!(
+            "These hosts are unreachable, so their members cannot be stopped: {}. Nothing was \
+             changed.",
+            hosts.join(", ")
+        );
+        let help = "Bring the hosts back, and destroy again. If a host is lost, remove only its \
+                    member from the configuration, apply, and then destroy. If most hosts are lost, \
+                    replace the module with a `removed` block, which leaves the hosts as they are.";
+        diagnostics.push(Diagnostic::external("Cannot destroy the cluster", detail).help(help));
+    }
+
     /// Returns the instances of the configuration, whether or not the plan covers them.
     fn declared(&self) -> impl Iterator<Item = &InstanceAddr> {
         self.visited.iter().chain(self.targeting.skipped())
