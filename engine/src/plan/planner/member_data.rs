@@ -124,18 +124,23 @@ fn may_have_other_writes(cluster: &ObservedCluster, members: &Refused<'_>) -> Di
          Nothing was changed.{}",
         describe(cluster, members)
     );
-    let responding = cluster.members.values().filter_map(|member| member.listed.as_ref());
-    let responding = responding.filter(|listed| listed.is_responding);
-    let responding: Vec<&str> = responding.map(|listed| &*listed.name).collect();
-    let help = format!(
-        "Use the newest state. To keep their data instead of cluster {serving}, stop the members \
-         that respond, and run:\n  quorate restore -exclude-survivor={}\n\
-         To set their data aside and keep cluster {serving}:\n  quorate apply{}\n\
-         To leave them stopped for now:\n  quorate apply{}",
-        responding.join(","),
+    let mut help = format!(
+        "Use the newest state. To set their data aside and keep cluster {serving}:\n  quorate \
+         apply{}\nTo leave them stopped for now:\n  quorate apply{}",
         flags("-replace", members),
         flags("-exclude", members)
     );
+    // This stops the cluster, so it is not advised for data that a restore may fail to read.
+    if members.values().all(|member| member.cluster_of_data().is_some()) {
+        let listed = cluster.members.values().filter_map(|member| member.listed.as_ref());
+        let responding = listed.filter(|listed| listed.is_responding);
+        let responding: Vec<&str> = responding.map(|listed| &*listed.name).collect();
+        help += &format!(
+            "\nTo keep their data instead of cluster {serving}, stop the members that respond, and \
+             run:\n  quorate restore -exclude-survivor={}",
+            responding.join(",")
+        );
+    }
     let members = members.keys().map(ToString::to_string).collect();
     Diagnostic::error(OTHER_DATA, detail).help(help).next(NextStep::Replace { members })
 }
@@ -146,11 +151,18 @@ fn may_be_outdated(cluster: &ObservedCluster, members: &Refused<'_>) -> Diagnost
          data. Starting them could form a second cluster. Nothing was changed.{}",
         describe(cluster, members)
     );
-    let help = format!(
-        "Use the newest state, and bring back the hosts that have the current data. If they are \
-         lost, run `quorate restore`. To start only the other members:\n  quorate apply{}",
-        flags("-exclude", members)
-    );
+    let help = if members.len() == cluster.members.len() {
+        "Use the newest state. If this is the newest, choose the data to keep:\n  \
+         - The data that the members have: run `quorate restore`.\n  \
+         - The state's cluster: restore a snapshot of it, with `quorate restore FILE`."
+            .to_owned()
+    } else {
+        format!(
+            "Use the newest state, and bring back the hosts that have the current data. If they \
+             are lost, run `quorate restore`. To start only the other members:\n  quorate apply{}",
+            flags("-exclude", members)
+        )
+    };
     Diagnostic::error(OTHER_DATA, detail).help(help).next(NextStep::Restore)
 }
 
