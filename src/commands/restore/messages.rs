@@ -17,6 +17,7 @@ use super::Terminal;
 use crate::commands::maintenance::printer;
 use crate::context::Stop;
 use crate::review::Field;
+use crate::review::grouped;
 use crate::review::rollout::tolerates;
 use crate::text::{count, rfc3339, some_of};
 
@@ -36,12 +37,14 @@ impl Terminal<'_> {
                     .extend(self.version_change(member).into_iter().chain(new_ca(preview, found)));
                 changes.extend(crate::review::kubernetes_changes(preview.plan()));
                 let outage = format!("etcd is unavailable until {} has started.", member.name);
+                let mut cautions = foreign_data(found);
+                cautions.extend(last_restore(found).into_iter().chain(caution));
                 vec![
                     ("Changes", changes),
                     ("Order", self.member_rows(member, preview, found)),
                     ("Other", self.other_changes(preview)?),
                     ("Downtime", vec![format!("{outage} {}", downtime(found))]),
-                    ("Caution", last_restore(found).into_iter().chain(caution).collect()),
+                    ("Caution", cautions),
                     ("Data loss", vec![loss]),
                 ]
             }
@@ -202,6 +205,27 @@ fn new_ca(preview: &Preview, found: &Survey) -> Option<String> {
         "The cluster gets a new CA, so every client needs the new CA certificate and a new \
          certificate of its own: {servers}, and all clients of `quorate cert issue`."
     ))
+}
+
+/// Names the data that the state does not know. Approving the restore is the consent to give it up,
+/// so the operator must learn of it first.
+fn foreign_data(found: &Survey) -> Vec<String> {
+    let record = found.record.as_ref();
+    let Some(recorded) = record.and_then(ClusterRecord::current) else { return Vec::new() };
+    let mut members = Vec::new();
+    for member in &found.members.members {
+        if let Some(id) = member.foreign_cluster(record) {
+            members.push((id, &member.known.name));
+        }
+    }
+    let describe = |(id, names)| {
+        format!(
+            "Cluster {id} is on {}, but the state records {recorded}. Check that you have the \
+             newest state: someone may have restored since.",
+            some_of(names)
+        )
+    };
+    grouped(members).into_iter().map(describe).collect()
 }
 
 /// Keeps the operator from repeating a restore whose output was lost.

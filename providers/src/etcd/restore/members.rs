@@ -164,13 +164,24 @@ impl SurveyedMember {
         self.header().map(|header| header.revision)
     }
 
+    fn ids(&self) -> Option<MemberIds> {
+        self.header().map(Header::ids).or_else(|| self.ids_in_log.clone())
+    }
+
+    /// Returns the cluster of the member's data, if that is one that the state does not know.
+    pub fn foreign_cluster(&self, record: Option<&ClusterRecord>) -> Option<ClusterId> {
+        match self.standing(record) {
+            Standing::Foreign => Some(self.ids()?.cluster_id),
+            _ => None,
+        }
+    }
+
     /// Returns the standing of the member's data.
     pub(super) fn standing(&self, record: Option<&ClusterRecord>) -> Standing {
         if !self.state.has_data {
             return Standing::Empty;
         }
-        let ids = self.header().map(Header::ids).or_else(|| self.ids_in_log.clone());
-        match (record, ids) {
+        match (record, self.ids()) {
             (Some(record), Some(ids)) => record.standing(&ids.cluster_id),
             _ => Standing::Unknown,
         }
