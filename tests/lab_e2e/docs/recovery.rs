@@ -108,7 +108,7 @@ mod slow {
         let advised = "quorate restore -exclude-survivor=infra1,infra2";
         assert_contains(&refusal, advised);
         ["h2", "h3"].iter().for_each(|host| drop(lab::on(host, "systemctl stop etcd")));
-        reader.run(advised);
+        assert_contains(&reader.run_expecting(advised, 0), "is on infra0, but the state records");
         reader.assert_converged(&THREE);
         assert_eq!(reader.value("restored"), "written");
     }
