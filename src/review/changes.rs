@@ -137,6 +137,12 @@ fn joins(member: &PlannedObject) -> bool {
     is_initial || has_member_change(member, MemberChangeKind::Join)
 }
 
+fn has_new_address(member: &PlannedObject) -> bool {
+    let Some(old) = member.change.before() else { return false };
+    let Some(new) = member.change.after() else { return false };
+    text(old, "address") != text(new, "address")
+}
+
 fn is_removed(member: &PlannedObject) -> bool {
     member.change.action() == Action::Delete
 }
@@ -170,8 +176,10 @@ fn membership(
     let removed: Vec<&PlannedObject> =
         members.iter().copied().filter(|member| is_removed(member)).collect();
     let joining = members.iter().copied().filter(|member| joins(member));
-    let (rebuilt, added): (Vec<_>, Vec<_>) =
-        joining.partition(|member| has_member_change(member, MemberChangeKind::Leave));
+    let is_rebuilt = |member: &&PlannedObject| {
+        has_member_change(member, MemberChangeKind::Leave) || has_new_address(member)
+    };
+    let (rebuilt, added): (Vec<_>, Vec<_>) = joining.partition(is_rebuilt);
 
     let is_new_cluster = matches!(probed, None | Some(ClusterCondition::NotBootstrapped));
     // A partial plan may remove all members that it has, and still leave a cluster.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
-use quorate_engine::world::Op;
+use quorate_engine::world::{Host, Op};
 use serde_json::Value as Json;
 
 use super::SealedKeys;
@@ -67,7 +67,13 @@ pub fn set_aside(plan: &Plan) -> Vec<String> {
 fn on_hosts(plan: &Plan, describe: fn(&Op) -> Option<String>) -> Vec<String> {
     let steps = plan.objects.iter().flat_map(|object| object.change.steps());
     let all = super::grouped(steps.filter_map(|step| describe(&step.op).zip(step.host.as_ref())));
-    all.into_iter().map(|(what, hosts)| format!("{what} on {}", some_of(hosts))).collect()
+    let describe = |(what, mut hosts): (String, Vec<_>)| {
+        // Several steps may do the same on one host.
+        let mut seen = BTreeSet::new();
+        hosts.retain(|host: &&Host| seen.insert(host.to_string()));
+        format!("{what} on {}", some_of(hosts))
+    };
+    all.into_iter().map(describe).collect()
 }
 
 /// Describes the key that is lost with an object, if the state holds its only copy.
