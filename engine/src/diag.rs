@@ -26,6 +26,16 @@ pub enum NextStep {
         /// The value.
         value: String,
     },
+    /// Apply all other changes first, then change this argument in an apply of its own.
+    ChangeAlone {
+        /// The argument.
+        argument: &'static str,
+    },
+    /// Apply without this member first, then apply the intended change.
+    OmitMember {
+        /// The name of the member.
+        name: String,
+    },
     /// Apply with this intermediate version first, then apply the intended change.
     IntermediateVersion {
         /// The version.

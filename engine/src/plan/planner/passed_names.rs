@@ -6,7 +6,7 @@
 
 use super::Planner;
 use crate::addr::InstanceAddr;
-use crate::diag::Diagnostic;
+use crate::diag::{Diagnostic, NextStep};
 use crate::plan::Desired;
 use crate::state::Status;
 use crate::value::{Text, Value};
@@ -88,8 +88,10 @@ impl Planner<'_> {
                  2. With {old_name} on {new_host} again."
             )
         };
+        let omitted = if has_begun { new_name } else { old_name };
         Diagnostic::error("Cannot reuse a name and its host in one change", detail)
             .about(new.addr.to_string())
             .help(format!("Leave the hosts as they are, and apply twice:\n{steps}"))
+            .next(NextStep::OmitMember { name: omitted.to_string() })
     }
 }

@@ -202,5 +202,5 @@ pub(super) fn rejected_peers(certificates: &BTreeSet<(&Host, &String)>) -> Diagn
         "Change restrict_peers in an apply of its own, when all hosts are reachable, the CA key is \
          available and keep_existing_config is empty. To turn it off, add \"{PEER_NAME}\" to sans \
          until all members have restarted."
-    ))
+    )).next(NextStep::ChangeAlone { argument: "restrict_peers" })
 }

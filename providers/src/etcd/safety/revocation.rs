@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::shell_quoted;
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::plan::ScheduledObject;
 
 use super::handshakes::{Certificates, pem};
@@ -46,7 +46,10 @@ fn locked_out(model: &Model<'_>, newly_revoked: &BTreeSet<Serial>) -> Option<Dia
              the certificate. To replace it, run: quorate apply -replace={}",
             shell_quoted(certificate.addr)
         );
-        return Some(Diagnostic::error("Cannot revoke a certificate in use", detail).help(help));
+        let error = Diagnostic::error("Cannot revoke a certificate in use", detail).help(help);
+        return Some(
+            error.next(NextStep::RemoveValue { argument: "revoked_serials", value: serial }),
+        );
     }
     None
 }
