@@ -32,6 +32,10 @@ impl ApiServer {
         self.manifest.lines().next().unwrap_or_default()
     }
 
+    pub fn cert(&self) -> &str {
+        &self.cert
+    }
+
     /// Returns true if the CA bundle on its host has changed since it started.
     pub fn has_stale_cas(&self, world: &World) -> bool {
         self.trusted_cas != world.text(CA).unwrap_or_default()

@@ -36,23 +36,25 @@ pub(super) fn ask_temporary_etcd(world: &World, query: &Query) -> Option<Reply> 
 }
 
 impl Simulation {
-    /// Simulates a client write to each cluster that has quorum.
+    /// Simulates a client write to each cluster that has quorum, unless it is hand-made.
     pub fn write(&self) {
         let inner = &mut *self.inner();
         // A restore bumps the revision.
         let serving = inner.processes.values().filter(|process| process.has_leader);
         let highest = serving.map(|process| process.revision).max();
         inner.writes = inner.writes.max(highest.unwrap_or_default()) + 1;
-        inner
-            .processes
-            .values_mut()
-            .filter(|p| p.has_leader)
-            .for_each(|p| p.revision = inner.writes);
+        for process in inner.processes.values_mut() {
+            if process.has_leader && !inner.hand_made.contains(&process.cluster) {
+                process.revision = inner.writes;
+            }
+        }
     }
 
     /// Returns the latest revision that clients can read, or `None` without quorum.
     pub fn served_revision(&self) -> Option<u64> {
-        self.inner().processes.values().filter(|p| p.has_leader).map(|p| p.revision).max()
+        let inner = self.inner();
+        let serving = inner.processes.values().filter(|p| p.has_leader && !inner.is_hand_made(p));
+        serving.map(|process| process.revision).max()
     }
 
     /// Returns the files that a step deleted while a process was still using them.

@@ -18,6 +18,12 @@ pub enum SwappedField {
 }
 
 impl Inner {
+    /// Returns the clusters that the operator's `etcdctl` may be pointed at.
+    fn operated_clusters(&mut self) -> impl Iterator<Item = &mut Etcd> {
+        let clusters = self.clusters.iter_mut().filter(|(id, _)| !self.hand_made.contains(*id));
+        clusters.map(|(_, etcd)| etcd)
+    }
+
     /// Returns the member list as a member reports it.
     pub(super) fn member_list_of(&self, process: &Process, etcd: &Etcd) -> Vec<ListedMember> {
         let mut members = etcd.members.clone();
@@ -56,11 +62,13 @@ impl Simulation {
 
     /// Simulates `etcdctl member remove`, by name or ID. The process exits and its data remains.
     pub fn remove_by_hand(&self, name: &str) {
-        let mut inner = self.inner();
-        for etcd in inner.clusters.values_mut() {
+        let inner = &mut *self.inner();
+        for etcd in inner.operated_clusters() {
             etcd.members.retain(|member| member.name != name && *member.id != *name);
         }
-        inner.processes.retain(|_, process| process.flag("name") != name);
+        inner.processes.retain(|_, process| {
+            process.flag("name") != name || inner.hand_made.contains(&process.cluster)
+        });
         inner.elect("a member was removed manually");
         // Quorate did not cause this loss of quorum.
         inner.quorum_losses.clear();
@@ -82,7 +90,7 @@ impl Simulation {
         let id = derive_id(&format!("{peer_url} by hand"));
         let added = ListedMember { is_learner, ..new_member(id, peer_url) };
         let is_there = |etcd: &&mut Etcd| etcd.members.iter().any(|m| m.peer_url() == peer_url);
-        let others = inner.clusters.values_mut().filter(|etcd| !is_there(etcd));
+        let others = inner.operated_clusters().filter(|etcd| !is_there(etcd));
         others.for_each(|etcd| etcd.members.push(added.clone()));
         inner.elect("a member was added manually");
         inner.quorum_losses.clear();

@@ -1,4 +1,4 @@
-//! Simulates the commands that reboot a host or terminate a member's process.
+//! Simulates the commands that reboot a host, terminate a member's process or open a firewall.
 
 use super::Inner;
 use crate::transport::fake::{HostFault, World};
@@ -16,6 +16,9 @@ impl Inner {
             ["sh", "-c", script] if script.starts_with("kill ") => {
                 self.processes.retain(|_, process| *script != format!("kill {}", process.pid));
                 self.elect(&format!("{host} terminated a member"));
+            }
+            ["sh", "-c", script, _table, _set, source] if script.contains("nft add element") => {
+                self.admit(host, source);
             }
             _ => {}
         }

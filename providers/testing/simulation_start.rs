@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::simulation_access::{may_start, user_of};
+use super::simulation_firewall::address_in;
+use super::simulation_hand_made::TOKEN_PREFIX;
 use super::simulation_trust::TlsFiles;
 use super::{Etcd, Inner, Process, derive_id, minor, new_member, revision, simulation_host};
 use crate::etcd::restore::cluster_id;
@@ -78,13 +80,20 @@ impl Inner {
     ) -> Option<(String, String)> {
         let flag = |name: &str| flags.get(name).cloned().unwrap_or_default();
         let (token, initial_cluster) = restored.split_once(' ').unwrap_or((restored, ""));
-        let initial_cluster = if initial_cluster.is_empty() {
+        let is_hand_made = token.starts_with(TOKEN_PREFIX);
+        let alone = format!("{}={}", flag("name"), flag("initial-advertise-peer-urls"));
+        let initial_cluster = if is_hand_made {
+            &alone
+        } else if initial_cluster.is_empty() {
             flags.get("initial-cluster")?
         } else {
             initial_cluster
         };
         let urls = initial_cluster.split(',').filter_map(|one| Some(one.split_once('=')?.1));
         let cluster = cluster_id(token, urls).to_string();
+        if is_hand_made {
+            self.hand_made.insert(cluster.clone());
+        }
         // The member ID comes from the data, even if the address has changed since.
         let by_name = format!("{}=", flag("name"));
         let own = initial_cluster.split(',').find_map(|one| one.strip_prefix(&*by_name));
@@ -112,8 +121,10 @@ impl Inner {
         let urls: BTreeSet<&str> = all.map(|(_, url)| url).collect();
         if flags.get("initial-cluster-state").is_some_and(|state| state == "existing") {
             // A joining member fetches the member list from its running peers.
-            let running =
-                self.clusters.iter().filter(|(id, _)| self.processes_of(id).next().is_some());
+            let is_open = |peer: &Process| {
+                self.firewalls.admits(&peer.host, address_in(own), self.clocks.now)
+            };
+            let running = self.clusters.iter().filter(|(id, _)| self.processes_of(id).any(is_open));
             let mut found = running.filter(|(_, etcd)| {
                 urls == etcd.members.iter().map(ListedMember::peer_url).collect()
             });

@@ -3,12 +3,14 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
+use std::rc::Rc;
 
 use quorate_engine::world::Reply;
 
 use super::simulation_access::may_read;
+use super::simulation_revocation::Revocations;
 use super::{Call, Inner, TIMED_OUT};
-use crate::tls::{Certificate, bundle};
+use crate::tls::{Certificate, CertificateInfo, bundle};
 use crate::transport::fake::World;
 
 /// The validity period of a certificate, in Unix time. `None` if it is never accepted.
@@ -17,6 +19,16 @@ type Period = Option<Range<i64>>;
 thread_local! {
     /// A cache of periods by CA bundle and certificate, because verifying a signature is slow.
     static PERIODS: RefCell<HashMap<(String, String), Period>> = RefCell::default();
+    /// A cache of parsed certificates.
+    static INFOS: RefCell<HashMap<String, Option<Rc<CertificateInfo>>>> = RefCell::default();
+}
+
+/// Parses a certificate in PEM. Returns `None` if it is invalid.
+pub(super) fn info_of(cert: &str) -> Option<Rc<CertificateInfo>> {
+    INFOS.with_borrow_mut(|infos| {
+        let parse = || Some(Rc::new(Certificate::from_pem(cert).ok()?.info().ok()?));
+        infos.entry(cert.to_owned()).or_insert_with(parse).clone()
+    })
 }
 
 /// One side of a handshake.
@@ -26,6 +38,8 @@ pub(super) struct Side<'a> {
     cert: &'a str,
     /// A name that a client's certificate must have, unless it is empty.
     allowed_hostname: &'a str,
+    /// The client certificates that this side rejects as a server.
+    revocations: &'a Revocations,
     /// The Unix time on this side's clock.
     now: i64,
 }
@@ -48,6 +62,13 @@ impl Inner {
         {
             return Reply::Failed(TIMED_OUT.to_owned());
         }
+        let member = self.processes.values().find(|process| process.host == host);
+        if let Some(member) = member
+            && server.host != host
+            && !self.firewalls.admits(&server.host, member.source_address(), self.clocks.now)
+        {
+            return Reply::Failed(TIMED_OUT.to_owned());
+        }
         match own.connect(server.tls.for_peers(self.clocks.on(&server.host))) {
             Ok(()) => Reply::Http { status: 200, body: b"{}".as_slice().into() },
             Err(why) => Reply::Failed(why.into()),
@@ -57,7 +78,7 @@ impl Inner {
 
 impl<'a> Side<'a> {
     pub fn client(trusted_cas: &'a str, cert: &'a str, now: i64) -> Side<'a> {
-        Side { trusted_cas, cert, allowed_hostname: "", now }
+        Side { trusted_cas, cert, allowed_hostname: "", revocations: &Revocations::Unchecked, now }
     }
 
     /// Performs a handshake with `server`. Returns the error that the client would see.
@@ -70,11 +91,15 @@ impl<'a> Side<'a> {
         }
     }
 
-    /// Applies `--peer-cert-allowed-hostname` or `--client-cert-allowed-hostname`.
+    /// Applies the revocation list, and `--peer-cert-allowed-hostname` or
+    /// `--client-cert-allowed-hostname`.
     fn allows(self, client_cert: &str) -> bool {
+        if self.revocations.reject(client_cert) {
+            return false;
+        }
         let name = format!("DNS:{}", self.allowed_hostname);
-        let has_name = |cert: Certificate| cert.info().is_ok_and(|i| i.alt_names.contains(&name));
-        self.allowed_hostname.is_empty() || Certificate::from_pem(client_cert).is_ok_and(has_name)
+        self.allowed_hostname.is_empty()
+            || info_of(client_cert).is_some_and(|info| info.alt_names.contains(&name))
     }
 
     /// Accepts anything in tests that set no time or use no real certificates. A missing
@@ -110,6 +135,8 @@ pub(super) struct TlsFiles {
     cert: [String; 2],
     /// The names that the certificates of clients and peers must have, or empty strings.
     allowed_hostnames: [String; 2],
+    /// The revocation lists, which etcd reads at every handshake.
+    revocations: [Revocations; 2],
     /// The user that reads the files.
     user: String,
     /// Whether the user is denied access to a private key.
@@ -127,14 +154,17 @@ impl TlsFiles {
         files
     }
 
-    /// Reloads the certificates. Returns true if they changed.
+    /// Reloads the certificates and the revocation lists. Returns true if they changed.
     pub fn reload(&mut self, flags: &BTreeMap<String, String>, world: &World) -> bool {
         let mut keys = ["key-file", "peer-key-file"].into_iter().filter_map(|flag| flags.get(flag));
         self.is_locked_out = !keys.all(|path| may_read(&self.user, path, world));
         let cert = ["cert-file", "peer-cert-file"].map(|flag| text(flags, flag, world));
         let cert = if self.is_locked_out { [""; 2] } else { cert };
-        let is_new = cert != self.cert;
+        let revocations = ["client-crl-file", "peer-crl-file"]
+            .map(|flag| Revocations::read(flags.get(flag), world));
+        let is_new = cert != self.cert || revocations != self.revocations;
         if is_new {
+            self.revocations = revocations;
             self.cert = cert.map(str::to_owned);
         }
         is_new
@@ -143,6 +173,15 @@ impl TlsFiles {
     /// Returns true if the member can read its private keys.
     pub fn has_keys(&self) -> bool {
         !self.is_locked_out
+    }
+
+    pub fn revocations(&self) -> &[Revocations] {
+        &self.revocations
+    }
+
+    /// Returns true if a revocation list of this member rejects a certificate of `other`.
+    pub fn has_revoked_any_of(&self, other: &TlsFiles) -> bool {
+        self.revocations.iter().any(|list| other.cert.iter().any(|cert| list.reject(cert)))
     }
 
     pub fn for_clients(&self, now: i64) -> Side<'_> {
@@ -155,7 +194,11 @@ impl TlsFiles {
 
     fn side(&self, port: usize, now: i64) -> Side<'_> {
         let side = Side::client(&self.trusted_cas[port], &self.cert[port], now);
-        Side { allowed_hostname: &self.allowed_hostnames[port], ..side }
+        Side {
+            allowed_hostname: &self.allowed_hostnames[port],
+            revocations: &self.revocations[port],
+            ..side
+        }
     }
 }
 

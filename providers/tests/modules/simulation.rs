@@ -18,10 +18,14 @@ mod coverage;
 mod desired;
 mod events;
 mod findings;
+mod hand_made;
+mod in_effect;
 mod invariants;
 mod kubernetes;
+mod optional_inputs;
 mod outages;
 mod restore;
+mod revocations;
 mod rolling;
 mod run;
 mod scenarios;
@@ -34,11 +38,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use desired::{Layout, RELEASES};
+use optional_inputs::OptionalInputs;
 use outages::Outage;
 use run::{FOREVER, HOSTS, MACHINES, Run, SharedTrace};
 
-/// Seeds that run by default.
-const SEEDS: Range<u64> = 16..28;
+/// Seeds that run by default. Together, they reach every [`coverage::Situation`].
+const SEEDS: Range<u64> = 30..42;
 
 /// The simulated time that the commands of one run may take in total. It turns an endless wait into
 /// a failure of that seed. Events that advance the calendar do not count.
@@ -55,6 +60,10 @@ impl Rng {
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((z ^ (z >> 31)) % limit as u64) as usize
     }
+
+    fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len())]
+    }
 }
 
 /// The result of a run. A failure holds the reason and the trace.
@@ -68,6 +77,11 @@ fn events(seed: u64) -> Vec<u64> {
     (0..count).map(|_| rng.below(usize::MAX) as u64).collect()
 }
 
+/// Returns true if the run is recorded for the lab, which cannot replay every kind of event.
+fn is_for_lab() -> bool {
+    std::env::var_os("QUORATE_SCRIPT").is_some()
+}
+
 /// Bootstraps the cluster of a run.
 async fn bootstrap(seed: u64, trace: SharedTrace) -> Result<Run, String> {
     let mut rng = Rng(seed);
@@ -78,6 +92,9 @@ async fn bootstrap(seed: u64, trace: SharedTrace) -> Result<Run, String> {
     if is_foreign {
         run.desired.layout = [Layout::Package, Layout::Kubespray, Layout::Document][rng.below(3)];
         run.log(format!("set up by another tool; systemd layout: {:?}", run.desired.layout));
+    } else if !is_for_lab() {
+        run.desired.optional = OptionalInputs::random(&mut Rng(seed.rotate_left(8) ^ 0x0b7));
+        run.log(format!("{:?}", run.desired.optional));
     }
     if !run.desired.is_systemd && rng.below(2) == 0 {
         run.add_control_planes(if rng.below(2) == 0 { 0..count.min(3) } else { HOSTS..MACHINES })
@@ -103,10 +120,12 @@ async fn bootstrap(seed: u64, trace: SharedTrace) -> Result<Run, String> {
 async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), String> {
     let mut run = bootstrap(seed, trace).await?;
     // A separate stream keeps the seed's other events unchanged. The lab does not replay it.
-    run.enables_auth = Rng(seed.rotate_left(32) ^ 0xa07).below(3) == 0
-        && std::env::var_os("QUORATE_SCRIPT").is_none();
+    run.enables_auth = Rng(seed.rotate_left(32) ^ 0xa07).below(3) == 0 && !is_for_lab();
     run.wipes_lost_hosts = Rng(seed.rotate_left(16) ^ 0x70b).below(2) == 0;
     for event in events {
+        if !is_for_lab() {
+            run.preceding_event(&mut Rng(event.rotate_left(32))).await?;
+        }
         run.event(&mut Rng(*event)).await?;
         // A separate stream, so that these draws do not change the other events of a seed.
         run.maybe_restart(&mut Rng(!*event)).await?;
@@ -131,6 +150,7 @@ fn simulate_on_thread(seed: u64, events: &[u64]) -> RunResult {
         Err(format!("panic | {}", text.unwrap_or_default()))
     });
     let recorded = trace.lock().unwrap_or_else(PoisonError::into_inner);
+    coverage::count_situations(seed, &recorded.situations);
     if let Ok(file) = std::env::var("QUORATE_SCRIPT") {
         std::fs::write(file, serde_json::to_string(&recorded.acts).unwrap()).unwrap();
     }
@@ -203,4 +223,7 @@ fn random_runs_hold_invariants() {
         println!("== seed {seed} failed: {why}\n{trace}");
     }
     assert_eq!(failures.into_keys().collect::<Vec<_>>(), [0; 0], "failing seeds");
+    if requested.is_none() {
+        assert_eq!(coverage::missed_situations(), [], "choose default seeds that reach these");
+    }
 }

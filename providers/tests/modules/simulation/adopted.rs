@@ -8,6 +8,8 @@ use quorate_engine::world::Host;
 use quorate_providers::etcd::adopt::{Runner, RunningCluster, RunningMember, discover};
 
 use super::desired::{AUTHORITIES, DATA_DIRS, Desired, RELEASES, placement_of};
+use super::in_effect::RESTRICTION_FLAG;
+use super::optional_inputs::{OptionalInputs, PEER_NAME, Restriction};
 use super::run::{ApplyStatus, FOREVER, Run};
 use super::script::Act;
 use crate::adopted::{fake_host, imports, input};
@@ -89,13 +91,18 @@ impl Run {
             let actual = self.simulation.describe();
             format!("the cluster cannot be adopted | {} {actual}", text(&diagnostics))
         })?;
+        let discovered = self.discovered_inputs();
+        let previous = self.desired.optional.clone();
         self.put_state_files(&Vec::new());
         self.old_state = None;
+        self.applied = None;
+        self.was_adopted = true;
         self.act(Act::LosesState);
         let goal = Desired {
             authorities: vec![AUTHORITIES[0]],
             ca_certificate: Some(cluster.authorities().remove(0).certificates),
             ca_key,
+            optional: discovered,
             ..self.desired.clone()
         };
         self.desired = adopted_config(&cluster, &goal);
@@ -110,7 +117,43 @@ impl Run {
         }
         self.desired.blocks.clear();
         self.applied = Some(self.desired.clone());
-        Ok(())
+        self.manage_again(previous).await
+    }
+
+    /// Returns the optional inputs that `adopt` finds: those in the members' flags and certificates.
+    fn discovered_inputs(&self) -> OptionalInputs {
+        let is_restricted =
+            self.simulation.count_with_flag(RESTRICTION_FLAG) == self.simulation.running().len();
+        if is_restricted {
+            return OptionalInputs {
+                restrict_peers: Restriction::On,
+                has_peer_name_in_sans: self.desired.optional.has_peer_name_in_sans,
+                ..OptionalInputs::default()
+            };
+        }
+        let locked = self.bench.lock();
+        let objects = locked.state().objects.values();
+        let mut sans = objects.filter_map(|object| object.record.attributes().get("sans").cloned());
+        let has_peer_name_in_sans = sans.any(|names| names.to_string().contains(PEER_NAME));
+        OptionalInputs { has_peer_name_in_sans, ..OptionalInputs::default() }
+    }
+
+    /// Configures again what is on the hosts but was not imported, before any other change.
+    async fn manage_again(&mut self, previous: OptionalInputs) -> Result<(), String> {
+        let OptionalInputs { snapshots, clients, revoked_serials, .. } = previous;
+        let discovered = self.desired.optional.clone();
+        let complete = OptionalInputs { snapshots, clients, revoked_serials, ..discovered };
+        if complete == self.desired.optional || self.has_diverged_states {
+            return Ok(());
+        }
+        self.log(format!("configure again: {complete:?}"));
+        if !complete.revoked_serials.is_empty() {
+            self.desired.keep_existing_config.clear();
+        }
+        self.desired.optional = complete;
+        // This is no change that an operator has asked for, so it reaches no situation.
+        self.applied = Some(self.desired.clone());
+        self.converge().await
     }
 
     async fn discover_cluster(&self) -> Result<RunningCluster, Box<Diagnostic>> {

@@ -8,6 +8,7 @@ use quorate_engine::plan::{Extent, Goal, PlanOptions};
 use quorate_providers::transport::fake::HostFault;
 use tokio::time::timeout;
 
+use super::coverage::Situation;
 use super::invariants::Before;
 use super::run::{ApplyResult, ApplyStatus, Run};
 use super::script::Act;
@@ -119,6 +120,8 @@ impl Run {
         }
         self.check_safety()?;
         self.check_hosts_usable(before)?;
+        self.check_no_revoked_certificate_in_use(before)?;
+        self.check_hand_made_left_alone(&before.hand_made, options)?;
         self.check_no_data_loss(before)?;
         if status == ApplyStatus::Complete && options.goal != Goal::Destroy {
             self.check_success_implies_health(before)?;
@@ -144,7 +147,10 @@ impl Run {
         if is_complete && !planned.has_skipped && *options == PlanOptions::default() {
             let mut placements = self.desired.members.values();
             if !placements.any(|(host, _)| self.is_unreachable(*host)) {
-                self.applied = Some(self.desired.clone());
+                if let Some(previous) = self.applied.replace(self.desired.clone()) {
+                    let situations = Situation::of_change(&previous, &self.desired);
+                    situations.into_iter().for_each(|situation| self.reach(situation));
+                }
                 if self.desired.keep_existing_config.is_empty() {
                     self.is_guarded = true;
                 }
@@ -166,11 +172,12 @@ impl Run {
         self.log(format!("  -> {:?} {}", result.status, diagnostics.replace('\n', "\n     ")));
         for warning in result.diagnostics.iter() {
             let Some(NextStep::Wipe { host }) = warning.next_step() else { continue };
-            if !self.wipes_lost_hosts && warning.help.iter().any(|of| of.contains("keep watching"))
-            {
-                continue;
+            let Ok(host) = host.trim_start_matches('h').parse::<usize>() else { continue };
+            let is_watched = warning.help.iter().any(|help| help.contains("keep watching"));
+            // Quorate cleans up a lost host only if it returns with the data of its member.
+            if self.wipes_lost_hosts || !is_watched || self.has_hand_made_data(host) {
+                self.abandoned.insert(host);
             }
-            self.abandoned.extend(host.trim_start_matches('h').parse::<usize>());
         }
     }
 

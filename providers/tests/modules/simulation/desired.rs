@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::Rng;
+use super::optional_inputs::{OptionalInputs, PEER_NAME};
 use super::run::HOSTS;
 use crate::releases::{etcd_binary, unmanaged_inputs};
 
@@ -60,8 +61,7 @@ pub(super) struct Desired {
     pub flag_of: Option<String>,
     /// Additional entries of `extra_args`.
     pub extra_args: &'static str,
-    /// Additional inputs of the module, such as `clients`.
-    pub inputs: &'static str,
+    pub optional: OptionalInputs,
     pub data_dir: usize,
     pub sans: usize,
     pub authorities: Vec<&'static str>,
@@ -137,15 +137,22 @@ impl Desired {
         let of_one = self.flag_of.iter().filter(|name| members.contains_key(*name));
         let of_one: String =
             of_one.map(|name| format!("{name} = {{ log-level = \"debug\" }}")).collect();
-        // Members that keep their existing configuration cannot be made to trust another CA, or
-        // to run a release that Quorate installs.
+        // Members that keep their existing configuration cannot be made to trust another CA, to
+        // reject a certificate, or to run a release that Quorate installs.
         let has_release = self.is_systemd && self.layout != Layout::Package && !is_unmanaged;
         let may_stay = |name: &&String| {
-            members.contains_key(*name) && self.authorities.len() == 1 && !has_release
+            members.contains_key(*name)
+                && self.authorities.len() == 1
+                && self.optional.revoked_serials.is_empty()
+                && !has_release
         };
         let keep_existing_config: Vec<_> =
             self.keep_existing_config.iter().filter(may_stay).collect();
-        let sans: Vec<String> = (0..self.sans).map(|n| format!("etcd{n}.example.org")).collect();
+        let mut sans: Vec<String> =
+            (0..self.sans).map(|n| format!("etcd{n}.example.org")).collect();
+        if self.optional.has_peer_name_in_sans {
+            sans.push(PEER_NAME.to_owned());
+        }
         let ca =
             [("ca_certificate_pem", &self.ca_certificate), ("ca_private_key_pem", &self.ca_key)];
         let ca: String = ca
@@ -157,7 +164,7 @@ impl Desired {
             "{}data \"host\" \"fake\" {{\n for_each = toset([{}])\n name = each.key\n transport = \"fake\"\n \
              address = each.key\n}}\nmodule \"etcd\" {{\n {runtime_inputs}\n members = {{ {} }}\n hosts = {{ {} }}\n \
              key_algorithm = \"ECDSA-P256\"\n extra_args = {{ snapshot-count = \"1000{}\", {} }}\n \
-             restrict_peers = false\n {}\n \
+             {}\n \
              member_extra_args = {{ {of_one} }}\n data_dir = {:?}\n sans = {sans:?}\n \
              certificate_authorities = {:?}\n {ca}keep_existing_config = {keep_existing_config:?}\n}}\n",
             self.blocks,
@@ -166,7 +173,7 @@ impl Desired {
             each(|(name, host)| format!("{name} = data.host.fake[\"h{host}\"],")),
             self.flag,
             self.extra_args,
-            self.inputs,
+            self.optional.hcl(),
             DATA_DIRS[self.data_dir],
             self.authorities,
         )
@@ -208,12 +215,17 @@ impl Desired {
         self.members.keys().nth(rng.below(self.members.len())).unwrap().clone()
     }
 
-    /// Adds a member on a free host, and returns its name.
-    pub fn add(&mut self, rng: &mut Rng) -> String {
+    /// Returns the hosts that have neither a member nor a control plane.
+    fn free_hosts(&self) -> Vec<usize> {
         let is_free = |host: &usize| {
             !self.control_planes.contains(host) && self.members.values().all(|(of, _)| of != host)
         };
-        let free: Vec<usize> = (0..HOSTS).filter(is_free).collect();
+        (0..HOSTS).filter(is_free).collect()
+    }
+
+    /// Adds a member on a free host, and returns its name.
+    pub fn add(&mut self, rng: &mut Rng) -> String {
+        let free = self.free_hosts();
         if free.is_empty() || self.members.len() > 4 {
             return "none".to_owned();
         }
@@ -226,8 +238,35 @@ impl Desired {
         name
     }
 
+    /// Moves a member to a free host under the same name. Returns that name and its previous
+    /// placement, or `None` if the member cannot move.
+    pub fn move_member(&mut self, rng: &mut Rng) -> Option<(String, (usize, String))> {
+        let name = self.pick(rng);
+        let (host, _) = self.members[&name];
+        let free = self.free_hosts();
+        // A control plane keeps its name and its address.
+        if self.control_planes.contains(&host) || free.is_empty() {
+            return None;
+        }
+        let previous = self.members.insert(name.clone(), placement(rng.pick(&free)))?;
+        Some((name, previous))
+    }
+
+    /// Returns false if the members' settings are in YAML, which has no keys for a revocation list.
+    pub fn supports_revocation(&self) -> bool {
+        !self.is_systemd || self.layout != Layout::Document
+    }
+
     fn has_member_on_control_plane(&self) -> bool {
         self.members.values().any(|(host, _)| self.control_planes.contains(host))
+    }
+
+    pub fn unused_name_like(&self, name: &str) -> String {
+        let mut name = format!("{name}x");
+        while self.members.contains_key(&name) {
+            name.push('x');
+        }
+        name
     }
 
     fn drop_one(&mut self, rng: &mut Rng) -> String {
@@ -257,7 +296,8 @@ impl Desired {
             4 if !self.has_member_on_control_plane() => {
                 let old = self.pick(rng);
 
-                let (placement, new) = (self.members.remove(&old).unwrap(), format!("{old}x"));
+                let new = self.unused_name_like(&old);
+                let placement = self.members.remove(&old).unwrap();
                 self.members.insert(new.clone(), placement);
                 format!("rename {old} to {new}")
             }

@@ -44,6 +44,57 @@ impl Run {
         self.check_safety()
     }
 
+    /// Sometimes precedes an event with another. Most are edits that stay pending, so that they
+    /// meet whatever the next event does, and cost no apply of their own.
+    pub async fn preceding_event(&mut self, rng: &mut Rng) -> Result<(), String> {
+        let can_revoke = self.desired.supports_revocation();
+        let edit = match rng.below(32) {
+            0..4 => self.desired.optional.edit_snapshots(rng),
+            4..8 => self.desired.optional.edit_clients(rng),
+            8..11 => self.desired.optional.edit_restriction(rng),
+            11 if can_revoke => self.edit_revocations(rng),
+            12 => match self.desired.move_member(rng) {
+                Some((name, _)) => format!("{name} moves to {:?}", self.desired.members[&name]),
+                None => return Ok(()),
+            },
+            13 if can_revoke => return self.revoke_certificate_in_use(rng).await,
+            14 => return self.reuse_name_and_host(rng).await,
+            15..18 => return self.bootstrap_member_by_hand(rng).await,
+            _ => return Ok(()),
+        };
+        self.log(edit);
+        Ok(())
+    }
+
+    /// Moves a member's name to another host, and gives its previous host a new name.
+    async fn reuse_name_and_host(&mut self, rng: &mut Rng) -> Result<(), String> {
+        let Some((name, previous)) = self.desired.move_member(rng) else { return Ok(()) };
+        self.log(format!("{name} moves to {:?}", self.desired.members[&name]));
+        // The move may be under way, or even finished.
+        if rng.below(3) == 0 {
+            self.apply_with_faults(PlanOptions::default(), rng).await?;
+        }
+        let new_name = self.desired.unused_name_like(&name);
+        self.log(format!("add {new_name} at {previous:?}"));
+        self.desired.members.insert(new_name, previous);
+        if rng.below(3) > 0 {
+            self.converge().await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the configuration, possibly with a fault or a kill.
+    pub async fn apply_with_faults(
+        &mut self,
+        options: PlanOptions,
+        rng: &mut Rng,
+    ) -> Result<(), String> {
+        let faults = self.maybe_inject_fault(rng);
+        let (bound, killed) = time_limit(rng);
+        self.log(format!("apply{faults}{killed}"));
+        self.apply(options, bound).await.map(drop)
+    }
+
     /// Triggers an event that Quorate does not cause.
     pub async fn external_event(&mut self, rng: &mut Rng) {
         let host = self.any_host(rng);
@@ -138,7 +189,7 @@ impl Run {
     }
 
     /// Edits the configuration and applies it, possibly in part and with injected faults.
-    async fn edit_and_apply(&mut self, rng: &mut Rng) -> Result<(), String> {
+    pub async fn edit_and_apply(&mut self, rng: &mut Rng) -> Result<(), String> {
         let edit = self.desired.edit(rng);
         let (options, words) = self.any_options(rng);
         let faults = self.maybe_inject_fault(rng);
@@ -209,6 +260,10 @@ impl Run {
 
     /// Applies the current configuration with a stale copy of the state.
     async fn apply_with_stale_state(&mut self) -> Result<(), String> {
+        // With two states and two clusters, nothing tells which data is the right one.
+        if (0..HOSTS).any(|host| self.has_hand_made_data(host)) {
+            return Ok(());
+        }
         let now = self.state_files();
         let Some(old) = self.old_state.replace(now.clone()) else { return Ok(()) };
         self.log("apply with a stale copy of the state");

@@ -11,6 +11,7 @@ use quorate_providers::tls::{Certificate, CertificateInfo};
 use quorate_providers::transport::fake::{Fake, World};
 
 use super::desired::{BadBinary, DATA_DIRS, RELEASES};
+use super::hand_made::HandMade;
 use super::outages::{MANIFEST, UNIT};
 use super::run::{ApplyStatus, MACHINES, Run};
 
@@ -23,6 +24,8 @@ pub(super) fn binary_of(release: usize) -> String {
 pub(super) struct Before {
     pub steps: usize,
     running: BTreeMap<String, (String, String, u32)>,
+    /// The name of each running member, by host.
+    names: BTreeMap<String, String>,
     unreachable: BTreeSet<usize>,
     /// The latest revision on any host.
     stored: Option<u64>,
@@ -35,6 +38,9 @@ pub(super) struct Before {
     counts: Vec<(usize, usize)>,
     /// The hosts with data on a bare mount point.
     shadowed: BTreeSet<usize>,
+    /// The hosts with a process whose certificate is revoked.
+    revoked: BTreeSet<String>,
+    pub hand_made: HandMade,
 }
 
 impl Run {
@@ -42,6 +48,7 @@ impl Run {
         Before {
             steps: self.steps(),
             running: self.simulation.running(),
+            names: self.simulation.names(),
             unreachable: self.unreachable(),
             stored: self.stored_revision(self.simulation.served_revision().is_some()),
             served: self.simulation.served_revision(),
@@ -49,6 +56,8 @@ impl Run {
             healthy: self.simulation.healthy(),
             counts: self.hosts.iter().map(|host| counts(&host.world())).collect(),
             shadowed: self.shadowed(),
+            revoked: self.simulation.locked_out_by_revocation(),
+            hand_made: self.hand_made(),
         }
     }
 
@@ -131,6 +140,14 @@ impl Run {
         };
         match self.hosts.iter().position(has_bad_binary) {
             Some(host) => Err(format!("a bad binary was installed | h{host}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that no member or API server was left with a certificate that a member has revoked.
+    pub fn check_no_revoked_certificate_in_use(&self, before: &Before) -> Result<(), String> {
+        match self.simulation.locked_out_by_revocation().difference(&before.revoked).next() {
+            Some(host) => Err(format!("a revoked certificate is in use | {host}")),
             None => Ok(()),
         }
     }
@@ -240,7 +257,13 @@ impl Run {
         for (name, (host, _)) in &self.desired.members {
             let has_died = self.is_unreachable(*host) && !before.unreachable.contains(host);
             let host = format!("h{host}");
-            let was = before.running.get(&host).filter(|_| !has_died && !is_named(name));
+            // The member that runs there may be another one, whose name has yet to leave the host.
+            let is_planned =
+                is_named(name) || before.names.get(&host).is_some_and(|name| is_named(name));
+            if has_died || is_planned {
+                continue;
+            }
+            let was = before.running.get(&host);
             if was.is_some() && was != running.get(&host) {
                 return Err(format!("a member changed that is not in the plan | {name} on {host}"));
             }

@@ -11,6 +11,8 @@ use quorate_providers::etcd::simulation::revision;
 use quorate_providers::registry::registry;
 
 use super::desired::{AUTHORITIES, DATA_DIRS, Layout, RELEASES};
+use super::in_effect::RESTRICTION_FLAG;
+use super::optional_inputs::Restriction;
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
 use super::script::Act;
 use crate::restore_command::Session;
@@ -116,6 +118,14 @@ impl Run {
                     // A new member is compared with one that is no longer configured.
                     let name = name.or(desired.members.keys().next());
                     desired.flag_of = value.attr("log-level").and(name.cloned());
+                    desired.optional.restrict_peers = match value.attr(RESTRICTION_FLAG) {
+                        Some(_) => Restriction::On,
+                        None => Restriction::Off,
+                    };
+                }
+                "revoked_serials" => {
+                    let serials = value.parts().filter_map(Value::as_str);
+                    desired.optional.revoked_serials = serials.map(str::to_owned).collect();
                 }
                 _ => {
                     let known =

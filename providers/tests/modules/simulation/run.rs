@@ -8,11 +8,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_engine::diag::{Diagnostics, NextStep, Severity};
-use quorate_providers::etcd::simulation::{OPERATOR, Simulation};
+use quorate_providers::etcd::simulation::{FIREWALL_UNIT, OPERATOR, Simulation};
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fake, Fakes, HostFault, ServiceSimulator as _};
 
+use super::coverage::Situation;
 use super::desired::{DATA_DIRS, Desired, RELEASES};
+use super::in_effect::{SNAPSHOT_SERVICE, SNAPSHOT_TIMER};
 use super::invariants::binary_of;
 use super::outages::Disk;
 use super::script::Act;
@@ -31,6 +33,7 @@ pub(super) const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 pub(super) struct Trace {
     pub text: String,
     pub acts: Vec<Act>,
+    pub situations: Vec<Situation>,
 }
 
 pub(super) type SharedTrace = Arc<Mutex<Trace>>;
@@ -92,6 +95,8 @@ pub(super) struct Run {
     pub other_state: Option<StateFiles>,
     /// Whether two operators have applied changes with diverged states.
     pub has_diverged_states: bool,
+    /// Whether the members were ever imported.
+    pub was_adopted: bool,
     /// Whether authentication is enabled before the next plain edit.
     pub enables_auth: bool,
     /// True from an adoption until the configuration first has `etcd_version`.
@@ -108,7 +113,7 @@ impl Run {
     /// Creates the hosts and an initial configuration, without applying it.
     pub fn new(count: usize, is_systemd: bool, release: usize, trace: SharedTrace) -> Run {
         let (fakes, simulation) = simulated();
-        let hosts = (0..MACHINES).map(|host| healthy_host(&fakes, &format!("h{host}"))).collect();
+        let hosts = (0..MACHINES).map(|host| install_host(&fakes, &format!("h{host}"))).collect();
         let mut bench = Bench::with(Hosts::with_fakes(fakes.clone()));
         bench.latency.pause = Duration::from_secs(4);
         simulation.set_time(bench.env.now);
@@ -134,6 +139,7 @@ impl Run {
             other_state: None,
             has_diverged_states: false,
             has_unmanaged_binaries: Cell::new(false),
+            was_adopted: false,
             enables_auth: false,
             ahead: 0,
             trace,
@@ -154,6 +160,11 @@ impl Run {
 
     pub fn act(&self, act: Act) {
         self.trace.lock().unwrap_or_else(PoisonError::into_inner).acts.push(act);
+    }
+
+    /// Records that the run has reached a situation.
+    pub fn reach(&self, situation: Situation) {
+        self.trace.lock().unwrap_or_else(PoisonError::into_inner).situations.push(situation);
     }
 
     pub fn hcl(&self) -> String {
@@ -229,7 +240,7 @@ impl Run {
         world.held.clear();
         world.users.clear();
         drop(world);
-        healthy_host(&self.fakes, &name);
+        install_host(&self.fakes, &name);
         self.start_kubelet(host);
         self.hosts[host].world().facts = Some(facts(&format!("{name}-{installed}")));
     }
@@ -279,6 +290,14 @@ impl Run {
         }
         self.bench.advance_clock(seconds);
     }
+}
+
+/// Sets up a host that has none of the modules' units yet.
+fn install_host(fakes: &Fakes, name: &str) -> Arc<Fake> {
+    let host = healthy_host(fakes, name);
+    let units = [FIREWALL_UNIT, SNAPSHOT_SERVICE, SNAPSHOT_TIMER];
+    host.world().units.extend(units.map(|unit| (unit.to_owned(), None)));
+    host
 }
 
 impl Drop for Run {

@@ -8,7 +8,9 @@ use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
 use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use super::Rng;
+use super::coverage::Situation;
 use super::desired::{AUTHORITIES, Desired, RELEASES, placement_of};
+use super::optional_inputs::Restriction;
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
 use crate::text;
 
@@ -21,6 +23,14 @@ struct Remediation {
     first: Vec<(Desired, PlanOptions)>,
     /// The objects that the last `-renew-only` skipped.
     skipped: Vec<String>,
+}
+
+impl Remediation {
+    /// Makes an edit in the final configuration and in all intermediate ones.
+    fn edit_all(&mut self, edit: impl Fn(&mut Desired)) {
+        edit(&mut self.goal);
+        self.first.iter_mut().for_each(|(desired, _)| edit(desired));
+    }
 }
 
 /// What the operator does after an apply.
@@ -48,6 +58,10 @@ impl Run {
             let is_skipped = |of: &&Diagnostic| of.next_step() == Some(&NextStep::ApplyObject);
             let skipped = result.diagnostics.iter().filter(is_skipped);
             remediation.skipped.extend(skipped.filter_map(|of| of.address.clone()));
+            if self.wipe_target_of_blocked_move(&result) {
+                tries = 0;
+                continue;
+            }
             match self.react_to(&result, is_all).await? {
                 Reaction::Retry => continue,
                 Reaction::Follow(NextStep::RestoreState | NextStep::Import { .. })
@@ -71,12 +85,17 @@ impl Run {
                         ));
                     }
                 }
-                Reaction::Proceed if remediation.first.pop().is_none() => {
-                    // A restore that did not happen no longer excuses another cluster.
-                    self.clusters = self.simulation.clusters_formed();
-                    return Ok(());
+                Reaction::Proceed => {
+                    let Some((_, done)) = remediation.first.pop() else {
+                        // A restore that did not happen no longer excuses another cluster.
+                        self.clusters = self.simulation.clusters_formed();
+                        return Ok(());
+                    };
+                    // A member is replaced once, and may be gone afterward.
+                    for (_, options) in &mut remediation.first {
+                        options.replace.retain(|addr| !done.replace.contains(addr));
+                    }
                 }
-                Reaction::Proceed => {}
             }
             tries = 0;
         }
@@ -84,6 +103,25 @@ impl Run {
             return self.renew_and_check_adoptable().await;
         }
         Err(format!("the cluster does not converge | {}", self.simulation.describe()))
+    }
+
+    /// Works around a known issue (`docs/limitations.md`): a member cannot move to a host on which
+    /// an adopted member has left its files. Returns true if it wiped such a host.
+    fn wipe_target_of_blocked_move(&mut self, result: &ApplyResult) -> bool {
+        let is_conflict = |error: &&Diagnostic| error.summary == "File changed since the plan";
+        let Some(conflict) = result.diagnostics.iter().find(is_conflict) else { return false };
+        let mut hosts = self.desired.members.values().map(|(host, _)| *host);
+        let Some(host) = hosts.find(|host| conflict.detail.starts_with(&format!("h{host}:")))
+        else {
+            return false;
+        };
+        if !self.was_adopted || self.simulation.running().contains_key(&format!("h{host}")) {
+            return false;
+        }
+        self.log(format!("  as documented: h{host} is wiped"));
+        self.wipe(host);
+        self.recover_host(host);
+        true
     }
 
     /// Renews expired certificates, which diverged states did not cause, then checks for quorum.
@@ -163,6 +201,7 @@ impl Run {
         // A member that keeps its existing configuration also keeps its name.
         let is_named = voters == wanted || may_be_renamed && voters.len() == wanted.len();
         if is_named && running == wanted.len() && self.simulation.fault_tolerance() == spare {
+            self.check_optional_inputs_in_effect()?;
             return self.check_api_servers_reach_etcd();
         }
         let actual = self.simulation.describe();
@@ -170,6 +209,13 @@ impl Run {
             "the plan is empty, but the cluster is unhealthy | expected {wanted:?}, got {actual}\n{}",
             text(diagnostics)
         ))
+    }
+
+    /// Returns true if exactly the members of a configuration run, each on its host.
+    fn runs_members_of(&self, desired: &Desired) -> bool {
+        let names =
+            desired.members.iter().map(|(name, (host, _))| (format!("h{host}"), name.clone()));
+        self.simulation.names() == names.collect()
     }
 
     /// Runs `quorate restore` until it asks for no more settings to revert or survivors to exclude.
@@ -219,11 +265,15 @@ impl Run {
                 let known: Vec<_> = now.members.iter().chain(&applied.members).collect();
                 let kept = client_urls.iter().find_map(|url| {
                     let placement = placement_of(url.strip_prefix("https://")?.split(':').next()?)?;
-                    let name = known.iter().find(|(_, (host, _))| *host == placement.0);
-                    // Only a partial apply may have configured it.
-                    let partial = Some(format!("m{}", placement.0))
-                        .filter(|name| self.simulation.voters().contains(name));
-                    Some((name.map(|(name, _)| (*name).clone()).or(partial)?, placement))
+                    let running = self.simulation.names().remove(&format!("h{}", placement.0));
+                    let configured = known.iter().find(|(_, (host, _))| *host == placement.0);
+                    let name = match (running, configured) {
+                        (Some(running), _) if now.members.contains_key(&running) => running,
+                        (_, Some((name, _))) => (*name).clone(),
+                        // Only a partial apply may have configured it.
+                        (running, None) => running?,
+                    };
+                    Some((name, placement))
                 });
                 let Some((name, placement)) = kept else { return Ok(false) };
                 let mut members = now.members.clone();
@@ -251,7 +301,10 @@ impl Run {
                 let (mut grown, mut next) = (applied, now);
                 let voters = self.simulation.voters();
                 // A partial apply may have changed the members since the last complete one.
-                if !grown.members.keys().eq(&voters) && next.members.keys().eq(&voters) {
+                let has_new_names =
+                    !grown.members.keys().eq(&voters) && next.members.keys().eq(&voters);
+                let has_new_hosts = !self.runs_members_of(&grown) && self.runs_members_of(&next);
+                if has_new_names || has_new_hosts {
                     grown.members.clone_from(&next.members);
                 }
                 // It may also have upgraded them.
@@ -259,7 +312,14 @@ impl Run {
                     grown.release = next.release;
                 }
                 let mut all = grown.clone();
-                all.members.extend(next.members.clone());
+                for (name, placement) in next.members.clone() {
+                    // A name that moves occupies both of its hosts.
+                    if let Some(previous) = all.members.insert(name.clone(), placement.clone())
+                        && previous != placement
+                    {
+                        all.members.insert(all.unused_name_like(&name), previous);
+                    }
+                }
                 let name = all.add(&mut Rng(7));
                 let Some(placement) = all.members.remove(&name) else { return Ok(false) };
                 grown.members.insert(name.clone(), placement.clone());
@@ -275,13 +335,29 @@ impl Run {
                 self.simulation.remove_by_hand(id);
                 return Ok(true);
             }
+            NextStep::RemoveValue { argument: "revoked_serials", value } => {
+                remediation.edit_all(|desired| {
+                    desired.optional.revoked_serials.remove(value);
+                });
+                return Ok(true);
+            }
             NextStep::RemoveValue { .. } => {
-                remediation.goal.keep_existing_config.clear();
-                remediation
-                    .first
-                    .iter_mut()
-                    .for_each(|(desired, _)| desired.keep_existing_config.clear());
+                remediation.edit_all(|desired| desired.keep_existing_config.clear());
                 Desired { keep_existing_config: BTreeSet::new(), ..now }
+            }
+            NextStep::ChangeAlone { .. } => {
+                // With the name and without the flag, the restriction can be turned on or off next.
+                remediation.edit_all(|desired| desired.keep_existing_config.clear());
+                let mut first = Desired { keep_existing_config: BTreeSet::new(), ..now };
+                first.optional.restrict_peers = Restriction::Off;
+                first.optional.has_peer_name_in_sans = true;
+                first
+            }
+            NextStep::OmitMember { name } => {
+                self.reach(Situation::NameAndHostReusedAsAdvised);
+                let mut first = now;
+                first.members.remove(name);
+                first
             }
             NextStep::KeepVersion { minor } => {
                 let known = RELEASES.iter().position(|release| release.starts_with(minor));
@@ -330,6 +406,11 @@ impl Run {
                 };
                 let blocks = objects.iter().map(block).collect::<String>() + &now.blocks;
                 Desired { blocks, ..now }
+            }
+            // The state is the newest, so the operator keeps its cluster and stops the other one.
+            NextStep::RestoreState if !self.simulation.running_hand_made().is_empty() => {
+                self.stop_hand_made_members();
+                return Ok(true);
             }
             NextStep::RestoreState | NextStep::Import { .. } | NextStep::Replace { .. } => {
                 let other = self.other_state.take();

@@ -119,16 +119,6 @@ async fn member_moves_from_a_lost_host_under_its_name() {
     .await;
 }
 
-pub(super) fn bootstrap_alone(run: &mut Run, host: usize) {
-    run.simulation.kill(&format!("h{host}"));
-    run.hosts[host].world().files.remove("/var/lib/etcd/member/revision");
-    let alone = format!("restored by-hand m{host}=https://10.0.0.1{host}:2380").into_bytes();
-    run.hosts[host].world().files.get_mut("/var/lib/etcd/member/id").unwrap().content = alone;
-    run.recover_host(host);
-    run.wait();
-    run.clusters += 1;
-}
-
 /// Asserts that a plan is refused until it replaces these members, and applies it.
 pub(super) async fn assert_replaced_on_request(
     run: &mut Run,
@@ -156,7 +146,7 @@ async fn assert_m1_has_rejoined(run: &mut Run) -> Result<(), String> {
 async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             run.begin_outage(1, Outage::Stopped);
             assert_replaced_on_request(run, &["m1"]).await?;
             assert_m1_has_rejoined(run).await
@@ -169,7 +159,7 @@ async fn stopped_member_is_not_started_on_the_data_of_another_cluster() {
 async fn member_with_other_data_is_not_started_while_its_peers_are_unreachable() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             run.begin_outage(1, Outage::Stopped);
             for host in [0, 2] {
                 run.hosts[host].fault(0, HostFault::Unreachable);
@@ -240,7 +230,7 @@ async fn restore_decides_nothing_about_a_later_cluster() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
             assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             let addr = run.desired.addr_of("m1").parse().unwrap();
             let mut state = run.bench.lock();
             let mut object = Box::new(state.state().objects[&addr].clone());
@@ -285,7 +275,7 @@ async fn outdated_state_does_not_give_up_a_restored_member() {
 async fn member_with_other_data_is_removed_only_on_request() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             run.begin_outage(1, Outage::Stopped);
             run.desired.members.remove("m1");
             assert_replaced_on_request(run, &["m1"]).await?;
@@ -332,7 +322,7 @@ fn forget_the_cluster(run: &Run) {
 /// Stops m0 with the data of another cluster, while the state records none.
 fn forget_and_stop_m0_alone(run: &mut Run) {
     forget_the_cluster(run);
-    bootstrap_alone(run, 0);
+    run.bootstrap_by_hand(0);
     run.begin_outage(0, Outage::Stopped);
 }
 
@@ -406,7 +396,7 @@ async fn stopped_member_starts_beside_those_that_wait_for_their_bootstrap() {
 async fn member_with_other_data_is_restored_if_its_peers_are_lost() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             run.begin_outage(1, Outage::Stopped);
             [0, 2].into_iter().for_each(|host| run.kill_host(host));
             let refused = run.apply(PlanOptions::default(), FOREVER).await?;
@@ -427,7 +417,7 @@ async fn plan_is_stale_once_a_stopped_member_has_other_data() {
         Box::pin(async move {
             run.begin_outage(1, Outage::Stopped);
             let plan = run.plan(PlanOptions::default()).await?;
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             run.begin_outage(1, Outage::Stopped);
             let errors = crate::text(&run.apply_plan(plan, FOREVER).await?.diagnostics);
             assert!(errors.contains("the data of another member or cluster"), "{errors}");
@@ -442,7 +432,7 @@ async fn plan_is_stale_once_a_stopped_member_has_other_data() {
 async fn stopped_cluster_starts_without_the_member_that_has_other_data() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             (0..3).for_each(|host| run.begin_outage(host, Outage::Stopped));
             assert_refused(run, PlanOptions::default(), "the data of another cluster").await?;
             let extent = Extent::Except(vec![run.desired.addr_of("m1").parse().unwrap()]);
@@ -459,7 +449,7 @@ async fn stopped_cluster_starts_without_the_member_that_has_other_data() {
 async fn member_that_was_bootstrapped_alone_rejoins_without_a_restore_of_its_peers() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             assert!(run.findings().await.iter().all(|of| of.name != "member_missing"));
             let before = run.simulation.running();
             let result = run.apply(PlanOptions::default(), FOREVER).await?;

@@ -6,7 +6,7 @@ use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::state::Entry;
 
 use super::super::outages::Outage;
-use super::identity::{assert_replaced_on_request, bootstrap_alone};
+use super::identity::assert_replaced_on_request;
 use super::*;
 
 fn records(run: &Run) -> Vec<ClusterRecord> {
@@ -104,7 +104,7 @@ async fn health_check_does_not_record_a_member_that_was_bootstrapped_by_hand() {
         Box::pin(async move {
             run.adopt_with_ca_key().await?;
             let adopted = records(run);
-            bootstrap_alone(run, 0);
+            run.bootstrap_by_hand(0);
             [1, 2].into_iter().for_each(|host| run.kill_host(host));
             let certificate = match run.desired.is_systemd {
                 true => r#"module.etcd.pki_certificate.member["m0"]"#,
@@ -223,7 +223,7 @@ async fn operator_can_keep_the_data_of_a_stopped_member_of_another_cluster() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
             let previous = recorded_id(run);
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             run.begin_outage(1, Outage::Stopped);
             let advice = "quorate restore -exclude-survivor=m0,m2";
             assert_refused(run, PlanOptions::default(), advice).await?;
@@ -247,7 +247,7 @@ async fn no_member_joins_a_cluster_that_the_state_does_not_record() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
             let created = recorded_id(run);
-            bootstrap_alone(run, 1);
+            run.bootstrap_by_hand(1);
             [0, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
             let message = "Cluster is not the one in the state";
             assert_refused(run, PlanOptions::default(), message).await?;

@@ -4,13 +4,18 @@ use quorate_engine::world::Requirement;
 
 use super::checks::assert_findings;
 use super::*;
+use crate::simulation::optional_inputs::{OptionalInputs, SnapshotJob};
 use crate::simulation::run::HOSTS;
 
 const DATA: &str = "/var/lib/etcd/member/id";
 const SET_ASIDE: &str = "/var/lib/etcd/member-TIME/id";
 
 const UNITS: [&str; 2] = ["etcd-firewall.service", "etcd-snapshot.timer"];
-const FIREWALL_AND_SNAPSHOTS: &str = "clients = []\nsnapshots = {}";
+
+fn firewall_and_snapshots() -> OptionalInputs {
+    let snapshots = Some(SnapshotJob::DAILY);
+    OptionalInputs { clients: Some(&[]), snapshots, ..OptionalInputs::default() }
+}
 
 fn lost_hosts(run: &Run) -> usize {
     run.bench.lock().state().lost_hosts.len()
@@ -38,14 +43,10 @@ fn active_units(run: &Run, host: usize) -> Vec<&'static str> {
 }
 
 /// Creates a cluster of three members.
-async fn created(is_systemd: bool, inputs: &'static str) -> Run {
+async fn created(is_systemd: bool, optional: OptionalInputs) -> Run {
     let mut run = Run::new(3, is_systemd, 0, SharedTrace::default());
-    for host in &run.hosts {
-        let units = UNITS.into_iter().chain(["etcd-snapshot.service"]);
-        host.world().units.extend(units.map(|name| (name.to_owned(), None)));
-    }
     run.wipes_lost_hosts = false;
-    run.desired.inputs = inputs;
+    run.desired.optional = optional;
     apply_once(&mut run).await.unwrap();
     run
 }
@@ -159,7 +160,7 @@ async fn restore_retires_a_returned_member_whose_files_are_still_in_the_state() 
 #[tokio::test(start_paused = true)]
 async fn host_is_reused_after_only_some_of_its_objects_have_left_the_state() {
     for (is_systemd, is_cleaned_first) in [(false, false), (false, true), (true, false)] {
-        let run = &mut created(is_systemd, "").await;
+        let run = &mut created(is_systemd, OptionalInputs::default()).await;
         run.kill_host(2);
         run.desired.members.remove("m2");
         run.apply(member_and_certificate(run, "m2"), FOREVER).await.unwrap();
@@ -179,7 +180,7 @@ async fn host_is_reused_after_only_some_of_its_objects_have_left_the_state() {
 async fn host_returns_while_its_replacement_is_interrupted() {
     for is_reverted in [false, true] {
         for seconds in (2..).step_by(12) {
-            let run = &mut created(is_reverted, FIREWALL_AND_SNAPSHOTS).await;
+            let run = &mut created(is_reverted, firewall_and_snapshots()).await;
             let original = run.desired.clone();
             run.kill_host(2);
             run.desired.members.remove("m2");
@@ -201,7 +202,7 @@ async fn host_returns_while_its_replacement_is_interrupted() {
 
 #[tokio::test(start_paused = true)]
 async fn cleanup_resumes_after_a_failure_at_any_step() {
-    let run = &mut created(true, FIREWALL_AND_SNAPSHOTS).await;
+    let run = &mut created(true, firewall_and_snapshots()).await;
     lose(run, 2).await.unwrap();
     boot(run, 2);
     let mut failures = 0;
@@ -222,14 +223,14 @@ async fn cleanup_resumes_after_a_failure_at_any_step() {
 async fn reused_host_loses_the_firewall_and_the_timer_that_are_no_longer_configured() {
     let peer_port = Requirement::Reachable("10.0.0.12:2380".parse().unwrap());
     for seconds in (0..).step_by(12) {
-        let run = &mut created(true, FIREWALL_AND_SNAPSHOTS).await;
+        let run = &mut created(true, firewall_and_snapshots()).await;
         lose(run, 2).await.unwrap();
         boot(run, 2);
         assert_eq!(active_units(run, 2), UNITS);
         run.desired.members.insert("other".to_owned(), placement(2));
         let is_killed = seconds == 0 || is_killed_after(run, seconds).await;
 
-        run.desired.inputs = "";
+        run.desired.optional = OptionalInputs::default();
         if active_units(run, 2).contains(&UNITS[0]) {
             run.hosts[0].world().unmet.insert(peer_port.clone(), "timed out");
         }
@@ -246,7 +247,7 @@ async fn reused_host_loses_the_firewall_and_the_timer_that_are_no_longer_configu
 
 #[tokio::test(start_paused = true)]
 async fn files_are_deleted_only_from_the_machine_that_was_lost() {
-    let run = &mut created(false, "").await;
+    let run = &mut created(false, OptionalInputs::default()).await;
     lose(run, 2).await.unwrap();
     boot(run, 2);
     let plan = run.plan(PlanOptions::default()).await.unwrap();
@@ -264,7 +265,7 @@ async fn files_are_deleted_only_from_the_machine_that_was_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn reinstalled_host_is_forgotten_without_a_step() {
-    let run = &mut created(true, "").await;
+    let run = &mut created(true, OptionalInputs::default()).await;
     lose(run, 2).await.unwrap();
     reinstall(run, 2);
     let steps = run.steps();
@@ -274,7 +275,7 @@ async fn reinstalled_host_is_forgotten_without_a_step() {
 
 #[tokio::test(start_paused = true)]
 async fn destroy_forgets_lost_hosts_without_changing_them() {
-    let run = &mut created(true, "").await;
+    let run = &mut created(true, OptionalInputs::default()).await;
     lose(run, 2).await.unwrap();
     boot(run, 2);
     let before = files(run, 2);
@@ -285,7 +286,7 @@ async fn destroy_forgets_lost_hosts_without_changing_them() {
 
 #[tokio::test(start_paused = true)]
 async fn record_has_no_secrets() {
-    let mut run = created(true, "").await;
+    let mut run = created(true, OptionalInputs::default()).await;
     run.desired.blocks = r#"resource "host_file" "token" {
         host    = data.host.fake["h2"]
         path    = "/etc/token"
@@ -348,7 +349,7 @@ async fn host_of_an_unfinished_move_is_reused_after_that_move() {
 
 #[tokio::test(start_paused = true)]
 async fn restore_onto_new_hosts_records_the_previous_ones() {
-    let run = &mut created(true, "").await;
+    let run = &mut created(true, OptionalInputs::default()).await;
     for host in 0..3 {
         run.kill_host(host);
     }
