@@ -364,7 +364,9 @@ impl<'a> Planner<'a> {
         }
         match self.passed_name_error() {
             Some(cause) => {
-                diagnostics.retain(|error| error.obstacle.is_none());
+                // The new member also finds its unit running, and must not be told to stop it.
+                diagnostics
+                    .retain(|error| error.obstacle.is_none() && error.address != cause.address);
                 diagnostics.push(cause);
             }
             None => existing_files::explain_obstacles(diagnostics),

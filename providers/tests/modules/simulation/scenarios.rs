@@ -12,6 +12,7 @@ mod lying_member;
 mod member_inputs;
 mod member_types;
 mod missing_data;
+mod moves;
 mod open_change;
 mod outdated_state;
 mod restore_phases;
