@@ -31,6 +31,13 @@ pub enum NextStep {
         /// The argument.
         argument: &'static str,
     },
+    /// Apply with this member still on its host first, then move it.
+    KeepHost {
+        /// The name of the member.
+        member: String,
+        /// The address of the host.
+        host: String,
+    },
     /// Apply without this member first, then apply the intended change.
     OmitMember {
         /// The name of the member.

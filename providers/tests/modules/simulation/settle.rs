@@ -9,7 +9,7 @@ use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use super::Rng;
 use super::coverage::Situation;
-use super::desired::{AUTHORITIES, Desired, RELEASES, placement_of};
+use super::desired::{AUTHORITIES, Desired, RELEASES, placement, placement_of};
 use super::optional_inputs::Restriction;
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
 use crate::text;
@@ -351,6 +351,16 @@ impl Run {
                 let mut first = Desired { keep_existing_config: BTreeSet::new(), ..now };
                 first.optional.restrict_peers = Restriction::Off;
                 first.optional.has_peer_name_in_sans = true;
+                first
+            }
+            NextStep::KeepHost { member, host } => {
+                let host: usize = host.trim_start_matches('h').parse().unwrap();
+                let mut placements = applied.members.into_values();
+                let kept = placements.find(|(applied_host, _)| *applied_host == host);
+                let mut first = now;
+                // In a swap, the other member has no free host to go to.
+                first.members.retain(|_, (other_host, _)| *other_host != host);
+                first.members.insert(member.clone(), kept.unwrap_or_else(|| placement(host)));
                 first
             }
             NextStep::OmitMember { name } => {

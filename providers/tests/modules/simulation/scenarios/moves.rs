@@ -19,3 +19,39 @@ async fn reused_name_and_host_are_the_only_error() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn member_moves_to_a_host_after_another_has_moved_away() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.desired.members.insert("m1".to_owned(), placement(3));
+            run.desired.members.insert("m2".to_owned(), placement(1));
+            assert_refused(run, PlanOptions::default(), "First apply with m2 still on h2").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_moves_to_the_host_of_a_removed_member() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.desired.members.remove("m1");
+            run.desired.members.insert("m2".to_owned(), placement(1));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_members_swap_their_hosts() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.desired.members.insert("m1".to_owned(), placement(2));
+            run.desired.members.insert("m2".to_owned(), placement(1));
+            run.converge().await
+        })
+    })
+    .await;
+}
