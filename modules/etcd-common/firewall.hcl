@@ -74,4 +74,7 @@ resource "systemd_service" "firewall" {
   host       = local.hosts[each.key]
   name       = "${local.name}-firewall.service"
   restart_on = { rules = host_file.firewall[each.key].sha256, unit = host_file.firewall_service[each.key].sha256 }
+
+  # After a lost state, the unit is already running when it is created.
+  stop_on_destroy = true
 }

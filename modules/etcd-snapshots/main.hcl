@@ -213,6 +213,9 @@ resource "systemd_service" "timer" {
   name       = "${local.unit}.timer"
   restart_on = { timer = host_file.timer.sha256 }
 
+  # After a lost state, the timer is already running when it is created.
+  stop_on_destroy = true
+
   depends_on = [host_file.service]
 }
 

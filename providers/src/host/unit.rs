@@ -8,7 +8,8 @@
 //! }
 //! ```
 //!
-//! The unit file comes from a package or a `host_file`. Destroy restores the unit's original state.
+//! The unit file comes from a package or a `host_file`. Destroy restores the unit's original state,
+//! unless `stop_on_destroy` is set.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -49,6 +50,9 @@ attributes! {
         /// Values that restart the unit when they change, such as the digest of its configuration
         /// file.
         optional restart_on: Given<BTreeMap<String, String>> [may_be_sensitive()] = BTreeMap::new(),
+        /// If true, destroy stops and disables the unit even if it was running before Quorate
+        /// managed it. Set it if the unit's file is deleted together with this object.
+        optional stop_on_destroy: Option<bool> = None,
         /// True if systemd has loaded the current version of the unit's files.
         computed loaded: Option<bool>,
         /// True if the unit was enabled before Quorate managed it.
@@ -128,9 +132,12 @@ impl Resource for SystemdService {
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         let known = Unit::read(request.prior).ok().filter(|unit| !unit.host.is_dir());
         let Some(known) = known else { return Vec::new() };
+        let is_restored = known.stop_on_destroy != Some(true);
+        let stays_running = is_restored && known.was_running == Some(true);
+        let stays_enabled = is_restored && known.was_enabled == Some(true);
         let verbs = [
-            (known.running && known.was_running != Some(true)).then_some(UnitVerb::Stop),
-            (known.enabled && known.was_enabled != Some(true)).then_some(UnitVerb::Disable),
+            (known.running && !stays_running).then_some(UnitVerb::Stop),
+            (known.enabled && !stays_enabled).then_some(UnitVerb::Disable),
         ];
         verbs.into_iter().flatten().map(|verb| unit(&known.host, &known.name, verb)).collect()
     }

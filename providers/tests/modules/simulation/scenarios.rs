@@ -14,6 +14,7 @@ mod member_types;
 mod missing_data;
 mod moves;
 mod open_change;
+mod optional_inputs;
 mod outdated_state;
 mod restore_phases;
 mod restore_safety;
