@@ -30,7 +30,8 @@ pub(super) fn admit_listed(request: &PlanRequest<'_>, planned: &Planned) -> Vec<
         steps.extend(admit(request.proposed, departing));
         steps.extend(admit(departing, request.proposed));
     }
-    if planned.member_changes.iter().any(|change| change.kind == MemberChangeKind::Join) {
+    let joins = planned.member_changes.iter().any(|change| change.kind == MemberChangeKind::Join);
+    if joins {
         steps.extend(until_connected(request));
     }
     steps
@@ -80,4 +81,11 @@ pub(super) fn departing(peer: &ObservedMember) -> Option<&Value> {
         Some(configured) if attrs::same(existing, configured, &addresses) => None,
         _ => Some(existing),
     }
+}
+
+/// Returns true if a member's address changes behind firewalls. They drop its current address when
+/// they are updated, and admit it again only for the member's restart.
+pub(super) fn may_be_shut_out(member: &ObservedMember) -> bool {
+    let has_firewall = |attrs: &Value| Lifecycle::of(attrs).firewall().is_some();
+    departing(member).is_some() && member.configured.as_ref().is_some_and(has_firewall)
 }

@@ -309,6 +309,9 @@ impl<'a> Reader<'a> {
 
         let mut asks = vec![self.status(&self.client)];
         asks.extend(own_url.as_deref().map(connect_as_peer));
+        if firewall::may_be_shut_out(self.member) {
+            return asks;
+        }
         for listed in membership::member_list(cluster) {
             let is_other = own_url.as_deref() != Some(&*listed.peer_url);
             if is_other && listed.is_serving() && !departing.contains(&listed) {

@@ -22,3 +22,19 @@ async fn firewall_and_timer_can_be_removed_after_a_lost_state() {
     .await;
 }
 
+/// The other firewalls drop the member's current address before it gets its new certificates.
+#[tokio::test(start_paused = true)]
+async fn member_changes_its_address_behind_firewalls() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            with_firewall(&mut run.desired);
+            run.converge().await?;
+            run.desired.members.insert("m1".to_owned(), (1, "10.1.0.11".to_owned()));
+            run.apply(target("module.etcd.systemd_service.firewall"), FOREVER).await?;
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            run.converge().await
+        })
+    })
+    .await;
+}
