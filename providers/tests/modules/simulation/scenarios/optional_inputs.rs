@@ -22,6 +22,19 @@ async fn firewall_and_timer_can_be_removed_after_a_lost_state() {
     .await;
 }
 
+/// The firewalls are removed last, and their rules do not have the new member.
+#[tokio::test(start_paused = true)]
+async fn member_joins_while_the_firewalls_are_removed() {
+    scenario_from(3, with_firewall, |run| {
+        Box::pin(async move {
+            run.desired.optional.clients = None;
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
 /// The other firewalls drop the member's current address before it gets its new certificates.
 #[tokio::test(start_paused = true)]
 async fn member_changes_its_address_behind_firewalls() {
