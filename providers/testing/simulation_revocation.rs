@@ -1,5 +1,6 @@
 //! Simulates `--client-crl-file` and `--peer-crl-file`. A listener reads its list at every
-//! handshake, and compares only serial numbers (`checkCRL` in client/pkg/transport/listener_tls.go).
+//! handshake, and compares only serial numbers (`checkCRL` in
+//! client/pkg/transport/listener_tls.go).
 
 use std::collections::BTreeSet;
 

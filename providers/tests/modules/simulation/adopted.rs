@@ -120,7 +120,7 @@ impl Run {
         self.manage_again(previous).await
     }
 
-    /// Returns the optional inputs that `adopt` finds: those in the members' flags and certificates.
+    /// Returns the optional inputs that `adopt` finds in the members' flags and certificates.
     fn discovered_inputs(&self) -> OptionalInputs {
         let is_restricted =
             self.simulation.count_with_flag(RESTRICTION_FLAG) == self.simulation.running().len();
