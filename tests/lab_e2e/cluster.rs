@@ -197,7 +197,8 @@ pub fn wait_for_exit(host: &str) {
 }
 
 /// Asserts that the manifest is identical to the one that kubeadm generates, in a scratch
-/// directory, from the configuration of its external etcd guide with the member's URLs.
+/// directory, from the configuration of its external etcd guide with the member's URLs. The
+/// one difference is the startup probe, which allows a large database more time.
 fn assert_manifest_matches_kubeadm(host: &str, name: &str, address: &str) {
     let flags = "initial-cluster|(listen|advertise|initial-advertise)-(client|peer)-urls";
     let script = format!(
@@ -218,7 +219,8 @@ etcd:
 $(sed -En 's/--({flags})=(.*)/{{ name: \1, value: "\4" }}/p' manifests/etcd.yaml)
 END
 kubeadm init phase etcd local --rootfs $scratch --config /config.yaml
-diff $scratch$PWD/manifests/etcd.yaml manifests/etcd.yaml
+sed 's/failureThreshold: 24$/failureThreshold: 8640/' $scratch$PWD/manifests/etcd.yaml |
+    diff - manifests/etcd.yaml
 rm -r $scratch"#
     );
     lab::on(host, &script);
