@@ -77,7 +77,7 @@ fn lost_state_is_recovered() {
     // Data whose IDs cannot be read is neither started nor given up without a request.
     let damage =
         "dd if=/dev/zero of=$(ls /var/lib/etcd/member/wal/*.wal) bs=64 count=1 conv=notrunc";
-    reader.run("sed -i '/keep_existing_config/d' main.hcl");
+    reader.run("sed -i '/keep_existing_config/,/]/d' main.hcl");
     lab::on("h3", &format!("systemctl stop etcd && {damage}"));
     assert_contains(&reader.run_expecting("quorate plan", 1), "cluster ID cannot be read");
 
