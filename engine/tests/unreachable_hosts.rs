@@ -100,8 +100,12 @@ async fn objects_on_an_unreachable_host_keep_their_dependencies() {
     let bench = Bench::new();
     bench.apply(&cluster("one")).await;
     bench.world.dead.lock().unwrap().insert("h2".into());
-    let (plan, outcome) = bench.planned(&cluster("one"), Goal::Destroy, true).await.unwrap();
-    assert_eq!(unreached(&plan), ["h2: toy_file.cert[\"h2\"] toy_file.member[\"h2\"]"]);
+    let refusal = bench.run(&cluster("one"), Goal::Destroy, true).await.unwrap_err();
+    assert!(refusal.contains("Cannot destroy the cluster"), "{refusal}");
+
+    let excluded = vec!["toy_file.cert[\"h2\"]".parse().unwrap()];
+    let options = PlanOptions { extent: Extent::Except(excluded), ..Goal::Destroy.into() };
+    let (_, outcome) = bench.planned(&cluster("one"), options, true).await.unwrap();
     assert!(outcome.unwrap().is_complete());
     let state = bench.lock().unwrap().state().clone();
     let left: Vec<String> = state.objects.keys().map(ToString::to_string).collect();
