@@ -103,7 +103,8 @@ async fn objects_on_an_unreachable_host_keep_their_dependencies() {
     let refusal = bench.run(&cluster("one"), Goal::Destroy, true).await.unwrap_err();
     assert!(refusal.contains("Cannot destroy the cluster"), "{refusal}");
 
-    let excluded = vec!["toy_file.cert[\"h2\"]".parse().unwrap()];
+    let on_dead_host = ["toy_file.cert[\"h2\"]", "toy_file.member[\"h2\"]"];
+    let excluded = on_dead_host.iter().map(|addr| addr.parse().unwrap()).collect();
     let options = PlanOptions { extent: Extent::Except(excluded), ..Goal::Destroy.into() };
     let (_, outcome) = bench.planned(&cluster("one"), options, true).await.unwrap();
     assert!(outcome.unwrap().is_complete());
