@@ -100,6 +100,13 @@ pub enum Query {
         /// When to include the content.
         content: WantContent,
     },
+    /// The certificates in a PEM file, or the client certificates that a kubeconfig embeds. A
+    /// private key in the file stays on the host. [`Reply::Value`] with PEM text, which is empty if
+    /// none can be read, or `Absent` if there is no such file.
+    Certificates {
+        /// The absolute path.
+        path: String,
+    },
     /// A directory's mode and owner. [`Reply::Directory`] or `Absent`.
     Directory {
         /// The absolute path.

@@ -3,6 +3,7 @@
 //! A file exists only if the test created it. A query for a unit, URL or call that the test did not
 //! stub is an error instead of "absent", so that a typo cannot pass for a missing resource.
 
+mod fake_certificates;
 mod fake_programs;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -264,6 +265,7 @@ impl Fake {
             Query::File { path, content } => {
                 world.file(path, content).map_err(|e| self.broken(query, e))
             }
+            Query::Certificates { path } => Ok(world.certificates(path)),
             Query::Directory { path } => world.directory(path).map_err(|e| self.broken(query, e)),
             Query::Unit { name } => match world.units.get(name) {
                 Some(unit) => Ok(unit.clone().map_or(Reply::Absent, Reply::Unit)),

@@ -3,6 +3,7 @@
 mod api_client;
 pub mod api_servers;
 mod ca_key;
+pub mod certificates;
 mod cluster;
 mod external_etcd;
 mod join;

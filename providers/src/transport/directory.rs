@@ -110,6 +110,7 @@ impl Directory {
             | Query::Locked { .. } => Ok(Reply::Processes(vec![])),
             Query::Log { .. } => Ok(Reply::Log { unit: vec![], pod: vec![] }),
             Query::Facts
+            | Query::Certificates { .. }
             | Query::Listing { .. }
             | Query::Unit { .. }
             | Query::Package { .. }

@@ -58,6 +58,7 @@ pub(crate) fn check_step(host: &str, op: &Op) -> Result<(), WorldError> {
 /// Rejects a query that reads an invalid path.
 pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     let (Query::File { path, .. }
+    | Query::Certificates { path }
     | Query::Directory { path }
     | Query::Listing { path }
     | Query::Names { path }

@@ -172,6 +172,31 @@ async fn names_include_subdirectories() {
 }
 
 #[tokio::test]
+async fn certificates_are_read_without_the_keys_beside_them() {
+    let mut world = super::fake::World::default();
+    let root = tempfile::tempdir().unwrap();
+    let host = host(Transport::Local, root.path());
+    let read = async |path: &str, text: &str| {
+        std::fs::write(root.path().join(&path[1..]), text).unwrap();
+        let query = Query::Certificates { path: path.into() };
+        let replies = hosts().ask(&host, vec![query]).await.unwrap();
+        let [Reply::Value(pem)] = &replies[..] else { panic!("{replies:?}") };
+        pem.as_str().unwrap().to_owned()
+    };
+    for path in ["/a.crt", "/a.conf", "/a.pem"] {
+        world.put_certificate(path, 0..1000);
+        let pem = read(path, world.text(path).unwrap()).await;
+        assert_eq!(crate::tls::bundle::expiry(&pem), Some(1000), "{path}");
+        assert_eq!(pem, crate::tls::bundle::canonical(&pem), "{path}");
+    }
+    let truncated = "-----BEGIN CERTIFICATE-----\nMII-----BEGIN PRIVATE KEY-----\nsecret\n";
+    assert!(!read("/b.pem", truncated).await.contains("secret"));
+    assert_eq!(read("/b.conf", "token: secret").await, "");
+    let missing = vec![Query::Certificates { path: "/none".into() }];
+    assert_eq!(hosts().ask(&host, missing).await.unwrap(), [Reply::Absent]);
+}
+
+#[tokio::test]
 async fn file_names_cannot_forge_replies() {
     use std::os::unix::ffi::OsStrExt as _;
     let root = tempfile::tempdir().unwrap();

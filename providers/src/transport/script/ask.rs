@@ -53,6 +53,9 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Unmet(requirement) => {
                 commands.push(format!("unmet {index} {}", test(requirement, word)))
             }
+            Query::Certificates { path } => {
+                commands.push(format!("certificates {index} {}", word(path)));
+            }
             Query::SshClient => commands.push(format!("ssh_client {index}")),
             Query::SourceAddress { to } => {
                 commands.push(format!("source_address {index} {}", sh::quote(to)));
@@ -382,7 +385,8 @@ impl<'a> ScriptOutput<'a> {
                 .get(&index)
                 .and_then(|text| disk(text))
                 .map_or(Reply::Absent, Reply::Disk)),
-            Query::MissingMount { .. }
+            Query::Certificates { .. }
+            | Query::MissingMount { .. }
             | Query::OtherOwner { .. }
             | Query::PackageCandidate { .. }
             | Query::SshClient

@@ -43,6 +43,18 @@ content() {
         (open_trusted "$1" && printf 'c ' && { base64 -w 0 <&9; printf ' %s\n' "$1"; })
     fi
 }
+# Prints the certificates in file $2, and those that it embeds as a kubeconfig. Any PEM boundary
+# ends a block, so that a key is not printed even if it follows a truncated certificate.
+certificates() {
+    [ -f "$2" ] || return 0
+    a=$(open_trusted "$2" >/dev/null && head -c 1048576 <&9)
+    printf 'v %s ' "$1"
+    {
+        printf '%s\n' "$a"
+        printf '%s\n' "$a" | sed -nE 's/.*client-certificate-data"?: *"?([A-Za-z0-9+/=]*).*/\1/p' | base64 -d
+    } | sed -n '/^-----BEGIN CERTIFICATE-----/,/-----/p' | base64 -w 0
+    printf '\n'
+} 2>/dev/null
 count() {
     n=0
     for f in "$1"/* "$1"/.[!.]* "$1"/..?*; do
