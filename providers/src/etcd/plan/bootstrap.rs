@@ -28,6 +28,9 @@ const TOKEN_FLAG: &str = "initial-cluster-token";
 
 impl MemberPlan<'_> {
     /// Creates and starts an initial member on a real host.
+    ///
+    /// Its flags are written twice: first with `--initial-cluster-state=new` and the cluster token,
+    /// and then without them, so that it cannot form a new cluster if it loses its data.
     pub(super) fn bootstrap(&mut self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let token = self.cluster_token();
         let mut first_start = self.member.clone();
@@ -115,6 +118,10 @@ impl MemberPlan<'_> {
 }
 
 /// Waits until an initial member has written its WAL, and then writes its final configuration.
+///
+/// That configuration keeps the member from forming a new cluster after losing its data. Written
+/// earlier, it would prevent this bootstrap too. A systemd member needs no restart, because its
+/// next start reads the new file.
 pub(super) fn end_bootstrap(
     runner: &dyn Runner,
     host: &Host,
@@ -143,6 +150,9 @@ fn until_log_written(runner: &dyn Runner, host: &Host, object: &Value) -> Result
 }
 
 /// Installs the bootstrap guard once the member has data. Removes a stale guard before first start.
+///
+/// The guard is a systemd drop-in that fails any start without data, which could form a new, empty
+/// cluster. A static pod has no drop-in, and is returned unchanged.
 pub(super) fn with_drop_in(
     runner: &dyn Runner,
     request: &PlanRequest<'_>,
@@ -174,6 +184,8 @@ pub(super) fn with_drop_in(
         return Ok(planned);
     }
     let until_log = until_log_written(runner, host, &planned.after)?;
+    // A member that starts in this plan has no data yet. Until it has written its WAL, the guard
+    // would keep systemd from retrying a failed start.
     let already_waits = planned.steps.contains(&until_log)
         || planned.steps.last().is_some_and(|step| matches!(step.op, Op::Await { .. }));
     if continued.is_none() && !already_waits {

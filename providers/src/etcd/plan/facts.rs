@@ -66,7 +66,9 @@ impl<'r> MemberPlan<'r> {
         }
     }
 
-    /// Classifies the cluster and the member's entry in the member list.
+    /// Classifies the cluster and the member's entry in the member list, for the decision table.
+    /// `listed` is `None` for a new member too, which a running cluster therefore reports as
+    /// `Removed`.
     pub(super) fn cluster_fact(&self, listed: Option<&Member>) -> ClusterFact {
         let Some(observed) = self.request.cluster else { return ClusterFact::NotQueried };
         match &observed.condition {

@@ -92,7 +92,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Adds backups, checks and a rollback to the change of an object that the member reads.
+    /// Adds the member's safeguards to `planned`, the change of another object that the member
+    /// reads. A new certificate or key gets a backup, a connection test and a rollback. A replaced
+    /// binary is only copied, for the rollback of the member's own restart.
+    ///
+    /// `seen` is the member on its host. `in_flight` means that an earlier run left `planned`
+    /// unfinished, so the files in use may be bad ones whose backup must be kept.
     pub fn protect(
         &self,
         seen: Option<&Seen>,
@@ -110,8 +115,9 @@ impl<'a> Reader<'a> {
         let restarts_kubelet = ops().any(|op| matches!(op, Op::Unit { .. }) && self.reads(op));
         let replaces_binary = ops().any(|op| self.replaces_binary(op));
 
-        // Only an established member gets the live checks. New certificates are validated when
-        // signed, and the health check at the end of the apply covers the member.
+        // A member that does not serve would fail the live checks whatever its files are, and the
+        // rollback would undo its repair. New certificates are validated when signed, and the
+        // health check at the end of the apply covers the member.
         if !self.probe().is_some_and(ProbeResult::is_serving) {
             if writes_certificate && in_flight {
                 self.resume_certificate_change(cluster, &mut planned);
@@ -255,6 +261,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Backs up the TLS files, tests client and peer connections, and rolls back on failure.
+    ///
+    /// etcd uses a new pair at once, but its open connections would hide a bad one. The rollback
+    /// needs the backups, so it does not cover their final removal.
     fn verify_certificate(&self, cluster: &ObservedCluster, backup: Backup, planned: &mut Planned) {
         let replaced = self.replaced_files(planned);
         let back_up = replaced.iter().map(|file| self.hard_link(&file.path, &file.backup));

@@ -108,6 +108,8 @@ pub(super) fn check_not_new(request: &PlanRequest<'_>) -> Result<(), Refusal> {
     if let Some(member) = request.member
         && let Some(recorded) = &member.recorded
     {
+        // It is unlisted then, or a learner if its join was interrupted. A member that the cluster
+        // still lists as a voter is being rebuilt instead.
         let is_voter = member.listed.as_ref().is_some_and(|listed| listed.is_voter);
         if !is_voter && !files::is_moved(recorded, request.proposed) {
             return Ok(());
@@ -170,6 +172,9 @@ pub(super) fn check_restartable(
 
 /// Rejects a release that is two minor versions away from a member with `keep_existing_config`. A
 /// cluster supports at most two adjacent minor versions (etcd's upgrade guides).
+///
+/// Such a member is never upgraded, so the others could move away from it one valid step at a time.
+/// `before` and `after` are the releases of the member being planned.
 pub(super) fn check_version_skew(
     request: &PlanRequest<'_>,
     before: &str,

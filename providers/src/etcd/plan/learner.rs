@@ -26,7 +26,8 @@ pub(super) fn is_permanent(member: &ObservedMember) -> bool {
     member.configured.as_ref().is_some_and(is_learner)
 }
 
-/// Returns the permanent learner among the members that `name` joins.
+/// Returns the permanent learner among `members`, the entries that stay listed while `name` joins.
+/// The caller must not promote it.
 ///
 /// # Errors
 /// There is one, and a member allows no second learner. It is never promoted to make room. Nor is
@@ -40,6 +41,7 @@ pub(super) fn beside<'m>(
     let Some(listed) = permanent.and_then(|member| member.listed.as_ref()) else { return Ok(None) };
     let learner = members.iter().copied().find(|member| member.id == listed.id && !member.is_voter);
     let Some(learner) = learner else { return Ok(None) };
+    // Each member enforces the limit with its own `--max-learners`, so all need it raised.
     if cluster.members.values().all(allows_second_learner) {
         return Ok(Some(learner));
     }
@@ -70,7 +72,11 @@ fn ask_for_status(member: &Value) -> Option<Ask> {
 }
 
 impl MemberPlan<'_> {
-    /// Plans a learner that joins once the initial members have formed a cluster.
+    /// Plans a permanent learner of a cluster that is not bootstrapped yet. etcd cannot bootstrap a
+    /// learner, so it waits until the voters have formed the cluster, and is then added.
+    ///
+    /// In the first planning pass, and without a voter to add it through, it gets no membership
+    /// steps.
     pub(super) fn join_new_cluster(&self) -> FirstStart {
         let start_only =
             FirstStart { state: ClusterState::Existing, ..membership::bootstrap(&self.member) };

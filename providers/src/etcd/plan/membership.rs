@@ -157,6 +157,9 @@ impl<'a> ClusterAtTurn<'a> {
 
     /// Returns endpoints reached from the host of another member that serves by this turn,
     /// preferring an existing voter that stays in the cluster.
+    ///
+    /// Returns `None` if there is no such member. `except` is the member being changed, which may
+    /// be down or removed by the time the steps run.
     fn others(&self, except: &str) -> Option<Endpoints> {
         // Members on simulated hosts have no API.
         if self.running.id.is_empty() {
@@ -205,8 +208,9 @@ impl<'a> ClusterAtTurn<'a> {
     }
 }
 
-/// Returns the membership changes that add a member. Unrecoverable entries with its name or URL are
-/// removed first. A `lost` member is known to be unrecoverable.
+/// Returns the membership changes that add a member which starts with an empty data directory. etcd
+/// cannot start an existing member without its data, so a stale entry with the same name or peer
+/// URL is removed first. So is `lost`, an entry whose data the caller knows to be unusable.
 ///
 /// A replaced member thus leaves before it rejoins. No temporary member can be added first, because
 /// a member's files have fixed paths on its host.
@@ -221,6 +225,9 @@ pub(crate) fn join_changes(
         let is_in_the_way = listed.conflicts_with(&member.name, &member.peer_url());
         // A learner that never started has no data to miss, so the member can start as that entry.
         let needs_its_data = listed.is_voter || has_started(listed);
+        // An entry that is up has its data, and is left to the removal of its own object. One that
+        // is merely unreachable is removed too, but only if this member takes its name or URL, and
+        // `Cluster::after` refuses that unless the cluster has quorum without it.
         let is_unrecoverable = needs_its_data && !listed.has_leader;
         if is_lost || (is_in_the_way && is_unrecoverable) {
             changes.push(MemberChange::new(
@@ -256,6 +263,8 @@ pub(crate) fn join(
         return Err(cannot_join(name, at_turn.running));
     };
     let departing: Vec<&Member> = at_turn.departing().collect();
+    // etcd refuses to start a joining member unless `--initial-cluster` matches the member list, so
+    // that flag omits the entries that are gone by then.
     let stays =
         |listed: &&Member| !listed.conflicts_with(name, &peer_url) && !departing.contains(listed);
     let staying: Vec<&Member> = at_turn.running.members.iter().filter(stays).collect();
@@ -401,6 +410,9 @@ pub(crate) fn peer_versions(request: &PlanRequest<'_>) -> PeerVersions {
 }
 
 /// Returns the cluster version, or `None` if it is unknown or the plan may raise it.
+///
+/// With `None`, callers assume the oldest release among the other members, and prepare for any
+/// downgrade.
 pub(crate) fn cluster_version(observed: &ObservedCluster) -> Option<Minor> {
     // The member that the plan removes may be the one that holds the version back.
     let removes_object = observed.members.values().any(|member| member.configured.is_none());
@@ -419,6 +431,7 @@ pub(crate) fn cluster_version(observed: &ObservedCluster) -> Option<Minor> {
     let all_respond = observed
         .running()
         .is_some_and(|running| running.members.iter().all(|listed| listed.is_responding));
+    // A member that does not respond may run an older release, which holds the version back.
     if !all_respond {
         return reported;
     }
@@ -461,7 +474,11 @@ pub(crate) fn ask_for_version(request: &PlanRequest<'_>) -> Vec<Ask> {
     peers(request).filter_map(|peer| probe::ask_for_metrics(peer.existing.as_ref()?)).collect()
 }
 
-/// Returns the steps that remove a member from the cluster, unless it has left by its turn.
+/// Returns the steps that remove a member from the member list. They precede its stop, because a
+/// stopped voter that is still listed counts toward the size of the quorum.
+///
+/// There are none if the whole cluster is destroyed or is not running, if the member has left by
+/// its turn, or if no other member serves.
 pub(crate) fn leave(request: &DestroyRequest<'_>) -> Vec<Step> {
     let Some(observed) = request.leaves else { return Vec::new() };
     let Some(at_turn) = ClusterAtTurn::of(observed, request.turn) else { return Vec::new() };
@@ -655,7 +672,9 @@ fn next_step(observed: &ObservedCluster) -> Option<NextStep> {
     }
 }
 
-/// The error for a member that cannot be changed while the cluster's status is unknown.
+/// The error for a member that cannot be created or changed while the cluster's status is unknown.
+/// A new member could bootstrap a second cluster, and a restart could cost a quorum that Quorate
+/// cannot see. `what` names the member and what did not happen to it.
 pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal {
     let (because, help) = match &observed.condition {
         ClusterCondition::Unknown(names) => (

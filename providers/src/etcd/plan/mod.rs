@@ -60,6 +60,9 @@ const AS_CONFIGURED: [&str; 4] = [
 ];
 
 /// Plans a new or existing member.
+///
+/// The engine calls this first without `request.cluster`. That plan only shows whether the members
+/// must be probed, so the checks that need the cluster let it pass.
 pub(super) fn plan(
     runner: &dyn Runner,
     schema: &Schema,
@@ -131,6 +134,8 @@ fn plan_known(
     };
     plan.extend_startup_limit();
     plan.check_only_learner()?;
+    // A member that an interrupted run may have started is planned as an existing one, because a
+    // new member is assumed to have no process and no data.
     let planned = match request.prior.or(unrecorded_member(runner, request)) {
         None => plan.create()?,
         Some(prior) => plan.change(&Prior::read(prior)?)?,
@@ -177,6 +182,7 @@ fn plan_with_unknowns(
     let contents = vec![Content::Unknown; startup_files.len()];
     let planned =
         create_and_start(runner, request, host, &after, &startup_files, contents.clone())?;
+    // A simulated host starts no process, so it writes no WAL to wait for.
     if files::is_simulated(&after) {
         return Ok(planned);
     }
@@ -332,7 +338,8 @@ impl<'r> MemberPlan<'r> {
         Ok(Planned { warnings, ..planned })
     }
 
-    /// Plans a new member.
+    /// Plans a new member. That includes one that is replaced or moves, one whose host was wiped,
+    /// and one whose creation was interrupted, so the member list may still have an entry for it.
     fn create(self) -> Result<Planned, Refusal> {
         let case = self.facts_of_new().case();
         if case == Case::Restore {
@@ -357,6 +364,10 @@ impl<'r> MemberPlan<'r> {
     }
 
     /// Bootstraps or joins the cluster. A `lost` member is removed from the member list first.
+    ///
+    /// A joining member must start empty, because etcd ignores `--initial-cluster` if it finds
+    /// data. Its host is prepared before the membership changes, so a failure there leaves the
+    /// cluster as it was.
     fn bootstrap_or_join(mut self, case: Case, lost: Option<&Member>) -> Result<Planned, Refusal> {
         let mut prepare_host = self.set_aside_stale_data(case)?;
         let mut warnings = Vec::new();
@@ -375,7 +386,7 @@ impl<'r> MemberPlan<'r> {
             first_start.before.splice(0..0, prepare_host);
         }
 
-        // Ignore the object being replaced.
+        // The object being replaced is destroyed first, so its files must not count as written.
         let request = PlanRequest { prior: None, ..*self.request };
         let bootstraps = first_start.state == ClusterState::New;
         let planned = if bootstraps && !files::is_simulated(self.wanted) {
@@ -514,7 +525,9 @@ impl<'r> MemberPlan<'r> {
         Ok(Planned { steps, ..planned })
     }
 
-    /// Resumes a join that was interrupted before the learner was promoted.
+    /// Resumes the join of a listed learner: one whose join was interrupted, or a permanent learner
+    /// that is now configured as a voter. `self` has the flags that the learner has now, and
+    /// `configured` those of a new member.
     fn resume_join(
         mut self,
         prior: &Prior<'_>,
@@ -769,7 +782,11 @@ impl<'r> MemberPlan<'r> {
         Ok(Planned::new(files::unchanged(&after, prior.object), Vec::new()))
     }
 
-    /// Leaves a member running. After an interrupted run, the plan waits until it is healthy.
+    /// Leaves a member running. After an interrupted run, the plan waits until it is healthy,
+    /// because that run may have written the files without seeing the member come up.
+    ///
+    /// The restart in `member_changes` stops nothing. It makes the engine probe the cluster, and
+    /// gives the wait a turn in the rollout.
     fn keep(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let mut planned = self.unchanged(prior)?;
         let drops_a_member = self.drops_a_member(prior);

@@ -86,7 +86,11 @@ impl MemberPlan<'_> {
         refusal
     }
 
-    /// Returns the member's case, or refuses a setting that no member has or is changing to.
+    /// Returns the member's case from the decision table, except that `-replace` also applies to a
+    /// voter whose creation is unfinished.
+    ///
+    /// Refuses a third value of a setting while a change of the member is unfinished. Its host is
+    /// anywhere between the old and the new value, and no steps lead from there to another one.
     pub(super) fn case_during_open_change(
         &self,
         facts: Facts,
@@ -97,7 +101,8 @@ impl MemberPlan<'_> {
         let Some(member) = self.request.member else { return Ok(case) };
         let is_created = self.request.prior.is_some();
         if member.is_replaced && !is_created && facts.cluster == ClusterFact::Voter {
-            // The engine replaces only objects whose creation has finished.
+            // The engine replaces only objects whose creation has finished. For this one,
+            // `Relocate` sets the data aside and rejoins in place.
             return Ok(Case::Relocate);
         }
         let Some(interrupted) = &member.interrupted_change else { return Ok(case) };
@@ -129,6 +134,7 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         interrupted: &Value,
     ) -> BTreeMap<&'static str, String> {
+        // Another member's value is no third one: the rollout as a whole is moving from or to it.
         let mut allowed = BTreeSet::new();
         allowed.extend(settings(prior.object));
         for member in cluster.members.values() {

@@ -42,7 +42,9 @@ fn lacks_data_for_quorum(cluster: &ObservedCluster) -> bool {
 }
 
 impl MemberPlan<'_> {
-    /// Plans a rolling restart of the member while the rest of the cluster keeps serving.
+    /// Plans the restart of a listed member with its data, in its turn of the rollout. The member
+    /// may be down, and the cluster may lack quorum. The engine checks the returned member change
+    /// against quorum, and a wait repeats that check just before the member stops.
     pub(super) fn restart(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let Some(observed) = self.request.cluster else { return self.start_alone(prior) };
         let Some(at_turn) = self.cluster_at_turn() else { return self.start_alone(prior) };
@@ -58,6 +60,7 @@ impl MemberPlan<'_> {
                 Some(&*listed.client_url),
             ));
         }
+        // The cluster cannot prepare for another minor version while this member is down.
         if !is_up {
             self.check_no_preparation_needed(prior)?;
         }
@@ -217,7 +220,10 @@ impl MemberPlan<'_> {
         self.releases(prior.object).is_some_and(|[_, after]| others.all_have_minor_of(after))
     }
 
-    /// Rejects a minor version change that needs cluster-wide preparation while members are down.
+    /// Rejects a minor version change that needs cluster-wide preparation, which all members must
+    /// be up for. Without it, the new release could fail to start on the member's data.
+    ///
+    /// Callers use this only if the member is down or the cluster does not respond.
     fn check_no_preparation_needed(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
         let Some([before, after]) = self.releases(prior.object) else { return Ok(()) };
         let Some(observed) = self.request.cluster else { return Ok(()) };

@@ -34,6 +34,9 @@ impl MemberPlan<'_> {
     }
 
     /// Starts the only member of a restored cluster, and waits until it accepts writes.
+    ///
+    /// `quorate restore` moves the restored data into place before it applies these steps. It plans
+    /// every member this way for its preview, but applies only one. The others join later.
     pub(super) fn restore(mut self) -> Result<Planned, Refusal> {
         keep_existing_config::check_not_new(self.request)?;
         self.member.initial_cluster.retain(|peer| peer.name == self.member.name);

@@ -110,7 +110,8 @@ impl MemberPlan<'_> {
         data_dir::set_aside(self.host, &self.member.data_dir, log, what)
     }
 
-    /// Rejects a new data directory for a member that holds the only copy of the data.
+    /// Rejects a new data directory for a member that holds the only copy of the data. Data is
+    /// never moved: the member leaves, and rejoins empty to copy it from another voter.
     pub(super) fn check_data_is_replicated(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
         let Some(observed) = self.request.cluster else { return Ok(()) };
         let Some(running) = observed.running() else { return Ok(()) };
@@ -179,8 +180,9 @@ impl MemberPlan<'_> {
         hosts.iter().flat_map(|host| self.runner.fetch(self.wanted, host)).collect()
     }
 
-    /// Returns the steps that roll a member back, or `None` if its previous files are unknown or
-    /// etcd could not start from them.
+    /// Returns the steps that roll a member back if its restart fails, or `None` if its previous
+    /// files are unknown or etcd could not start from them. With `None`, the restart is still
+    /// planned, and a failure leaves the member with its new files.
     pub(super) fn rollback_steps(
         &self,
         prior: &Prior<'_>,
@@ -200,6 +202,7 @@ impl MemberPlan<'_> {
         }
         let mut steps = Vec::new();
         match self.minor_change(prior) {
+            // It may be an upgrade, and there is no version to confirm.
             MinorChange::Unknown => return Ok(None),
             MinorChange::NoUpgrade => {}
             // A member cannot start below the cluster version, which the upgrade may raise. Only

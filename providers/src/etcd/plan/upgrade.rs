@@ -61,7 +61,7 @@ fn verdict(old: EtcdRelease, new: EtcdRelease) -> Verdict {
 pub(crate) enum PeerVersions {
     /// The members have not been queried yet.
     NotQueried,
-    /// The members are on simulated hosts.
+    /// No other member can be asked or can prepare a downgrade, as on simulated hosts.
     Directories,
     /// The releases of the reachable members, and the cluster version if they report it.
     Running { releases: Vec<EtcdRelease>, cluster: Option<Minor> },
@@ -134,7 +134,8 @@ pub(crate) fn check(
     match verdict {
         Verdict::Safe => Ok(None),
         Verdict::Risky(first) => Ok(Some(risky(runner, old, new, first))),
-        // The member may have been removed, in which case it rejoins without its data.
+        // The second planning pass decides. The member may have been removed, in which case it
+        // rejoins without its data.
         _ if matches!(others, PeerVersions::NotQueried) => Ok(None),
         Verdict::RequiresFirst(first) => refused(
             "Intermediate etcd upgrade required",
@@ -161,8 +162,11 @@ pub(crate) fn check(
     }
 }
 
-/// Refuses to undo an upgrade that another tool made. The image of an interrupted change is
-/// Quorate's own.
+/// Refuses to undo an upgrade that another tool made, such as `kubeadm upgrade`: the configuration
+/// is then out of date, and does not ask for a downgrade. `before` is the image on the host.
+///
+/// After an interrupted change, an image that differs from the state is Quorate's own, and may be
+/// reverted.
 pub(crate) fn check_drift(
     request: &PlanRequest<'_>,
     before: &str,
