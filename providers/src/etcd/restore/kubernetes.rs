@@ -55,8 +55,12 @@ impl<O: Operator> Restoring<'_, O> {
         targets
     }
 
-    /// Fails if a control plane would lack a key for the data of `snapshot`, which is downloaded if
-    /// it must be read. Returns that as a warning for a control plane that the operator recovers.
+    /// Fails if a control plane would lack a key for the data of `snapshot`, so that Kubernetes
+    /// could not use the restored data. If the snapshot must be read, it is replaced by a
+    /// downloaded copy.
+    ///
+    /// Returns a warning instead for a control plane that this run does not rebuild: one for which
+    /// Quorate does not run kubeadm, or any with `-etcd-only`.
     pub(super) async fn check_keys(
         &mut self,
         snapshot: &mut Snapshot,

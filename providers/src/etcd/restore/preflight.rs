@@ -42,8 +42,10 @@ pub(super) fn check_access(observed: &SurveyedMembers) -> Result<(), Diagnostic>
     }
 }
 
-/// Fails if the command names a member that the cluster does not have, or calls a reachable host
-/// powered off.
+/// Fails if `-powered-off` names a member whose host is reachable, or if `-exclude-survivor` names
+/// an unknown member. Both flags waive a safety check, so a wrong name must not pass unnoticed.
+///
+/// `-powered-off` may have other names, because it also covers members that are not in the state.
 pub(super) fn check_names(
     request: &Request,
     cluster: &ClusterToRestore,
@@ -243,6 +245,7 @@ fn can_be_restored(
     found: &SurveyedMembers,
 ) -> bool {
     let new = &candidate.known;
+    // etcd cannot restore a learner: the only member must be a voter.
     if new.is_learner {
         return false;
     }
@@ -315,6 +318,8 @@ pub(super) fn check_snapshot(
         );
         return Err(Diagnostic::error("Cannot bump the revision", detail).help(ETCDUTL_HELP));
     }
+    // The other members copy the restored data when they join. A problem on their hosts must
+    // surface now, before the cluster is stopped.
     let mut space = Vec::new();
     for member in &planned.members {
         let KnownMember { name, host, object, .. } = &member.known;
@@ -369,7 +374,9 @@ pub(super) fn not_prepared(error: WorldError, has_tool_failed: bool) -> WorldErr
     WorldError { summary, detail, help: Some(help.join("\n")), ..error }
 }
 
-/// Returns the error for a restore without a snapshot if the cluster has quorum or is split.
+/// Returns the error for a restore without a snapshot if the cluster has quorum or is split. With
+/// quorum, `apply` repairs the members without downtime. Of two clusters, either may have writes
+/// that the other lacks, so the operator must choose.
 pub(super) fn recovery_refused(before: &SurveyedMembers) -> Diagnostic {
     if before.is_split() {
         let statuses: Vec<String> = before
@@ -392,7 +399,9 @@ pub(super) fn recovery_refused(before: &SurveyedMembers) -> Diagnostic {
     Diagnostic::error("The cluster has quorum", detail).help(help)
 }
 
-/// Fails if a host lacks free disk space. Each entry is `(host, needed bytes, free bytes)`.
+/// Fails if a location lacks free disk space. Each entry is `(host, needed bytes, free bytes)` for
+/// one directory, so a host can have several. They are not added up: the caller includes in an
+/// entry whatever else may be written to the same file system.
 pub(super) fn check_disk_space(space: &[(Host, u64, u64)]) -> Result<(), Diagnostic> {
     let mut shortages = Vec::new();
     for (host, needed, free) in space {

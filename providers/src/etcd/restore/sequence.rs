@@ -96,6 +96,10 @@ impl<O: Operator> Restoring<'_, O> {
     /// Starts, resumes or abandons a restore. Returns the outcome of the apply that joins the other
     /// members, or `None` if the restore was abandoned.
     ///
+    /// A snapshot takes precedence, even over a healthy cluster or an unfinished restore. Without
+    /// one, the survivors' data is recovered only if no cluster has quorum and no restore is
+    /// unfinished.
+    ///
     /// # Errors
     /// Fails if the restore is unsafe or not approved, or if a step before that apply fails.
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
@@ -106,6 +110,8 @@ impl<O: Operator> Restoring<'_, O> {
         let unfinished = found.unfinished_restore().cloned();
         preflight::check_access(&found.members)?;
         preflight::check_names(&self.request, &self.cluster, &found.members, unfinished.as_ref())?;
+        // Without a state, any data on the hosts is unknown, unless an interrupted restore put it
+        // there.
         if !self.cluster.is_recorded && unfinished.is_none() {
             preflight::check_hosts_are_empty(&found.members)?;
         }
@@ -227,6 +233,9 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     /// Restores a snapshot, or the copy of the database of a `survivor`.
+    ///
+    /// All checks precede the approval. The data is then built beside the current data, so that a
+    /// failure before the switch stops no member.
     pub(super) async fn replace(
         &mut self,
         survivor: Option<&str>,
@@ -361,6 +370,10 @@ impl<O: Operator> Restoring<'_, O> {
 
     /// Continues an interrupted switch with the data that it has built, so it needs no snapshot.
     /// Returns `None` if it abandons the restore instead, because the previous cluster serves.
+    ///
+    /// Built data that is not in place yet is used only if no newer data can exist. Otherwise, or
+    /// if the operator excludes its member, the recovery starts over from the survivors, unless the
+    /// previous cluster serves.
     async fn resume(
         &mut self,
         restore: UnfinishedRestore,
@@ -453,6 +466,8 @@ impl<O: Operator> Restoring<'_, O> {
     fn change_since(&self, approved: &Survey, latest: &Survey) -> Option<&'static str> {
         let before = &approved.members;
         let after = &latest.members;
+        // The approved steps cover only the hosts that were reachable. A host that has returned may
+        // also have newer data.
         if after.unreached != before.unreached {
             return Some("Hosts became reachable or unreachable");
         }

@@ -41,8 +41,9 @@ const PEER_CAS: &str = "peer_ca_certificate_pem";
 const REVOKED: &str = "revoked_serials";
 const SUMMARY: &str = "A restore cannot change settings";
 
-/// Returns an error for each setting of the `planned` members that differs from the state.
-/// `version` is the etcd version that wrote the data to restore, if it is known.
+/// Returns an error for each setting of the `planned` members that no member in the state has. A
+/// restore would apply it without the checks and the rollback of a rolling change. `version` is the
+/// etcd version that wrote the data to restore, if it is known.
 pub(super) fn pending(
     inputs: &Inputs,
     pki: &Pki,
@@ -75,6 +76,7 @@ pub(super) fn pending(
             if is_new && is_only_certificate_path(name, before, member) {
                 continue;
             }
+            // Any member's value counts, so that either end of an interrupted rollout is accepted.
             let is_applied = recorded.iter().any(|old| {
                 is_unchanged(name, old, member) || is_allowed(name, old, member, version, pki)
             });
@@ -125,6 +127,7 @@ fn is_allowed(
         CA_NAMES => !pki.can_issue(attrs::text(old, CAS)),
         CAS | PEER_CAS => attrs::text(old, name).is_none_or(|cas| !pki.can_issue(Some(cas))),
         _ if attrs::any_unknown(new, &[name]) || attrs::same(old, new, &[name]) => true,
+        // The quota may have to rise for the snapshot to fit, and URLs follow the member's address.
         FLAGS => flags(old) == flags(new),
         _ if name == runner::of(new).version_attr() => {
             is_version_allowed(name, recorded, planned, version)

@@ -18,7 +18,10 @@ use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd_api::Header;
 
 impl<O: Operator> Restoring<'_, O> {
-    /// Restores the cluster from a copy of the newest surviving data.
+    /// Restores a cluster without quorum from a copy of the newest surviving data.
+    ///
+    /// The operator approves twice: here, that etcd runs on a copy of each survivor's data to find
+    /// its revision, and then the restore itself. Until then, no member or its data is changed.
     pub(super) async fn recover(
         &mut self,
         preview: &Preview,
@@ -104,7 +107,9 @@ impl<O: Operator> Restoring<'_, O> {
         Ok(survivors)
     }
 
-    /// Fails if a learner may have a higher revision than the newest voter.
+    /// Fails if a learner may have a higher revision than `newest`, that of the newest voter. Only
+    /// voters are recovered, so the writes that only the learner has would be lost unnoticed. A
+    /// learner that does not respond may have such writes too.
     fn check_learners(&self, found: &Survey, newest: u64) -> Result<(), Diagnostic> {
         let may_be_newer = |member: &SurveyedMember| match member.revision() {
             Some(revision) => revision > newest,

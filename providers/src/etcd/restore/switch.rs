@@ -37,8 +37,11 @@ impl<O: Operator> Restoring<'_, O> {
         steps
     }
 
-    /// Makes `member` the cluster, with the data that `swap` moves into place. Returns the ID
-    /// of the restored cluster.
+    /// Makes `member` the cluster, with the data that `swap` moves into place. Returns the ID of
+    /// the restored cluster. `swap` is empty if an interrupted run has already moved the data.
+    ///
+    /// Whatever can be refused comes before the first stop. All reachable members stop before the
+    /// restored one starts, so that clients never find two clusters.
     pub(super) async fn switch(
         &mut self,
         member: &KnownMember,
@@ -85,7 +88,8 @@ impl<O: Operator> Restoring<'_, O> {
         Ok(restore.cluster_id.clone())
     }
 
-    /// Returns the IDs of the restored member. Fails unless it serves the restored cluster.
+    /// Returns the IDs of the restored member. Fails unless it serves the restored cluster: etcd is
+    /// healthy on any data, and the caller is about to set the other members' data aside.
     async fn check_restored(
         &self,
         member: &KnownMember,
