@@ -7,6 +7,8 @@ use super::effect::Effect;
 use super::model::Model;
 use super::refusals;
 
+/// Refuses a plan in which every member that has the data drops it before a joining member has
+/// copied it. One copy that is kept, or that is dropped only after a join, is enough.
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     // Before the cluster has formed, no client can have written anything.
     let has_served = model.observed.running().is_some() || model.recorded_id().is_some();

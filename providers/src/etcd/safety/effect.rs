@@ -49,6 +49,8 @@ pub(super) fn of_member<'p>(member: &Process<'p>) -> Vec<(Job, Effect<'p>)> {
             effects.push((job, Effect::Stop));
             effects.push((job, Effect::Start));
         }
+        // A join ends only once the member has copied the data, so later jobs can rely on that
+        // copy.
         if object.member_changes.iter().any(|change| change.kind == MemberChangeKind::Join) {
             effects.push((job, Effect::Promote));
         }
@@ -123,6 +125,7 @@ fn of_step<'p>(
             is_used.then_some(Effect::WriteCertificate(input))
         }
         Op::RemovePackages { packages } if packages.iter().any(|name| name == PACKAGE) => {
+            // A running process outlives its binary, so only the next start matters.
             let runs_packaged_binary = planned?.files.contains(PACKAGED_BINARY);
             runs_packaged_binary.then_some(Effect::RemovePackage)
         }

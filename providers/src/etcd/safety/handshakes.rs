@@ -84,6 +84,8 @@ fn check_certificates(model: &Model<'_>) -> Option<Diagnostic> {
 }
 
 impl<'m, 'p> Certificates<'m, 'p> {
+    /// Collects the certificates that the rules check. Those `in_use` must stay trusted by every
+    /// new CA bundle, and those `issued` must be trusted by the time their holder presents them.
     pub fn of(model: &'m Model<'p>) -> Self {
         let mut in_use = Vec::new();
         let mut issued = Vec::new();
@@ -171,7 +173,9 @@ impl<'m, 'p> Certificates<'m, 'p> {
         if digests.all(|digest| digest == first) { first } else { None }
     }
 
-    /// Checks each CA bundle that a process will load against the certificates in use.
+    /// Rejects a new CA bundle that lacks the CA of a working certificate. Once a process loads it,
+    /// that certificate's holder is locked out. Reissuing the certificate in the same plan only
+    /// selects another error.
     fn untrusted_certificate(&self) -> Option<Diagnostic> {
         let model = self.model;
         let new_bundles: Vec<_> =
@@ -259,8 +263,10 @@ impl<'m, 'p> Certificates<'m, 'p> {
         creates_ca.then(|| rotation::cannot_load_new_ca(&member.name))
     }
 
-    /// Rejects a member change beside the renewal of an expired certificate, and the restart of its
-    /// holder. Such a certificate keeps its connections, but cannot open new ones.
+    /// Requires `-renew-only` first if members change while a certificate in use has expired. Open
+    /// connections hide the expiry, but a member that restarts or joins needs new ones.
+    ///
+    /// A certificate counts if the plan rewrites or removes it, or restarts its holder.
     fn expired_certificate(&self) -> Option<Diagnostic> {
         let model = self.model;
         let changes_members = model.members().any(|member| member.object.steps().next().is_some());
@@ -374,6 +380,9 @@ fn newly_written<'m, 'p>(
 
 /// Returns the certificates that an earlier apply wrote, and that a member presents to a running
 /// cluster for the first time.
+///
+/// No step of this plan writes them, so they would escape the check of their CA. After an
+/// interrupted or targeted apply, the running members may not trust it.
 fn first_presented<'m, 'p>(model: &Model<'p>, holder: &'m Affected<'p>) -> Vec<Issued<'m, 'p>> {
     if model.observed.running().is_none() {
         return Vec::new();
@@ -545,6 +554,7 @@ fn unrecorded_api_server(model: &Model<'_>) -> Option<Diagnostic> {
 /// A member with `--peer-cert-allowed-hostname` exchanges no messages with a peer whose certificate
 /// lacks that name. Old and new members run side by side, so all need it while any has the flag.
 fn rejected_peer(model: &Model<'_>) -> Option<Diagnostic> {
+    // A cluster that is only created or destroyed has no peer connections to break.
     if !model.members().any(|member| member.continues()) {
         return None;
     }

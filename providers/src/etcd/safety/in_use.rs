@@ -186,7 +186,9 @@ pub(super) fn check_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
     checks.iter().find_map(|check| model.api_servers().find_map(|server| check(model, server)))
 }
 
-/// Clients outside the configuration must keep one of the endpoints that they know.
+/// Clients outside the configuration must keep one of the endpoints that they know, because they
+/// never discover new ones. They are assumed to know the endpoints that the `etcd_cluster`
+/// recorded. A member that stays down does not count as one that they keep.
 fn lost_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
     let running_after = model.members().filter(|member| may_run_after(member));
     let served_after: BTreeSet<String> = running_after.flat_map(planned_urls).collect();
@@ -320,6 +322,7 @@ fn restacked_member(model: &Model<'_>, server: &Affected<'_>) -> Option<Diagnost
     let node = recorded.control_planes.get(&server.name)?;
     node.address.as_ref()?;
 
+    // The recorded endpoints can miss a member on a node. If there is one, etcd is still stacked.
     let mut nodes = model.api_servers().filter_map(|server| server.planned.as_ref());
     let is_stacked_already =
         nodes.any(|node| model.members().any(|member| is_on(member.object.before, &node.host)));

@@ -66,6 +66,8 @@ pub(super) struct Setup<'p> {
 }
 
 impl<'p> Setup<'p> {
+    /// Reads the files that a member needs from one version of its object. Returns `None` if its
+    /// host is not known.
     fn of_member(attrs: &'p Value) -> Option<Setup<'p>> {
         let ca_file = probe::credentials(attrs).ca_file;
         let configured_dir = Inputs::of(attrs).certificates_dir();
@@ -147,7 +149,8 @@ impl<'p> Setup<'p> {
 }
 
 impl<'p> Process<'p> {
-    /// Returns `None` for a member that the plan only removes from the state.
+    /// Returns the process of a member object. Returns `None` for a member that the plan only
+    /// removes from the state, because nothing on its host changes.
     pub fn member(object: &'p ScheduledObject<'p>, cluster: &ObservedCluster) -> Option<Self> {
         if object.after.is_none() && object.destroy.is_none() {
             return None;
@@ -191,6 +194,8 @@ impl<'p> Process<'p> {
             .collect()
     }
 
+    /// Returns the API server on the node `name`. `is_running` comes from the last refresh of
+    /// `object`. `is_node_gone` is true for a node that the plan resets, or whose host is lost.
     fn api_server(
         object: &'p ScheduledObject<'p>,
         name: &str,

@@ -11,6 +11,8 @@ use super::effect::Effect;
 use super::model::{Affected, Model};
 use super::refusals;
 
+/// Refuses a schedule in which two members that are up could stop at the same time. The planner has
+/// checked quorum for one stop at a time, so a violation is a bug in Quorate.
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     let running = model.observed.running()?;
     // Members on simulated hosts have no cluster ID, and no process to stop.

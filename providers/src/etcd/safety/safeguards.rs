@@ -205,6 +205,9 @@ impl Rollout<'_> {
 
     /// Returns the step that compares the members' data before any change, and that saves a
     /// snapshot if there is a `directory` for one.
+    ///
+    /// The step fails the apply if the data differs, because a member that joins could copy the
+    /// wrong data, and one that restarts would fail etcd's startup check.
     fn compare_before(&self, running: &Cluster, directory: Option<String>) -> Option<Step> {
         let is_rollout =
             self.starting().next().is_some() || self.serving().any(PlannedMember::leaves);
@@ -223,6 +226,8 @@ impl Rollout<'_> {
         // No member can copy the data of one that leaves first. Comparing it would block the
         // removal of a corrupt member.
         for member in self.members.iter().filter(|member| self.leaves_first(member)) {
+            // The source leaves only if all serving members do. It is compared even then, so that
+            // no snapshot is saved from a member that differs from the majority.
             if let Some(listed) = &member.observed.listed
                 && listed != source_entry
             {
