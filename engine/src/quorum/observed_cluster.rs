@@ -302,6 +302,7 @@ impl ObservedCluster {
         let mut reports = Vec::new();
         for (addr, member) in &mut members {
             let Some(membership) = membership(addr) else { continue };
+            // An object whose name or address is not known yet cannot be matched with a member.
             let Some(identity) = MemberIdentity::of(member, membership) else { continue };
             // The cluster does not wait for a member that never started and is being removed.
             let is_removed_without_data =
@@ -364,14 +365,16 @@ impl ClusterCondition {
     /// overloaded cluster together.
     pub fn of(reports: &[MemberReport]) -> ClusterCondition {
         let responses: Vec<Response<'_>> = reports.iter().filter_map(response).collect();
+        // This comes first, because the member lists of different clusters cannot be compared.
         if let Some(split) = split_brain(&responses) {
             return split;
         }
         if let Some(mismatch) = member_list_mismatch(&responses) {
             return mismatch;
         }
-        // The members may elect a leader as soon as their certificates are renewed, so none counts
-        // as down until then.
+        // Unless a voter proves that there is quorum, one failed query decides the condition. Such
+        // members run, and may elect a leader as soon as their certificates are renewed, so none
+        // counts as down until then.
         let voter_has_leader =
             responses.iter().any(|Response { view, .. }| view.is_up_to_date() && view.is_voter());
         if !voter_has_leader && let Some(failure) = reports.iter().find_map(query_failure) {
@@ -392,7 +395,8 @@ fn response(report: &MemberReport) -> Option<Response<'_>> {
     Some(Response { name: &report.identity.name, view })
 }
 
-/// Derives the condition of a cluster in which no member returned a member list.
+/// Derives the condition of a cluster in which no member returned a member list. The caller has
+/// already returned if any query failed or any member is simulated.
 fn without_member_list(reports: &[MemberReport]) -> ClusterCondition {
     let mut down = Vec::new();
     let mut unreachable = Vec::new();
@@ -423,8 +427,9 @@ fn without_member_list(reports: &[MemberReport]) -> ClusterCondition {
     }
 }
 
-/// Marks initial members that never started and were dropped from the configuration. They have no
-/// object, but still count toward the quorum size.
+/// Marks initial members that never started and were dropped from the configuration, so that the
+/// rollout removes them. They still count toward the quorum size, but have no object whose deletion
+/// would remove them.
 fn mark_dropped_initial_members(
     cluster: &mut Cluster,
     objects: &BTreeMap<InstanceAddr, ObservedMember>,
@@ -440,6 +445,8 @@ fn mark_dropped_initial_members(
     for member in &mut cluster.members {
         let has_started = !member.client_url.is_empty() || member.has_leader;
         let has_object = objects.values().any(|object| object.listed.as_ref() == Some(&*member));
+        // Only a peer that the existing members were configured with counts. Someone else may have
+        // added any other member.
         let is_dropped =
             existing_urls.contains(&member.peer_url) && !configured_urls.contains(&member.peer_url);
         if is_dropped && !has_started && !has_object {
@@ -525,6 +532,9 @@ fn best_member_list<'a>(responses: &[Response<'a>]) -> Option<&'a MemberView> {
 
 /// Returns the running cluster that has the members of `list`, unless a failed query leaves it
 /// unclear which changes are safe.
+///
+/// In that case, returns `QueryFailed`. A listed member that fails queries is tolerated if it is
+/// known to have a leader, or if the cluster has quorum without it.
 fn from_member_list(
     list: &MemberView,
     reports: &[MemberReport],
@@ -579,7 +589,8 @@ fn member(
     };
     Member {
         id: listed.id.clone(),
-        // A named member may be running even if it has no client URL.
+        // A member with a name or an object may be running even if it has no client URL. One with
+        // neither has never started, and the rollout removes it.
         is_abandoned: name.is_none(),
         name: name.unwrap_or_else(|| Text::from(&*listed.id)),
         peer_url: listed.peer_url.clone(),

@@ -145,8 +145,9 @@ fn in_order(before: &Cluster, changes: Vec<(ChangeRef, MemberChange)>) -> Vec<Ra
     let mut requested = BTreeSet::new();
     ranked.retain(|Ranked { change, .. }| requested.insert((change.kind, change.member.clone())));
 
-    // Members that never started are removed before any other member changes. A removal needs
-    // quorum, so it still follows the changes that may regain it.
+    // Members that never started are removed before any other member changes, because they count
+    // toward the quorum size or block a join. A removal needs quorum, so it still follows the
+    // changes that may regain it, and is left out if there are only such changes.
     let Some(after_recovery) = ranked.iter().position(|change| change.rank > Rank::StartDown)
     else {
         return ranked;
@@ -164,6 +165,9 @@ fn in_order(before: &Cluster, changes: Vec<(ChangeRef, MemberChange)>) -> Vec<Ra
 
 impl Ranked {
     /// Ranks one of the `requested` changes. An object that both leaves and joins is replaced.
+    ///
+    /// Both changes of a replacement are ranked by the old member. If that is a voter that is up,
+    /// they get the same rank, so that no other change runs while the cluster is one member short.
     fn new(
         before: &Cluster,
         owner: ChangeRef,

@@ -156,6 +156,9 @@ pub type MembershipOf<'a> = dyn Fn(&InstanceAddr) -> Option<&'a dyn Membership> 
 
 /// Groups objects into clusters by their record in the state, and by shared peer URLs. If all
 /// members are replaced at once, the old and the new ones share neither, and are grouped by block.
+///
+/// New members in a group of their own would look like a cluster that has not been bootstrapped,
+/// although they must join the existing one.
 pub fn group_into_clusters(
     members: &BTreeMap<InstanceAddr, ObservedMember>,
     membership: &MembershipOf<'_>,
@@ -200,6 +203,9 @@ struct Group<'p> {
 }
 
 impl<'p> Group<'p> {
+    /// Returns the group of one object, with everything that can link it to other objects. Both its
+    /// existing and its configured attributes count, so that a member whose address changes links
+    /// the members that know its old address with those that know the new one.
     fn of_object(
         addr: &'p InstanceAddr,
         member: &'p ObservedMember,
