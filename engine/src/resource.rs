@@ -77,8 +77,12 @@ pub struct PlanRequest<'a> {
     /// The configuration in the schema's types, with defaults. Computed attributes keep the prior
     /// value, or are unknown if there is none.
     pub proposed: &'a Value,
-    /// True if an earlier run left a change of this object unfinished, or if the object waits for
-    /// unhealthy members that the plan changes.
+    /// True if the type must not trust what it observes, because matching files do not show that
+    /// the later steps have run. It then overwrites what it finds, and repeats its steps and waits.
+    ///
+    /// That is the case if an earlier run left a change of the object unfinished, if a restore
+    /// recreates this member, if the object takes over what a lost host has left, or if it waits
+    /// for members that may be down and that the plan changes.
     pub in_flight: bool,
     /// True if the object must be renewed in place although its attributes do not change.
     pub renew: bool,

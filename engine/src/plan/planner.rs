@@ -98,6 +98,9 @@ pub struct Source {
 
 /// Creates a plan. The same inputs always produce the same plan.
 ///
+/// Until `observed` has probe results, a plan with `unprobed` members is not verified. It only
+/// tells the caller which members to probe before it calls this again.
+///
 /// # Errors
 /// All errors are added to `diagnostics`.
 pub fn make(
@@ -254,9 +257,10 @@ impl<'a> Planner<'a> {
 
     /// Plans the change of each object and orders the member changes.
     ///
-    /// Declared objects are planned first, because orphans are only known afterwards. Member
-    /// changes are ordered last, because they refer to objects by index and deferring data sources
-    /// removes entries from the list.
+    /// Declared objects are planned first, because orphans are only known afterwards. `destroy`
+    /// skips them, and `-renew-only` runs with a configuration that has none, so in both cases
+    /// `plan_orphans` plans the stored objects. Member changes are ordered last, because they
+    /// include the removals of orphans.
     fn plan_changes(
         &mut self,
         prior: &Prior,
@@ -289,6 +293,7 @@ impl<'a> Planner<'a> {
             object.moved_from = prior.moved_from.get(&object.addr).cloned();
         }
         self.check_cli_addresses(prior, diagnostics);
+        // Only a normal plan imports.
         if self.options.goal == Goal::Converge {
             self.check_imports(&evaluator, diagnostics);
         }
@@ -351,7 +356,8 @@ impl<'a> Planner<'a> {
                 diagnostics.push(finding);
             }
         }
-        // The objects of removed modules keep running, so the verifier has seen them as unchanged.
+        // The objects of removed modules keep running, so they are added only after the verifier
+        // has seen them as unchanged.
         removed_modules::forget(&mut planning, state, inputs, self.targeting, diagnostics);
         diagnostics.reported()?;
         Ok(planning)
@@ -383,6 +389,7 @@ impl<'a> Planner<'a> {
             super::builtin_modules::objects(config, self.config_graph, tables, plan, &self.sources);
         plan.previously_reviewed = super::builtin_modules::previous_values(plan, self.state);
         for (addr, cluster) in &self.clusters {
+            // `clusters` has each cluster once for each of its members.
             let is_first_member = cluster.members.keys().next() == Some(addr);
             if is_first_member {
                 plan.conditions.insert(addr.clone(), cluster.condition.clone());

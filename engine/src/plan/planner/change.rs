@@ -89,6 +89,9 @@ impl Planner<'_> {
         if status == Some(Status::Creating)
             && let Some(partial) = &found
         {
+            // An object whose creation was interrupted has no prior value. If it is now configured
+            // at another location, creating it there would leave the first attempt behind,
+            // untracked.
             let because =
                 replacing(schema, |attr| is_known_to_differ(attr, partial, &configured.typed));
             if !because.is_empty() {
@@ -103,6 +106,8 @@ impl Planner<'_> {
         let overwrites_predecessor = may_have_predecessor
             && self.inherits(addr, &configured.typed)?
             && !self.clusters.contains_key(addr);
+        // In each of these cases, the type must overwrite what it finds and repeat its steps and
+        // waits, even if the object looks up to date.
         let in_flight = status.is_some_and(Status::is_in_flight)
             || overwrites_predecessor
             || self.waits_for_member_recovery(instance, resource);
@@ -235,6 +240,7 @@ impl Planner<'_> {
         let locate = |loss: Diagnostic| loss.about(addr.to_string()).at(configured.places.header);
         planned.warnings.extend(losses.into_iter().map(locate));
         let cluster = self.clusters.get(addr).map(Arc::as_ref);
+        // Only a running cluster has a member list that the old member can be removed from.
         let cluster_to_leave = cluster.filter(|cluster| cluster.running().is_some());
         let order = if cluster_to_leave.is_some() {
             // A member must leave its cluster before another can join under the same name. A
@@ -287,6 +293,7 @@ fn classify(
     seen: Option<&Seen>,
 ) -> Existing {
     let was_created = !matches!(status, None | Some(Status::Creating));
+    // What an interrupted creation has left is not a prior object, so the creation is repeated.
     if !was_created {
         return match seen {
             Some(Seen::Present(seen)) => {

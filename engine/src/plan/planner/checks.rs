@@ -28,6 +28,7 @@ pub(super) fn unfinished_restore(
     options: &PlanOptions,
     targeting: &Targeting,
 ) -> Option<Diagnostic> {
+    // `-renew-only` starts and stops no member, so it stays allowed.
     let changes_members = matches!(options.goal, Goal::Converge | Goal::Destroy);
     if !changes_members {
         return None;
@@ -46,6 +47,8 @@ pub(super) fn unfinished_restore(
         if continues_restore || destroys_whole_cluster {
             continue;
         }
+        // The objects beside a member, such as its certificates, count as part of the cluster. A
+        // plan that covers none of them may go ahead, so that other clusters are not blocked.
         let declared = desired.objects.keys().filter(|addr| targeting.covers(addr));
         let orphans = state.objects.keys().filter(|addr| !desired.objects.contains_key(addr));
         let mut covered = declared.chain(orphans.filter(|addr| targeting.covers_stored(addr)));
@@ -85,7 +88,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Checks that the addresses given on the command line exist.
+    /// Refuses a `-replace`, `-target` or `-exclude` address that matches nothing, or only the old
+    /// name of a renamed object. The plan would otherwise ignore the option without saying so, and
+    /// could change an object that the user meant to exclude.
     pub(super) fn check_cli_addresses(&mut self, prior: &Prior<'_>, diagnostics: &mut Diagnostics) {
         for addr in &self.options.replace {
             let Some(object) = self.plan.objects.iter().find(|object| object.addr == *addr) else {

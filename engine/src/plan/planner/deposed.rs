@@ -31,6 +31,9 @@ impl Planner<'_> {
 
     /// Handles replacements whose old path another object needs. The old object is destroyed first,
     /// unless the other object already occupies the path, in which case the files are kept.
+    ///
+    /// Otherwise the destroy steps could run last, and delete the file that the other object has
+    /// just written.
     pub(super) fn order_after_moved(&mut self) {
         let is_replaced = |index: &usize| self.plan.objects[*index].change.has_two_phases();
         let replaced: Vec<usize> = (0..self.plan.objects.len()).filter(is_replaced).collect();

@@ -18,6 +18,9 @@ use crate::quorum::{ObservedCluster, ObservedMember, block_of, group_into_cluste
 impl Planner<'_> {
     /// Refuses a plan that would destroy a cluster or delete irreplaceable keys. The declared
     /// objects must have been planned.
+    ///
+    /// A deleted block or a bad merge looks like any other change to a plan, and a pipeline applies
+    /// it without a prompt. So only `quorate destroy`, which does not call this, may do either.
     pub(super) fn refuse_destruction(&self, diagnostics: &mut Diagnostics) {
         let deleted: Vec<&InstanceAddr> =
             self.state.objects.keys().filter(|addr| self.is_deleted(addr)).collect();
@@ -91,6 +94,7 @@ impl Planner<'_> {
         let mut members: BTreeMap<InstanceAddr, ObservedMember> = BTreeMap::new();
         for (addr, stored) in &self.state.objects {
             let Some(membership) = registry.membership(addr) else { continue };
+            // A `removed` block leaves the member running, so its cluster is not destroyed.
             if self.targeting.removed().contains(addr) {
                 continue;
             }
@@ -107,6 +111,7 @@ impl Planner<'_> {
             member.configured = object.change.after().cloned();
         }
         let clusters = group_into_clusters(&members, &|addr| registry.membership(addr));
+        // Members that the plan does not cover count too, so `-target` does not change the answer.
         let mut configured = Vec::new();
         for addr in self.declared().filter(|addr| is_member(addr)) {
             let cluster = clusters.iter().find(|cluster| cluster.members.contains_key(addr));

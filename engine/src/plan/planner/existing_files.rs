@@ -18,7 +18,9 @@ If there is no backup, import what exists: for an etcd cluster, run quorate adop
 directory.
 If you renamed a module, run: quorate state mv module.OLD module.NEW";
 
-/// Merges the diagnostics for individual conflicts into one if they share a cause.
+/// Replaces the errors about paths that already exist with a single one. Its advice is the most
+/// cautious that applies: recover the state if any file is in use, remove what another tool has
+/// left, or else import the files.
 pub(super) fn explain_obstacles(diagnostics: &mut Diagnostics) {
     let refusals: Vec<Diagnostic> =
         diagnostics.iter().filter(|error| error.obstacle.is_some()).cloned().collect();

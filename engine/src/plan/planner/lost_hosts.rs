@@ -12,6 +12,9 @@ use crate::world::Host;
 
 impl Planner<'_> {
     /// Records each host that this plan treats as permanently lost, and warns about its files.
+    ///
+    /// Later plans watch a recorded host, so that its former member can be retired if the host
+    /// returns. A host that is not recorded gets only the warning, which advises wiping it.
     pub(super) fn record_lost_hosts(&mut self) {
         let machines = self.observed.machines(&self.inputs.registry);
         let configured: Vec<Host> = machines.iter().map(Machine::host).collect();

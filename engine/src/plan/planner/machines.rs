@@ -86,9 +86,12 @@ impl Planner<'_> {
     ) -> Result<Vec<Step>, Diagnostic> {
         let mut steps = resource.destroy(request);
         let is_member = resource.membership().is_some();
+        // A member's type returns no steps if it cannot read the member's location from the state.
         if is_member && steps.is_empty() {
             return Err(unknown_location(addr));
         }
+        // Quorate did not create an imported object, and cannot know what else uses its files. An
+        // imported member must still stop and leave its cluster.
         if self.stays_on_host(addr) {
             if is_member {
                 steps = steps.into_iter().filter_map(without_deletion).collect();
@@ -96,6 +99,8 @@ impl Planner<'_> {
                 steps.retain(|step| is_written(step, successor));
             }
         }
+        // A step on a lost host could only fail. If that host has returned, its former member may
+        // still run with these files, so they are removed only after it has been retired.
         steps.retain(|step| match &step.host {
             Some(host) => !self.targeting.is_lost(host) && !self.is_left_to_record(addr, host),
             None => true,

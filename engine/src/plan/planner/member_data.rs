@@ -35,7 +35,8 @@ impl Planner<'_> {
         actions
     }
 
-    /// Describes the change of a member in the terms of the lineage table.
+    /// Describes the change of a member in the terms of the lineage table, which then permits or
+    /// refuses each action. What is not returned here is not checked against the table.
     fn actions_on(&self, object: &PlannedObject, member: &ObservedMember) -> Vec<DataAction> {
         let mut changes = object.change.member_changes().iter();
         let joins_or_leaves = changes.any(|change| change.kind != MemberChangeKind::Restart)
@@ -117,6 +118,9 @@ fn superseded_cluster_serves(cluster: &ObservedCluster) -> Diagnostic {
     Diagnostic::external("Split brain detected", detail).help(help).next(NextStep::RestoreSnapshot)
 }
 
+/// Explains the refusal to start stopped members, or to set their data aside, while the recorded
+/// cluster responds and their data is not known to belong to it. Only the operator can decide which
+/// data to keep, so the advice has a command for each choice.
 fn may_have_other_writes(cluster: &ObservedCluster, members: &Refused<'_>) -> Diagnostic {
     let serving = serving_id(cluster);
     let detail = format!(
@@ -130,7 +134,8 @@ fn may_have_other_writes(cluster: &ObservedCluster, members: &Refused<'_>) -> Di
         flags("-replace", members),
         flags("-exclude", members)
     );
-    // This stops the cluster, so it is not advised for data that a restore may fail to read.
+    // A restore stops the cluster, so it is advised only if the cluster ID in each member's data
+    // was readable. Otherwise the restore may fail to read that data too.
     if members.values().all(|member| member.cluster_of_data().is_some()) {
         let listed = cluster.members.values().filter_map(|member| member.listed.as_ref());
         let responding = listed.filter(|listed| listed.is_responding);

@@ -27,12 +27,13 @@ pub struct Reader {
     pub cluster: Arc<ObservedCluster>,
     /// The member as it is on its host, unless it was not refreshed.
     pub seen: Option<Seen>,
-    /// True if an earlier run left the change of the input unfinished.
+    /// The `in_flight` flag of the input's request. If it is set, an interrupted run may have
+    /// installed a bad input, and left the backup of the good one.
     pub in_flight: bool,
 }
 
 impl Reader {
-    /// Adds the member's checks to the change of one of its inputs.
+    /// Adds the member's backups, checks and rollback to the change of one of its inputs.
     pub fn protect(&self, planned: Planned) -> Planned {
         let Some(membership) = self.resource.membership() else { return planned };
         let Some(member) = self.cluster.members.get(&self.addr) else { return planned };
@@ -52,7 +53,14 @@ impl Reader {
 }
 
 impl Planner<'_> {
-    /// Adds checks to every change of a member's input, and records the member for the scheduler.
+    /// Lets a member add backups, checks and a rollback to the creation or update of an input that
+    /// it reads, and checks to a deletion. Records the member, so that the scheduler lets these
+    /// changes reach one member at a time.
+    ///
+    /// A replacement gets none of this. If it moves a file to another path, the member reads the
+    /// new file only after its own restart, which is checked. If it removes a file that the member
+    /// still needs afterward, the plan is refused later. Other replacements, as of the kubelet's
+    /// configuration, run unprotected.
     pub(super) fn protect_member_inputs(&mut self) {
         let readers = self.readers_by_host();
         let is_replaced = |object: &&PlannedObject| matches!(object.change, Change::Replace { .. });
@@ -79,7 +87,8 @@ impl Planner<'_> {
                     *steps = reader.protect(Planned::new(Value::NULL, steps.clone())).steps;
                 }
                 Change::Replace { destroy, planned, order, .. } => {
-                    // The member needs the old files until it has restarted with the new ones.
+                    // The member needs the old files until it has restarted with the new ones. A
+                    // member that is replaced does not restart: it is stopped and created again.
                     let member_stays = !replaced.contains(&reader.addr);
                     if member_stays && destroy.iter().any(|step| is_dropped(step, reader, planned))
                     {
@@ -105,6 +114,7 @@ impl Planner<'_> {
         let mut readers: BTreeMap<Host, Vec<Reader>> = BTreeMap::new();
         let sorted_members: BTreeMap<_, _> = self.clusters.iter().collect();
         for (addr, cluster) in sorted_members {
+            // A cluster that never had quorum has no clients to protect.
             if cluster.is_new() || deleted_members.contains(addr) {
                 continue;
             }

@@ -26,6 +26,8 @@ pub(super) fn are_mixed(inputs: &Inputs, state: &State) -> bool {
 
 /// Refuses a cluster with members of two types. Also refuses to remove a member while creating one
 /// of another type, because the two may have no name, address or host in common.
+///
+/// Without this, a new module `source` would destroy all members and bootstrap an empty cluster.
 pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option<Diagnostic> {
     let membership = |addr: &InstanceAddr| inputs.registry.membership(addr);
     let unmanaged = RemovedModules::of(&inputs.config);

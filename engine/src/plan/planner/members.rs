@@ -34,6 +34,9 @@ struct ClusterChanges {
 pub(super) type Turns = HashMap<(InstanceAddr, ChangePhase), Arc<Turn>>;
 
 /// Groups the probed members into clusters.
+///
+/// A new member on a lost host that has returned is probed where the former member's data still is.
+/// The plan sets that data aside first, so the new member counts as having none.
 pub(crate) fn observed_clusters(
     mut members: BTreeMap<InstanceAddr, ObservedMember>,
     observed: &Observed,
@@ -52,7 +55,8 @@ pub(crate) fn observed_clusters(
             member.follows_former_member = true;
             continue;
         }
-        // The probe of a new member has found the former one, which may have gained quorum since.
+        // The probe of a new member has found the former one. If that has gained a leader since its
+        // host was checked, clients can write to it, so its probe result must stay visible.
         if member.probe.as_ref().is_some_and(|probe| !probe.has_leader()) {
             member.follows_former_member = true;
             member.probe = Some(ProbeResult::NoData);
@@ -79,6 +83,7 @@ impl Planner<'_> {
         addr: &InstanceAddr,
     ) -> Result<Option<Arc<ObservedCluster>>, Diagnostic> {
         let Some(cluster) = self.clusters.get(addr) else { return Ok(None) };
+        // If the whole cluster is destroyed, no member list remains to be updated.
         if !self.others_stay(cluster, addr) {
             return Ok(None);
         }
@@ -134,7 +139,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the unprobed members that the plan changes or waits for, or that have warnings.
+    /// Returns the members that must be probed before the plan is final: those that it changes or
+    /// waits for, those that have warnings, and those on a host that it changes in any way. A
+    /// change of another object on the host, such as a certificate, can also take a member down.
     pub(super) fn unprobed(&self) -> BTreeSet<InstanceAddr> {
         let registry = &self.inputs.registry;
         let is_member = |addr: &InstanceAddr| registry.membership(addr).is_some();
@@ -207,9 +214,12 @@ impl Planner<'_> {
         None
     }
 
-    /// Orders the member changes of each running cluster, and checks that they preserve quorum.
+    /// Refuses what the lineage table does not permit for the members' data, in a cluster in any
+    /// condition. Then orders the member changes of each running cluster, and refuses them unless
+    /// each preserves quorum. Other clusters have no member list to check a change against.
     pub(super) fn plan_rollouts(&mut self, diagnostics: &mut Diagnostics) {
         let by_cluster = self.changes_by_cluster();
+        // This makes the command fail, but leaves the plan valid for the other objects.
         for ClusterChanges { cluster, .. } in &by_cluster {
             if let ClusterCondition::SplitBrain(cluster_ids) = &cluster.condition {
                 self.plan.warnings.push(split_brain_error(cluster_ids));
@@ -300,6 +310,8 @@ impl Planner<'_> {
             );
             return refused.help(help).next(NextStep::RemoveMember { id: id.to_string() });
         }
+        // Where `reason` has a next step of its own, such as a restore, that advice takes
+        // precedence.
         if next.is_none() && self.may_have_expired_certificates(cluster) {
             let help = format!(
                 "{} If a member is running but its certificates have expired, run `quorate apply \
@@ -354,6 +366,9 @@ impl Planner<'_> {
     }
 }
 
+/// Explains why a member cannot be removed from a cluster that has no agreed member list. The
+/// advice depends on the `condition`, and suggests a restore only if the members neither fail
+/// queries nor disagree. `advice` is the resource type's advice for a member that rejects requests.
 fn removal_blocked(
     addr: &InstanceAddr,
     condition: &ClusterCondition,
@@ -402,6 +417,9 @@ fn split_brain_error(clusters: &BTreeMap<Text, ClusterId>) -> Diagnostic {
 
 /// Returns how to regain quorum, if starting the stopped members would do so while the change of
 /// the `refused` member has to wait for an unreachable host.
+///
+/// A plan that also contains that change is refused as a whole, so the advice is to target only the
+/// starts.
 fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<String> {
     let running = cluster.running()?;
     let has_unreachable_member = cluster.members.values().any(|member| member.probe.is_none());

@@ -14,14 +14,20 @@ use crate::state::{Status, Stored};
 use crate::value::Value;
 
 impl Planner<'_> {
-    /// Plans the removal of objects that are in the state but not in the configuration.
+    /// Plans the stored objects that the plan covers, but that were not planned as declared
+    /// objects.
+    ///
+    /// In a normal plan, the configuration has dropped them, and they are removed. `destroy` and
+    /// `-renew-only` plan no declared objects, so every stored object arrives here, to be removed
+    /// or to be renewed if it is due.
     pub(super) fn plan_orphans(&mut self, diagnostics: &mut Diagnostics) {
         let state = self.state;
         for (addr, stored) in &state.objects {
             if self.visited.contains(addr) || !self.targeting.covers_stored(addr) {
                 continue;
             }
-            // A renewal deletes nothing, even if the configuration has dropped the object.
+            // A renewal runs without the configuration, so it cannot tell orphans from other
+            // objects, and deletes nothing.
             if self.options.goal == Goal::RenewOnly {
                 if let Err(error) = self.renew(addr, stored) {
                     diagnostics.push(error);
@@ -36,6 +42,7 @@ impl Planner<'_> {
                 Err(error) => diagnostics.push(error),
             }
         }
+        // So far, only `delete` has forgotten objects, and only imported ones.
         let is_forgotten = |object: &&PlannedObject| matches!(object.change, Change::Forget { .. });
         let forgotten = self.plan.objects.iter().filter(is_forgotten);
         let imported: Vec<InstanceAddr> = forgotten.map(|object| object.addr.clone()).collect();

@@ -67,7 +67,8 @@ impl Planner<'_> {
         self.objects_of(moved).iter().any(|(_, address)| *address == new.address)
     }
 
-    /// Names the two applies that work. A move that has begun must be finished first.
+    /// Refuses to move `moved` away from a host while `new` is added on that host, and names the
+    /// two applies that reach the same result. If the move has begun, it must be finished first.
     fn error(&self, moved: &Placement<'_>, new: &Placement<'_>) -> Diagnostic {
         let has_begun = (self.objects_of(moved).iter())
             .any(|(status, address)| status.is_in_flight() || *address != new.address);

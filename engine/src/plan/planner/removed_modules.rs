@@ -14,7 +14,8 @@ use crate::evaluation::Inputs;
 use crate::plan::{Change, PlannedObject, Targeting};
 use crate::state::State;
 
-/// Adds the objects of the removed modules that the plan's options select.
+/// Plans to take the objects of modules with a `removed` block out of the state, without changing a
+/// host. Refuses a `-target` or `-exclude` that selects only a part of such a module.
 pub(super) fn forget(
     planning: &mut Planning,
     state: &State,

@@ -41,8 +41,12 @@ impl Renewable {
 }
 
 impl Planner<'_> {
-    /// Plans the renewal of an object if it is due. Objects that are missing from their host or
-    /// only partially created are left for a normal plan.
+    /// Plans the renewal of an object if it is due. Under `-renew-only`, this is called for stored
+    /// objects of every type, and the type says whether it has anything to renew.
+    ///
+    /// Objects that are missing from their host or only partially created are left for a normal
+    /// plan. One that differs from the state is skipped with a warning: the state may be outdated,
+    /// and the renewal would overwrite the certificate of another member or CA.
     pub(super) fn renew(&mut self, addr: &InstanceAddr, stored: &Stored) -> Result<(), Diagnostic> {
         if stored.status == Status::Creating {
             return Ok(());
@@ -80,7 +84,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans an object with a configuration that comes from the state, if that takes any step.
+    /// Plans an object with a configuration that comes from the state. The type returns no steps if
+    /// nothing is due, and the object then stays out of the plan.
     fn update_from_state(
         &mut self,
         addr: &InstanceAddr,

@@ -21,7 +21,8 @@ pub struct Request {
     pub found: Option<Value>,
     /// See [`PlanRequest::lost`].
     pub lost: Option<Value>,
-    /// See [`PlanRequest::in_flight`].
+    /// True if the type must overwrite what it finds, and repeat its steps and waits. See
+    /// [`PlanRequest::in_flight`] for the causes.
     pub in_flight: bool,
     /// See [`PlanRequest::renew`].
     pub renew: bool,
@@ -82,7 +83,8 @@ impl Request {
     }
 }
 
-/// Merges the configuration with the object's prior values.
+/// Merges the configuration with the object's prior values. The type compares the result with
+/// `prior`, so an attribute that keeps its prior value here causes no change.
 fn proposed(
     schema: &Schema,
     configured: &Configured,

@@ -145,7 +145,11 @@ impl Planner<'_> {
         }
     }
 
-    /// Retires the former members of a host, and disposes of its other objects.
+    /// Retires the former members of a returned host, and disposes of its other objects.
+    ///
+    /// All other changes on the host wait for the retirements, because a former member may still
+    /// run with the old files. The other objects stay in the record if a former member cannot be
+    /// stopped, or if the plan does not cover a current member that may read them.
     fn reclaim(&mut self, lost: &DecodedHost<'_>, verdict: Verdict) {
         let changes = self.changes_on(&lost.host);
         let Some(retirements) = self.retire_former_members(lost) else { return };
@@ -181,8 +185,11 @@ impl Planner<'_> {
         Some(retirements)
     }
 
-    /// Plans the objects other than former members, after the changes at the indices `first`.
-    /// Returns the indices of those that are destroyed.
+    /// Plans the objects other than former members, after the changes at the indices `first`, which
+    /// stop the members that may read them. Returns the indices of those that are destroyed.
+    ///
+    /// An inherited object leaves the record only after its successor is in the state. So wherever
+    /// an apply stops, everything on the host is in one of the two.
     fn dispose_of_objects(
         &mut self,
         lost: &DecodedHost<'_>,
@@ -211,7 +218,8 @@ impl Planner<'_> {
         destroyed.into_iter().map(|(index, _)| index).collect()
     }
 
-    /// Returns the configured and the current objects on a host, with the fate of what they own.
+    /// Returns the objects outside the record that own something on a host, or are going to. `fate`
+    /// takes the first match, so an object that is both planned and stored counts as planned.
     fn owners_on(&self, host: &Host) -> Vec<(Footprint, Owner)> {
         let registry = &self.inputs.registry;
         let address = host.address();
@@ -227,6 +235,8 @@ impl Planner<'_> {
             }
         }
         for (addr, stored) in &self.state.objects {
+            // Such an object leaves the state without deleting its files. If it counted as their
+            // owner, the record would forget them too, and they would stay on the host.
             let is_dropped = self.visited.contains(addr) && self.is_left_to_record(addr, host);
             if !is_dropped && let Some(attrs) = stored.value(addr, registry) {
                 add(addr, &attrs, Owner::Stored);

@@ -35,7 +35,11 @@ pub(super) struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Returns the verifier's errors and warnings, and the safeguards.
+    /// Returns the verifier's errors and warnings, and the safeguards: the steps that run before
+    /// the first change and after the last, such as a snapshot. An error refuses the plan.
+    ///
+    /// The rules are the provider's. This gives it all objects and clusters, and tells it which
+    /// jobs the schedule orders before which others.
     pub fn verify(
         &self,
         planning: &Planning,
@@ -65,6 +69,7 @@ impl Scope<'_> {
             objects.push(ScheduledObject::unchanged(addr, attrs));
         }
         for object in &mut objects {
+            // A member whose creation was interrupted is planned as new, but may already vote.
             if object.before.is_none() {
                 object.before = unfinished_member(clusters, object.addr);
             }
@@ -100,7 +105,8 @@ fn unfinished_member<'c>(clusters: &'c ClustersByMember, addr: &InstanceAddr) ->
     if is_up { member.recorded.as_ref() } else { None }
 }
 
-/// Returns the probed clusters, and those that the remaining member objects form.
+/// Returns the probed clusters, and those that the remaining member objects form. The verifier
+/// checks the plan cluster by cluster, so without the latter it would not see unprobed members.
 fn all_clusters(
     objects: &[ScheduledObject<'_>],
     probed: &ClustersByMember,
