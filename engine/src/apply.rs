@@ -126,6 +126,9 @@ impl Outcome {
 }
 
 /// Applies a plan. The state must have stayed locked since the plan was created.
+///
+/// A safeguard that fails before the first change, such as a snapshot, blocks the whole plan. A
+/// failed job blocks only its dependents, and the changes that did finish are saved.
 pub async fn apply(
     run: Run<'_>,
     Revalidated { planning, schedule }: Revalidated,
@@ -170,6 +173,7 @@ pub async fn apply(
     // The check records member IDs and revisions, which `finish` saves with everything else.
     coordinator.check_health().await;
     coordinator.finish();
+    // These safeguards check the result of the whole plan, which an incomplete run does not have.
     if coordinator.outcome.is_complete() {
         coordinator.run_safeguards(&after, "All changes were applied.").await;
     }

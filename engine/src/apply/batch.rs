@@ -11,7 +11,8 @@ use crate::world::{Act, Content, Host, Op, Position, Step, StepResults, Tracker}
 /// The interval between reports. A faster batch is reported as a whole.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs the steps, and reports the start of each.
+/// Runs the steps as one batch, which ends at the first step that fails. Reports the start of each
+/// step and the progress of uploads. Reporting has no effect on the steps.
 pub(super) async fn run(
     world: &dyn Act,
     host: &Host,

@@ -100,6 +100,9 @@ impl Coordinator<'_> {
 
     /// Journals the start of a change, unless the change is state-only. Also remembers the entry to
     /// restore if the change fails without touching its host.
+    ///
+    /// The entry marks the object as changing. After a crash, that makes the next plan treat it as
+    /// unfinished instead of trusting what it finds.
     fn journal_intent(&mut self, job: usize, index: usize, work: &Work) -> Result<(), Diagnostic> {
         let addr = self.job_addr(job, index);
         let imported = self.imported(index)?;
@@ -150,8 +153,10 @@ impl Coordinator<'_> {
         } else {
             Status::Updating
         };
-        // If an interrupted run started this member, keep that run's state entry until the member
-        // restarts: the entry records where the member is running.
+        // An update or a deletion keeps the recorded attributes until it succeeds. A creation
+        // records the planned ones, so that the next run knows where to look. The exception is a
+        // member that an interrupted run has started: until it restarts, that run's entry records
+        // where it is running.
         let member_changes = self.plan.objects[index].change.member_changes();
         let restarts = member_changes.iter().any(|change| change.kind == MemberChangeKind::Restart);
         let keeps_entry = status != Status::Creating || restarts;

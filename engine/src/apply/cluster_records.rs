@@ -23,6 +23,8 @@ impl Coordinator<'_> {
         let planned = &self.plan.objects[index];
         let is_imported = planned.importing.is_some();
         let Some(resource) = registry.find_resource(&planned.addr.block.kind) else { return };
+        // This is called for objects of every type, but only one that describes a cluster has an
+        // ID.
         let Some(id) = resource.cluster_id(object) else { return };
         // The entries of members that were imported just now may still be pending.
         self.flush();
@@ -38,6 +40,7 @@ impl Coordinator<'_> {
         // The members' record comes first, so that another ID cannot get a second record.
         let recorded = members.iter().find_map(|addr| state.cluster_of(addr));
         match recorded.or(state.cluster(&id)) {
+            // A record leaves the state with its last member, so a cluster without one gets none.
             None if members.is_empty() => return,
             None => self.entries.push(Entry::Cluster(ClusterRecord::new(id.clone()).into())),
             Some(record) if record.standing(&id) == Standing::Current => {}
@@ -62,6 +65,9 @@ impl Coordinator<'_> {
 
     /// Records the IDs of the members of the current cluster. Also records a cluster that no object
     /// describes, because the end of its first apply is then the end of its bootstrap.
+    ///
+    /// Later plans identify a member by these IDs, and judge its data by the record. So only a
+    /// cluster that is the recorded one, or that has all configured members, is recorded.
     pub(super) fn confirm_members(&mut self, cluster: &ObservedCluster) {
         let Some(running) = cluster.running() else { return };
         let state = self.state.state();

@@ -6,7 +6,8 @@ use crate::resource::Planned;
 use crate::value::{Text, Value};
 use crate::world::Step;
 
-/// Checks that a plan differs from the approved plan only in values that were unknown.
+/// Checks that a plan made during apply differs from the approved plan only in values that were
+/// unknown. Otherwise a step would run, even as part of a rollback, that the user has not seen.
 pub(super) fn check_consistent(planned: &Planned, approved: &Planned) -> Result<(), String> {
     let steps = all_steps(planned);
     let approved_steps = all_steps(approved);
@@ -37,7 +38,8 @@ fn all_steps(planned: &Planned) -> Vec<&Step> {
     planned.steps.iter().chain(undo).collect()
 }
 
-/// Returns the path of the first known value that changed.
+/// Returns the path of the first value that was known in the `approved` plan and has changed. A
+/// value that was unknown may become anything.
 fn first_difference(actual: &Value, approved: &Value, path: &str) -> Option<String> {
     if approved.is_unknown() || actual == approved {
         return None;

@@ -126,6 +126,8 @@ impl Coordinator<'_> {
         let mut outputs = recorded.clone();
         outputs.retain(|name, _| declared.is_some_and(|declared| declared.contains_key(name)));
         let destroys_everything = self.plan.options == Goal::Destroy.into();
+        // After `destroy`, the outputs are still declared, but describe objects that no longer
+        // exist.
         if destroys_everything && self.outcome.is_complete() {
             outputs.clear();
         }

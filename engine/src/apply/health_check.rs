@@ -38,6 +38,9 @@ struct Problem {
 
 impl Coordinator<'_> {
     /// Waits until the affected clusters are healthy. Adds any that stay unhealthy to the outcome.
+    ///
+    /// Every step can succeed and still leave a cluster broken. A member that was already down and
+    /// was not changed does not fail the check, so that a degraded cluster can be maintained.
     pub(super) async fn check_health(&mut self) {
         if self.plan.options.goal == Goal::Destroy {
             return;
@@ -208,7 +211,9 @@ impl Coordinator<'_> {
         group_into_clusters(&members, &|addr| self.run.inputs.registry.membership(addr))
     }
 
-    /// Stores health check results, such as the revision, in the objects that depend on a cluster.
+    /// Stores health check results in the objects that depend on a cluster. With the revision, a
+    /// later plan can detect that data was lost. An object that cannot be read or stored keeps its
+    /// previous entry, which does not fail the apply.
     fn record_revisions(&mut self, clusters: &[ObservedCluster]) {
         let registry = &self.run.inputs.registry;
         for cluster in clusters {

@@ -23,6 +23,9 @@ impl Coordinator<'_> {
     }
 
     /// Turns the part of a planned change that a job performs into the work of a task.
+    ///
+    /// Destroy steps come from the state and run as approved. A creation or update is planned
+    /// again, because its steps can contain values that were unknown until now.
     fn work(&self, job: usize, index: usize) -> Result<Work, Diagnostic> {
         let object = &self.plan.objects[index];
         let kind = &*object.addr.block.kind;

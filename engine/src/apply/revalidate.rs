@@ -71,6 +71,8 @@ impl Rejection {
 /// Locks the hosts, probes the affected clusters again, and repeats the checks that need the hosts.
 /// `observed` is what the plan was made from.
 ///
+/// Hours can pass between plan and apply, with a saved plan or at an open prompt.
+///
 /// # Errors
 /// Returns why the plan must not be applied.
 pub async fn revalidate(
@@ -94,6 +96,8 @@ pub async fn revalidate(
     let context = ObserveContext { look: &*run.world, env: &*run.env, events: &IgnoreEvents };
     let mut clock_readings = Observed::default();
     let mut errors = Diagnostics::default();
+    // Only modules in which the plan issues a certificate count. Otherwise one wrong clock would
+    // block every cluster.
     let certificate_hosts = clock_skew::relevant_hosts(plan, registry, |_| false);
     let ((), (), assumptions) = tokio::join!(
         query_clocks(&certificate_hosts, context, &mut clock_readings),
@@ -184,6 +188,7 @@ async fn check_assumptions(
 ) -> Result<(), Rejection> {
     let assumed = &planning.assumed;
     let options = &planning.plan.options;
+    // The plan changes no host that has a member.
     if assumed.is_empty() {
         return Ok(());
     }

@@ -6,10 +6,13 @@ use crate::event::Event;
 use crate::world::{Reply, Step, WorldError};
 
 impl Coordinator<'_> {
-    /// Runs steps in order. Returns false if one fails, and adds `condition`, a sentence about what
-    /// the run has changed so far, to its error.
+    /// Runs the steps that protect the data before or after a plan's changes, such as a snapshot or
+    /// a comparison of the members' hashes. They leave nothing to resume, so they are not
+    /// journaled.
     ///
-    /// An interrupt cancels the steps, and is not a failure: no change starts after it.
+    /// Returns false if one fails, and adds `condition`, a sentence about what the run has changed
+    /// so far, to its error. An interrupt cancels the steps, and is not a failure: no change starts
+    /// after it.
     pub(super) async fn run_safeguards(&mut self, steps: &[Step], condition: &str) -> bool {
         for step in steps {
             let Some(host) = &step.host else { continue };

@@ -99,6 +99,10 @@ impl StepRunner<'_> {
     /// not finish. No step is started or awaited from the stop level `until`. The state keeps the
     /// steps until the operation clears them.
     ///
+    /// A failure ends only the steps of its own host. Steps without a host belong to no host's
+    /// sequence and are never run, so the caller must not pass any. A wait ends shortly after the
+    /// first interrupt, whatever `until` is.
+    ///
     /// # Errors
     /// The journal cannot be written.
     pub async fn by_host(
@@ -137,8 +141,9 @@ impl StepRunner<'_> {
         self.state.record(&[Entry::Maintenance { operation: self.operation.clone(), work }])
     }
 
-    /// Runs one step. From the given stop level, it is no longer awaited, but it may still
-    /// complete.
+    /// Runs one step. From the stop level `cancel_at`, a step on a host is no longer awaited, but
+    /// it may still complete. A wait ignores `cancel_at`, and ends shortly after the first
+    /// interrupt.
     async fn run(
         &self,
         step: &Step,
@@ -149,6 +154,7 @@ impl StepRunner<'_> {
             report(Progress::Started(step));
             return self.wait(step, report).await;
         }
+        // Any other step without a host has nothing to run, and is only reported.
         let Some(host) = &step.host else {
             report(Progress::Started(step));
             return Ok(());

@@ -169,6 +169,7 @@ impl Task {
         let realized =
             realized.map_err(|error| Diagnostic::bug("Task panicked", error.to_string()))?;
         let Realized { after, steps } = realized.map_err(|refusal| refusal.diagnostic)?;
+        // The type may have filled in contents, but must not run a step that the user has not seen.
         require_planned_steps(&self.addr, &steps, &approved)?;
         let replies = match self.run_steps(&*resource, &after, &steps).await {
             Ok(replies) => replies,
@@ -199,6 +200,8 @@ impl Task {
             return failure;
         }
         let failed_step = self.done;
+        // The rollback relies on earlier steps, such as a backup, and must not undo a change that
+        // has been verified. `covers` has the steps in between.
         if !covers.contains(&failed_step) {
             return failure;
         }
@@ -293,6 +296,9 @@ impl Task {
     }
 
     /// Polls the hosts until the resource type reports that the condition is met.
+    ///
+    /// A condition that fails or times out sets `is_refused`, which permits a rollback. An
+    /// interrupt or an unreachable host does not.
     async fn wait(
         &mut self,
         resource: &dyn Resource,
@@ -351,11 +357,14 @@ impl Task {
     /// Runs one batch of steps on a host, and returns the replies of each step.
     async fn act(&mut self, host: &Host, steps: &[Step]) -> Result<Vec<Vec<Reply>>, Diagnostic> {
         let was_touched = self.touched;
+        // Unless a failure proves otherwise, the host counts as changed.
         self.touched = true;
         let results = batch::run(&*self.world, host, steps, |progress| self.report(progress)).await;
         let (succeeded, unfinished) = steps.split_at(results.replies.len().min(steps.len()));
         self.done += succeeded.len();
         if let Some(error) = results.failed {
+            // Only a step that is known not to have taken effect may trigger a rollback. After a
+            // lost connection, it may have succeeded.
             self.is_refused = error.effect == FailureEffect::NotDone;
             // If nothing changed on the host, the previous state entry is restored. Otherwise the
             // next plan would treat an unmanaged file at this path as managed.

@@ -152,6 +152,9 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     }
 
     /// Polls until the condition is met, can never be met, or has seen no progress for `limit`.
+    ///
+    /// An unreachable host fails the wait with `is_refused: false`, because that does not show that
+    /// the change is bad, and so must not trigger a rollback.
     async fn until_met(
         &self,
         asks: &[Ask],
@@ -244,7 +247,8 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     }
 }
 
-/// Repeats all queries, except that log queries are rate-limited.
+/// Repeats all queries, and stores the replies in `state`. Log queries are expensive for a host, so
+/// they are rate-limited, and keep their previous reply in between.
 async fn poll(look: &dyn Look, asks: &[Ask], state: &mut WaitState) -> Result<(), WorldError> {
     let are_logs_due = state.last_log_query.is_none_or(|last| last.elapsed() >= LOG_INTERVAL);
     let waited = state.begun.elapsed();
