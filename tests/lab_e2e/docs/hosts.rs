@@ -39,24 +39,6 @@ fn firewall(host: &str, verdict: &str) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn blocked_peer_port_is_named_and_session_limits_have_no_effect() {
-    let reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
-    // ufw drops, and firewalld rejects.
-    firewall("h2", "drop");
-    assert_contains(&init(&reader, 3), "port 2380 of 10.77.0.12");
-    for verdict in ["reject with icmpx admin-prohibited", "reject"] {
-        firewall("h2", verdict);
-        assert_refused(&reader, &["port 2380 of 10.77.0.12", "firewall"]);
-    }
-    firewall("h2", "tcp dport { 2379, 2380 } accept; drop");
-    reader.run("quorate apply");
-    check_session_limits_and_login_scripts(&reader);
-    lab(&["readonly", "h2", "/usr"]);
-    reader.run("quorate plan -detailed-exitcode");
-}
-
-#[test]
-#[ignore = "needs the lab"]
 fn plan_names_what_a_host_lacks_and_the_input_that_avoids_it() {
     let reader = Reader::new(Hosts::Bare, &MEMBERS[..1]);
     lab::on("h1", "chgrp ops /opt; chmod 2775 /opt");
@@ -105,6 +87,24 @@ fn check_session_limits_and_login_scripts(reader: &Reader) {
 
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn blocked_peer_port_is_named_and_session_limits_have_no_effect() {
+        let reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
+        // ufw drops, and firewalld rejects.
+        firewall("h2", "drop");
+        assert_contains(&init(&reader, 3), "port 2380 of 10.77.0.12");
+        for verdict in ["reject with icmpx admin-prohibited", "reject"] {
+            firewall("h2", verdict);
+            assert_refused(&reader, &["port 2380 of 10.77.0.12", "firewall"]);
+        }
+        firewall("h2", "tcp dport { 2379, 2380 } accept; drop");
+        reader.run("quorate apply");
+        check_session_limits_and_login_scripts(&reader);
+        lab(&["readonly", "h2", "/usr"]);
+        reader.run("quorate plan -detailed-exitcode");
+    }
 
     #[test]
     #[ignore = "needs the lab"]
