@@ -16,6 +16,7 @@ use super::{ClusterToRestore, KnownMember};
 use crate::attrs;
 use crate::etcd::plan::{quota, upgrade};
 use crate::etcd::runner::{self, systemd};
+use crate::host::files;
 use crate::tls::bundle;
 
 /// The inputs that say where a member is and how it is installed, rather than how it behaves.
@@ -61,7 +62,8 @@ pub(super) fn pending(
     // One error for each input of the module, however many members and attributes it affects.
     let mut errors = BTreeMap::new();
     for member in planned {
-        let is_new = in_state(member).is_none();
+        let is_on_new_host =
+            in_state(member).is_none_or(|old| files::is_moved(&old.object, &member.object));
         // A new member may have settings of its own. If all are new, only certificate paths may
         // differ.
         let before = if are_all_new { recorded.first() } else { in_state(member) };
@@ -73,7 +75,8 @@ pub(super) fn pending(
             if MAY_DIFFER.contains(&name) {
                 continue;
             }
-            if is_new && is_only_certificate_path(name, before, member) {
+            // Some tools, such as Kubespray, name the files after their host.
+            if is_on_new_host && is_only_certificate_path(name, before, member) {
                 continue;
             }
             // Any member's value counts, so that either end of an interrupted rollout is accepted.
