@@ -335,6 +335,7 @@ impl<'r> MemberPlan<'r> {
             planned.steps.extend(cancel_downgrade);
         }
         before_start::insert(&mut planned, 0, until_idle);
+        warnings.append(&mut planned.warnings);
         Ok(Planned { warnings, ..planned })
     }
 

@@ -49,7 +49,7 @@ fn new_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
 
 /// Removing a member from a cluster that keeps other members does not revoke its certificates.
 fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
-    if !model.members().any(|member| member.keeps_its_object()) {
+    if !model.remains() {
         return None;
     }
     let (remaining, removed): (Vec<_>, Vec<_>) =
