@@ -26,8 +26,10 @@ pub fn change_since(planned: &ProbeResult, current: Option<&ProbeResult>) -> Opt
         // IDs that can no longer be read are unknown, which does not show that they have changed.
         // Apply asks the lineage table again, which decides what may happen to such data.
         (ProbeResult::Down(_), ProbeResult::Down(None)) => None,
-        // This includes IDs that have become readable: the plan was made and approved without
-        // knowing whose data this is.
+        // The plan was made and approved without knowing whose data this is.
+        (ProbeResult::Down(None), ProbeResult::Down(Some(_))) => {
+            Some("is still down, but the IDs in its data have become readable".to_owned())
+        }
         (ProbeResult::Down(ids_before), ProbeResult::Down(ids_after))
             if ids_before != ids_after =>
         {
