@@ -1,4 +1,5 @@
-//! No certificate is revoked while a member or a managed API server presents it.
+//! No certificate is revoked while a member or a managed API server presents it, and none of them
+//! begins to present a revoked one.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,6 @@ use crate::pki::{is_own, revoked};
 use crate::tls::Certificate;
 use crate::tls::crl::Serial;
 
-/// Checks only new serial numbers, so that a host with a revoked certificate can be repaired.
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     let lists_on_host = |setup: &Setup<'_>| {
         model.on(&setup.host).iter().filter(|object| object.kind() == "pki_crl")
@@ -26,11 +26,53 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
         let planned_lists = member.planned.iter().flat_map(lists_on_host);
         revoked_after.extend(planned_lists.filter_map(|list| list.after).flat_map(revoked));
     }
+    if let Some(error) = starts_with_revoked(model, &revoked_after) {
+        return Some(error);
+    }
+    // For existing processes, only new serial numbers count, so that a host with a revoked
+    // certificate can be repaired.
     let newly_revoked = &revoked_after - &revoked_before;
     if newly_revoked.is_empty() {
         return None;
     }
     locked_out(model, &newly_revoked).or_else(|| locked_out(&model.for_peers()?, &newly_revoked))
+}
+
+/// Refuses a process that is new to its host, and would use revoked certificates that it finds
+/// there, such as those that an adopted member has left. Its peers would reject it.
+fn starts_with_revoked(model: &Model<'_>, revoked: &BTreeSet<Serial>) -> Option<Diagnostic> {
+    if revoked.is_empty() {
+        return None;
+    }
+    let mut addresses = BTreeSet::new();
+    for process in &model.processes {
+        let Some(planned) = &process.planned else { continue };
+        if process.current.as_ref().is_some_and(|current| current.host == planned.host) {
+            continue;
+        }
+        for certificate in model.on(&planned.host) {
+            // A certificate that the plan writes is a new one.
+            let is_kept = certificate.apply.is_none();
+            let is_used = certificate.after.is_some_and(|after| planned.uses(after));
+            if is_kept && is_used && revoked_serial(certificate, revoked).is_some() {
+                addresses.insert(certificate.addr);
+            }
+        }
+    }
+    if addresses.is_empty() {
+        return None;
+    }
+    let listed: String = addresses.iter().map(|addr| format!("\n  - {addr}")).collect();
+    let detail = format!(
+        "A new member or API server would present revoked certificates, and be locked out:{listed}\n\
+         Nothing was changed."
+    );
+    let options: String =
+        addresses.iter().map(|addr| format!(" -replace={}", shell_quoted(*addr))).collect();
+    let help = format!("To issue new ones, run: quorate apply{options}");
+    let members = addresses.iter().map(ToString::to_string).collect();
+    let error = Diagnostic::error("Certificate is revoked", detail).help(help);
+    Some(error.next(NextStep::Replace { members }))
 }
 
 fn locked_out(model: &Model<'_>, newly_revoked: &BTreeSet<Serial>) -> Option<Diagnostic> {
