@@ -99,7 +99,7 @@ pub enum NextStep {
     },
     /// Apply with `-replace`, if the members' data may be lost.
     Replace {
-        /// The addresses of the members.
+        /// The addresses of the members, or of their certificates.
         members: Vec<String>,
     },
     /// Run `quorate restore` without a snapshot. It also resumes an interrupted restore.
@@ -108,6 +108,11 @@ pub enum NextStep {
     RestoreSnapshot,
     /// Make a new plan, because the cluster has changed.
     PlanAgain,
+    /// Move files aside that are in the way of an object that moves to their host.
+    MoveAside {
+        /// The name of the host and the path of each file.
+        files: BTreeSet<(String, String)>,
+    },
     /// Wipe a host before reusing it.
     Wipe {
         /// The address of the host. Its name may have passed to its replacement.

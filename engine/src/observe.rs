@@ -21,7 +21,7 @@ use crate::inspect::inspect;
 use crate::lost_host::observe_returned;
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Targeting};
-use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
+use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters, host_address};
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::resource::{Env, Seen};
@@ -57,9 +57,25 @@ const MAX_WAVES: usize = 32;
 struct Lookup {
     addr: InstanceAddr,
     attrs: Value,
-    /// The configuration of a data source.
-    data: Option<Configured>,
+    subject: Subject,
     asks: Vec<Ask>,
+}
+
+/// What a [`Lookup`] reads.
+#[derive(Clone)]
+enum Subject {
+    /// An object where the state has it, or a new object.
+    Object,
+    /// The configured location of an object that the state has on another host.
+    Destination,
+    /// A data source, with its configuration.
+    Data(Configured),
+}
+
+impl Lookup {
+    fn is_data_source(&self) -> bool {
+        matches!(self.subject, Subject::Data(_))
+    }
 }
 
 /// Reads all hosts involved in the plan. A failed host is recorded and does not stop the rest.
@@ -100,6 +116,7 @@ pub async fn observe(
             // results, so that the next wave refreshes the objects from their prior state.
             for addr in renamed.keys().chain(renamed.values()) {
                 observed.objects.remove(addr);
+                observed.destinations.remove(addr);
             }
             // An object can move again in a later wave, so keep its address in the state.
             observed.renamed.clone_from(&prior.moved_from);
@@ -114,7 +131,7 @@ pub async fn observe(
             break;
         }
         // Only data sources and imports can change the set of desired objects.
-        let is_last_wave = !has_imports && lookups.iter().all(|lookup| lookup.data.is_none());
+        let is_last_wave = !has_imports && !lookups.iter().any(Lookup::is_data_source);
         let started = context.clock();
         let answers = ask_all(&lookups, look, events, &mut observed.failed).await;
         let asked = started..=context.clock();
@@ -188,7 +205,7 @@ pub async fn refresh_remarks(
         let Some(stored) = state.objects.get(addr) else { continue };
         let Some(attrs) = stored.value(addr, &inputs.registry) else { continue };
         let asks = inputs.registry.look(addr, &attrs);
-        lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
+        lookups.push(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks });
     }
     let answers = ask_all(&lookups, look, &IgnoreEvents, &mut BTreeMap::new()).await;
     let findings = inspect(inputs, state, before, look).await;
@@ -243,7 +260,7 @@ pub(crate) async fn probe_members(
         let asks = membership(&addr).map_or(Vec::new(), |membership| membership.look(&attrs));
         let can_be_probed = !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host));
         if can_be_probed && !options.is_in_restore(&addr) {
-            lookups.push(Lookup { addr: addr.clone(), attrs, data: None, asks });
+            lookups.push(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks });
         }
         let is_replaced = options.replace.contains(&addr);
         members.insert(addr, ObservedMember { is_replaced, ..member });
@@ -323,7 +340,7 @@ pub(crate) async fn probe_in_place(
     let lookup = |(addr, member): (&InstanceAddr, &ObservedMember)| {
         let attrs = member.existing.clone()?;
         let asks = inputs.registry.membership(addr)?.look(&attrs);
-        Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
+        Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks })
     };
     let lookups = members.iter().filter_map(lookup).collect();
     run_probes(inputs, lookups, context, members).await;
@@ -417,7 +434,7 @@ fn member_objects(
 
 /// Returns the hosts that data sources query, or all queried hosts for a state-only plan.
 fn hosts_of(lookups: &[Lookup], is_state_only: bool) -> BTreeSet<Host> {
-    let selected = lookups.iter().filter(|lookup| is_state_only || lookup.data.is_some());
+    let selected = lookups.iter().filter(|lookup| is_state_only || lookup.is_data_source());
     selected.flat_map(|lookup| lookup.asks.iter().map(|ask| ask.host.clone())).collect()
 }
 
@@ -471,7 +488,8 @@ fn lookups(
         let Some(source) = inputs.registry.find_data_source(&addr.block.kind) else { continue };
         let asks = source.look(&config.typed);
         let attrs = config.typed.clone();
-        lookups.push(Lookup { addr: addr.clone(), attrs, data: Some(config.clone()), asks });
+        let subject = Subject::Data(config.clone());
+        lookups.push(Lookup { addr: addr.clone(), attrs, subject, asks });
     }
     let orphans = state
         .objects
@@ -480,6 +498,11 @@ fn lookups(
     for addr in orphans.chain(desired.objects.keys()) {
         if addr.block.mode == Mode::Managed && !observed.objects.contains_key(addr) {
             lookups.extend(object_lookup(inputs, state, &desired, addr));
+        }
+    }
+    for (addr, configured) in &desired.objects {
+        if !observed.destinations.contains_key(addr) {
+            lookups.extend(destination_lookup(inputs, state, addr, configured));
         }
     }
     lookups.retain(|lookup| lookup.asks.iter().all(|ask| !observed.failed.contains_key(&ask.host)));
@@ -517,7 +540,29 @@ fn object_lookup(
     if is_new && asks.is_empty() {
         return None;
     }
-    Some(Lookup { addr: addr.clone(), attrs, data: None, asks })
+    Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks })
+}
+
+/// Returns the queries for the new host of an object that moves. A member's probe covers that host.
+fn destination_lookup(
+    inputs: &Inputs,
+    state: &State,
+    addr: &InstanceAddr,
+    configured: &Value,
+) -> Option<Lookup> {
+    let recorded_host = state.objects.get(addr)?.host_address()?;
+    if host_address(configured)? == recorded_host {
+        return None;
+    }
+    if inputs.registry.membership(addr).is_some() {
+        return None;
+    }
+    let asks = inputs.registry.look(addr, configured);
+    if asks.is_empty() {
+        return None;
+    }
+    let attrs = configured.clone();
+    Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Destination, asks })
 }
 
 /// Queries each host in one round trip. Returns the replies for each lookup, or `None` if one of
@@ -594,19 +639,23 @@ fn record_replies(
     diagnostics: &mut Diagnostics,
 ) {
     let Some(replies) = replies else { return };
-    let Lookup { addr, attrs, data, asks } = lookup;
+    let Lookup { addr, attrs, subject, asks } = lookup;
     for (ask, facts) in asks.iter().zip(&replies).filter(|(ask, _)| ask.query == Query::Facts) {
         observed.clock_skew.compare(&ask.host, facts, asked);
     }
-    let Some(config) = data else {
+    let Subject::Data(config) = subject else {
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { return };
-        let remarks = resource.remarks(&attrs, &replies).into_iter();
-        let remarks = remarks.map(|remark| (addr.clone(), remark.about(addr.to_string())));
-        observed.remarks.extend(remarks);
         let seen = match resource.seen(&attrs, &replies) {
             Seen::Present(seen) => Seen::Present(propagate(resource.schema(), &attrs, seen)),
             Seen::Absent => Seen::Absent,
         };
+        if matches!(subject, Subject::Destination) {
+            observed.destinations.insert(addr, seen);
+            return;
+        }
+        let remarks = resource.remarks(&attrs, &replies).into_iter();
+        let remarks = remarks.map(|remark| (addr.clone(), remark.about(addr.to_string())));
+        observed.remarks.extend(remarks);
         observed.objects.insert(addr, seen);
         return;
     };

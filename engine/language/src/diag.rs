@@ -61,10 +61,22 @@ pub struct Obstacle {
     pub host: String,
     /// The absolute path of the object.
     pub path: String,
+    /// The paths of the object's other files that are in the way, such as a key's certificate.
+    pub other_paths: Vec<String>,
     /// The diagnostic summary to use if the object belongs to a running service.
     pub in_use: Option<&'static str>,
     /// The command that removes the object, if it is an unused leftover of another tool.
     pub removed_by: Option<&'static str>,
+    /// True if the planned object is in the state on another host, so that it cannot be imported.
+    pub blocks_move: bool,
+}
+
+impl Obstacle {
+    /// Creates an obstacle of which only the location is known.
+    pub fn at(host: String, path: String) -> Obstacle {
+        let other_paths = Vec::new();
+        Obstacle { host, path, other_paths, in_use: None, removed_by: None, blocks_move: false }
+    }
 }
 
 impl Diagnostic {

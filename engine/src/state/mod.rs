@@ -235,6 +235,13 @@ impl Stored {
         }
     }
 
+    /// Returns the address of the object's host, if it has one.
+    pub(crate) fn host_address(&self) -> Option<Text> {
+        let host = self.record.attributes().get("host")?;
+        let text = |name: &str| host.get(name)?.as_str();
+        text("address").or_else(|| text("name")).map(Text::from)
+    }
+
     /// Returns the object with null for each secret. That is enough to find and to remove it.
     pub(crate) fn without_secrets(&self) -> Stored {
         let record = Record { attributes: self.record.attributes.clone(), secrets: Vec::new() };

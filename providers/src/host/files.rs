@@ -241,14 +241,26 @@ pub(crate) fn plan_files(
 ) -> Result<FilePlan, Refusal> {
     let before = request.prior.or(request.found).map(known).unwrap_or_default();
     let mut steps = Vec::new();
+    let mut conflict: Option<Refusal> = None;
     for file in wanted {
         let seen = before.get(&file.path);
-        if seen != Some(&file.facts()) {
-            let expect = expect(request, host, file, seen)?;
-            steps.push(Step::on(host, write(file, expect)));
+        if seen == Some(&file.facts()) {
+            continue;
+        }
+        match (expect(request, host, file, seen), &mut conflict) {
+            (Ok(expect), _) => steps.push(Step::on(host, write(file, expect))),
+            (Err(refusal), None) => conflict = Some(refusal),
+            (Err(_), Some(first)) => {
+                if let Some(obstacle) = &mut first.diagnostic.obstacle {
+                    obstacle.other_paths.push(file.path.clone());
+                }
+            }
         }
     }
-    Ok(FilePlan { steps, files: wanted_files(wanted) })
+    match conflict {
+        Some(refusal) => Err(refusal),
+        None => Ok(FilePlan { steps, files: wanted_files(wanted) }),
+    }
 }
 
 /// Returns the metadata of the desired files.
@@ -289,8 +301,7 @@ fn unmanaged_file_error(config: &Value, host: &Host, path: &str) -> Diagnostic {
     };
     let found = Facts::about(config).and_then(|facts| facts.readiness);
     let removed_by = found.is_some_and(has_leftovers).then_some("kubeadm reset");
-    let obstacle =
-        Obstacle { host: host.to_string(), path: path.to_owned(), in_use: None, removed_by };
+    let obstacle = Obstacle { removed_by, ..Obstacle::at(host.to_string(), path.to_owned()) };
     let help = "Quorate does not overwrite files that it does not manage. If another state \
                 manages the file, restore that state. Otherwise, import it. Remove the file only \
                 if nothing uses it.";

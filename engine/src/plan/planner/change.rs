@@ -111,6 +111,9 @@ impl Planner<'_> {
         let in_flight = status.is_some_and(Status::is_in_flight)
             || overwrites_predecessor
             || self.waits_for_member_recovery(instance, resource);
+        if changes_host && !in_flight {
+            self.check_destination(instance, configured, resource)?;
+        }
         let lost = match &drift {
             Some(Drift::Gone { stored }) => Some(stored.clone()),
             _ => None,
@@ -126,6 +129,34 @@ impl Planner<'_> {
             (change, _) => change,
         };
         Ok(ManagedChange { change, drift, request, importing: None })
+    }
+
+    /// Refuses to move an object onto a file that Quorate does not manage. Otherwise only the write
+    /// would notice, in every apply.
+    fn check_destination(
+        &self,
+        instance: &InstanceAt<'_>,
+        configured: &Configured,
+        resource: &dyn Resource,
+    ) -> Result<(), Diagnostic> {
+        let addr = &instance.addr;
+        let Some(Seen::Present(found)) = self.observed.destinations.get(addr) else {
+            return Ok(());
+        };
+        // Then the file is that of another instance of the block, which gives way.
+        let destination = host_address(&configured.typed);
+        let is_taken_over = self.state.objects.iter().any(|(other, stored)| {
+            other.config() == addr.config() && stored.host_address() == destination
+        });
+        if is_taken_over {
+            return Ok(());
+        }
+        let request = Request { found: Some(found.clone()), ..self.request(instance) };
+        let Err(mut error) = request.plan(resource, configured, None, addr) else { return Ok(()) };
+        // The real plan of the object reports every other error.
+        let Some(obstacle) = &mut error.obstacle else { return Ok(()) };
+        obstacle.blocks_move = true;
+        Err(error)
     }
 
     /// Replaces a partially created object that is not at the configured location. Nothing depends

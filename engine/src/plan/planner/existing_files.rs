@@ -34,6 +34,8 @@ pub(super) fn explain_obstacles(diagnostics: &mut Diagnostics) {
         unmanaged_files_error(summary, &obstacles)
     } else if obstacles.iter().any(|obstacle| obstacle.removed_by.is_some()) {
         leftover_files_error(&obstacles)
+    } else if obstacles.iter().any(|obstacle| obstacle.blocks_move) {
+        blocked_move_error(&obstacles)
     } else if let [only] = &refusals[..] {
         with_imports(only.clone(), &refusals)
     } else {
@@ -83,6 +85,24 @@ fn leftover_files_error(obstacles: &[&Obstacle]) -> Diagnostic {
         rows(run)
     );
     Diagnostic::error("Files already exist", detail).help(help)
+}
+
+/// Reports files on the host that objects move to. An `import` block cannot take them over.
+fn blocked_move_error(obstacles: &[&Obstacle]) -> Diagnostic {
+    let mut files = BTreeSet::new();
+    for obstacle in obstacles.iter().filter(|obstacle| obstacle.blocks_move) {
+        for path in [&obstacle.path].into_iter().chain(&obstacle.other_paths) {
+            files.insert((obstacle.host.clone(), path.clone()));
+        }
+    }
+    let detail = format!(
+        "This plan moves objects to a host that has other files at their paths:\n{}\nNothing was \
+         changed.",
+        rows(files.iter().map(|(host, path)| format!("  - {host}: {path}")))
+    );
+    let help = "If nothing on that host uses them, as after an adopted member has left it, move them \
+                aside and plan again. Otherwise, choose another host.";
+    Diagnostic::error("Files already exist", detail).help(help).next(NextStep::MoveAside { files })
 }
 
 fn places(obstacles: &[&Obstacle]) -> String {

@@ -129,6 +129,6 @@ pub(crate) fn in_use(host: &Host, data_dir: &str) -> Refusal {
     let detail = format!("{data_dir} on {host} already contains the data of an etcd member.");
     let host = host.to_string();
     let path = data_dir.to_owned();
-    let obstacle = Obstacle { host, path, in_use: Some(summary), removed_by: None };
+    let obstacle = Obstacle { in_use: Some(summary), ..Obstacle::at(host, path) };
     Refusal::of("data_dir", Diagnostic::error(summary, detail).because_of(obstacle))
 }

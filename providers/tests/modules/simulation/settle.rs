@@ -55,13 +55,10 @@ impl Run {
             let running = self.simulation.running().len();
             tries += usize::from(running <= most);
             most = most.max(running);
-            let is_skipped = |of: &&Diagnostic| of.next_step() == Some(&NextStep::ApplyObject);
+            let is_skipped =
+                |warning: &&Diagnostic| warning.next_step() == Some(&NextStep::ApplyObject);
             let skipped = result.diagnostics.iter().filter(is_skipped);
-            remediation.skipped.extend(skipped.filter_map(|of| of.address.clone()));
-            if self.wipe_target_of_blocked_move(&result) {
-                tries = 0;
-                continue;
-            }
+            remediation.skipped.extend(skipped.filter_map(|warning| warning.address.clone()));
             match self.react_to(&result, is_all).await? {
                 Reaction::Retry => continue,
                 Reaction::Follow(NextStep::RestoreState | NextStep::Import { .. })
@@ -103,25 +100,6 @@ impl Run {
             return self.renew_and_check_adoptable().await;
         }
         Err(format!("the cluster does not converge | {}", self.simulation.describe()))
-    }
-
-    /// Works around a known issue (`docs/limitations.md`): a member cannot move to a host on which
-    /// an adopted member has left its files. Returns true if it wiped such a host.
-    fn wipe_target_of_blocked_move(&mut self, result: &ApplyResult) -> bool {
-        let is_conflict = |error: &&Diagnostic| error.summary == "File changed since the plan";
-        let Some(conflict) = result.diagnostics.iter().find(is_conflict) else { return false };
-        let mut hosts = self.desired.members.values().map(|(host, _)| *host);
-        let Some(host) = hosts.find(|host| conflict.detail.starts_with(&format!("h{host}:")))
-        else {
-            return false;
-        };
-        if !self.was_adopted || self.simulation.running().contains_key(&format!("h{host}")) {
-            return false;
-        }
-        self.log(format!("  as documented: h{host} is wiped"));
-        self.wipe(host);
-        self.recover_host(host);
-        true
     }
 
     /// Renews expired certificates, which diverged states did not cause, then checks for quorum.
@@ -400,6 +378,13 @@ impl Run {
                     }
                     None => Ok(true),
                 };
+            }
+            NextStep::MoveAside { files } => {
+                for (host, path) in files {
+                    let host: usize = host.trim_start_matches('h').parse().unwrap();
+                    self.hosts[host].world().files.remove(path);
+                }
+                return Ok(true);
             }
             NextStep::ApplyAll | NextStep::PlanAgain => return Ok(true),
             NextStep::Replace { members }
