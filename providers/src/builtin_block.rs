@@ -20,6 +20,8 @@ pub enum BuiltinBlock {
     FirewallRules,
     /// The unit file that loads those rules.
     FirewallUnit,
+    /// The running unit, whose removal unloads the rules.
+    Firewall,
     /// The packages that upload snapshots to S3.
     S3Packages,
     /// The rclone configuration for those uploads.
@@ -31,12 +33,13 @@ pub enum BuiltinBlock {
 /// A block, and the module, resource type and name that declare it.
 type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
 
-const DECLARATIONS: [Declaration; 9] = [
+const DECLARATIONS: [Declaration; 10] = [
     (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
     (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
     (BuiltinBlock::CustomBinary, "etcd-systemd", "host_file", "binary"),
     (BuiltinBlock::FirewallRules, "etcd-systemd", "host_file", "firewall"),
     (BuiltinBlock::FirewallUnit, "etcd-systemd", "host_file", "firewall_service"),
+    (BuiltinBlock::Firewall, "etcd-systemd", "systemd_service", "firewall"),
     (BuiltinBlock::S3Packages, "etcd-snapshots", "host_package", "s3"),
     (BuiltinBlock::S3Configuration, "etcd-snapshots", "host_file", "rclone"),
     (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "host_file", "timer"),

@@ -239,10 +239,15 @@ impl Change {
         })
     }
 
-    /// Returns true for a replacement that runs as two jobs. A replacement without destroy steps is
-    /// a single job.
+    /// Returns true for a replacement that runs as two jobs. One without destroy steps is a single
+    /// job, unless its old object is on a host, and must stay in the state while it is in use.
     pub fn has_two_phases(&self) -> bool {
-        matches!(self, Change::Replace { destroy, .. } if !destroy.is_empty())
+        let Change::Replace { destroy, planned, order, .. } = self else { return false };
+        if !destroy.is_empty() {
+            return true;
+        }
+        let is_on_host = planned.steps.iter().any(|step| step.host.is_some());
+        is_on_host && *order == ReplaceOrder::CreateThenDestroy
     }
 
     /// Returns true if the change only affects the state, without querying or changing a host.

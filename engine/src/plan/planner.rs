@@ -66,8 +66,8 @@ pub struct Planning {
     /// Members that the plan would change but whose cluster has not been probed. If there are any,
     /// the caller must probe them and plan again.
     pub unprobed: BTreeSet<InstanceAddr>,
-    /// Index pairs of an old object and the object to be created at its path. The old object is
-    /// destroyed first.
+    /// Index pairs of an old object and an object that it is in the way of, such as one to be created
+    /// at its path. The old object is destroyed first.
     pub removed_before: Vec<(usize, usize)>,
     /// The clusters that have a member on a host that the plan changes.
     pub clusters: Vec<Arc<ObservedCluster>>,
@@ -321,6 +321,7 @@ impl<'a> Planner<'a> {
         self.order_after_deposed();
         self.order_after_moved();
         self.create_relocated_first();
+        self.remove_filters_first();
         self.protect_member_inputs();
         self.annotate(&tables);
         super::check::check(&self.plan, &self.inputs.registry, diagnostics);

@@ -48,6 +48,12 @@ pub trait Membership: Send + Sync {
         false
     }
 
+    /// Returns true if the object at `addr` filters the members' connections, and a member with the
+    /// planned attributes `attrs` is to run without it.
+    fn drops_filter(&self, _attrs: &Value, _addr: &InstanceAddr) -> bool {
+        false
+    }
+
     /// Adds checks and a rollback to another object's change that the member
     /// [`reads`](Membership::reads). `seen` is the refreshed member. `in_flight` is true if an
     /// earlier run left the change unfinished. Must be a pure function.

@@ -1,4 +1,4 @@
-//! Orders objects that take over the path of another object.
+//! Orders objects that take over the path of another object, or that another is in the way of.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,14 +71,21 @@ impl Planner<'_> {
     /// member that also moves needs its certificates and kubelet until it has left. Does not apply
     /// if another instance of the block moves to the old host.
     pub(super) fn create_relocated_first(&mut self) {
-        if !self.plan.objects.iter().any(|object| changes_host(&object.change)) {
+        let mut relocated: Vec<(usize, BTreeSet<Host>)> = Vec::new();
+        for (index, object) in self.plan.objects.iter().enumerate() {
+            // A member must leave its cluster before another can join under the same name.
+            if self.inputs.registry.membership(&object.addr).is_some() {
+                continue;
+            }
+            relocated.extend(self.hosts_left_by(object).map(|hosts| (index, hosts)));
+        }
+        if relocated.is_empty() {
             return;
         }
-        let registry = &self.inputs.registry;
         let mut next_hosts: BTreeSet<(ConfigAddr, Host)> = BTreeSet::new();
         for object in &self.plan.objects {
             let Some(after) = object.change.after() else { continue };
-            for ask in registry.look(&object.addr, after) {
+            for ask in self.inputs.registry.look(&object.addr, after) {
                 next_hosts.insert((object.addr.config(), ask.host));
             }
         }
@@ -87,23 +94,58 @@ impl Planner<'_> {
             .iter()
             .flat_map(|(old_index, successor)| [*old_index, *successor])
             .collect();
-        for (index, object) in self.plan.objects.iter_mut().enumerate() {
-            if !changes_host(&object.change) || already_ordered.contains(&index) {
-                continue;
-            }
-            // A member must leave its cluster before another can join under the same name.
-            if registry.membership(&object.addr).is_some() {
-                continue;
-            }
+        for (index, old_hosts) in relocated {
+            let object = &mut self.plan.objects[index];
             let block = object.addr.config();
-            let Change::Replace { destroy, order, .. } = &mut object.change else { continue };
-            let mut old_hosts = destroy.iter().filter_map(|step| step.host.clone());
             let is_old_host_reused =
-                old_hosts.any(|host| next_hosts.contains(&(block.clone(), host)));
-            if !is_old_host_reused {
+                old_hosts.into_iter().any(|host| next_hosts.contains(&(block.clone(), host)));
+            if is_old_host_reused || already_ordered.contains(&index) {
+                continue;
+            }
+            if let Change::Replace { order, .. } = &mut object.change {
                 *order = ReplaceOrder::CreateThenDestroy;
             }
         }
+    }
+
+    /// Removes a firewall that the members no longer have before they change, rather than after.
+    /// Its rules are no longer updated, so they would shut out a member with a new address.
+    pub(super) fn remove_filters_first(&mut self) {
+        let objects = &self.plan.objects;
+        let is_deleted = |index: &usize| matches!(objects[*index].change, Change::Delete { .. });
+        let deleted: Vec<usize> = (0..objects.len()).filter(is_deleted).collect();
+        for (member_index, member) in objects.iter().enumerate() {
+            let Some(membership) = self.inputs.registry.membership(&member.addr) else { continue };
+            let Some(attrs) = member.change.after() else { continue };
+            for &index in &deleted {
+                let addr = &objects[index].addr;
+                if addr.module == member.addr.module && membership.drops_filter(attrs, addr) {
+                    self.removed_before.push((index, member_index));
+                }
+            }
+        }
+    }
+
+    /// Returns the reachable hosts of an object that is replaced by one on other hosts.
+    fn hosts_left_by(&self, object: &PlannedObject) -> Option<BTreeSet<Host>> {
+        let Change::Replace { before, destroy, planned, .. } = &object.change else { return None };
+        let hosts_of = |steps: &[Step]| -> BTreeSet<Host> {
+            steps.iter().filter_map(|step| step.host.clone()).collect()
+        };
+        let mut old_hosts = hosts_of(destroy);
+        // An imported object has no destroy steps, but it is in use all the same. If it left the
+        // state early, nothing would renew it or refuse to revoke it, and a revert would find it
+        // in the way.
+        if self.stays_on_host(&object.addr) {
+            let asks = self.inputs.registry.look(&object.addr, before);
+            let hosts = asks.into_iter().map(|ask| ask.host);
+            old_hosts.extend(hosts.filter(|host| !self.targeting.is_lost(host)));
+        }
+        let new_hosts = hosts_of(&planned.steps);
+        if old_hosts.is_empty() || new_hosts.is_empty() {
+            return None;
+        }
+        old_hosts.is_disjoint(&new_hosts).then_some(old_hosts)
     }
 
     /// Returns the object that will take over the path of an old object.
@@ -143,15 +185,4 @@ impl Planner<'_> {
         let places = managed_files(object, attrs, &self.inputs.registry);
         places.iter().any(|(host, path)| steps.iter().any(|step| removes_file(step, host, path)))
     }
-}
-
-/// Returns true for a replacement whose phases both have steps on hosts, but no host in common.
-fn changes_host(change: &Change) -> bool {
-    let Change::Replace { destroy, planned, .. } = change else { return false };
-    let hosts = |steps: &[Step]| -> BTreeSet<Host> {
-        steps.iter().filter_map(|step| step.host.clone()).collect()
-    };
-    let old_hosts = hosts(destroy);
-    let new_hosts = hosts(&planned.steps);
-    !old_hosts.is_empty() && !new_hosts.is_empty() && old_hosts.is_disjoint(&new_hosts)
 }

@@ -46,7 +46,7 @@ impl Scheduler<'_> {
         stages.any(|stage| stage.owner.object == index)
     }
 
-    /// Destroys each object before creating the object that takes over its path.
+    /// Destroys each object before the change that it is in the way of.
     pub(super) fn remove_displaced_first(&mut self) {
         for (displaced, successor) in &self.planning.removed_before {
             let removal = self.removals.get(displaced).unwrap_or(&self.objects[*displaced]);
@@ -58,8 +58,8 @@ impl Scheduler<'_> {
     fn removal_after_users(&self, index: usize) -> Option<usize> {
         if self.is_removed(index) {
             // Other changes wait for these removals, so the removals cannot wait for them.
-            let frees_a_path = self.planning.removed_before.iter().any(|(old, _)| *old == index);
-            if frees_a_path
+            let is_in_the_way = self.planning.removed_before.iter().any(|(old, _)| *old == index);
+            if is_in_the_way
                 || self.leaves_bootstrap(index)
                 || self.is_leaving_without_clients(index)
             {

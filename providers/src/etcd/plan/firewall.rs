@@ -31,25 +31,10 @@ pub(super) fn admit_listed(request: &PlanRequest<'_>, planned: &Planned) -> Vec<
         steps.extend(admit(departing, request.proposed));
     }
     let joins = planned.member_changes.iter().any(|change| change.kind == MemberChangeKind::Join);
-    if joins || request.member.and_then(departing).is_some() {
-        for peer in peers(request).filter_map(with_outgoing_firewall) {
-            steps.extend(admit(peer, request.proposed));
-        }
-    }
     if joins {
         steps.extend(until_connected(request));
     }
     steps
-}
-
-/// Returns a staying member whose firewall the plan removes. That happens only after all member
-/// changes, and until then its rules admit no new address.
-fn with_outgoing_firewall(peer: &ObservedMember) -> Option<&Value> {
-    let has_firewall = |attrs: &&Value| Lifecycle::of(attrs).firewall().is_some();
-    if peer.probe.is_none() || has_firewall(&peer.configured.as_ref()?) {
-        return None;
-    }
-    peer.existing.iter().chain(&peer.interrupted_change).find(has_firewall)
 }
 
 /// Returns the steps that open the firewall of `receiver`, if it has one, to the member `sender`.

@@ -1,6 +1,5 @@
 //! The resource type for members, generic over the runner.
 
-use crate::etcd::plan::inputs::Reader;
 use quorate_engine::activity::Activity;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::checks::ClusterObject;
@@ -17,6 +16,8 @@ use quorate_engine::world::{Ask, Op, Query, Reply, Step};
 use super::import;
 use crate::attrs;
 use crate::attrs::typed::Names;
+use crate::builtin_block::BuiltinBlock;
+use crate::etcd::plan::inputs::Reader;
 use crate::etcd::plan::{membership, preflight};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
@@ -277,6 +278,11 @@ impl<R: Runner> Membership for MemberType<R> {
 
     fn reads(&self, member: &ObservedMember, op: &Op) -> bool {
         Reader::of(member).is_some_and(|reader| reader.reads(op))
+    }
+
+    fn drops_filter(&self, attrs: &Value, addr: &InstanceAddr) -> bool {
+        BuiltinBlock::of(addr) == Some(BuiltinBlock::Firewall)
+            && Lifecycle::of(attrs).firewall().is_none()
     }
 
     fn protect(

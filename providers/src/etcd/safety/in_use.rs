@@ -32,7 +32,34 @@ pub(super) fn check_files(model: &Model<'_>) -> Option<Diagnostic> {
             return loss;
         }
     }
-    model.clients.iter().find_map(|client| untracked_member(model, client))
+    let left_behind = model.members().find_map(|member| certificate_left_behind(model, member));
+    left_behind.or_else(|| model.clients.iter().find_map(|client| untracked_member(model, client)))
+}
+
+/// An imported certificate stays on its host when its object moves, so no step removes it. But it
+/// leaves the state, so it would not be renewed, and could be revoked while the member presents it.
+fn certificate_left_behind(model: &Model<'_>, member: &Affected<'_>) -> Option<Diagnostic> {
+    let planned = member.planned.as_ref()?;
+    let objects = model.on(&planned.host);
+    for object in objects {
+        let Some(before) = object.before.filter(|before| planned.uses(before)) else { continue };
+        let has_moved = match object.after {
+            Some(after) => is_moved(before, after),
+            None => object.addr.deposed.is_some(),
+        };
+        if !has_moved || !planned.reads(before) {
+            continue;
+        }
+        let path = attrs::text(before, "cert_path")?;
+        let is_taken_over = objects
+            .iter()
+            .filter_map(|other| other.after)
+            .any(|after| planned.uses(after) && attrs::text(after, "cert_path") == Some(path));
+        if !is_taken_over {
+            return Some(refusals::certificate_left_behind(member, &planned.host, path));
+        }
+    }
+    None
 }
 
 fn lost_dependency(model: &Model<'_>, process: &Affected<'_>) -> Option<Diagnostic> {

@@ -65,6 +65,14 @@ pub(super) fn file_in_use(process: &Process<'_>, host: &Host, path: &str) -> Dia
     refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
 }
 
+pub(super) fn certificate_left_behind(member: &Process<'_>, host: &Host, path: &str) -> Diagnostic {
+    let name = &member.name;
+    let detail =
+        format!("This plan would stop managing {path} on {host}, but {name} still runs there.");
+    let help = "Run without -target and -exclude, so that the member moves with its certificates.";
+    refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
+}
+
 pub(super) fn package_in_use(member: &Process<'_>) -> Diagnostic {
     let name = &member.name;
     let detail = format!(

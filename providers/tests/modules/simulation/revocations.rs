@@ -20,10 +20,14 @@ impl Run {
             self.desired.optional.revoked_serials.clear();
             return "revoke nothing".to_owned();
         }
+        self.revoke_former_certificates();
+        "revoke all former certificates".to_owned()
+    }
+
+    pub fn revoke_former_certificates(&mut self) {
         let mut serials = self.former_serials();
         serials.insert(FOREIGN_SERIAL.to_owned());
         self.revoke(serials);
-        "revoke all former certificates".to_owned()
     }
 
     /// Revokes a member's certificate. If that is refused, replaces it first, as advised.

@@ -55,3 +55,68 @@ async fn two_members_swap_their_hosts() {
     })
     .await;
 }
+
+/// Adopts the cluster, and configures m0 on h3.
+async fn adopt_and_edit_host(run: &mut Run) -> Result<(), String> {
+    run.adopt_with_ca_key().await?;
+    run.desired.keep_existing_config.clear();
+    run.converge().await?;
+    run.desired.members.insert("m0".to_owned(), placement(3));
+    Ok(())
+}
+
+/// Otherwise nothing would renew them, and a revert would find them in the way.
+#[tokio::test(start_paused = true)]
+async fn imported_certificates_stay_in_the_state_until_their_member_has_moved() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            adopt_and_edit_host(run).await?;
+            let certificate = target("module.etcd.pki_certificate.peer[\"m0\"]");
+            assert_refused(run, certificate, "but m0 still runs there").await?;
+            run.hosts[3].fault(8, HostFault::Fail);
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Partial);
+            run.desired.members.insert("m0".to_owned(), placement(0));
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            let errors = text(&result.diagnostics);
+            assert!(!errors.contains("/etc/kubernetes/pki/etcd/"), "{errors}");
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_that_an_adopted_member_has_left_are_found_by_the_plan() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            adopt_and_edit_host(run).await?;
+            run.converge().await?;
+            run.desired.members.insert("m0".to_owned(), placement(0));
+            let file = "h0: /etc/kubernetes/pki/etcd/peer.crt";
+            assert_refused(run, PlanOptions::default(), file).await?;
+            // A new name imports them as advised, but must not start with revoked certificates.
+            run.desired.members.insert("m0".to_owned(), placement(3));
+            run.revoke_former_certificates();
+            run.converge().await?;
+            run.desired.members.insert("m3".to_owned(), placement(0));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn redirected_move_leaves_no_firewall_behind() {
+    for steps in [6, 10] {
+        let trace = SharedTrace::default();
+        let mut run = Run::new(3, true, 0, trace.clone());
+        run.desired.optional.clients = Some(&[]);
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        run.desired.members.insert("m0".to_owned(), placement(3));
+        run.hosts[3].fault(steps, HostFault::Drop);
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        run.desired.members.insert("m0".to_owned(), placement(4));
+        assert_eq!(run.converge().await, Ok(()), "{steps}: {}", trace.lock().unwrap().text);
+    }
+}

@@ -22,12 +22,26 @@ async fn firewall_and_timer_can_be_removed_after_a_lost_state() {
     .await;
 }
 
-/// The firewalls are removed last, and their rules do not have the new member.
+/// The rules of the firewalls do not have the new member.
 #[tokio::test(start_paused = true)]
 async fn member_joins_while_the_firewalls_are_removed() {
     scenario_from(3, with_firewall, |run| {
         Box::pin(async move {
             run.desired.optional.clients = None;
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// The members no longer record a firewall, but the rules are still loaded.
+#[tokio::test(start_paused = true)]
+async fn member_joins_after_a_partial_removal_of_the_firewalls() {
+    scenario_from(3, with_firewall, |run| {
+        Box::pin(async move {
+            run.desired.optional.clients = None;
+            run.apply(target("module.etcd.etcd_static_pod.member"), FOREVER).await?;
             run.desired.members.insert("m3".to_owned(), placement(3));
             run.converge().await
         })
