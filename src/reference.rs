@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 19] = examples![
+const EXAMPLES: [(&str, &str); 20] = examples![
     "data.etcd_release",
     "data.host",
     "etcd_cluster",
@@ -42,6 +42,7 @@ const EXAMPLES: [(&str, &str); 19] = examples![
     "kubeadm_cluster",
     "kubeadm_external_etcd",
     "kubeadm_join",
+    "kubeadm_node",
     "kubelet_dropin",
     "pki_ca",
     "pki_certificate",

@@ -114,6 +114,9 @@ pub struct Planned {
     pub member_changes: Vec<MemberChange>,
     /// The steps that undo the change, if it can be undone.
     pub rollback: Option<Rollback>,
+    /// Set if the change disrupts a replica that is not a cluster member, such as an API server.
+    /// Such changes of one block run one at a time, lowest rank first, and a failure stops the rest.
+    pub rollout_rank: Option<u8>,
     /// The sealed secret that [`Resource::realize`] needs. Apply checks that it can be unsealed
     /// before the first step. Unknown if the same run seals it.
     #[serde(skip)]
@@ -127,7 +130,18 @@ impl Planned {
     /// Returns a change without notes or warnings.
     pub fn new(after: Value, steps: Vec<Step>) -> Planned {
         let (replace, notes, member_changes, rollback, unseals, warnings) = Default::default();
-        Planned { after, steps, replace, notes, member_changes, rollback, unseals, warnings }
+        let rollout_rank = None;
+        Planned {
+            after,
+            steps,
+            replace,
+            notes,
+            member_changes,
+            rollback,
+            rollout_rank,
+            unseals,
+            warnings,
+        }
     }
 }
 

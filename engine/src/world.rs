@@ -229,11 +229,23 @@ pub enum Query {
     Log {
         /// `kubelet.service`
         unit: String,
-        /// The name of the pod, such as `etcd`, or `None` to read only the unit's log.
+        /// The name of the pod, such as `etcd`, or `None` to read only the unit's log. It includes
+        /// the node name if that may differ from the hostname.
         pod: Option<String>,
         /// The maximum age of a line, or `None` for the lines of the last run. During a wait, this
         /// is the time since the wait started.
         within: Option<Duration>,
+    },
+    /// The version of the installed kubeadm. [`Reply::Value`] with text such as `v1.34.3`, or
+    /// `Absent` if it does not run.
+    KubeadmVersion,
+    /// What the installed kubeadm generates from a configuration, in a dry run that leaves nothing
+    /// behind. [`Reply::Value`] with YAML documents: the configuration with its defaults, the static
+    /// pods and the `KubeletConfiguration`. [`Reply::Failed`] with kubeadm's error if it rejects the
+    /// configuration, or `Absent` if it does not run.
+    KubeadmDryRun {
+        /// The configuration of `kubeadm init`. It must not contain secrets.
+        config: String,
     },
     /// `GET` of a plain `http` URL from the host. [`Reply::Http`], or `Absent` if nothing listens.
     Http {

@@ -59,7 +59,7 @@ variable "hosts" {
 variable "kubernetes_version" {
   type        = string
   default     = null
-  description = "The Kubernetes version of a new cluster. Defaults to the version of kubeadm. Changing it later upgrades nothing."
+  description = "The Kubernetes version of a new cluster. Defaults to the version of kubeadm. Quorate upgrades nothing, and a plan warns while this is ahead of the cluster."
 }
 
 variable "cri_socket" {
@@ -71,13 +71,19 @@ variable "cri_socket" {
 variable "cluster_configuration" {
   type        = any
   default     = {}
-  description = "Additional ClusterConfiguration fields, such as networking = { podSubnet = \"10.244.0.0/16\" }."
+  description = "Additional ClusterConfiguration fields, such as networking = { podSubnet = \"10.244.0.0/16\" }. Changes to apiServer, controllerManager, scheduler and certificateValidityPeriod reach a running cluster. Other changes are refused."
 }
 
 variable "kubelet_configuration" {
   type        = any
   default     = {}
-  description = "KubeletConfiguration fields. The cgroup driver defaults to that of the host's container runtime."
+  description = "KubeletConfiguration fields. The cgroup driver defaults to that of the host's container runtime. A change restarts the kubelets, one at a time."
+}
+
+variable "files" {
+  type        = map(string)
+  default     = {}
+  description = "Files that flags name, such as an audit policy, as a map from a path on the control plane nodes to its content. A component must mount each in its extraVolumes, and restarts when the file changes. The contents are stored in plaintext."
 }
 
 variable "ignore_preflight_errors" {

@@ -9,7 +9,7 @@ use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards, verify};
 use crate::host;
-use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin};
+use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode};
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 
@@ -35,6 +35,7 @@ pub fn registry() -> Registry {
         .resource(Arc::new(KubeadmExternalEtcd))
         .resource(Arc::new(KubeadmCluster))
         .resource(Arc::new(KubeadmJoin))
+        .resource(Arc::new(KubeadmNode))
         .checks(Arc::new(PlanChecks))
         .verifier(verify, safeguards);
     registry

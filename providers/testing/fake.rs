@@ -21,6 +21,7 @@ use super::machine::{Answers, Machine, Stream};
 use super::script::Answer;
 use super::script::act::{sets_nothing, untouched_before};
 use super::{Hosts, error, path};
+use crate::service_clients::ServiceClients;
 use quorate_engine::digest::sha256_hex;
 
 /// Simulates the services on fake hosts. It sees their files and answers queries to the services.
@@ -47,7 +48,7 @@ pub struct Fakes {
 impl Hosts {
     /// Returns an empty set of connections, with the hosts of the transport `fake`.
     pub fn with_fakes(fakes: Fakes) -> Hosts {
-        Hosts { fakes, ..Hosts::default() }
+        Hosts { fakes, api: Some(Arc::new(ServiceClients)), ..Hosts::default() }
     }
 
     /// Opens the fake with a host's name. One that is called `NAME@ADDRESS` takes precedence, so
@@ -275,7 +276,10 @@ impl Fake {
                 let version = world.packages.get(name);
                 Ok(version.map_or(Reply::Absent, |version| Reply::Value(version.as_str().into())))
             }
-            Query::PackageCandidate { .. } | Query::Usage { .. } => Ok(Reply::Absent),
+            Query::PackageCandidate { .. }
+            | Query::Usage { .. }
+            | Query::KubeadmVersion
+            | Query::KubeadmDryRun { .. } => Ok(Reply::Absent),
             Query::PackageHold { name } => {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
             }
@@ -727,6 +731,11 @@ impl Machine for Fake {
         let gone = matches!(self.world().fault, Some((0, HostFault::Unreachable)));
         if gone {
             return Some(Err(self.unreachable()));
+        }
+        // The real client answers it, because it only combines other queries.
+        if matches!(query, Query::Api { request } if request["api_server"]["NodeConfig"].is_object())
+        {
+            return None;
         }
         let is_metrics = matches!(query, Query::Http { url } if url.ends_with("/metrics"));
         if is_metrics && self.world().dropped_queries > 0 {

@@ -9,7 +9,7 @@ use quorate_engine::world::Reply;
 use time::OffsetDateTime;
 
 use super::{FakeFile, World};
-use crate::tls::bundle;
+use crate::tls::{Certificate, bundle};
 
 const EMBEDDED: &str = "client-certificate-data:";
 
@@ -17,8 +17,21 @@ impl World {
     /// Writes a self-signed certificate that is valid between two Unix times, in the format that
     /// kubeadm or the kubelet use for `path`: a `.conf` is a kubeconfig, and a `.pem` has the key.
     pub fn put_certificate(&mut self, path: &str, validity: Range<i64>) {
+        self.put_named_certificate(path, validity, Vec::new());
+    }
+
+    /// Replaces a certificate, if it exists, by one with the same names and another validity.
+    pub fn renew_certificate(&mut self, path: &str, validity: Range<i64>) {
+        let Reply::Value(pem) = self.certificates(path) else { return };
+        let info = Certificate::from_pem(pem.as_str().unwrap()).unwrap().info().unwrap();
+        let names = info.alt_names.iter().filter_map(|name| name.split_once(':'));
+        self.put_named_certificate(path, validity, names.map(|(_, name)| name.into()).collect());
+    }
+
+    /// Like [`World::put_certificate`], with alternative names.
+    pub fn put_named_certificate(&mut self, path: &str, validity: Range<i64>, names: Vec<String>) {
         let key = rcgen::KeyPair::generate().unwrap();
-        let mut params = rcgen::CertificateParams::default();
+        let mut params = rcgen::CertificateParams::new(names).unwrap();
         params.not_before = OffsetDateTime::from_unix_timestamp(validity.start).unwrap();
         params.not_after = OffsetDateTime::from_unix_timestamp(validity.end).unwrap();
         let certificate = params.self_signed(&key).unwrap().pem();

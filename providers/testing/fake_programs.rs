@@ -61,7 +61,12 @@ impl World {
                 self.copy(from, to);
                 self.files.remove(*from);
             }
-            ["sed", "--in-place", change, path] => self.edit_api_server(change, path),
+            ["sed", "--in-place", change, path] => self.edit_manifest(change, path),
+            ["rm", "-rf", dir] => {
+                let is_inside = |path: &String| crate::transport::path::below(path, dir).is_some();
+                self.files.retain(|path, _| !is_inside(path));
+                self.directories.retain(|path, _| !is_inside(path));
+            }
             [_, "snapshot", "restore", .., "--help"] => {}
             [_, "snapshot", "restore", file, flags @ ..] => self.restore_snapshot(file, flags),
             ["install", _, "--", from, to] => drop(self.copy(from, to)),
@@ -127,15 +132,22 @@ impl World {
         }
     }
 
-    /// Simulates `sed`. The last expression replaces the flag, and earlier ones set an annotation.
-    fn edit_api_server(&mut self, change: &str, path: &str) {
-        let flag = change.rsplit('#').nth(1).unwrap_or_default();
-        let previous = self.text(path).and_then(|text| text.split_once('\n')).map(|(_, rest)| rest);
-        let annotation = change.rsplit_once("; ").map(|(first, _)| first).or(previous);
-        let text = format!("{flag}\n{}", annotation.unwrap_or_default());
-        if let Some(file) = self.files.get_mut(path) {
-            file.content = text.into_bytes();
+    /// Simulates `sed`. The script may set `--etcd-servers`, and becomes the last line in place of
+    /// the annotation or label that it sets.
+    fn edit_manifest(&mut self, script: &str, path: &str) {
+        const FLAG: &str = "--etcd-servers=";
+        let Some(file) = self.files.get_mut(path) else { return };
+        let servers = script.rsplit_once(FLAG).map(|(_, rest)| rest.trim_end_matches('#'));
+        let mut text = String::new();
+        for line in String::from_utf8_lossy(&file.content).lines() {
+            match (line.split_once(FLAG), servers) {
+                _ if line.starts_with("# ") => {}
+                (Some((indent, _)), Some(servers)) => text += &format!("{indent}{FLAG}{servers}\n"),
+                _ => text += &format!("{line}\n"),
+            }
         }
+        let mark = script.split("; s#--").next().unwrap_or_default();
+        file.content = format!("{text}# {mark}\n").into_bytes();
     }
 
     /// Runs a binary for [`Op::Validate`]. A file with the content `etcd 3.6.5` prints that

@@ -20,6 +20,7 @@ impl Inner {
             ["sh", "-c", script, _table, _set, source] if script.contains("nft add element") => {
                 self.admit(host, source);
             }
+            ["kubeadm", arguments @ ..] => self.run_kubeadm(host, world, arguments),
             _ => {}
         }
     }

@@ -234,7 +234,10 @@ fn is_kubernetes(object: &PlannedObject) -> bool {
 pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     let objects = plan.objects.iter().filter(|object| is_kubernetes(object));
     let planned = objects.clone().filter_map(|object| object.change.planned());
+    // Each node repeats the notes about the settings that all nodes share.
+    let mut shown = BTreeSet::new();
     let notes = planned.flat_map(|planned| planned.notes.clone());
+    let notes = notes.filter(|note| shown.insert(note.clone()));
     let nodes = objects.filter_map(|PlannedObject { change, .. }| {
         let verb = match change.action() {
             Action::Create => "add",

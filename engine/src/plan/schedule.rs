@@ -6,6 +6,7 @@
 mod member_inputs;
 mod members;
 mod removals;
+mod replicas;
 
 use std::collections::BTreeMap;
 
@@ -69,6 +70,7 @@ pub fn schedule(
     scheduler.one_member_at_a_time();
     scheduler.stop_before_bootstrap();
     scheduler.initial_members_first();
+    scheduler.one_replica_at_a_time();
     // These two give way to the edges that exist by now, so they come last.
     scheduler.one_input_at_a_time(&prior.state);
     scheduler.remove_dependents_first(&prior.state);

@@ -10,6 +10,8 @@ use super::pod::flag_in;
 
 /// The flag of the API server that names the file.
 pub(crate) const FLAG: &str = "encryption-provider-config";
+const API_VERSION: &str = "apiserver.config.k8s.io/v1";
+const KIND: &str = "EncryptionConfiguration";
 
 /// An encryption configuration. It contains keys, so it cannot be printed.
 #[derive(Clone, Serialize, Deserialize)]
@@ -21,6 +23,19 @@ pub(crate) struct Encryption {
 }
 
 impl Encryption {
+    /// Keeps only the fields of an `EncryptionConfiguration`, and nothing of any other document.
+    /// A node chooses the file, and Quorate copies it to new nodes.
+    pub fn validated(mut self) -> Encryption {
+        let has_type = self.config["apiVersion"] == API_VERSION && self.config["kind"] == KIND;
+        self.config = match &self.config["resources"] {
+            resources @ Json::Array(_) if has_type => {
+                json!({ "apiVersion": API_VERSION, "kind": KIND, "resources": resources })
+            }
+            _ => Json::Null,
+        };
+        self
+    }
+
     /// Returns the names of the keys as `PROVIDER:NAME`. A KMS provider has none.
     pub fn key_names(&self) -> BTreeSet<String> {
         let keys = self.providers().filter_map(Json::as_object).flatten();
@@ -54,9 +69,7 @@ impl Encryption {
 
     /// Returns a configuration at the same path that encrypts nothing.
     pub fn turned_off(&self) -> Encryption {
-        let version = &self.config["apiVersion"];
-        let kind = &self.config["kind"];
-        let config = json!({ "apiVersion": version, "kind": kind, "resources": [] });
+        let config = json!({ "apiVersion": API_VERSION, "kind": KIND, "resources": [] });
         Encryption { path: self.path.clone(), config }
     }
 
@@ -83,21 +96,54 @@ fn items(list: &Json) -> impl Iterator<Item = &Json> {
     list.as_array().into_iter().flatten()
 }
 
-/// Returns the host path of the encryption configuration in an API server's manifest.
-pub(crate) fn path_in(manifest: &str) -> Option<String> {
+/// Where the host has the encryption configuration of an API server.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Mount {
+    /// The path on the host.
+    pub path: String,
+    /// The name of the volume that contains it, if one is known to.
+    pub volume: Option<String>,
+}
+
+/// A `hostPath` volume of an API server.
+pub(crate) struct Volume<'a> {
+    pub name: &'a str,
+    pub host_path: &'a str,
+    pub mount_path: &'a str,
+}
+
+/// Finds the encryption configuration in an API server's manifest.
+pub(crate) fn mount_in(manifest: &str) -> Option<Mount> {
     let pod: Json = serde_saphyr::from_str(manifest).ok()?;
     let container = &pod["spec"]["containers"][0];
     let mut words = items(&container["command"]).chain(items(&container["args"]));
     let inside = words.find_map(|word| flag_in(word.as_str()?, FLAG))?;
-    let mounts = items(&container["volumeMounts"]).filter_map(|mount| {
-        let rest = inside.strip_prefix(mount["mountPath"].as_str()?.trim_end_matches('/'))?;
+    let volumes = items(&container["volumeMounts"]).filter_map(|mount| {
         let volume =
             items(&pod["spec"]["volumes"]).find(|volume| volume["name"] == mount["name"])?;
-        let source = volume["hostPath"]["path"].as_str()?.trim_end_matches('/');
-        let is_below_mount = rest.is_empty() || rest.starts_with('/');
-        is_below_mount.then(|| (rest.len(), format!("{source}{rest}")))
+        Some(Volume {
+            name: mount["name"].as_str()?,
+            host_path: volume["hostPath"]["path"].as_str()?,
+            mount_path: mount["mountPath"].as_str()?,
+        })
     });
-    Some(mounts.min().map_or_else(|| inside.to_owned(), |(_, path)| path))
+    Some(on_host(inside, volumes))
+}
+
+/// Resolves a path `inside` a container through the innermost volume that contains it. Without one,
+/// the path stays: kubeadm mounts its own directories at their host paths.
+pub(crate) fn on_host<'a>(inside: &str, volumes: impl Iterator<Item = Volume<'a>>) -> Mount {
+    let containing = volumes.filter_map(|volume| {
+        let rest = inside.strip_prefix(volume.mount_path.trim_end_matches('/'))?;
+        (rest.is_empty() || rest.starts_with('/')).then_some((volume, rest))
+    });
+    match containing.min_by_key(|(_, rest)| rest.len()) {
+        Some((volume, rest)) => Mount {
+            path: format!("{}{rest}", volume.host_path.trim_end_matches('/')),
+            volume: Some(volume.name.to_owned()),
+        },
+        None => Mount { path: inside.to_owned(), volume: None },
+    }
 }
 
 /// Returns the key of a stored value that starts with `k8s:enc:PROVIDER:VERSION:NAME:`.
@@ -151,7 +197,8 @@ spec:
   - command: [--encryption-provider-config=/etc/enc/a.yaml]
     volumeMounts: [{name: a, mountPath: /etc}, {name: b, mountPath: /etc/enc/}, {name: a, mountPath: /etc/enc/a}]
   volumes: [{name: a, hostPath: {path: /etc}}, {name: b, hostPath: {path: /srv}}]";
-        assert_eq!(path_in(manifest).as_deref(), Some("/srv/a.yaml"));
-        assert_eq!(path_in("spec: {}"), None);
+        let mount = Mount { path: "/srv/a.yaml".into(), volume: Some("b".into()) };
+        assert_eq!(mount_in(manifest), Some(mount));
+        assert_eq!(mount_in("spec: {}"), None);
     }
 }

@@ -5,6 +5,7 @@
 //! that write these files to hosts are built on top of it.
 
 pub(crate) mod encryption;
+pub(crate) mod fields;
 pub mod kubeadm_config;
 pub mod kubelet;
 pub mod pod;

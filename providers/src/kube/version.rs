@@ -51,6 +51,17 @@ impl KubernetesVersion {
         self.patch
     }
 
+    /// Returns true if this version is known to be later than `other`.
+    pub(crate) fn is_ahead_of(self, other: KubernetesVersion) -> bool {
+        if self.minor != other.minor {
+            return self.minor > other.minor;
+        }
+        match (self.patch, other.patch) {
+            (Some(patch), Some(other_patch)) => patch > other_patch,
+            _ => false,
+        }
+    }
+
     /// Returns true if this release contains `change`.
     pub fn has(self, change: &Since) -> bool {
         self.minor >= change.minor

@@ -6,6 +6,7 @@
 //! The ConfigMap is updated through the API, because `kubeadm init phase upload-config` needs a
 //! complete file.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::node::{ADMIN_CONF, MANIFEST};
+use super::node_config::ReadingRequest;
 use super::survey::NodeReply;
 use crate::host::steps;
 use crate::kube::kubeadm_config::{ExternalEtcd, Settings};
@@ -46,6 +48,10 @@ pub struct ApiServerCall {
 #[derive(Debug, Serialize, Deserialize)]
 enum Call {
     Readiness,
+    /// The readiness of the API server at another IP address.
+    ReadinessOf(String),
+    Settings,
+    NodeConfig(Box<ReadingRequest>),
     Access,
     Keys,
     SetEtcd(Option<ExternalEtcd>),
@@ -58,6 +64,27 @@ fn request(api_server: Call) -> Json {
 /// Queries `/readyz`. Only status 200 means that the API server is ready.
 pub(super) fn readiness(host: &Host) -> Ask {
     steps::ask(host, Query::Api { request: request(Call::Readiness) })
+}
+
+/// Like [`readiness`], for the API server at another IP `address`, on the same port.
+pub(super) fn readiness_of(host: &Host, address: &str) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::ReadinessOf(address.to_owned())) })
+}
+
+/// Queries kubeadm's ConfigMaps. See [`settings_in`].
+pub(super) fn settings(host: &Host) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Settings) })
+}
+
+/// Decodes a reply to [`settings`]. Returns `None` if the API server did not return them.
+pub(super) fn settings_in(reply: &Reply) -> Option<Settings> {
+    let Reply::Message(bytes) = reply else { return None };
+    serde_json::from_slice(bytes).ok()
+}
+
+/// Queries the files of a node, and what its kubeadm generates. See [`ReadingRequest::answer`].
+pub(super) fn node_config(host: &Host, node: ReadingRequest) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::NodeConfig(Box::new(node))) })
 }
 
 /// Like [`readiness`], and also checks with a dry run that kubeadm's ConfigMap can be updated. If
@@ -82,8 +109,11 @@ pub(super) fn set_etcd(host: &Host, etcd: Option<ExternalEtcd>) -> Step {
 }
 
 impl ApiServerCall {
-    /// Runs the query from [`readiness`], [`access`] or [`keys`].
+    /// Runs one of this module's queries.
     pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        if let Call::NodeConfig(request) = &self.api_server {
+            return request.answer(caller).await;
+        }
         let client = Client::of(caller).await?;
         if matches!(self.api_server, Call::Keys) {
             // A host without a usable API server may still have keys.
@@ -97,11 +127,22 @@ impl ApiServerCall {
             Ok(client) => client,
             Err(why) => return Ok(Reply::Value(why.into())),
         };
-        if !matches!(self.api_server, Call::Access) {
-            return client.get("/readyz").await;
+        match &self.api_server {
+            Call::Access => {
+                let checked = tokio::time::timeout(scaled(2 * LIMIT), client.access()).await;
+                checked.unwrap_or_else(|_| Ok(Reply::Failed("the request timed out".to_owned())))
+            }
+            Call::Settings => {
+                let json = json!(client.settings().await).to_string();
+                Ok(Reply::Message(json.as_bytes().into()))
+            }
+            Call::ReadinessOf(address) => {
+                let ip = address.parse().map_err(|_| caller.unknown(address))?;
+                let socket = SocketAddr::new(ip, client.socket.port());
+                Client { socket, ..client }.get("/readyz").await
+            }
+            _ => client.get("/readyz").await,
         }
-        let checked = tokio::time::timeout(scaled(2 * LIMIT), client.access()).await;
-        checked.unwrap_or_else(|_| Ok(Reply::Failed("the request timed out".to_owned())))
     }
 
     /// Runs the step from [`set_etcd`].
@@ -128,8 +169,7 @@ impl ApiServerCall {
 /// A client for the API server of one host.
 struct Client<'c> {
     caller: &'c Caller,
-    /// The URL without a path.
-    url: String,
+    socket: SocketAddr,
     tls: Arc<ClientConfig>,
 }
 
@@ -140,10 +180,10 @@ impl Client<'_> {
         let mut texts = files.iter().map(|file| str::from_utf8(file.as_deref()?).ok());
         let manifest = texts.next().flatten();
         let kubeconfig = texts.next().flatten();
-        let Some(url) = manifest.and_then(url_in) else {
+        let Some(socket) = manifest.and_then(socket_in) else {
             return Ok(Err(format!("{MANIFEST} has no valid --advertise-address")));
         };
-        Ok(credentials(kubeconfig).map(|tls| Client { caller, url, tls }))
+        Ok(credentials(kubeconfig).map(|tls| Client { caller, socket, tls }))
     }
 
     async fn get(&self, path: &str) -> Result<Reply, WorldError> {
@@ -155,8 +195,8 @@ impl Client<'_> {
     }
 
     async fn send(&self, path: &str, message: (Method, String)) -> Result<Reply, WorldError> {
-        let endpoint = Endpoint::parse(&format!("{}{path}", self.url));
-        let endpoint = endpoint.ok_or_else(|| self.caller.unknown(&self.url))?;
+        let url = format!("https://{}{path}", self.socket);
+        let endpoint = Endpoint::parse(&url).ok_or_else(|| self.caller.unknown(&url))?;
         self.caller.reply(&endpoint, Some(self.tls.clone()), message, LIMIT).await
     }
 
@@ -204,11 +244,11 @@ fn document_in(reply: &Reply, key: &str) -> Option<serde_json::Map<String, Json>
     serde_saphyr::from_str(response_body(reply).ok()?["data"][key].as_str()?).ok()
 }
 
-/// Returns the URL of the API server that a manifest describes.
-fn url_in(manifest: &str) -> Option<String> {
+/// Returns the address and port of the API server that a manifest describes.
+fn socket_in(manifest: &str) -> Option<SocketAddr> {
     let address = flag_in(manifest, "advertise-address")?.parse().ok()?;
     let port = flag_in(manifest, "secure-port").map_or(Some(6443), |port| port.parse().ok())?;
-    Some(format!("https://{}", std::net::SocketAddr::new(address, port)))
+    Some(SocketAddr::new(address, port))
 }
 
 /// Builds a TLS client from a kubeconfig as kubeadm writes it. Parse errors are not reported,
@@ -348,9 +388,9 @@ mod tests {
     }
 
     #[test]
-    fn url_comes_from_the_manifest() {
-        let url = url_in("- --advertise-address=fd00::6\n- --secure-port=8443\n");
-        assert_eq!(url.as_deref(), Some("https://[fd00::6]:8443"));
-        assert_eq!(url_in("- --advertise-address=example.org/x\n"), None);
+    fn socket_comes_from_the_manifest() {
+        let socket = socket_in("- --advertise-address=fd00::6\n- --secure-port=8443\n");
+        assert_eq!(socket, "[fd00::6]:8443".parse().ok());
+        assert_eq!(socket_in("- --advertise-address=example.org/x\n"), None);
     }
 }

@@ -2,12 +2,15 @@
 //!
 //! kubeadm and the operator own them. Each apply captures them again if they have changed. With a
 //! `control_plane_endpoint`, the resource also runs `kubeadm init` on one node whenever there is no
-//! control plane: with the captured keys if there are any. No node is special afterward.
+//! control plane: with the captured keys if there are any. No node is special afterward. The
+//! settings are then the declared ones, which new nodes get from here, and running ones from their
+//! `kubeadm_node`.
 //!
 //! The keys are captured and not generated, because kubeadm and operators rotate them. Only a
 //! rebuild gets earlier encryption keys: a node that joins must equal the others. An unreachable
 //! node postpones a capture, as it does every object that spans hosts.
 
+mod fixed_settings;
 mod plan;
 mod unused_etcd;
 
@@ -25,13 +28,14 @@ use quorate_engine::world::{Ask, Op, Reply, Step};
 
 pub(super) use self::plan::{blocked, check_kubeadm};
 use super::api_client;
+use super::declared::{Declared, DeclaredAttrs, Inherited};
 use super::external_etcd::ControlPlane;
-use super::keys::{CA, Capture};
+use super::keys::{CA, Capture, Keys, encryption_destination};
 use super::node::{self, Options};
 use super::survey::{NodeReply, ObservedNode, Summary, Verdict};
 use crate::attrs::host::ManagedHost;
-use crate::attrs::typed::{Given, attributes, record};
-use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::attrs::typed::{attributes, record};
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::{attrs, import_id};
 
 /// The name of the resource type.
@@ -54,18 +58,8 @@ attributes! {
         required nodes: BTreeMap<String, ControlPlane>,
         /// The client URLs of all etcd members.
         required endpoints: Vec<String>,
-        /// The address and port of the API servers' load balancer. If it is set, Quorate creates
-        /// the control plane. Otherwise it only captures the keys.
-        optional control_plane_endpoint: Option<String> = None,
         /// The Kubernetes version of a new cluster. Defaults to the version of kubeadm.
         optional kubernetes_version: Option<String> = None,
-        /// Additional `ClusterConfiguration` fields of a new cluster, as YAML.
-        optional cluster_configuration: Given<Option<String>> = None,
-        /// The `KubeletConfiguration` fields of a new cluster, as YAML. `cgroupDriver` defaults to
-        /// the driver of the container runtime.
-        optional kubelet_configuration: Given<Option<String>> = None,
-        /// The phases of `kubeadm init` to skip, such as `addon/kube-proxy`.
-        optional skip_phases: Vec<String> [unordered()] = [],
         /// The host of the node through which other nodes join and leave.
         computed via: Option<ManagedHost> [bookkeeping()],
         /// What joining nodes need to know at plan time.
@@ -103,7 +97,13 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         KIND,
         0,
         about,
-        [ControlPlaneAttrs::schema(), Options::schema(), Captured::schema()].concat(),
+        [
+            ControlPlaneAttrs::schema(),
+            DeclaredAttrs::schema(),
+            Options::schema(),
+            Captured::schema(),
+        ]
+        .concat(),
     )
 });
 
@@ -167,10 +167,13 @@ impl Resource for KubeadmCluster {
         if initializes && let Some((name, first_node)) = via {
             // With captured keys, the existing nodes, kubeconfigs and tokens stay valid. Without
             // them, kubeadm generates new ones.
-            let (mut files, settings) = match unseal(&prior, env)?.map(Capture::for_recovery) {
-                Some(capture) => (capture.keys.files(), capture.settings),
-                None => (BTreeMap::new(), plan::initial_settings(&request.config, name)?),
-            };
+            let declared = Declared::of(&after)?;
+            let keys = unseal(&prior, env)?.map(|capture| keys_for_rebuild(capture, &declared));
+            let encryption = keys.as_ref().and_then(|keys| keys.encryption.as_ref());
+            let encryption_file = encryption.map(|encryption| encryption.path.as_str());
+            let settings = plan::initial_settings(&request.config, &prior, name, encryption_file)?;
+            let mut files = keys.as_ref().map(Keys::files).unwrap_or_default();
+            files.extend(declared.files.into_iter().map(|(path, text)| (path, text.into())));
             let cri_socket = Options::of(&after).cri_socket();
             let node = NodeSettings {
                 name: Some(name),
@@ -214,7 +217,11 @@ impl Resource for KubeadmCluster {
         // The wait has checked that the nodes agree, so any node with settings stands for all.
         let read =
             nodes.find_map(|node| Some((node.observed().summary, node.keys, node.settings?)));
-        let Some((summary, keys, settings)) = read else { return Ok(after) };
+        let Some((mut summary, keys, settings)) = read else { return Ok(after) };
+        // ConfigMaps that differ from the declared settings are drift, and no reason to capture.
+        if is_managed(&after) {
+            summary.settings = None;
+        }
         let capture = Capture::after(unseal(&after, env)?, keys, settings);
         let sealed = capture.seal(env)?;
         let keys = capture.for_recovery().keys;
@@ -229,6 +236,38 @@ impl Resource for KubeadmCluster {
         ];
         Ok(attrs::with(&after, captured))
     }
+}
+
+/// Returns true if Quorate runs kubeadm for this control plane.
+pub(crate) fn is_managed(object: &Value) -> bool {
+    DeclaredAttrs::of(object).control_plane_endpoint().is_some()
+}
+
+/// Returns the keys that a rebuilt control plane gets, with the paths at which it gets them.
+fn keys_for_rebuild(capture: Capture, declared: &Declared) -> Keys {
+    let mut keys = capture.for_recovery().keys;
+    if let Some(encryption) = &mut keys.encryption {
+        encryption.path = encryption_destination(&encryption.path, declared.encryption_file());
+    }
+    keys
+}
+
+/// Returns the declared settings of an object for a new node that gets these `keys`. Of the
+/// `captured` settings, only the cgroup driver is used.
+///
+/// # Errors
+/// Fails if the captured Kubernetes version is not supported.
+pub(super) fn declared_settings(
+    object: &Value,
+    keys: &Keys,
+    captured: &Settings,
+) -> Result<Settings, Refusal> {
+    let version = Captured::of(object).summary().map(|summary| summary.version);
+    Declared::of(object)?.settings(&Inherited {
+        version: &version.unwrap_or_default(),
+        encryption_file: keys.encryption.as_ref().map(|encryption| encryption.path.as_str()),
+        cgroup_driver: captured.cgroup_driver(),
+    })
 }
 
 /// Returns the nodes to query, without simulated hosts.

@@ -2,8 +2,9 @@
 //!
 //! The bootstrap token is generated at apply time and never appears in the state, a plan or a
 //! command line. Both hosts hold it briefly in a root-only file. A control plane node gets the keys
-//! from the state, and kubeadm reads the current version and settings from the cluster. That node
-//! must already have the etcd CA certificate and its own etcd client certificate.
+//! from the state, and the declared files. kubeadm reads the settings from the cluster, so the
+//! declared ones are uploaded first. That node must already have the etcd CA certificate and its
+//! own etcd client certificate.
 
 use std::sync::LazyLock;
 
@@ -18,7 +19,8 @@ use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
 use zeroize::Zeroizing;
 
 use super::cluster::{self, Captured, ControlPlaneAttrs};
-use super::keys::{CA, PKI};
+use super::declared::Declared;
+use super::keys::{CA, PKI, encryption_destination};
 use super::node::{self, KUBELET_CONF, Options};
 use super::{ca_key, restart};
 use crate::attrs::host::ManagedHost;
@@ -181,7 +183,8 @@ impl Resource for KubeadmJoin {
         };
         let random = |bytes| random_hex(bytes).map_err(|why| node.cannot_join(&why.to_string()));
         let token = Zeroizing::new(format!("{}.{}", &*random(3)?, &*random(8)?));
-        let ControlPlaneAttrs { nodes, endpoints, .. } = ControlPlaneAttrs::read(cluster_object)?;
+        let ControlPlaneAttrs { nodes, endpoints, via, .. } =
+            ControlPlaneAttrs::read(cluster_object)?;
         let socket = Options::of(cluster_object).cri_socket();
         let control_plane = nodes.get(&node.node_name);
         let settings = NodeSettings {
@@ -193,9 +196,21 @@ impl Resource for KubeadmJoin {
         // The node trusts only an API server with this CA.
         let ca_hashes = ca_key::fingerprints(Captured::of(cluster_object).ca_certificate_pem());
         let mut files = capture.keys.files();
-        let token_config = capture.settings.token_config(&token, &ExternalEtcd::new(endpoints));
+        let declared_files = Declared::of(cluster_object)?.files.into_iter();
+        files.extend(declared_files.map(|(path, text)| (path, text.into())));
+        let declared =
+            cluster::declared_settings(cluster_object, &capture.keys, &capture.settings)?;
+        // Before 1.34, the upload also annotates the Node object of the host that it runs on.
+        let via_node = nodes.iter().find(|(_, listed)| Some(&listed.host) == via.as_ref());
+        let via_settings = NodeSettings {
+            name: via_node.map(|(name, _)| name.as_str()),
+            advertise_address: via_node.and_then(|(_, listed)| listed.address.as_deref()),
+            cri_socket: socket.as_deref(),
+        };
+        let token_config =
+            declared.token_config(&via_settings, &ExternalEtcd::new(endpoints), &token);
         files.insert(node.token_file(), token_config);
-        let join_config = capture.settings.join_config(&settings, &token, &ca_hashes);
+        let join_config = declared.join_config(&settings, &token, &ca_hashes);
         files.insert(JOIN_CONFIG.into(), join_config);
         node::fill(&mut steps, &files)?;
         Ok(Realized { after, steps })
@@ -230,7 +245,18 @@ impl Node {
             return Err(self.cannot_join(why));
         }
         cluster::check_kubeadm(&self.host, Facts::about(config), joining.version.as_deref())?;
-        Ok(PKI.map(str::to_owned).into_iter().chain(joining.encryption_file).collect())
+        let declared = Declared::known(cluster_of(config))?;
+        // All nodes need it at one path, because the ConfigMap has only one.
+        if let Some(path) = &joining.encryption_file
+            && encryption_destination(path, declared.encryption_file()) != *path
+        {
+            return Err(self.cannot_join(&format!(
+                "the other nodes have their encryption configuration in {path:?}, where Quorate \
+                 writes it only if `apiServer` in `cluster_configuration` declares that path"
+            )));
+        }
+        let keys = PKI.map(str::to_owned).into_iter().chain(joining.encryption_file);
+        Ok(keys.chain(declared.files.into_keys()).collect())
     }
 
     /// Returns a path of the node's own, because several nodes may join through one host at once.
@@ -263,9 +289,10 @@ impl Node {
         steps.push(node::write(via, token_file, Content::Unknown));
         steps.push(node::command(via, &["kubeadm", "token", "create", "--config", token_file]));
         if is_control_plane {
-            // The ConfigMap may lack the version or the encryption that the API servers have.
+            // The ConfigMaps may lack the version or the encryption that the API servers have, and
+            // may have settings that are not declared.
             let upload =
-                ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config", token_file];
+                ["kubeadm", "init", "phase", "upload-config", "all", "--config", token_file];
             steps.push(node::command(via, &upload));
         }
         steps.push(files::remove(via, token_file));

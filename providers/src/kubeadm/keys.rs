@@ -10,21 +10,44 @@ use quorate_engine::resource::Env;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::declared::objection_to_path;
+use super::node;
 use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::yaml;
+use crate::transport::path::below;
 
 /// The certificate of the cluster CA.
 pub(super) const CA: &str = "/etc/kubernetes/pki/ca.crt";
+/// The private key of the cluster CA.
+pub(super) const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
 /// The key pairs of the two CAs and of the service accounts.
 pub(super) const PKI: [&str; 6] = [
     CA,
-    "/etc/kubernetes/pki/ca.key",
+    CA_KEY,
     "/etc/kubernetes/pki/front-proxy-ca.crt",
     "/etc/kubernetes/pki/front-proxy-ca.key",
     "/etc/kubernetes/pki/sa.key",
     "/etc/kubernetes/pki/sa.pub",
 ];
+/// Where a new node gets an encryption configuration whose previous path is not trusted.
+const DEFAULT_ENCRYPTION_FILE: &str = "/etc/kubernetes/encryption/config.yaml";
+
+/// Returns where a new node gets the encryption configuration that was `captured` at some path.
+///
+/// A compromised node chooses that path and much of the content. Root would run a file in
+/// `/etc/profile.d`, and the kubelet one among its manifests. So unless the path is `declared`, it
+/// stays only if it is a YAML or JSON file of no other use below `/etc/kubernetes`.
+pub(super) fn encryption_destination(captured: &str, declared: Option<String>) -> String {
+    if let Some(declared) = declared {
+        return declared;
+    }
+    let is_data = [".yaml", ".yml", ".json"].iter().any(|suffix| captured.ends_with(suffix));
+    if is_data && below(captured, node::DIR).is_some() && objection_to_path(captured).is_none() {
+        return captured.to_owned();
+    }
+    DEFAULT_ENCRYPTION_FILE.to_owned()
+}
 
 /// The keys of a control plane. They cannot be printed.
 #[derive(Clone, Serialize, Deserialize)]
@@ -57,6 +80,7 @@ impl Keys {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Capture {
     pub keys: Keys,
+    /// The ConfigMaps. A control plane that Quorate creates gets its declared settings instead.
     pub settings: Settings,
     /// All keys that were captured before, newest first.
     pub earlier: Vec<Keys>,
@@ -97,7 +121,8 @@ impl Capture {
         if self.keys.encryption.is_none()
             && let Some(newest) = earlier.first()
         {
-            self.keys.encryption = Some(newest.turned_off());
+            let path = encryption_destination(&newest.path, None);
+            self.keys.encryption = Some(Encryption { path, ..newest.turned_off() });
         }
         let Some(current) = &mut self.keys.encryption else { return self };
         for encryption in earlier {

@@ -18,7 +18,11 @@ use crate::host::files::{self, WantedFile};
 use crate::host::{steps, unit};
 
 pub(super) const DIR: &str = "/etc/kubernetes";
-const KUBELET: &str = "kubelet.service";
+pub(super) const KUBELET: &str = "kubelet.service";
+/// The `KubeletConfiguration` of a node.
+pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
+/// The backups and temporary files of a node's change. It exists until the change has ended.
+pub(super) const CHANGE_DIR: &str = "/etc/kubernetes/quorate-change";
 /// The kubeconfig of the cluster administrator.
 pub(super) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 /// The kubeconfig that makes a host a node.
@@ -59,7 +63,7 @@ const NODE_FILES: [&str; 5] = [
     "/var/lib/kubelet/instance-config.yaml",
     "/etc/kubernetes/bootstrap-kubelet.conf",
     KUBELET_CONF,
-    "/var/lib/kubelet/config.yaml",
+    KUBELET_CONFIG,
     "/var/lib/kubelet/kubeadm-flags.env",
 ];
 /// The command timeout. It covers image pulls and kubeadm's four-minute wait for a control plane.
@@ -100,19 +104,11 @@ impl Options {
     }
 }
 
-/// Warns that a running node ignores changed `settings`, which only `kubeadm VERB` reads.
-pub(super) fn ignored_settings(host: &Host, verb: &str, settings: &[&str]) -> Option<Diagnostic> {
-    if settings.is_empty() {
-        return None;
-    }
-    let detail = format!(
-        "These settings apply only to `kubeadm {verb}`, which has already run on {host}: {}. \
-         Quorate records the new values, but does not change the node.",
-        settings.join(", ")
-    );
-    let help = "To change the version, run `kubeadm upgrade`. For other settings, follow \
-                \"Reconfiguring a kubeadm cluster\" in the Kubernetes documentation.";
-    Some(Diagnostic::warning("Settings do not affect a running node", detail).help(help))
+/// Returns the version in an API server's manifest. In an image tag, kubeadm replaces `+` with `_`.
+pub(super) fn version_in(manifest: &str) -> Option<String> {
+    let (_, rest) = manifest.split_once("kube-apiserver:v")?;
+    let is_in_tag = |letter: &char| letter.is_ascii_alphanumeric() || "._-".contains(*letter);
+    Some(rest.chars().take_while(is_in_tag).collect::<String>().replace('_', "+"))
 }
 
 /// Deletes a Node object through the control plane node `via`.
@@ -217,7 +213,23 @@ pub(super) fn remove_node(host: &Host) -> Vec<Step> {
     let stop = unit::unit(host, KUBELET, UnitVerb::Stop);
     let files = NODE_FILES.iter().map(|file| files::remove(host, file));
     let certificates = Step::on(host, Op::RemoveTree { path, what });
-    [stop].into_iter().chain(files).chain([certificates]).collect()
+    [stop].into_iter().chain(files).chain([certificates, remove_backups(host)]).collect()
+}
+
+/// Removes [`CHANGE_DIR`]. A plan would list an [`Op::RemoveTree`] as a loss of data.
+pub(super) fn remove_backups(host: &Host) -> Step {
+    command(host, &["rm", "-rf", CHANGE_DIR])
+}
+
+/// Returns true if kubeadm writes a file, or if Quorate does for kubeadm.
+pub(super) fn is_kubeadm_file(path: &str) -> bool {
+    if NODE_FILES.contains(&path) || path == CA {
+        return true;
+    }
+    let Some(name) = path.strip_prefix("/etc/kubernetes/") else { return false };
+    CONTROL_PLANE_FILES.contains(&name)
+        || name.starts_with("quorate-")
+        || name.starts_with("kubeadm-")
 }
 
 /// Returns true if a reply to [`process`] lists a process.

@@ -11,7 +11,10 @@ use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
 use super::api_client;
+pub(crate) use super::cluster::is_managed;
 use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
+use super::declared::Declared;
+use super::keys::encryption_destination;
 use super::node::ADMIN_CONF;
 use super::survey::{NodeReply, ObservedNode, Verdict};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
@@ -102,11 +105,6 @@ impl ObservedControlPlane {
     }
 }
 
-/// Returns true if Quorate runs kubeadm for this control plane.
-pub(crate) fn is_managed(object: &Value) -> bool {
-    ControlPlaneAttrs::of(object).control_plane_endpoint().is_some()
-}
-
 /// Checks that the `kubeadm_cluster` objects keep the encryption keys that a snapshot `needs`.
 ///
 /// # Errors
@@ -144,7 +142,15 @@ pub fn export(
     object: &Value,
     env: &dyn Env,
 ) -> Result<Vec<(String, Zeroizing<String>)>, Diagnostic> {
-    let capture = cluster::unseal(object, env)?.ok_or_else(no_keys)?.for_recovery();
+    let mut capture = cluster::unseal(object, env)?.ok_or_else(no_keys)?.for_recovery();
+    if is_managed(object) {
+        let declared = Declared::of(object).map_err(|refusal| refusal.diagnostic)?;
+        if let Some(encryption) = &mut capture.keys.encryption {
+            encryption.path = encryption_destination(&encryption.path, declared.encryption_file());
+        }
+        capture.settings = cluster::declared_settings(object, &capture.keys, &capture.settings)
+            .map_err(|refusal| refusal.diagnostic)?;
+    }
     let etcd = ExternalEtcd::new(ControlPlaneAttrs::of(object).endpoints().unwrap_or_default());
     let config = capture.settings.init_config(&NodeSettings::default(), &etcd);
     let mut files = vec![("kubeadm.yaml".to_owned(), config)];

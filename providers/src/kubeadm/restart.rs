@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 
-use super::api_client::readiness;
+use super::api_client::{readiness, readiness_of};
 use super::node::{self, API_SERVER, MANIFEST};
 
 /// A temporary copy of the manifest for editing, outside the static pod directory.
@@ -27,8 +27,8 @@ const READY: &str = "ready";
 pub(super) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> Vec<Step> {
     let flag = format!("--etcd-servers={servers}");
     let edit = format!(
-        "\\#{ANNOTATION}:#d; s#^  annotations:#&\\n    {ANNOTATION}: r{mark}#; \
-         s#--etcd-servers=[^ \"']*#{flag}#"
+        "\\#{ANNOTATION}:#d; s#^  annotations:#&\\n    {ANNOTATION}: r{mark}#; {}",
+        set_etcd_servers(servers)
     );
     // The old process is still ready for a while, so only one newer than the manifest counts.
     let process = node::process_since(host, &[API_SERVER, &flag], Some(MANIFEST));
@@ -40,6 +40,22 @@ pub(super) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> 
         wait(host, READY, "the new API server is ready", vec![process, readiness(host)]),
     ];
     until_another_is_ready(host, nodes).into_iter().chain(restart).collect()
+}
+
+/// Returns the `sed` expression that sets `--etcd-servers` in a manifest.
+pub(super) fn set_etcd_servers(servers: &str) -> String {
+    format!("s#--etcd-servers=[^ \"']*#--etcd-servers={servers}#")
+}
+
+/// Like [`until_another_is_ready`], but `host` itself queries the API servers at the `others` IP
+/// addresses. So the wait needs no access to their hosts, one of which may be off.
+pub(super) fn until_another_address_is_ready(host: &Host, others: &[&String]) -> Option<Step> {
+    if others.is_empty() {
+        return None;
+    }
+    let mut asks = vec![readiness(host)];
+    asks.extend(others.iter().map(|address| readiness_of(host, address)));
+    Some(wait(host, ANOTHER_SERVES, "another API server is ready", asks))
 }
 
 /// Waits until the API server on `host` is not the only ready one. Returns `None` if `nodes` has no

@@ -8,12 +8,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::keys::{CA, Keys, PKI};
-use super::node::{INIT_CONFIG, KUBELET_CONF, MANIFEST, STOPPED};
+use super::node::{self, INIT_CONFIG, KUBELET_CONF, MANIFEST, STOPPED};
 use crate::attrs::typed::record;
-use crate::kube::encryption::{self, Encryption};
+use crate::kube::encryption::{self, Encryption, Mount};
+use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::pod::flag_in;
-use crate::kube::yaml;
+use crate::transport::path::below;
 use crate::transport::services::Caller;
 
 /// What one host has. It contains keys, so only its [`Summary`] may reach a plan.
@@ -29,23 +30,25 @@ pub(super) struct NodeReply {
 }
 
 record! {
-    /// Describes keys and settings without revealing them. `files` and `settings` are digests.
+    /// Describes keys and settings without revealing them. `files` and `settings` have a digest
+    /// for each path. The state has no `settings` if the configuration declares them.
     pub(super) struct Summary {
         files: BTreeMap<String, String>,
         encryption_file: Option<String>,
         encryption_keys: Vec<String>,
         version: String,
-        settings: Option<String>,
+        settings: Option<Fields>,
     }
 }
 
 record! {
     /// A host as a plan sees it. It has `etcd_servers` if it has an API server, and `is_node` once
-    /// kubeadm has set it up.
+    /// kubeadm has set it up. `fields` are the settings in the ConfigMaps, without secret values.
     pub(super) struct ObservedNode {
         summary: Summary,
         etcd_servers: Option<String>,
         is_node: bool,
+        fields: Option<Fields>,
     }
 }
 
@@ -57,7 +60,7 @@ impl NodeReply {
         let manifest = files.remove(MANIFEST).or(files.remove(STOPPED));
         let is_initializing = files.remove(INIT_CONFIG).is_some();
         let mut keys = Keys { pki: files, encryption: None };
-        if let Some(path) = manifest.as_deref().and_then(encryption::path_in) {
+        if let Some(Mount { path, .. }) = manifest.as_deref().and_then(encryption::mount_in) {
             let text = texts(caller, &[&path]).await?.remove(&path).unwrap_or_default();
             let config = serde_saphyr::from_str(&text).unwrap_or_default();
             keys.encryption = Some(Encryption { path, config });
@@ -71,6 +74,7 @@ impl NodeReply {
     pub fn of(reply: &Reply) -> Option<NodeReply> {
         let Reply::Message(bytes) = reply else { return None };
         let mut reply: NodeReply = serde_json::from_slice(bytes).ok()?;
+        reply.keys.encryption = reply.keys.encryption.map(Encryption::validated);
         let version = format!("v{}", reply.version());
         if let Some(settings) = &mut reply.settings {
             settings.cluster.remove("etcd");
@@ -86,33 +90,47 @@ impl NodeReply {
         Some(reply)
     }
 
-    /// Returns the tag of the API server's image, in which kubeadm replaces `+` with `_`.
     fn version(&self) -> String {
-        let image = self.manifest.as_deref().and_then(|text| text.split_once("kube-apiserver:v"));
-        let tag = image.and_then(|(_, rest)| rest.split(['\n', ' ', '@', '"', '\'']).next());
-        tag.unwrap_or_default().replace('_', "+")
+        self.manifest.as_deref().and_then(node::version_in).unwrap_or_default()
     }
 
     /// A host on which `kubeadm init` was interrupted counts as new, so that it runs again.
     pub fn observed(&self) -> ObservedNode {
         let encryption = self.keys.encryption.as_ref();
-        let digest = |settings| sha256_hex(yaml::document(&json!(settings)).as_bytes());
+        let mut fields = self.settings.as_ref().map(fields_of);
+        let digests = fields.as_ref().map(digests_of);
+        for (path, value) in fields.iter_mut().flatten() {
+            if fields::may_be_secret(path) {
+                value.clear();
+            }
+        }
         let summary = Summary {
             files: self.keys.digests(),
             encryption_file: encryption.map(|encryption| encryption.path.clone()),
             encryption_keys: encryption.into_iter().flat_map(Encryption::key_names).collect(),
             version: self.version(),
-            settings: self.settings.as_ref().map(digest),
+            settings: digests,
         };
         if self.is_initializing {
-            return ObservedNode { summary, etcd_servers: None, is_node: false };
+            return ObservedNode { summary, etcd_servers: None, is_node: false, fields };
         }
         let manifest = self.manifest.as_deref();
         let etcd_servers =
             manifest.map(|manifest| flag_in(manifest, "etcd-servers").unwrap_or_default().into());
         let is_node = self.is_node || manifest.is_some();
-        ObservedNode { summary, etcd_servers, is_node }
+        ObservedNode { summary, etcd_servers, is_node, fields }
     }
+}
+
+/// Returns the fields of both ConfigMaps. Those of the kubelets are below `kubelet`.
+fn fields_of(settings: &Settings) -> Fields {
+    let mut document = settings.cluster.clone();
+    document.insert("kubelet".into(), settings.kubelet.clone().into());
+    fields::of(&document)
+}
+
+fn digests_of(fields: &Fields) -> Fields {
+    fields.iter().map(|(path, value)| (path.clone(), sha256_hex(value.as_bytes()))).collect()
 }
 
 /// Returns the files that exist, by path.
@@ -189,6 +207,13 @@ impl Verdict {
         for (name, node) in api_servers() {
             if let Some(path) = node.summary.missing() {
                 return Verdict::Blocked(format!("{name} has no valid {path}"));
+            }
+            // On a new node, the kubelet would run whatever that file has by then.
+            if let Some(path) = &node.summary.encryption_file
+                && below(path, &format!("{}/manifests", node::DIR)).is_some()
+            {
+                let why = format!("{name} has its encryption configuration among the static pods");
+                return Verdict::Blocked(why);
             }
         }
         // During an upgrade or a key rotation, Quorate cannot tell which node is right. This also

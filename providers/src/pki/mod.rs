@@ -19,6 +19,7 @@ pub use crl::{PkiCrl, dropped_serials, unknown_serials};
 pub(crate) use import::is_own;
 pub use preview::{CertificatePreview, preview};
 pub(crate) use renewal::key_problem;
+pub(crate) use validity::RENEW_BELOW_PERCENT;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;

@@ -14,7 +14,7 @@ use crate::host::facts::Facts;
 use crate::tls::{BACKDATE, LEAF_LIFETIME};
 
 /// By default, a certificate is renewed when less than this percentage of its lifetime is left.
-const RENEW_BELOW_PERCENT: i32 = 30;
+pub(crate) const RENEW_BELOW_PERCENT: i32 = 30;
 
 /// The clock skew that is tolerated before a certificate counts as not yet valid. kubeadm backdates
 /// its certificates by the same amount.

@@ -111,6 +111,8 @@ impl Directory {
             Query::Log { .. } => Ok(Reply::Log { unit: vec![], pod: vec![] }),
             Query::Facts
             | Query::Certificates { .. }
+            | Query::KubeadmVersion
+            | Query::KubeadmDryRun { .. }
             | Query::Listing { .. }
             | Query::Unit { .. }
             | Query::Package { .. }

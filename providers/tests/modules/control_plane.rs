@@ -59,18 +59,36 @@ async fn refusal(bench: &Bench, nodes: &[(&str, usize)]) -> String {
 /// Returns a cluster with the nodes [`TWO`], whose encryption key `old` is captured.
 async fn created() -> (Bench, Vec<Arc<Fake>>) {
     let (bench, hosts, _) = running(1).await;
+    converge(&bench, &TWO).await;
     hosts[1..3].iter().for_each(|host| encrypt(host, "old"));
     converge(&bench, &TWO).await;
     (bench, hosts)
 }
 
-fn encrypt(host: &Fake, key: &str) {
-    let text =
-        format!("resources: [providers: [aescbc: {{keys: [{{name: {key}, secret: hidden}}]}}]]");
-    host.put(ENCRYPTION, 0o600, text.as_bytes());
+/// Gives a node an encryption configuration as the Kubernetes documentation does: in its manifest.
+pub(crate) fn encrypt(host: &Fake, key: &str) {
+    encrypt_at(host, ENCRYPTION, key);
 }
 
-fn read(host: &Fake, path: &str) -> String {
+pub(crate) fn encrypt_at(host: &Fake, path: &str, key: &str) {
+    let text = format!(
+        "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\n\
+         resources: [providers: [aescbc: {{keys: [{{name: {key}, secret: hidden}}]}}]]"
+    );
+    host.put(path, 0o600, text.as_bytes());
+    if !read(host, API_SERVER).contains("--encryption-provider-config") {
+        add_flag(host, &format!("--encryption-provider-config={path}"));
+    }
+}
+
+/// Adds a flag to the manifest of a node's API server.
+pub(crate) fn add_flag(host: &Fake, flag: &str) {
+    let command = "    - kube-apiserver\n";
+    let manifest = read(host, API_SERVER).replace(command, &format!("{command}    - {flag}\n"));
+    host.put(API_SERVER, 0o600, manifest.as_bytes());
+}
+
+pub(crate) fn read(host: &Fake, path: &str) -> String {
     host.world().text(path).unwrap().to_owned()
 }
 

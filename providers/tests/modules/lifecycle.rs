@@ -58,6 +58,15 @@ pub(crate) fn hcl(revision: u32) -> String {
           node_name = "cp"
           cluster   = kubeadm_cluster.this
         }}
+        resource "kubeadm_node" "first" {{
+          host                   = data.host.fake
+          node_name              = "cp"
+          address                = "10.0.0.6"
+          endpoints              = module.etcd.endpoints
+          control_plane_endpoint = "10.0.0.9:6443"
+          kubelet_configuration  = {revision} == 1 ? null : "maxPods: 50"
+          depends_on             = [kubeadm_join.first]
+        }}
         resource "kubeadm_external_etcd" "k" {{
           control_planes = {{ node1 = {{ host = data.host.node, address = "10.0.0.10" }} }}
           endpoints      = slice(["https://10.0.0.6:2379", "https://10.0.0.7:2379"], 0, {revision})
@@ -169,7 +178,9 @@ fn host_contents(host: &Fake) -> (BTreeMap<String, String>, BTreeSet<String>, St
     let world = host.world();
     let files = world.files.iter().filter(|(path, _)| !path.starts_with("/var/lib/etcd"));
     let files = files.map(|(path, file)| {
-        let random = path.ends_with(".key") || path.ends_with(".crt");
+        let random = path.ends_with(".key")
+            || path.ends_with(".crt")
+            || path.starts_with("/etc/kubernetes/") && path.ends_with(".conf");
         let content = if random { "".into() } else { String::from_utf8_lossy(&file.content) };
         (path.clone(), format!("{:o} {}:{} {content}", file.mode, file.owner, file.group))
     });

@@ -30,6 +30,14 @@ const CLUSTER: &str = r#"module "etcd" {
 }
 "#;
 
+const CONTROL_PLANE: &str = r#"module "kubernetes" {
+  source                 = "builtin:control-plane"
+  etcd                   = module.etcd
+  nodes                  = { cp0 = "10.0.0.11" }
+  control_plane_endpoint = "10.0.0.100:6443"
+}
+"#;
+
 /// Returns the names of the files in a directory of the repository.
 fn files_in(directory: &str) -> Vec<String> {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(directory)).unwrap();
@@ -58,8 +66,6 @@ fn hcl_that_no_procedure_applies_is_valid() {
     for page in guides.chain(readmes.map(|directory| format!("../{directory}README.md"))) {
         let has_pods = page.contains("kubernetes") || page.contains("static-pod");
         let mut blocks = page::blocks(&page);
-        // CI executes this one, which builds on another section.
-        blocks.retain(|block| !block.section.ends_with("#replace-a-control-plane-node"));
         blocks.retain(|block| !block.is_run || has_pods || !COVERED.contains(&&*page));
         for chapter in blocks.chunk_by(|one, next| one.chapter == next.chapter) {
             errors += &validate(if has_pods { "etcd-static-pod" } else { "etcd-systemd" }, chapter);
@@ -77,7 +83,13 @@ fn validate(module: &str, blocks: &[Block]) -> String {
         fs::write(dir.path().join(name), &ca).unwrap();
     }
     for block in blocks {
+        if let Action::Write { file } = &block.action {
+            fs::write(dir.path().join(file), &block.text).unwrap();
+        }
         let Action::Edit { module } = &block.action else { continue };
+        if module == "kubernetes" {
+            configuration::edit(dir.path(), module, CONTROL_PLANE);
+        }
         configuration::edit(dir.path(), module, &block.text);
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         let output = command.arg("validate").current_dir(&dir).env_clear().output().unwrap();

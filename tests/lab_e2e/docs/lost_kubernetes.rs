@@ -25,9 +25,9 @@ fn encrypt_with(keys: &[&str]) {
          echo '{{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration,
            resources: [{{resources: [secrets], providers: [aescbc: {{keys: [{keys}]}}, identity: {{}}]}}]}}' |
            sed '1i ---' > pki/enc.yaml
-         sed -e /encryption-provider/d -e /audit-log-maxage/d \\
+         sed -e /encryption-provider/d -e /restarted-after/d \\
            -e '/- kube-apiserver$/a\\    - --encryption-provider-config=/etc/kubernetes/pki/enc.yaml' \\
-           -e \"/- kube-apiserver$/a\\    - --audit-log-maxage=$old\" $m > next
+           -e \"/^  labels:/a\\    restarted-after: pid$old\" $m > next
          mv next $m; while kill -0 $old 2>/dev/null; do sleep 1; done"
     );
     let restarts = NODES.map(|node| lab::begin(node, &script));

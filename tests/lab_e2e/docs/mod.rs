@@ -19,6 +19,7 @@ mod kubernetes;
 mod lost_kubernetes;
 mod page;
 mod reader;
+mod reconfiguration;
 mod recovery;
 mod screens;
 mod terminal;

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
 use super::{KubeadmConfigError, kubernetes_version, two_documents};
-use crate::kube::encryption::FLAG;
+use crate::kube::encryption::{self, FLAG};
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml::{self, without_nulls};
 
@@ -13,6 +13,8 @@ use crate::kube::yaml::{self, without_nulls};
 const TOKEN_TTL: &str = "15m0s";
 /// Where an API server mounts an encryption configuration that kubeadm did not know of.
 const ENCRYPTION_MOUNT: &str = "/etc/kubernetes-encryption";
+/// The name of that volume.
+pub(crate) const ENCRYPTION_VOLUME: &str = "kubernetes-encryption";
 
 /// The `etcd.external` section of kubeadm's configuration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -81,12 +83,37 @@ impl Settings {
         Ok(self)
     }
 
+    /// Returns the `kubernetesVersion`, without its `v`.
+    pub fn version(&self) -> Option<&str> {
+        Some(self.cluster.get("kubernetesVersion")?.as_str()?.trim_start_matches('v'))
+    }
+
+    /// Returns the `cgroupDriver` of the kubelets.
+    pub fn cgroup_driver(&self) -> Option<&str> {
+        self.kubelet.get("cgroupDriver")?.as_str()
+    }
+
     /// Returns true if kubeadm gives a new API server an encryption configuration.
     pub fn encrypts(&self) -> bool {
-        let args =
-            self.cluster.get("apiServer").map_or(&Value::Null, |server| &server["extraArgs"]);
-        args.get(FLAG).is_some()
-            || args.as_array().into_iter().flatten().any(|arg| arg["name"] == FLAG)
+        self.encryption_file().is_some()
+    }
+
+    /// Returns the host path of the encryption configuration that kubeadm gives an API server.
+    pub fn encryption_file(&self) -> Option<String> {
+        let server = self.cluster.get("apiServer")?;
+        let inside = match &server["extraArgs"] {
+            Value::Array(args) => &args.iter().rfind(|arg| arg["name"] == FLAG)?["value"],
+            args => &args[FLAG],
+        };
+        let volumes = server["extraVolumes"].as_array().into_iter().flatten();
+        let volumes = volumes.filter_map(|volume| {
+            Some(encryption::Volume {
+                name: volume["name"].as_str()?,
+                host_path: volume["hostPath"].as_str()?,
+                mount_path: volume["mountPath"].as_str()?,
+            })
+        });
+        Some(encryption::on_host(inside.as_str()?, volumes).path)
     }
 
     /// Makes the API servers use the encryption configuration at `path`. The Kubernetes
@@ -105,7 +132,7 @@ impl Settings {
         }
         if let Value::Array(volumes) = server.entry("extraVolumes").or_insert(json!([])) {
             volumes.push(json!({
-                "name": "kubernetes-encryption",
+                "name": ENCRYPTION_VOLUME,
                 "hostPath": dir,
                 "mountPath": ENCRYPTION_MOUNT,
                 "readOnly": true,
@@ -123,26 +150,31 @@ impl Settings {
         self.cluster.get("apiVersion").unwrap_or(&Value::Null)
     }
 
-    /// Renders the configuration of `kubeadm init`.
+    /// Renders the configuration of `kubeadm init` and of its phases.
     pub fn init_config(&self, node: &NodeSettings<'_>, etcd: &ExternalEtcd) -> String {
+        self.with_tokens(node, etcd, Value::Null)
+    }
+
+    /// Like [`Settings::init_config`], and also for `kubeadm token create`.
+    pub fn token_config(
+        &self,
+        node: &NodeSettings<'_>,
+        etcd: &ExternalEtcd,
+        token: &str,
+    ) -> Zeroizing<String> {
+        self.with_tokens(node, etcd, json!([{ "token": token, "ttl": TOKEN_TTL }])).into()
+    }
+
+    fn with_tokens(&self, node: &NodeSettings<'_>, etcd: &ExternalEtcd, tokens: Value) -> String {
         let init = json!({
             "apiVersion": self.api_version(),
             "kind": "InitConfiguration",
+            "bootstrapTokens": tokens,
             "localAPIEndpoint": { "advertiseAddress": node.advertise_address },
             "nodeRegistration": { "name": node.name, "criSocket": node.cri_socket },
         });
         let kubelet = yaml::document(&self.kubelet.clone().into());
         format!("{}---\n{kubelet}", two_documents(init, &self.with_etcd(etcd)))
-    }
-
-    /// Renders the configuration of `kubeadm token create` and of the phase `upload-config`.
-    pub fn token_config(&self, token: &str, etcd: &ExternalEtcd) -> Zeroizing<String> {
-        let init = json!({
-            "apiVersion": self.api_version(),
-            "kind": "InitConfiguration",
-            "bootstrapTokens": [{ "token": token, "ttl": TOKEN_TTL }],
-        });
-        two_documents(init, &self.with_etcd(etcd)).into()
     }
 
     /// Renders the configuration of `kubeadm join`. A node with an `advertise_address` joins the

@@ -7,7 +7,7 @@
 mod control_plane;
 
 pub use control_plane::ExternalEtcd;
-pub(crate) use control_plane::{NodeSettings, Settings};
+pub(crate) use control_plane::{ENCRYPTION_VOLUME, NodeSettings, Settings};
 
 use serde_json::Value;
 

@@ -8,28 +8,24 @@ use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step};
 
-use super::{Captured, ControlPlaneAttrs, Joining, SCHEMA, unused_etcd};
+use super::{
+    Captured, ControlPlaneAttrs, Joining, SCHEMA, fixed_settings, is_managed, unused_etcd,
+};
 use crate::attrs;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::Names;
 use crate::host::facts::Facts;
 use crate::host::{files, steps};
+use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube::version::KubernetesVersion;
 use crate::kubeadm::api_client;
-use crate::kubeadm::keys::{CA, PKI};
+use crate::kubeadm::declared::{Declared, DeclaredAttrs, Inherited, release_of};
+use crate::kubeadm::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::node::{self, INIT_CONFIG, Options};
 use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
 
-/// The attributes that apply only to a new cluster.
-const INITIAL: [&str; 5] = [
-    Names::<ControlPlaneAttrs>::control_plane_endpoint,
-    Names::<ControlPlaneAttrs>::kubernetes_version,
-    Names::<ControlPlaneAttrs>::cluster_configuration,
-    Names::<ControlPlaneAttrs>::kubelet_configuration,
-    Names::<ControlPlaneAttrs>::skip_phases,
-];
 /// The phases whose results are in etcd, where the operator may have changed them.
 const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"];
 const CAPTURE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -75,7 +71,14 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         && let Some(via) = ControlPlaneAttrs::of(&planned.after).via()
     {
         planned.steps.extend(case.delete_removed_nodes(&via));
-        planned.warnings.extend(node::ignored_settings(&via, "init", &case.ignored_changes()));
+    }
+    if case.runs_kubeadm() {
+        let exists = case.captured.is_some() || case.api_servers().next().is_some();
+        if exists {
+            let is_rebuild = case.node_to_initialize().is_some();
+            fixed_settings::check(request, case.config_map_fields(), is_rebuild)?;
+        }
+        planned.warnings.extend(case.upgrade_warning());
     }
     if planned.after != *prior || !planned.steps.is_empty() {
         // A later plan must not act on these observations again.
@@ -87,7 +90,7 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
 impl Case<'_> {
     /// Returns true if Quorate creates the control plane, and does not only capture its keys.
     fn runs_kubeadm(&self) -> bool {
-        self.wanted.control_plane_endpoint.is_some()
+        is_managed(self.request.proposed)
     }
 
     /// Returns the object with the computed attributes that it has, even if they are null.
@@ -167,13 +170,45 @@ impl Case<'_> {
         removed.flat_map(|name| node::drain_and_delete(via, name)).collect()
     }
 
-    /// Returns the changed attributes that have no effect, because the cluster already exists.
-    fn ignored_changes(&self) -> Vec<&'static str> {
-        if self.captured.is_none() {
-            return Vec::new();
+    /// Warns for as long as the configuration names a version that the cluster has not reached.
+    fn upgrade_warning(&self) -> Option<Diagnostic> {
+        let configured = self.wanted.kubernetes_version.as_ref()?;
+        let configured_release = release_of(configured).ok()?;
+        let running = self.api_servers().map(|(_, node)| &node.summary.version);
+        // Without an API server, a rebuild gives the cluster its captured version.
+        let mut versions: Vec<&String> = running.collect();
+        if versions.is_empty() {
+            versions.push(&self.captured.as_ref()?.version);
         }
-        let has_changed = |name: &&str| !attrs::same(self.prior, self.request.proposed, &[name]);
-        INITIAL.into_iter().filter(has_changed).collect()
+        let behind = versions.into_iter().find(|version| {
+            release_of(version).is_ok_and(|release| configured_release.is_ahead_of(release))
+        })?;
+        let detail = format!(
+            "`kubernetes_version` is {configured}, but the cluster runs {behind}. Quorate does not \
+             upgrade Kubernetes."
+        );
+        let help = format!("Run `kubeadm upgrade`, or set `kubernetes_version` to \"{behind}\".");
+        Some(Diagnostic::warning("Kubernetes is not upgraded", detail).help(help))
+    }
+
+    /// Describes the settings that a capture replaces. Anyone who can write to kubeadm's ConfigMaps
+    /// can change them, and a manual recovery starts from them.
+    fn newly_captured_settings(&self, current: &Summary) -> Vec<String> {
+        let captured = self.captured.as_ref().and_then(|captured| captured.settings.as_ref());
+        let Some(before) = captured else { return Vec::new() };
+        let Some(after) = &current.settings else { return Vec::new() };
+        let Some(values) = self.config_map_fields() else { return Vec::new() };
+        let describe = |path: &str| match values.get(path) {
+            Some(value) => format!("{} is now {}", path.escape_debug(), fields::shown(path, value)),
+            None => format!("{} was removed", path.escape_debug()),
+        };
+        let paths = fields::differing(before, after).into_iter();
+        paths.map(|path| format!("captured setting: {}", describe(path))).collect()
+    }
+
+    /// Returns the settings in the ConfigMaps, if any API server has returned them.
+    fn config_map_fields(&self) -> Option<&Fields> {
+        self.api_servers().find_map(|(_, node)| node.fields.as_ref())
     }
 
     /// Plans `kubeadm init` on the node `name`. It rebuilds the control plane if the state has its
@@ -183,20 +218,16 @@ impl Case<'_> {
         let is_rebuild = self.captured.is_some();
         let is_retry = self.request.in_flight;
         let facts = facts(self.request.config, name);
-        let version = match (&self.captured, &self.wanted.kubernetes_version) {
-            // That version wrote the data in etcd. The configured one predates any upgrade.
-            (Some(captured), _) => Some(captured.version.clone()),
-            (None, Some(configured)) => Some(configured.clone()),
-            (None, None) => facts.as_ref().and_then(|facts| facts.kubeadm_version.clone()),
-        };
+        let version = initial_version(self.request.config, self.prior, name);
         check_kubeadm(host, facts, version.as_deref())?;
-        if !is_rebuild {
-            // Invalid settings must fail the plan, and not only the apply.
-            initial_settings(self.request.config, name)?;
-        }
+        // Invalid settings must fail the plan, and not only the apply.
+        let declared = Declared::known(self.request.proposed)?;
+        initial_settings(self.request.config, self.prior, name, None)?;
         let options = Options::read(self.request.proposed)?;
 
-        let mut skipped: Vec<&str> = self.wanted.skip_phases.iter().map(String::as_str).collect();
+        let skip_phases =
+            DeclaredAttrs::of(self.request.proposed).skip_phases().unwrap_or_default();
+        let mut skipped: Vec<&str> = skip_phases.iter().map(String::as_str).collect();
         let mut written = vec![INIT_CONFIG];
         if is_rebuild {
             skipped.extend(KEPT_IN_ETCD);
@@ -205,7 +236,10 @@ impl Case<'_> {
         }
         skipped.dedup();
         let encryption_file = Captured::of(self.prior).encryption_file();
+        let encryption_file =
+            encryption_file.map(|path| encryption_destination(&path, declared.encryption_file()));
         written.extend(encryption_file.as_deref());
+        written.extend(declared.files.keys().map(String::as_str));
 
         planned.steps.push(node::gate(host, "init", is_retry));
         // With new keys, no node, kubeconfig or token of a cluster that is in etcd would work.
@@ -217,6 +251,11 @@ impl Case<'_> {
             planned.steps.push(node::write(host, path, Content::Unknown));
         }
         planned.steps.push(options.kubeadm(host, ["init", INIT_CONFIG], &skipped, is_retry));
+        if is_rebuild {
+            // kubeadm has recorded the add-ons as disabled, because this run has skipped them.
+            let upload = ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config"];
+            planned.steps.push(node::command(host, &[&upload[..], &[INIT_CONFIG]].concat()));
+        }
         // While this file exists, the next plan takes `kubeadm init` to be interrupted.
         planned.steps.push(files::remove(host, INIT_CONFIG));
         planned.notes.push(if is_rebuild {
@@ -224,12 +263,30 @@ impl Case<'_> {
         } else {
             format!("the control plane is created on {name}")
         });
+        if is_rebuild {
+            planned.notes.push(self.rebuild_note(encryption_file.as_deref()));
+        }
+        // A declared file that is not in the state is on the node already, and is captured there.
+        let encryption_file = encryption_file.or_else(|| declared.encryption_file());
         let joining =
             ControlPlaneAttrs::joining(Joining { version, encryption_file, obstacle: None });
         planned.after =
             attrs::with(&planned.after, [ControlPlaneAttrs::via(host.clone()), joining]);
         self.capture(&[host], planned);
         Ok(())
+    }
+
+    /// Names all that a rebuild takes from the previous nodes besides their key pairs.
+    fn rebuild_note(&self, encryption_file: Option<&str>) -> String {
+        let version = self.captured.as_ref().map_or("", |captured| &captured.version);
+        let mut note = format!(
+            "its settings are those of the configuration, with the captured version {version}"
+        );
+        if let Some(path) = encryption_file {
+            let keys = Captured::of(self.prior).encryption_keys().unwrap_or_default();
+            note += &format!(" and the captured encryption keys {keys:?} in {path}");
+        }
+        note
     }
 
     /// Plans for a control plane that exists: captures its keys if they have changed, and records
@@ -256,8 +313,10 @@ impl Case<'_> {
                 planned.warnings.push(blocked(&why));
                 Joining { version: None, encryption_file: None, obstacle: Some(why) }
             }
-            Verdict::Pending(what, Summary { version, encryption_file, .. }) => {
+            Verdict::Pending(what, current) => {
                 planned.notes.push(format!("capture {what} in the state"));
+                planned.notes.extend(self.newly_captured_settings(&current));
+                let Summary { version, encryption_file, .. } = current;
                 self.capture(&hosts, planned);
                 Joining { version: Some(version), encryption_file, obstacle: None }
             }
@@ -347,62 +406,56 @@ fn facts(config: &Value, node: &str) -> Option<Facts> {
     Facts::about(config.attr(Names::<ControlPlaneAttrs>::nodes)?.attr(node)?)
 }
 
-/// Checks the settings of a new cluster, as far as they are known.
+/// Checks the settings, as far as they are known.
 pub(super) fn check(config: &Value) -> Result<(), Refusal> {
     // By name, because a value that is still unknown is set too.
     let is_set = |name: &str| !attrs::is_empty(config, name);
-    // Without an endpoint `kubeadm init` never runs, so its settings would be ignored.
-    if !is_set(Names::<ControlPlaneAttrs>::control_plane_endpoint) {
+    // Without an endpoint kubeadm never runs, so its settings would be ignored.
+    if !is_set(Names::<DeclaredAttrs>::control_plane_endpoint) {
         let settings = [
             Names::<ControlPlaneAttrs>::kubernetes_version,
-            Names::<ControlPlaneAttrs>::cluster_configuration,
-            Names::<ControlPlaneAttrs>::kubelet_configuration,
+            Names::<DeclaredAttrs>::cluster_configuration,
+            Names::<DeclaredAttrs>::kubelet_configuration,
+            Names::<DeclaredAttrs>::control_plane_files,
         ];
         let mut given: Vec<&str> = settings.into_iter().filter(|name| is_set(name)).collect();
-        if !ControlPlaneAttrs::of(config).skip_phases().unwrap_or_default().is_empty() {
-            given.push(Names::<ControlPlaneAttrs>::skip_phases);
+        if !DeclaredAttrs::of(config).skip_phases().unwrap_or_default().is_empty() {
+            given.push(Names::<DeclaredAttrs>::skip_phases);
         }
         if let Some(&name) = given.first() {
             let detail = format!("`{name}` requires `control_plane_endpoint`.");
             return Err(attrs::invalid(name, detail));
         }
     }
-    initial_settings(config, "").map(drop)
+    if let Some(version) = ControlPlaneAttrs::of(config).kubernetes_version() {
+        release_of(&version)?;
+    }
+    Declared::check(config)
 }
 
-/// Returns the settings of a new cluster whose first node is `node`.
-pub(super) fn initial_settings(config: &Value, node: &str) -> Result<Settings, Refusal> {
-    let wanted = ControlPlaneAttrs::of(config);
-    let facts = facts(config, node);
-    let parse = |attr: &'static str, yaml: Option<String>| {
-        serde_saphyr::from_str(yaml.as_deref().unwrap_or("{}"))
-            .map_err(|error| attrs::invalid(attr, format!("This is not a YAML map: {error}.")))
-    };
-    let mut settings = Settings {
-        cluster: parse(
-            Names::<ControlPlaneAttrs>::cluster_configuration,
-            wanted.cluster_configuration(),
-        )?,
-        kubelet: parse(
-            Names::<ControlPlaneAttrs>::kubelet_configuration,
-            wanted.kubelet_configuration(),
-        )?,
-    };
-    let installed = facts.as_ref().and_then(|facts| facts.kubeadm_version.clone());
-    let version = match wanted.kubernetes_version().or(installed) {
-        Some(text) => text.parse::<KubernetesVersion>().map_err(|error| {
-            attrs::unusable(Names::<ControlPlaneAttrs>::kubernetes_version, &error)
-        })?,
-        None => KubernetesVersion::OLDEST,
-    };
-    // Pods are unstable if the kubelet and the container runtime use different cgroup drivers.
-    if let Some(driver) = facts.and_then(|facts| facts.container_runtime?.cgroup_driver) {
-        settings.kubelet.entry("cgroupDriver").or_insert_with(|| driver.into());
+/// Returns the version with which `kubeadm init` runs on `node`, if it is known.
+fn initial_version(config: &Value, prior: &Value, node: &str) -> Option<String> {
+    // That version wrote the data in etcd. The configured one predates any upgrade.
+    if let Some(captured) = Captured::of(prior).summary() {
+        return Some(captured.version);
     }
-    let endpoint = wanted.control_plane_endpoint().unwrap_or_default();
-    settings
-        .of_new_cluster(version, &endpoint)
-        .map_err(|error| attrs::unusable(Names::<ControlPlaneAttrs>::cluster_configuration, &error))
+    let configured = ControlPlaneAttrs::of(config).kubernetes_version();
+    configured.or_else(|| facts(config, node)?.kubeadm_version)
+}
+
+/// Returns the settings with which `kubeadm init` runs on `node`.
+pub(super) fn initial_settings(
+    config: &Value,
+    prior: &Value,
+    node: &str,
+    encryption_file: Option<&str>,
+) -> Result<Settings, Refusal> {
+    let version = initial_version(config, prior, node);
+    let version = version.unwrap_or_else(|| KubernetesVersion::OLDEST.to_string());
+    let driver = facts(config, node).and_then(|facts| facts.container_runtime?.cgroup_driver);
+    let inherited =
+        Inherited { version: &version, encryption_file, cgroup_driver: driver.as_deref() };
+    Declared::of(config)?.settings(&inherited)
 }
 
 #[cfg(test)]

@@ -56,6 +56,10 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Certificates { path } => {
                 commands.push(format!("certificates {index} {}", word(path)));
             }
+            Query::KubeadmVersion => commands.push(format!("kubeadm_version {index}")),
+            Query::KubeadmDryRun { config } => {
+                commands.push(format!("kubeadm_dry_run {index} {}", sh::quote(config)));
+            }
             Query::SshClient => commands.push(format!("ssh_client {index}")),
             Query::SourceAddress { to } => {
                 commands.push(format!("source_address {index} {}", sh::quote(to)));
@@ -211,6 +215,20 @@ fn listed_file(text: &str) -> Option<ListedFile> {
     let modified = parts.next()?.split('.').next()?.parse().ok()?;
     let head = decode(parts.next()?.strip_prefix('=')?)?;
     Some(ListedFile { name: parts.next()?.to_owned(), size, modified, head })
+}
+
+/// Parses the output of `kubeadm_dry_run`: an exit status, and then documents or an error.
+fn dry_run(encoded: &str) -> Option<Reply> {
+    let output = String::from_utf8(decode(encoded)?).ok()?;
+    match output.split_once('\n')? {
+        ("0", documents) => Some(Reply::Value(documents.into())),
+        // Any other status is not kubeadm's own, as after a timeout. It says nothing of the input.
+        ("1" | "3", errors) => {
+            let lines = errors.lines().filter(|line| !line.starts_with("To see the stack trace"));
+            Some(Reply::Failed(lines.collect::<Vec<_>>().join("\n")))
+        }
+        _ => None,
+    }
 }
 
 /// Parses the output of `usage`. Linux reports CPU time in ticks of 10 ms (proc_pid_stat(5)).
@@ -386,6 +404,7 @@ impl<'a> ScriptOutput<'a> {
                 .and_then(|text| disk(text))
                 .map_or(Reply::Absent, Reply::Disk)),
             Query::Certificates { .. }
+            | Query::KubeadmVersion
             | Query::MissingMount { .. }
             | Query::OtherOwner { .. }
             | Query::PackageCandidate { .. }
@@ -395,6 +414,9 @@ impl<'a> ScriptOutput<'a> {
                 let path = self.values.get(&index).and_then(|path| decode(path));
                 let text = |path: Vec<u8>| Reply::Value((&*String::from_utf8_lossy(&path)).into());
                 Ok(path.map_or(Reply::Absent, text))
+            }
+            Query::KubeadmDryRun { .. } => {
+                Ok(self.values.get(&index).and_then(|text| dry_run(text)).unwrap_or(Reply::Absent))
             }
             Query::RaftLog { .. } | Query::PackageHold { .. } => {
                 Ok(self.values.get(&index).map_or(Reply::Absent, |_| Reply::Done))

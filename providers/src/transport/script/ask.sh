@@ -132,6 +132,33 @@ source_address() {
     fi
     printf 'v %s %s\n' "$1" "$(printf '%s\n' "$a" | base64 -w 0)"
 }
+kubeadm_version() {
+    a=$(timeout 10 kubeadm version -o short 2>/dev/null </dev/null) || return 0
+    printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
+}
+# Prints what kubeadm generates from configuration $2. A dry run writes its files only below the
+# directory in the variable, which is in memory and is removed afterward.
+kubeadm_dry_run() (
+    d=$(mktemp -d /run/quorate.kubeadm.XXXXXX) || exit 0
+    trap 'rm -rf -- "$d"' EXIT
+    trap 'exit 1' HUP INT TERM PIPE
+    export KUBEADM_INIT_DRYRUN_DIR="$d/out"
+    mkdir -- "$d/out" && printf %s "$2" >"$d/in" || exit 0
+    k() { timeout 10 kubeadm "$@" "$d/in" >"$d/printed" 2>"$d/errors" </dev/null; }
+    k config validate --config && k init phase control-plane all --dry-run --config &&
+        k init phase kubelet-start --dry-run --config && k config migrate --old-config
+    r=$?
+    printf 'v %s ' "$1"
+    if [ "$r" = 0 ]; then
+        printf '0\n'
+        cat -- "$d/printed"
+        find "$d/out" \( -name 'kube-*.yaml' -o -name config.yaml \) -printf '\n---\n' -exec cat {} \;
+    else
+        printf '%s\n' "$r"
+        tail -c 2000 -- "$d/errors"
+    fi | base64 -w 0
+    printf '\n'
+) 2>/dev/null
 user() {
     if { getent passwd -- "$2" && getent group -- "$2"; } >/dev/null; then printf 'u %s\n' "$1"; fi
 }
@@ -227,7 +254,8 @@ journal() { journalctl -o cat --no-pager -r -n 400 "$@" | tac; }
 logs() {
     runs=
     if [ -n "$3" ]; then
-        runs=$(ls -t /var/log/pods/kube-system_"$3-$(uname -n | tr A-Z a-z)"_*/*/*.log 2>/dev/null | head -n 3)
+        runs=$(ls -t /var/log/pods/kube-system_"$3-$(uname -n | tr A-Z a-z)"_*/*/*.log \
+            /var/log/pods/kube-system_"$3"_*/*/*.log 2>/dev/null | head -n 3)
     fi
     j="journal -u $2 --since -${4}s"
     if [ -z "$4" ]; then

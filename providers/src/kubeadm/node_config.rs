@@ -1,0 +1,213 @@
+//! `kubeadm_node`: keeps a node's control plane components, kubelet configuration and kubeadm
+//! certificates as the configuration declares them.
+//!
+//! `kubeadm_cluster` and `kubeadm_join` set a node up with the declared settings. This resource
+//! then follows "Reconfiguring a kubeadm cluster" (kubernetes.io). A changed setting, drift and a
+//! renewal all take the same [`steps`]: back up, regenerate with kubeadm's phases, restart, wait,
+//! and roll back on failure.
+//!
+//! Each node is an object of its own, so that the state says which nodes have a setting, and so
+//! that an unreachable node holds back no other. The objects of a block change one at a time.
+
+mod drift;
+mod plan;
+mod reading;
+mod steps;
+mod waits;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::resource::{
+    DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
+};
+use quorate_engine::schema::Schema;
+use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Reply, Step};
+
+use self::reading::Reading;
+pub(super) use self::reading::ReadingRequest;
+use super::api_client;
+use super::declared::{Declared, DeclaredAttrs};
+use crate::attrs::host::ManagedHost;
+use crate::attrs::typed::{Names, attributes, record};
+use crate::{attrs, import_id, rules};
+
+/// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
+/// plan whatever is not a renewal.
+const RENEW_ONLY: &str = "renew_only";
+
+record! {
+    /// What a node has that the configuration does not declare. A worker has only `cgroup_driver`.
+    /// `renew_at` and `expire_at` are the earliest Unix times among kubeadm's certificates.
+    /// `listeners` has the address and port of each component, by name.
+    struct Running {
+        version: Option<String>,
+        encryption_file: Option<String>,
+        cgroup_driver: Option<String>,
+        renew_at: Option<i64>,
+        expire_at: Option<i64>,
+        listeners: BTreeMap<String, String>,
+    }
+}
+
+record! {
+    /// What a refresh has found out about changing a node.
+    ///
+    /// - `is_unready`: its API server is not ready.
+    /// - `is_stopped`: it has no manifest for its API server.
+    /// - `lacks_ca_key`: kubeadm cannot sign certificates on it.
+    /// - `unfinished`: the names of the programs that an interrupted run was changing.
+    /// - `rejection`: kubeadm's error about the configured settings.
+    /// - `obstacle`: why kubeadm must not regenerate its files.
+    struct Condition {
+        is_unready: bool,
+        is_stopped: bool,
+        lacks_ca_key: bool,
+        unfinished: Vec<String>,
+        rejection: Option<String>,
+        obstacle: Option<String>,
+    }
+}
+
+impl Condition {
+    /// A node on which a refresh has found nothing.
+    const HEALTHY: Condition = Condition {
+        is_unready: false,
+        is_stopped: false,
+        lacks_ca_key: false,
+        unfinished: Vec::new(),
+        rejection: None,
+        obstacle: None,
+    };
+}
+
+attributes! {
+    /// A node.
+    struct NodeAttrs {
+        /// The host, a `data.host`.
+        required host: ManagedHost,
+        /// The node name.
+        required node_name: String [validated_by(rules::no_subdomain)],
+        /// The IP address of the node's API server. Null for a worker.
+        optional address: Option<String> = None,
+        /// The IP addresses of the other API servers, by the name of their host. One of them must
+        /// be ready while this node's API server restarts.
+        optional other_api_servers: BTreeMap<String, String> = [],
+        /// The client URLs of all etcd members. A worker needs none.
+        optional endpoints: Vec<String> = [],
+        /// The container runtime socket. Set this if kubeadm cannot detect it.
+        optional cri_socket: Option<String> = None,
+        /// What undoes the changes that were made outside of Quorate, by the part that they affect.
+        computed drift: Option<BTreeMap<String, Vec<String>>>,
+        /// What the node has that is not declared. Null until kubeadm has set it up.
+        computed running: Option<Running> [bookkeeping()],
+        /// What the refresh has found.
+        computed condition: Option<Condition> [volatile()],
+        /// The configured settings as JSON, which a refresh has kubeadm check.
+        computed queried: Option<String> [volatile()],
+    }
+}
+
+/// The resource type `kubeadm_node`.
+#[derive(Debug)]
+pub struct KubeadmNode;
+
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+    let about = "The settings and certificates of a node that kubeadm has set up.";
+    Schema::new("kubeadm_node", 0, about, [NodeAttrs::schema(), DeclaredAttrs::schema()].concat())
+});
+
+impl Resource for KubeadmNode {
+    fn schema(&self) -> &Schema {
+        &SCHEMA
+    }
+
+    fn check(&self, config: &Value) -> Vec<Refusal> {
+        let endpoint = Names::<DeclaredAttrs>::control_plane_endpoint;
+        if attrs::is_empty(config, endpoint) {
+            return vec![attrs::invalid(endpoint, format!("A node requires `{endpoint}`."))];
+        }
+        Declared::check(config).err().into_iter().collect()
+    }
+
+    fn import(&self, _id: &str, _config: &Value) -> Result<Value, Refusal> {
+        let detail = "A plan compares a running node with the configuration without an import.";
+        Err(import_id::refused(detail.to_owned(), "Remove the `import` block."))
+    }
+
+    fn to_refresh(&self, stored: Value, config: &Value) -> Value {
+        // Nothing is configured for a node that is removed, or only renewed.
+        if config.is_null() {
+            return stored;
+        }
+        let wanted = Declared::known(config).ok();
+        let queried = wanted.and_then(|wanted| serde_json::to_string(&wanted).ok());
+        attrs::with(&stored, [NodeAttrs::queried(queried)])
+    }
+
+    fn look(&self, attrs: &Value) -> Vec<Ask> {
+        let Some(host) = NodeAttrs::of(attrs).host() else { return Vec::new() };
+        if host.is_dir() {
+            return Vec::new();
+        }
+        let request = ReadingRequest::of(attrs);
+        request.map(|request| api_client::node_config(&host, request)).into_iter().collect()
+    }
+
+    fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
+        let unchanged = attrs::with(attrs, [NodeAttrs::queried(None)]);
+        let Some(request) = ReadingRequest::of(attrs) else { return Seen::Present(unchanged) };
+        let Some(reading) = replies.first().and_then(Reading::of) else {
+            return Seen::Present(unchanged);
+        };
+        let (drift, condition) = drift::of(&request, &reading);
+        let recorded = NodeAttrs::of(attrs).running();
+        // The host was reinstalled. But only an object that is present tells the plan of an error.
+        if recorded.is_some() && !reading.is_set_up && condition.rejection.is_none() {
+            return Seen::Absent;
+        }
+        let running = if condition.is_stopped { recorded } else { reading.running() };
+        let seen =
+            [NodeAttrs::drift(drift), NodeAttrs::running(running), NodeAttrs::condition(condition)];
+        Seen::Present(attrs::with(&unchanged, seen))
+    }
+
+    fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        plan::plan(request)
+    }
+
+    /// `kubeadm_join` removes the node. The declared files stay, because its components run until
+    /// then.
+    fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// `-replace` renews the certificates.
+    fn renews_in_place(&self) -> bool {
+        true
+    }
+
+    fn recorded_config(
+        &self,
+        object: &Value,
+        _seen: &Value,
+        _used: &[Value],
+    ) -> Result<Option<Value>, Diagnostic> {
+        let is_control_plane = NodeAttrs::of(object).address().is_some();
+        Ok(is_control_plane.then(|| attrs::with(object, [(RENEW_ONLY, true.into())])))
+    }
+
+    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        waits::status(step, replies)
+    }
+
+    /// The last step of every change reads the node again.
+    fn finish(&self, after: Value, _steps: &[Step], replies: &[Vec<Reply>]) -> Value {
+        let Some(reading) = replies.iter().flatten().rev().find_map(Reading::of) else {
+            return after;
+        };
+        attrs::with(&after, [NodeAttrs::running(reading.running())])
+    }
+}

@@ -1,0 +1,403 @@
+//! Decides what changes on a node. It compares only attributes: the recorded settings, the
+//! configured ones, and what the refresh has found.
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::resource::{PlanRequest, Planned, Refusal};
+use quorate_engine::value::Value;
+use time::OffsetDateTime;
+
+use super::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
+use super::reading::KUBELET;
+use super::steps::{Procedure, Work};
+use super::{Condition, NodeAttrs, RENEW_ONLY, Running, SCHEMA, waits};
+use crate::attrs;
+use crate::attrs::typed::Names;
+use crate::host::files;
+use crate::kube::fields;
+use crate::kubeadm::component::Component;
+use crate::kubeadm::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
+
+/// The inputs of a plan, parsed.
+struct Case<'a> {
+    request: &'a PlanRequest<'a>,
+    node: NodeAttrs,
+    /// The settings that the node was last given. For a new object, the wanted ones.
+    recorded: Declared,
+    wanted: Declared,
+    drift: Drift,
+    condition: Condition,
+    /// True if the plan ignores the configuration and repairs no drift.
+    is_renewal_only: bool,
+}
+
+pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+    let seen = NodeAttrs::of(request.prior.or(request.found).unwrap_or(&Value::NULL));
+    let wanted = Declared::known(request.proposed)?;
+    let case = Case {
+        request,
+        node: NodeAttrs::read(request.proposed)?,
+        recorded: request.prior.map_or_else(|| Ok(wanted.clone()), Declared::of)?,
+        wanted,
+        drift: seen.drift().unwrap_or_default(),
+        condition: seen.condition().unwrap_or(Condition::HEALTHY),
+        is_renewal_only: request.config.attr(RENEW_ONLY).is_some(),
+    };
+    // The refresh of a replaced object has read the old host.
+    let running = if request.replaced.is_some() { None } else { seen.running() };
+    let computed = [
+        NodeAttrs::drift(Drift::new()),
+        NodeAttrs::running(running.clone()),
+        NodeAttrs::condition(seen.condition()),
+        NodeAttrs::queried(None),
+    ];
+    let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
+    planned.replace = files::moved(request.prior, request.proposed);
+    // Nothing runs on a simulated host.
+    if planned.replace.is_some() || case.node.host.is_dir() {
+        return Ok(planned);
+    }
+    match &running {
+        Some(running) => case.converge(running, &mut planned)?,
+        None => case.await_setup(&mut planned)?,
+    }
+    if !planned.steps.is_empty() {
+        planned.steps.push(waits::read_again(&case.node));
+        let settled = attrs::with(&planned.after, [NodeAttrs::condition(Condition::HEALTHY)]);
+        planned.after = attrs::with_unknown(&settled, &SCHEMA, &[Names::<NodeAttrs>::running]);
+    }
+    Ok(planned)
+}
+
+impl Case<'_> {
+    /// Plans for a host that `kubeadm init` or `kubeadm join` is about to give the wanted settings.
+    fn await_setup(&self, planned: &mut Planned) -> Result<(), Refusal> {
+        if self.is_renewal_only {
+            return Ok(());
+        }
+        self.check_accepted()?;
+        planned.steps.push(waits::until_set_up(&self.node.host));
+        Ok(())
+    }
+
+    /// Plans for a node that runs.
+    fn converge(&self, running: &Running, planned: &mut Planned) -> Result<(), Refusal> {
+        self.check_address()?;
+        let mut work = Work::default();
+        let mut notes = Vec::new();
+        if !self.is_renewal_only {
+            self.add_changed_settings(&mut work, &mut notes);
+            // The state must not record settings that the node does not get.
+            if work != Work::default() {
+                self.check_accepted()?;
+                self.check_no_obstacle()?;
+            }
+            planned.warnings.extend(self.unchecked_warning());
+            planned.warnings.extend(self.encryption_warning(running));
+            self.add_drift(&mut work, &mut notes);
+        }
+        // Moving a manifest back would start an API server that must stay stopped.
+        if self.condition.is_stopped {
+            return Ok(());
+        }
+        self.add_renewal(running, &mut work, &mut notes, planned)?;
+        self.add_unfinished(&mut work, &mut notes);
+        if work == Work::default() {
+            return Ok(());
+        }
+        notes.extend(self.restart_note(&work));
+        let procedure = Procedure {
+            node: &self.node,
+            running,
+            recorded: &self.recorded,
+            wanted: &self.wanted,
+            work: &work,
+            is_renewal_only: self.is_renewal_only,
+            now: self.request.now,
+        };
+        let (steps, rollback) = procedure.steps()?;
+        planned.steps = steps;
+        planned.rollback = Some(rollback);
+        planned.notes = notes;
+        planned.rollout_rank = Some(self.rank());
+        Ok(())
+    }
+
+    /// Returns the node's place among the nodes that change.
+    fn rank(&self) -> u8 {
+        let is_unfinished = !self.condition.unfinished.is_empty();
+        // A node that is down takes nothing away, and the others may have to wait until it serves.
+        // What an interrupted run has written may be bad, so it is verified or rolled back before
+        // a node that serves gets it too.
+        match (self.condition.is_unready, is_unfinished) {
+            (true, true) => 0,
+            (true, false) => 1,
+            (false, true) => 2,
+            (false, false) => 3,
+        }
+    }
+
+    fn is_control_plane(&self) -> bool {
+        self.node.address.is_some()
+    }
+
+    /// Adds what the configuration changes. The notes are the same for all nodes.
+    fn add_changed_settings(&self, work: &mut Work, notes: &mut Vec<String>) {
+        let before = self.recorded.cluster_fields();
+        let after = self.wanted.cluster_fields();
+        for path in fields::differing(&before, &after) {
+            notes.push(fields::describe_change(path, &before, &after));
+            add_cluster_field(work, path);
+        }
+        let before = self.recorded.kubelet_fields();
+        let after = self.wanted.kubelet_fields();
+        for path in fields::differing(&before, &after) {
+            notes.push(format!(
+                "{} for the kubelets",
+                fields::describe_change(path, &before, &after)
+            ));
+            work.reconfigure_kubelet();
+        }
+        for path in fields::differing(&self.recorded.files, &self.wanted.files) {
+            let verb = if self.wanted.files.contains_key(path) { "write" } else { "remove" };
+            notes.push(format!("{verb} {path}"));
+            self.add_file(work, path);
+        }
+        // A worker has nothing but its kubelet.
+        if !self.is_control_plane() && *work != Work::default() {
+            *work = Work::default();
+            work.reconfigure_kubelet();
+        }
+    }
+
+    fn add_file(&self, work: &mut Work, path: &str) {
+        work.files.insert(path.to_owned());
+        let readers = Component::ALL.into_iter();
+        work.restarted.extend(readers.filter(|component| self.wanted.mounts(*component, path)));
+    }
+
+    /// Adds the repair of what was changed outside of Quorate. Nothing is undone without a note.
+    fn add_drift(&self, work: &mut Work, notes: &mut Vec<String>) {
+        for (part, changes) in &self.drift {
+            let mut place = format!("{part} on {}", self.node.node_name);
+            match part.as_str() {
+                CONFIG_MAPS => {
+                    place = "kubeadm's ConfigMaps".to_owned();
+                    work.uploads = true;
+                }
+                KUBELET => work.reconfigure_kubelet(),
+                SERVING_CERTIFICATE => work.reissue_serving_certificate(),
+                name => match component_named(name) {
+                    Some(component) => work.regenerate(component),
+                    None => self.add_file(work, name),
+                },
+            }
+            notes.extend(changes.iter().map(|change| format!("drift in {place}: {change}")));
+        }
+    }
+
+    /// Adds the renewal of kubeadm's certificates, if it is due or requested.
+    fn add_renewal(
+        &self,
+        running: &Running,
+        work: &mut Work,
+        notes: &mut Vec<String>,
+        planned: &mut Planned,
+    ) -> Result<(), Refusal> {
+        let name = &self.node.node_name;
+        if !self.is_control_plane() {
+            if !self.request.renew {
+                return Ok(());
+            }
+            let detail = format!("{name} is a worker, whose kubelet renews its own certificate.");
+            let error = Diagnostic::error("Node has no certificates to renew", detail);
+            return Err(error.help("Remove this -replace option.").into());
+        }
+        let is_due = running.renew_at.is_some_and(|time| time < self.request.now);
+        if !is_due && !self.request.renew && !work.renews && !work.reissues {
+            return Ok(());
+        }
+        // kubeadm takes such a node to have an external CA, and renews nothing without an error.
+        if self.condition.lacks_ca_key {
+            let detail = format!("{name} has no /etc/kubernetes/pki/ca.key to sign them with.");
+            let error = Diagnostic::error("Cannot issue kubeadm's certificates", detail).help(
+                "Copy the key from another node, or from `quorate kubernetes export-keys DIR`.",
+            );
+            if self.request.renew || work.renews || work.reissues {
+                return Err(error.into());
+            }
+            // That must not keep other certificates from being renewed.
+            planned.warnings.push(error.as_warning());
+            return Ok(());
+        }
+        if !is_due && !self.request.renew && !work.renews {
+            return Ok(());
+        }
+        work.renew();
+        let expiry = running.expire_at.and_then(|time| self.describe_expiry(time));
+        notes.push(format!("renew kubeadm's certificates on {name}{}", expiry.unwrap_or_default()));
+        Ok(())
+    }
+
+    fn describe_expiry(&self, time: i64) -> Option<String> {
+        let date = OffsetDateTime::from_unix_timestamp(time).ok()?.date();
+        let verb = if time < self.request.now { "expired" } else { "expires" };
+        Some(format!(" (the first {verb} on {date})"))
+    }
+
+    /// An interrupted run may have changed files that the programs have not loaded yet.
+    fn add_unfinished(&self, work: &mut Work, notes: &mut Vec<String>) {
+        if self.condition.unfinished.is_empty() {
+            return;
+        }
+        notes.push(format!("finish the interrupted change of {}", self.node.node_name));
+        work.is_resumed = true;
+        for name in &self.condition.unfinished {
+            match component_named(name) {
+                Some(component) => drop(work.restarted.insert(component)),
+                None => work.restarts_kubelet = true,
+            }
+        }
+        // While the API server is down, a refresh cannot tell what the ConfigMaps have.
+        if !self.is_renewal_only && self.condition.obstacle.is_none() {
+            work.uploads = true;
+        }
+    }
+
+    fn restart_note(&self, work: &Work) -> Option<String> {
+        if !self.is_control_plane() {
+            return Some("restart the kubelets of the workers that change, one at a time".into());
+        }
+        let mut programs: Vec<&str> =
+            work.restarted.iter().map(|component| component.name()).collect();
+        if work.restarts_kubelet {
+            programs.push(KUBELET);
+        }
+        if programs.is_empty() {
+            return None;
+        }
+        let restart = format!("restart {} on {}", programs.join(", "), self.node.node_name);
+        let has_other_nodes = !self.node.other_api_servers.is_empty();
+        Some(match (work.restarted.contains(&Component::ApiServer), has_other_nodes) {
+            (true, true) => format!("{restart}, while another API server is ready"),
+            (true, false) => format!(
+                "{restart}. DOWNTIME: it is the only control plane node, so the API is \
+                 unavailable for about a minute"
+            ),
+            (false, _) => restart,
+        })
+    }
+
+    /// Refuses settings that the node's kubeadm rejects, such as a misspelled key.
+    fn check_accepted(&self) -> Result<(), Refusal> {
+        let Some(error) = &self.condition.rejection else { return Ok(()) };
+        // The control plane nodes report it, and there may be a hundred workers. A worker's older
+        // kubeadm only warns about a field that it does not know.
+        if !self.is_control_plane() {
+            return Ok(());
+        }
+        let attr = if error.contains("KubeletConfiguration") {
+            Names::<DeclaredAttrs>::kubelet_configuration
+        } else {
+            Names::<DeclaredAttrs>::cluster_configuration
+        };
+        let name = &self.node.node_name;
+        let detail = format!("kubeadm on {name} reports: {error}\nNothing was changed.");
+        let error = Diagnostic::error("Invalid kubeadm configuration", detail).help(format!(
+            "Correct `{attr}`. The fields are listed at \
+             https://kubernetes.io/docs/reference/config-api/."
+        ));
+        Err(Refusal::of(attr, error))
+    }
+
+    fn check_no_obstacle(&self) -> Result<(), Refusal> {
+        let Some(obstacle) = &self.condition.obstacle else { return Ok(()) };
+        if !self.is_control_plane() && self.condition.rejection.is_some() {
+            return Ok(());
+        }
+        let name = &self.node.node_name;
+        let detail =
+            format!("{name} cannot get the new settings: {obstacle}. Nothing was changed.");
+        let help = "Until then, leave the Kubernetes settings as they were.";
+        Err(Diagnostic::error("Cannot reconfigure the node", detail).help(help).into())
+    }
+
+    /// kubeadm writes the address into the node's kubeconfigs, which no phase updates.
+    fn check_address(&self) -> Result<(), Refusal> {
+        let Some(prior) = self.request.prior else { return Ok(()) };
+        let recorded = NodeAttrs::of(prior).address();
+        if recorded == self.node.address {
+            return Ok(());
+        }
+        let name = &self.node.node_name;
+        let detail = format!("kubeadm has set up {name} for its address. Nothing was changed.");
+        let help = format!(
+            "Return to {}, or run `kubeadm reset` on the host, so that it joins again.",
+            recorded.as_deref().unwrap_or("no address")
+        );
+        let error = Diagnostic::error("Cannot change the address of a node", detail).help(help);
+        Err(Refusal::of(Names::<NodeAttrs>::address, error))
+    }
+
+    /// An obstacle alone is no reason to block other changes, such as those to etcd.
+    fn unchecked_warning(&self) -> Option<Diagnostic> {
+        let obstacle = self.condition.obstacle.as_ref()?;
+        let name = &self.node.node_name;
+        let mut detail = format!("Drift on {name} is neither shown nor repaired: {obstacle}.");
+        if let Some(error) = &self.condition.rejection {
+            detail += &format!("\nkubeadm reports: {error}");
+        }
+        Some(Diagnostic::warning("Node is not compared with the configuration", detail))
+    }
+
+    fn encryption_warning(&self, running: &Running) -> Option<Diagnostic> {
+        let is_declared = self.wanted.encryption_file().is_some();
+        if is_declared && running.encryption_file.is_none() {
+            let detail = format!(
+                "{} starts to use an encryption configuration, whose keys the state does not have.",
+                self.node.node_name
+            );
+            let warning = Diagnostic::warning("Kubernetes keys are not captured", detail);
+            return Some(
+                warning.help("Afterward, run `quorate apply` again, and back up the state."),
+            );
+        }
+        let was_declared = self.recorded.encryption_file().is_some();
+        if was_declared && !is_declared {
+            let detail = format!(
+                "{} keeps using {}, because the stored Secrets need its keys.",
+                self.node.node_name,
+                running.encryption_file.as_ref()?
+            );
+            let help = "To turn encryption off, follow \"Decrypt Confidential Data that is Already \
+                        Encrypted at Rest\" in the Kubernetes documentation.";
+            return Some(Diagnostic::warning("Encryption stays on", detail).help(help));
+        }
+        None
+    }
+}
+
+/// Adds what a changed field of the `ClusterConfiguration` affects.
+fn add_cluster_field(work: &mut Work, path: &str) {
+    work.uploads = true;
+    if path == CERTIFICATE_LIFETIME {
+        return work.renew();
+    }
+    if fields::is_in(path, "apiServer.certSANs") {
+        return work.reissue_serving_certificate();
+    }
+    let mut components = Component::ALL.into_iter();
+    if let Some(component) = components.find(|component| fields::is_in(path, component.section())) {
+        return work.regenerate(component);
+    }
+    // `kubeadm_cluster` accepts any other field only once the ConfigMap has it. It may appear in
+    // each of the node's files.
+    for component in Component::ALL {
+        work.regenerate(component);
+    }
+    work.reissue_serving_certificate();
+    work.reconfigure_kubelet();
+}
+
+fn component_named(name: &str) -> Option<Component> {
+    Component::ALL.into_iter().find(|component| component.name() == name)
+}

@@ -1,0 +1,354 @@
+//! Reads a node's files, and has its kubeadm generate the files that it should have.
+//!
+//! Quorate has no schema of kubeadm's configuration, and no table of its default flags. Both differ
+//! with each release, and the node's own kubeadm knows them.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::value::Value;
+use quorate_engine::world::{Query, Reply, WantContent, WorldError};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json, json};
+
+use super::{NodeAttrs, Running, steps, waits};
+use crate::kube::encryption;
+use crate::kube::fields::{self, Fields};
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
+use crate::kube::pod::LOOPBACK_CLIENT_URLS;
+use crate::kubeadm::api_client;
+use crate::kubeadm::certificates::{self, Renewal};
+use crate::kubeadm::component::Component;
+use crate::kubeadm::declared::{Declared, Inherited, release_of};
+use crate::kubeadm::keys::CA_KEY;
+use crate::kubeadm::node::{self, INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
+use crate::pki::RENEW_BELOW_PERCENT;
+use crate::transport::services::Caller;
+
+/// The name of the kubelet among the programs of a node.
+pub(super) const KUBELET: &str = "kubelet";
+/// What a dry run uses for values that are not compared, so that kubeadm detects nothing.
+const ANY_ADDRESS: &str = "192.0.2.1";
+const ANY_SOCKET: &str = "unix:///run/containerd/containerd.sock";
+
+/// The node to read, and the settings to compare it with.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::kubeadm) struct ReadingRequest {
+    pub(super) name: String,
+    /// `None` for a worker.
+    pub(super) address: Option<String>,
+    /// `None` to read only what [`Reading::running`] needs.
+    pub(super) settings: Option<Versions<Declared>>,
+}
+
+/// Something as the state has it and as the configuration wants it. The two are equal for a new
+/// object, and if there is no configuration.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Versions<T> {
+    pub recorded: T,
+    pub wanted: T,
+}
+
+/// What a host has. It contains no keys.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Reading {
+    /// True once kubeadm has made the host a node.
+    pub is_set_up: bool,
+    pub is_ready: bool,
+    pub has_ca_key: bool,
+    pub kubeadm_version: Option<String>,
+    /// The Kubernetes version of its API server.
+    pub version: Option<String>,
+    pub encryption: Option<encryption::Mount>,
+    pub documents: Documents,
+    /// The ConfigMaps, if its API server returns them.
+    pub config_maps: Option<Settings>,
+    /// The SHA-256 of the declared files that exist, by path.
+    pub files: BTreeMap<String, String>,
+    /// The alternative names in the API server's certificate, such as `DNS:kubernetes`.
+    pub alt_names: Vec<String>,
+    renew_at: Option<i64>,
+    expire_at: Option<i64>,
+    /// The programs whose files have a backup.
+    pub unfinished: Vec<String>,
+    /// What its kubeadm generates, or its error. `None` if that kubeadm could not be asked.
+    pub generated: Option<Versions<Result<Documents, String>>>,
+}
+
+/// The documents of a node, as [`Fields`].
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Documents {
+    /// The manifests that exist, by the name of the component.
+    pub pods: BTreeMap<String, Fields>,
+    pub kubelet: Fields,
+    /// The `ClusterConfiguration`. Only kubeadm's output has it.
+    pub cluster: Fields,
+}
+
+impl ReadingRequest {
+    /// Returns the request that refreshes an object, or `None` if a part of it is unknown.
+    pub(super) fn of(object: &Value) -> Option<ReadingRequest> {
+        let node = NodeAttrs::of(object);
+        let recorded = Declared::known(object).ok()?;
+        let configured = node.queried().and_then(|json| serde_json::from_str(&json).ok());
+        let wanted = configured.unwrap_or_else(|| recorded.clone());
+        let settings = Some(Versions { recorded, wanted });
+        Some(ReadingRequest { name: node.node_name()?, address: node.address(), settings })
+    }
+
+    /// Reads the host.
+    ///
+    /// # Errors
+    /// Fails if the host is unreachable.
+    pub(in crate::kubeadm) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        let mut reading = Reading::default();
+        // These share a round trip.
+        let (own_files, certificates, kubeadm_version) = tokio::try_join!(
+            read_own_files(caller),
+            ask(caller, certificates::queries()),
+            ask(caller, vec![Query::KubeadmVersion]),
+        )?;
+        reading.add_own_files(own_files, self.address.is_some());
+        reading.add_certificates(&certificates);
+        if let [Reply::Value(version)] = &kubeadm_version[..] {
+            let version = version.as_str().unwrap_or_default();
+            reading.kubeadm_version = Some(version.trim().trim_start_matches('v').to_owned());
+        }
+        if let Some(settings) = &self.settings {
+            let (generated, files, unfinished, (is_ready, config_maps)) = tokio::try_join!(
+                self.generate(caller, settings, &reading),
+                digests(caller, settings),
+                unfinished(caller, reading.version.as_deref()),
+                ask_api_server(caller, &reading),
+            )?;
+            reading = Reading { generated, files, unfinished, is_ready, config_maps, ..reading };
+        }
+        Ok(Reply::Message(json!(reading).to_string().as_bytes().into()))
+    }
+
+    /// Has kubeadm generate the documents for both versions of the settings.
+    async fn generate(
+        &self,
+        caller: &Caller,
+        settings: &Versions<Declared>,
+        reading: &Reading,
+    ) -> Result<Option<Versions<Result<Documents, String>>>, WorldError> {
+        let Some(installed) = &reading.kubeadm_version else { return Ok(None) };
+        // The kubeadm of another release would generate other flags.
+        if !reading.has_kubeadm_of_its_version() {
+            return Ok(None);
+        }
+        let inherited = Inherited {
+            version: reading.version.as_ref().unwrap_or(installed),
+            encryption_file: reading.encryption.as_ref().map(|mount| mount.path.as_str()),
+            cgroup_driver: reading.documents.kubelet.get("cgroupDriver").map(String::as_str),
+        };
+        let Some(wanted) = self.dry_run(caller, &settings.wanted, &inherited).await? else {
+            return Ok(None);
+        };
+        if settings.recorded == settings.wanted {
+            return Ok(Some(Versions { recorded: wanted.clone(), wanted }));
+        }
+        let recorded = self.dry_run(caller, &settings.recorded, &inherited).await?;
+        Ok(recorded.map(|recorded| Versions { recorded, wanted }))
+    }
+
+    async fn dry_run(
+        &self,
+        caller: &Caller,
+        declared: &Declared,
+        inherited: &Inherited<'_>,
+    ) -> Result<Option<Result<Documents, String>>, WorldError> {
+        // The plan reports why there are no settings, such as an unsupported version.
+        let Ok(settings) = declared.settings(inherited) else { return Ok(None) };
+        let node = NodeSettings {
+            name: Some(&self.name),
+            advertise_address: Some(self.address.as_deref().unwrap_or(ANY_ADDRESS)),
+            cri_socket: Some(ANY_SOCKET),
+        };
+        let etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
+        let config = settings.init_config(&node, &etcd);
+        Ok(match ask(caller, vec![Query::KubeadmDryRun { config }]).await?.pop() {
+            Some(Reply::Value(yaml)) => yaml.as_str().map(|yaml| Ok(Documents::parse(yaml))),
+            Some(Reply::Failed(error)) => Some(Err(error)),
+            _ => None,
+        })
+    }
+}
+
+impl Reading {
+    /// Decodes the reply of [`ReadingRequest::answer`].
+    pub fn of(reply: &Reply) -> Option<Reading> {
+        let Reply::Message(bytes) = reply else { return None };
+        serde_json::from_slice(bytes).ok()
+    }
+
+    /// Returns `None` unless the host is a node.
+    pub fn running(&self) -> Option<Running> {
+        if !self.is_set_up {
+            return None;
+        }
+        let mut listeners = BTreeMap::new();
+        for component in Component::ALL {
+            if let Some(pod) = self.documents.pods.get(component.name()) {
+                let listener = waits::listener(component, |flag| pod.get(&format!("--{flag}")));
+                listeners.insert(component.name().to_owned(), listener);
+            }
+        }
+        Some(Running {
+            version: self.version.clone(),
+            encryption_file: self.encryption.as_ref().map(|mount| mount.path.clone()),
+            cgroup_driver: self.documents.kubelet.get("cgroupDriver").cloned(),
+            renew_at: self.renew_at,
+            expire_at: self.expire_at,
+            listeners,
+        })
+    }
+
+    /// Returns false if the host has an API server, and no kubeadm of the same minor version.
+    pub fn has_kubeadm_of_its_version(&self) -> bool {
+        let Some(running) = &self.version else { return true };
+        let Some(installed) = &self.kubeadm_version else { return false };
+        let minor = |version| release_of(version).ok().map(|release| release.minor());
+        minor(running).is_some() && minor(running) == minor(installed)
+    }
+
+    fn add_own_files(&mut self, files: OwnFiles, is_control_plane: bool) {
+        self.is_set_up = files.is_set_up;
+        self.has_ca_key = files.has_ca_key;
+        // What an interrupted `kubeadm init` or `kubeadm join` has left is overwritten by the next.
+        if !files.is_set_up {
+            return;
+        }
+        self.documents.kubelet = files.kubelet.as_deref().map(fields_in).unwrap_or_default();
+        if !is_control_plane {
+            return;
+        }
+        for (component, manifest) in files.manifests {
+            if component == Component::ApiServer {
+                self.version = Some(node::version_in(&manifest).unwrap_or_default());
+                self.encryption = encryption::mount_in(&manifest);
+            }
+            self.documents.pods.insert(component.name().to_owned(), fields::of_pod(&manifest));
+        }
+    }
+
+    fn add_certificates(&mut self, replies: &[Reply]) {
+        let mut renewable = certificates::parse(replies);
+        renewable.retain(|certificate| certificate.file.renewal == Renewal::Kubeadm);
+        self.expire_at = renewable.iter().map(|certificate| certificate.not_after).min();
+        let renewal_times = renewable.iter().map(|certificate| {
+            let lifetime = certificate.not_after - certificate.not_before;
+            certificate.not_after - lifetime * i64::from(RENEW_BELOW_PERCENT) / 100
+        });
+        self.renew_at = renewal_times.min();
+        let serving =
+            renewable.into_iter().find(|certificate| certificate.file.name == "apiserver");
+        self.alt_names = serving.map(|certificate| certificate.alt_names).unwrap_or_default();
+    }
+}
+
+impl Documents {
+    /// Parses the output of [`Query::KubeadmDryRun`].
+    fn parse(output: &str) -> Documents {
+        let mut documents = Documents::default();
+        for text in output.split("\n---\n") {
+            let document: Json = serde_saphyr::from_str(text).unwrap_or_default();
+            match document["kind"].as_str() {
+                Some("ClusterConfiguration") => documents.cluster = fields_in(text),
+                Some("KubeletConfiguration") => documents.kubelet = fields_in(text),
+                Some("Pod") => {
+                    let name = document["metadata"]["name"].as_str().unwrap_or_default();
+                    documents.pods.insert(name.to_owned(), fields::of_pod(text));
+                }
+                _ => {}
+            }
+        }
+        documents
+    }
+}
+
+fn fields_in(yaml: &str) -> Fields {
+    fields::of(&serde_saphyr::from_str::<Map<String, Json>>(yaml).unwrap_or_default())
+}
+
+/// The files that kubeadm has written.
+struct OwnFiles {
+    is_set_up: bool,
+    has_ca_key: bool,
+    kubelet: Option<String>,
+    manifests: Vec<(Component, String)>,
+}
+
+async fn read_own_files(caller: &Caller) -> Result<OwnFiles, WorldError> {
+    let manifest_paths = Component::ALL.map(Component::manifest);
+    let (has_kubeconfig, is_initializing, has_ca_key, kubelet, manifests) = tokio::try_join!(
+        caller.exists(KUBELET_CONF),
+        caller.exists(INIT_CONFIG),
+        caller.exists(CA_KEY),
+        caller.read(&[KUBELET_CONFIG]),
+        caller.read(&manifest_paths),
+    )?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let manifests = Component::ALL.into_iter().zip(manifests);
+    Ok(OwnFiles {
+        is_set_up: has_kubeconfig && !is_initializing,
+        has_ca_key,
+        kubelet: kubelet.into_iter().flatten().next().map(|bytes| text(&bytes)),
+        manifests: manifests
+            .filter_map(|(component, file)| Some((component, text(&file?))))
+            .collect(),
+    })
+}
+
+/// Returns the digests of the declared files.
+async fn digests(
+    caller: &Caller,
+    settings: &Versions<Declared>,
+) -> Result<BTreeMap<String, String>, WorldError> {
+    let paths: Vec<&String> =
+        settings.recorded.files.keys().chain(settings.wanted.files.keys()).collect();
+    let replies = ask(caller, paths.iter().map(|path| metadata(path)).collect()).await?;
+    let mut digests = BTreeMap::new();
+    for (path, reply) in paths.into_iter().zip(replies) {
+        if let Reply::File(file) = reply {
+            digests.insert(path.clone(), file.sha256);
+        }
+    }
+    Ok(digests)
+}
+
+/// Returns the programs whose files an interrupted run has backed up.
+async fn unfinished(caller: &Caller, version: Option<&str>) -> Result<Vec<String>, WorldError> {
+    let mut programs = vec![(KUBELET, KUBELET_CONFIG.to_owned())];
+    programs.extend(Component::ALL.map(|component| (component.name(), component.manifest())));
+    let backups = programs.iter().map(|(_, path)| metadata(&steps::backup_of(path, version)));
+    let replies = ask(caller, backups.collect()).await?;
+    let found = programs.iter().zip(replies).filter(|(_, reply)| matches!(reply, Reply::File(_)));
+    Ok(found.map(|((name, _), _)| (*name).to_owned()).collect())
+}
+
+/// Returns whether the host's API server is ready, and the ConfigMaps.
+async fn ask_api_server(
+    caller: &Caller,
+    reading: &Reading,
+) -> Result<(bool, Option<Settings>), WorldError> {
+    if reading.version.is_none() {
+        return Ok((false, None));
+    }
+    let readiness = api_client::readiness(&caller.host).query;
+    let settings = api_client::settings(&caller.host).query;
+    let (readiness, settings) =
+        tokio::try_join!(caller.answer(&readiness), caller.answer(&settings))?;
+    let is_ready = matches!(readiness, Reply::Http { status: 200, .. });
+    Ok((is_ready, api_client::settings_in(&settings)))
+}
+
+fn metadata(path: &str) -> Query {
+    Query::File { path: path.to_owned(), content: WantContent::Never }
+}
+
+/// Sends queries. One that fails by itself, as for a directory in the place of a file, is `Absent`.
+async fn ask(caller: &Caller, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
+    let replies = caller.batcher.clone().ask(queries).await?;
+    Ok(replies.into_iter().map(|reply| reply.unwrap_or(Reply::Absent)).collect())
+}

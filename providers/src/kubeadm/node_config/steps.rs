@@ -1,0 +1,325 @@
+//! The steps that change one node, and those that roll the change back.
+//!
+//! 1. Wait until another API server is ready.
+//! 2. Back up every file that may change. An existing backup is kept, so that a resumed change
+//!    still rolls back to the files from before the first attempt.
+//! 3. Write the declared files, and run kubeadm's phases for the certificates and manifests.
+//! 4. Restart the components, and wait until they are ready.
+//! 5. Upload the ConfigMaps. kubeadm's documentation does that first. Here they get only settings
+//!    that an API server runs with, and the steps also work while the API is down, as it is after
+//!    the certificates have expired.
+//! 6. Download the kubelet's configuration, restart the kubelet, and wait until it is healthy.
+//! 7. Delete the backups. While they exist, the change counts as unfinished.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::digest::sha256_hex;
+use quorate_engine::resource::{Refusal, Rollback};
+use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
+
+use super::waits::{self, OnCrash};
+use super::{NodeAttrs, Running};
+use crate::host::{files, unit};
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kubeadm::certificates::{self, Renewal};
+use crate::kubeadm::component::Component;
+use crate::kubeadm::declared::{Declared, Inherited};
+use crate::kubeadm::node::{self, CHANGE_DIR, KUBELET, KUBELET_CONFIG};
+use crate::kubeadm::restart;
+
+const SERVING_PAIR: [&str; 2] =
+    ["/etc/kubernetes/pki/apiserver.crt", "/etc/kubernetes/pki/apiserver.key"];
+/// The label that makes the kubelet restart a pod whose manifest is otherwise unchanged. Unlike
+/// annotations, labels exist in each of kubeadm's manifests.
+const LABEL: &str = "quorate/restarted";
+
+/// What changes on a node.
+#[derive(Default, PartialEq)]
+pub(super) struct Work {
+    /// The declared files that are written or removed.
+    pub files: BTreeSet<String>,
+    /// True if all of kubeadm's certificates are renewed.
+    pub renews: bool,
+    /// True if the API server gets a certificate with the declared names.
+    pub reissues: bool,
+    regenerated: BTreeSet<Component>,
+    pub restarted: BTreeSet<Component>,
+    /// True if the ConfigMaps are uploaded. A worker ignores it.
+    pub uploads: bool,
+    downloads_kubelet_config: bool,
+    pub restarts_kubelet: bool,
+    /// True if an interrupted run may have changed any of the node's certificates and files.
+    pub is_resumed: bool,
+}
+
+impl Work {
+    pub fn regenerate(&mut self, component: Component) {
+        self.regenerated.insert(component);
+        self.restarted.insert(component);
+    }
+
+    /// The components do not reload their client certificates.
+    /// (kubernetes.io: "Certificate Management with kubeadm", "Manual certificate renewal")
+    pub fn renew(&mut self) {
+        self.renews = true;
+        self.restarted.extend(Component::ALL);
+    }
+
+    pub fn reissue_serving_certificate(&mut self) {
+        self.reissues = true;
+        self.restarted.insert(Component::ApiServer);
+    }
+
+    /// The kubelet's configuration comes from the ConfigMap, so that must be up to date.
+    pub fn reconfigure_kubelet(&mut self) {
+        self.uploads = true;
+        self.downloads_kubelet_config = true;
+        self.restarts_kubelet = true;
+    }
+}
+
+/// Returns where a file is backed up. The path has the version of the node's API server, so that a
+/// rollback never undoes a `kubeadm upgrade` that ran after an interruption.
+pub(super) fn backup_of(path: &str, version: Option<&str>) -> String {
+    let version = version.unwrap_or("worker");
+    let version = version.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    format!("{CHANGE_DIR}/previous-{version}{path}")
+}
+
+/// The change of one node.
+pub(super) struct Procedure<'a> {
+    pub node: &'a NodeAttrs,
+    pub running: &'a Running,
+    pub recorded: &'a Declared,
+    pub wanted: &'a Declared,
+    pub work: &'a Work,
+    pub is_renewal_only: bool,
+    /// The time of the plan, in Unix seconds.
+    pub now: i64,
+}
+
+impl Procedure<'_> {
+    /// Returns the steps and their rollback.
+    ///
+    /// # Errors
+    /// Fails if the node's Kubernetes version is not supported.
+    pub fn steps(&self) -> Result<(Vec<Step>, Rollback), Refusal> {
+        let host = self.host();
+        let mut steps = Vec::new();
+        if self.work.restarted.contains(&Component::ApiServer) {
+            let others: Vec<&String> = self.node.other_api_servers.values().collect();
+            steps.extend(restart::until_another_address_is_ready(host, &others));
+        }
+        // The backups include private keys.
+        steps.push(files::private_dir(host, CHANGE_DIR));
+        // The files of the programs come first, because a refresh looks for their backups.
+        for path in self.files_of_programs().into_iter().chain(self.other_files()) {
+            steps.push(Step::on(host, Op::KeepCopy { copy: self.backup(&path), path }));
+        }
+        let first_change = steps.len();
+        steps.extend(self.change_control_plane()?);
+        if self.work.downloads_kubelet_config {
+            let download = ["kubeadm", "upgrade", "node", "phase", "kubelet-config"];
+            steps.push(node::command(host, &download));
+        }
+        if self.work.restarts_kubelet {
+            steps.extend(self.restart_kubelet(self.wanted));
+        }
+        let rollback = Rollback { covers: first_change..steps.len(), steps: self.rollback()? };
+        steps.push(node::remove_backups(host));
+        Ok((steps, rollback))
+    }
+
+    fn change_control_plane(&self) -> Result<Vec<Step>, Refusal> {
+        let host = self.host();
+        let work = self.work;
+        let Some(write_config) = self.write_config(self.wanted)? else { return Ok(Vec::new()) };
+        let mut steps = vec![write_config];
+        for path in &work.files {
+            steps.push(match self.wanted.files.get(path) {
+                Some(text) => node::write(host, path, Content::Plain(text.as_bytes().into())),
+                None => files::remove(host, path),
+            });
+        }
+        if work.reissues {
+            // kubeadm keeps a certificate that exists, and a renewal keeps its names.
+            steps.extend(SERVING_PAIR.map(|path| files::remove(host, path)));
+            steps.push(self.kubeadm(&["init", "phase", "certs", "apiserver"]));
+        }
+        if work.renews {
+            // With external etcd, `all` leaves out etcd's client certificate, which is Quorate's.
+            steps.push(self.kubeadm(&["certs", "renew", "all"]));
+        }
+        for &component in &work.restarted {
+            if work.regenerated.contains(&component) {
+                steps.push(self.kubeadm(&["init", "phase", "control-plane", component.phase()]));
+            }
+            steps.extend(self.restart(component, &component.manifest(), &self.relabel("change")));
+        }
+        let declared = self.wanted.cluster_fields();
+        for &component in &work.restarted {
+            let listener = if work.regenerated.contains(&component) {
+                let section = component.section();
+                waits::listener(component, |flag| {
+                    declared.get(&format!("{section}.extraArgs.{flag}"))
+                })
+            } else {
+                self.current_listener(component)
+            };
+            steps.push(waits::until_started(self.node, component, &listener, OnCrash::Fail));
+        }
+        if work.uploads {
+            steps.push(self.upload());
+        }
+        Ok(steps)
+    }
+
+    fn rollback(&self) -> Result<Vec<Step>, Refusal> {
+        let host = self.host();
+        let mut steps = Vec::new();
+        for path in self.other_files() {
+            steps.extend(self.put_back(&path));
+        }
+        // The kubelet goes first, because it runs the components.
+        if self.work.restarts_kubelet {
+            steps.extend(self.put_back(KUBELET_CONFIG));
+            steps.extend(self.restart_kubelet(self.recorded));
+        }
+        let mut edit = self.relabel("rollback");
+        // The members may have changed since an interrupted run made the backup. A renewal does not
+        // follow the configuration, so its endpoints may be the older ones.
+        if !self.is_renewal_only {
+            edit = format!("{edit}; {}", restart::set_etcd_servers(&self.node.endpoints.join(",")));
+        }
+        // A manifest that was missing has no backup.
+        let mut restored = self.work.restarted.clone();
+        restored.retain(|component| self.running.listeners.contains_key(component.name()));
+        for &component in &restored {
+            steps.extend(self.restart(component, &self.backup(&component.manifest()), &edit));
+        }
+        for &component in &restored {
+            let listener = self.current_listener(component);
+            // The logs still have the crashes of the failed change.
+            steps.push(waits::until_started(self.node, component, &listener, OnCrash::KeepWaiting));
+        }
+        // This node or an earlier one may have uploaded the new settings.
+        if self.work.uploads
+            && self.recorded != self.wanted
+            && let Some(write_config) = self.write_config(self.recorded)?
+        {
+            steps.extend([write_config, self.upload()]);
+        }
+        steps.push(node::remove_backups(host));
+        Ok(steps)
+    }
+
+    fn host(&self) -> &Host {
+        &self.node.host
+    }
+
+    fn backup(&self, path: &str) -> String {
+        backup_of(path, self.running.version.as_deref())
+    }
+
+    /// Returns the manifests and the kubelet's configuration, as far as they may change.
+    fn files_of_programs(&self) -> Vec<String> {
+        let mut paths: Vec<String> =
+            self.work.restarted.iter().map(|component| component.manifest()).collect();
+        if self.work.restarts_kubelet {
+            paths.push(KUBELET_CONFIG.to_owned());
+        }
+        paths
+    }
+
+    /// Returns the certificates, keys and declared files that may change.
+    fn other_files(&self) -> BTreeSet<String> {
+        let mut paths = self.work.files.clone();
+        let may_have_changed_any = self.work.is_resumed && !self.work.restarted.is_empty();
+        if may_have_changed_any {
+            paths.extend(self.recorded.files.keys().cloned());
+        }
+        if self.work.reissues {
+            paths.extend(SERVING_PAIR.map(str::to_owned));
+        }
+        if self.work.renews || may_have_changed_any {
+            for file in certificates::FILES.iter().filter(|file| file.renewal == Renewal::Kubeadm) {
+                paths.insert(file.path.to_owned());
+                // A kubeconfig embeds its key.
+                paths.extend(file.path.strip_suffix(".crt").map(|stem| format!("{stem}.key")));
+            }
+        }
+        paths
+    }
+
+    /// Restores a file from its backup. A file that has none did not exist, and is removed.
+    fn put_back(&self, path: &str) -> [Step; 2] {
+        let restore = Op::KeepCopy { path: self.backup(path), copy: path.to_owned() };
+        [files::remove(self.host(), path), Step::on(self.host(), restore)]
+    }
+
+    /// Writes the configuration for kubeadm's phases. Returns `None` for a worker, which needs none.
+    fn write_config(&self, declared: &Declared) -> Result<Option<Step>, Refusal> {
+        let Some(version) = &self.running.version else { return Ok(None) };
+        let settings = declared.settings(&Inherited {
+            version,
+            encryption_file: self.running.encryption_file.as_deref(),
+            cgroup_driver: self.running.cgroup_driver.as_deref(),
+        })?;
+        let node = NodeSettings {
+            name: Some(&self.node.node_name),
+            advertise_address: self.node.address.as_deref(),
+            cri_socket: self.node.cri_socket.as_deref(),
+        };
+        let config = settings.init_config(&node, &ExternalEtcd::new(self.node.endpoints.clone()));
+        let content = Content::Plain(config.as_bytes().into());
+        Ok(Some(node::write(self.host(), &config_path(), content)))
+    }
+
+    fn kubeadm(&self, words: &[&str]) -> Step {
+        node::command(
+            self.host(),
+            &[&["kubeadm"][..], words, &["--config", &config_path()]].concat(),
+        )
+    }
+
+    fn upload(&self) -> Step {
+        self.kubeadm(&["init", "phase", "upload-config", "all"])
+    }
+
+    /// Returns the `sed` expression that gives a manifest a label value that it has never had.
+    fn relabel(&self, occasion: &str) -> String {
+        let mark = &sha256_hex(format!("{occasion} {}", self.now).as_bytes())[..12];
+        format!("\\#{LABEL}:#d; s#^  labels:#&\\n    {LABEL}: r{mark}#")
+    }
+
+    /// Replaces a component's manifest with an edited copy of `source`.
+    fn restart(&self, component: Component, source: &str, edit: &str) -> [Step; 3] {
+        // The kubelet would run a copy in its own directory as a second pod.
+        let next = format!("{CHANGE_DIR}/{}.yaml", component.name());
+        [
+            node::command(self.host(), &["cp", "--preserve", source, &next]),
+            node::command(self.host(), &["sed", "--in-place", edit, &next]),
+            node::command(self.host(), &["mv", &next, &component.manifest()]),
+        ]
+    }
+
+    fn current_listener(&self, component: Component) -> String {
+        let current = self.running.listeners.get(component.name()).cloned();
+        current.unwrap_or_else(|| waits::listener(component, |_| None))
+    }
+
+    fn restart_kubelet(&self, declared: &Declared) -> Vec<Step> {
+        let host = self.host();
+        let mut steps = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
+        steps.extend(waits::until_kubelet_is_healthy(host, &declared.kubelet_fields()));
+        // The kubelet answers before it has started its container manager, which rejects settings
+        // too. kubeadm's unit then restarts it after 10 seconds.
+        steps.push(node::command(host, &["sleep", "5"]));
+        steps.push(node::command(host, &["systemctl", "is-active", KUBELET]));
+        steps
+    }
+}
+
+fn config_path() -> String {
+    format!("{CHANGE_DIR}/kubeadm.yaml")
+}

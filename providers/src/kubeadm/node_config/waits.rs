@@ -1,0 +1,213 @@
+//! The conditions that the change of a node waits for.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use quorate_engine::resource::WaitStatus;
+use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::NodeAttrs;
+use super::reading::{Reading, ReadingRequest};
+use crate::host::{files, steps};
+use crate::kube::fields::Fields;
+use crate::kubeadm::component::Component;
+use crate::kubeadm::node::{self, KUBELET, KUBELET_CONF};
+use crate::kubeadm::{api_client, restart};
+use crate::kubelet::failure_log;
+
+/// The timeout for a component. The old process alone has a grace period of 30 seconds.
+const START_LIMIT: Duration = Duration::from_secs(300);
+const SHORT_LIMIT: Duration = Duration::from_secs(60);
+/// The length at which a log line is shortened.
+const MAX_MESSAGE_LEN: usize = 300;
+
+#[derive(Serialize, Deserialize)]
+enum Awaited {
+    SetUp,
+    ApiServerReady,
+    Listening,
+    KubeletHealthy,
+    Read,
+}
+
+/// What a wait does if the component's log shows that it keeps exiting.
+#[derive(PartialEq)]
+pub(super) enum OnCrash {
+    Fail,
+    KeepWaiting,
+}
+
+fn wait(host: &Host, awaited: Awaited, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
+    Step::on(host, Op::Await { condition: json!(awaited), what, asks, progress: Vec::new(), limit })
+}
+
+/// Fails unless kubeadm has set up the host.
+pub(super) fn until_set_up(host: &Host) -> Step {
+    let asks = vec![files::ask_secret(host, KUBELET_CONF)];
+    wait(host, Awaited::SetUp, "kubeadm has set up the node".to_owned(), asks, SHORT_LIMIT)
+}
+
+/// Reads what the state records about a node.
+pub(super) fn read_again(node: &NodeAttrs) -> Step {
+    let request = ReadingRequest {
+        name: node.node_name.clone(),
+        address: node.address.clone(),
+        settings: None,
+    };
+    let asks = vec![api_client::node_config(&node.host, request)];
+    wait(&node.host, Awaited::Read, "the node's files are read".to_owned(), asks, SHORT_LIMIT)
+}
+
+/// Waits for a process that is newer than the component's manifest, because the old one serves for
+/// a while. `listener` is from [`listener`].
+pub(super) fn until_started(
+    node: &NodeAttrs,
+    component: Component,
+    listener: &str,
+    on_crash: OnCrash,
+) -> Step {
+    let host = &node.host;
+    let name = component.name();
+    let mut asks = vec![node::process_since(host, &[name], Some(&component.manifest()))];
+    let (awaited, what) = if component == Component::ApiServer {
+        asks.push(api_client::readiness(host));
+        (Awaited::ApiServerReady, format!("the new {name} is ready"))
+    } else {
+        // It listens once it has accepted its flags and kubeconfig. No client can verify its
+        // self-signed certificate, but it answers a plain request with status 400.
+        asks.push(steps::ask(host, Query::Http { url: format!("http://{listener}/healthz") }));
+        (Awaited::Listening, format!("the new {name} listens"))
+    };
+    if on_crash == OnCrash::Fail {
+        let pod = format!("{name}-{}", node.node_name);
+        asks.push(steps::ask(host, failure_log::query(Some(&pod))));
+    }
+    wait(host, awaited, what, asks, START_LIMIT)
+}
+
+/// Returns the local `ADDRESS:PORT` of a component. `flag` returns the value of one of its flags.
+pub(super) fn listener<'v>(
+    component: Component,
+    flag: impl Fn(&str) -> Option<&'v String>,
+) -> String {
+    let port = flag("secure-port").and_then(|port| port.parse().ok());
+    local_socket(flag("bind-address"), port.unwrap_or(component.default_port()))
+}
+
+fn local_socket(bind_address: Option<&String>, port: u16) -> String {
+    let address = match bind_address.and_then(|address| address.parse::<IpAddr>().ok()) {
+        Some(address) if !address.is_unspecified() => address,
+        _ => Ipv4Addr::LOCALHOST.into(),
+    };
+    SocketAddr::new(address, port).to_string()
+}
+
+/// Waits for the health endpoint of a kubelet with these settings, unless they turn it off.
+pub(super) fn until_kubelet_is_healthy(host: &Host, settings: &Fields) -> Option<Step> {
+    let port = settings.get("healthzPort").and_then(|port| port.parse().ok()).unwrap_or(10248);
+    if port == 0 {
+        return None;
+    }
+    let url = format!("http://{}/healthz", local_socket(settings.get("healthzBindAddress"), port));
+    let asks = [Query::Http { url }, failure_log::query(None)].map(|query| steps::ask(host, query));
+    let what = format!("{KUBELET} is healthy");
+    Some(wait(host, Awaited::KubeletHealthy, what, asks.into(), SHORT_LIMIT))
+}
+
+/// Evaluates a wait of a node's change.
+pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    let Ok(awaited) = Awaited::deserialize(condition) else {
+        return restart::awaited(step, replies);
+    };
+    let pending = |why: &str| WaitStatus::Pending(why.to_owned());
+    match (awaited, replies) {
+        (Awaited::SetUp, [Reply::File(_)]) => WaitStatus::Met,
+        (Awaited::SetUp, _) => WaitStatus::Failed(format!("it has no {KUBELET_CONF}")),
+        (Awaited::Read, [reply]) if Reading::of(reply).is_some() => WaitStatus::Met,
+        (Awaited::KubeletHealthy, [Reply::Http { status: 200, .. }, ..]) => WaitStatus::Met,
+        (Awaited::KubeletHealthy, _) => {
+            failure_log::explained(pending("it does not respond"), step, replies)
+        }
+        (Awaited::ApiServerReady, [_, _, log @ ..]) => {
+            unless_crashing(restart::awaited(step, &replies[..2]), log)
+        }
+        (Awaited::Listening, [process, response, log @ ..]) => {
+            let status = match response {
+                _ if !node::runs(process) => pending("the kubelet has not started it"),
+                Reply::Http { .. } => WaitStatus::Met,
+                _ => pending("it is not listening yet"),
+            };
+            unless_crashing(status, log)
+        }
+        _ => pending("the host's reply is incomplete"),
+    }
+}
+
+/// Fails a pending wait once the component has exited twice with the same error. Waiting for the
+/// timeout would leave it down for minutes.
+fn unless_crashing(status: WaitStatus, log: &[Reply]) -> WaitStatus {
+    let WaitStatus::Pending(why) = status else { return status };
+    let [Reply::Log { pod, .. }] = log else { return WaitStatus::Pending(why) };
+    let mut earlier = BTreeSet::new();
+    let mut last = None;
+    for error in pod.iter().filter_map(|line| exit_error(line)) {
+        let shown: String = error.chars().take(MAX_MESSAGE_LEN).collect();
+        // Two runs differ in numbers, such as a source port.
+        let is_repeated =
+            !earlier.insert(error.replace(|letter: char| letter.is_ascii_digit(), ""));
+        if is_repeated {
+            return WaitStatus::Failed(format!("it keeps exiting with: {shown}"));
+        }
+        last = Some(shown);
+    }
+    match last {
+        Some(error) => WaitStatus::Failing(format!("it exited with: {error}")),
+        None => WaitStatus::Pending(why),
+    }
+}
+
+/// Returns the error with which a component exits, from a line of its container's log.
+/// (k8s.io/component-base/cli: `Run`)
+fn exit_error(line: &str) -> Option<&str> {
+    // The container runtime writes the time, the stream and a tag first.
+    let message = line.splitn(4, ' ').nth(3)?;
+    // The previous process may still hold the port.
+    if message.contains("address already in use") {
+        return None;
+    }
+    if let Some(error) = message.strip_prefix("Error: ") {
+        return Some(error);
+    }
+    let (header, text) = message.split_once("] ")?;
+    if header.starts_with('F') {
+        return Some(text);
+    }
+    text.strip_prefix("\"command failed\" err=")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_repeated_exit_fails_a_wait() {
+        let flag = "Error: unknown flag: --x";
+        let policy = r#"E1231 04:00:01.1       1 run.go:72] "command failed" err="no policy""#;
+        let port = r#"E1231 04:00:01.1 1 run.go:72] "command failed" err="address already in use""#;
+        let noise = "E1231 04:00:01.1       1 controller.go:97] Error removing old endpoints";
+        let status = |messages: &[&str]| {
+            let pod = messages.iter().map(|text| format!("2026-01-01T00:00:00Z stderr F {text}"));
+            let log = Reply::Log { unit: Vec::new(), pod: pod.collect() };
+            unless_crashing(WaitStatus::Pending(String::new()), &[log])
+        };
+        let failed = |error: &str| WaitStatus::Failed(format!("it keeps exiting with: {error}"));
+        assert_eq!(status(&[flag, flag]), failed("unknown flag: --x"));
+        assert_eq!(status(&[policy, noise, policy]), failed("\"no policy\""));
+        assert!(matches!(status(&[flag, policy]), WaitStatus::Failing(_)));
+        assert!(matches!(status(&[port, port, noise, noise]), WaitStatus::Pending(_)));
+    }
+}
