@@ -64,6 +64,12 @@ variable "snapshots" {
   })
   default     = null
   description = "Scheduled snapshots on every member's host: `schedule` (a systemd OnCalendar expression), `keep` (how many to retain), `directory`, `s3` (a bucket for encrypted copies, as in `etcd-snapshots`), `copy` (a command that copies each snapshot off the host), and `user` (an etcd user, with `snapshot_password`). Destroying the cluster does not delete the snapshots."
+
+  # etcd-snapshots has the same rule, but its error cannot point at this argument.
+  validation {
+    condition     = !can(regex("^ *[0-9*][0-9*/,-]*( +[^ ]+){4,} *$", var.snapshots.schedule))
+    error_message = "The schedule is a cron expression, but must be a systemd OnCalendar expression. For example, write 0 2 * * * as *-*-* 02:00:00."
+  }
 }
 
 variable "clients" {

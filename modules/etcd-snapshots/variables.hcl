@@ -78,6 +78,12 @@ variable "schedule" {
     condition     = can(regex("^[a-zA-Z0-9 *:,./~+_-]+$", var.schedule))
     error_message = "The schedule must be one systemd OnCalendar expression, such as daily or *-*-* 02:00:00."
   }
+
+  # OnCalendar has at most a weekday, a date, a time and a time zone (systemd.time(7)).
+  validation {
+    condition     = !can(regex("^ *[0-9*][0-9*/,-]*( +[^ ]+){4,} *$", var.schedule))
+    error_message = "The schedule is a cron expression, but must be a systemd OnCalendar expression. For example, write 0 2 * * * as *-*-* 02:00:00."
+  }
 }
 
 variable "keep" {

@@ -94,8 +94,26 @@ fn grammar_error(text: &str, error: &Error) -> SyntaxError {
     // hcl-edit reports this one error after the character, which may be on the next line.
     let overshoot = usize::from(error.message().contains("object value assignment"));
     let start = text.floor_char_boundary(error.location().offset().saturating_sub(overshoot));
+    if error.message().contains("redefined object key") {
+        return duplicate("Duplicate key", "The map or object", text, start);
+    }
+    if error.message().contains("redefined attribute") {
+        return duplicate("Duplicate argument", "The block or file", text, start);
+    }
     let detail = format!("Cannot parse this: {}.", error.message());
     SyntaxError { summary: "Invalid syntax", detail, at: start..text.ceil_char_boundary(start + 1) }
+}
+
+/// Returns the error for the second use of the key or argument name that begins at `start`.
+fn duplicate(summary: &'static str, container: &str, text: &str, start: usize) -> SyntaxError {
+    let rest = &text[start..];
+    let end = match rest.strip_prefix('"') {
+        Some(quoted) => quoted.find('"').map(|end| end + 2),
+        None => rest.find(['=', ':', '\n']),
+    };
+    let name = rest[..end.unwrap_or(rest.len())].trim_end();
+    let detail = format!("{container} already has `{name}`. Remove or rename one of the two.");
+    SyntaxError { summary, detail, at: start..start + name.len() }
 }
 
 #[cfg(test)]

@@ -147,7 +147,14 @@ impl Decoder<'_> {
         for item in body {
             match item {
                 Item::Attr(argument) => decode(self, argument),
-                Item::Block(nested) => self.unknown_block(&nested, advice(&nested.kind, &[])),
+                Item::Block(nested) => {
+                    let mut help = advice(&nested.kind, &[]);
+                    // With labels, it is a block that belongs outside, and not an argument.
+                    if help.is_none() && nested.labels.is_empty() {
+                        help = Some(missing_equals_hint(&nested.kind));
+                    }
+                    self.unknown_block(&nested, help);
+                }
             }
         }
     }

@@ -51,8 +51,10 @@ enum Scope {
     Header,
     /// A body, after the `=` of an argument.
     Argument,
-    /// An object, whose items may be separated by line breaks.
-    Object,
+    /// An object, before the `=` or `:` of the current item. Line breaks may separate the items.
+    Key,
+    /// An object, after the `=` or `:` of an item.
+    Item,
     /// Any other expression, in which line breaks are ignored.
     Expression,
     /// A template, with the keywords of its open directives.
@@ -113,6 +115,10 @@ impl Pass<'_> {
             -1 => self.leave(kind, at)?,
             _ if self.position == Position::For => self.scope = Scope::Expression,
             _ if kind == Kind::Equal && self.scope == Scope::Header => self.scope = Scope::Argument,
+            _ if kind == Kind::Comma && self.scope == Scope::Item => self.scope = Scope::Key,
+            _ if matches!(kind, Kind::Equal | Kind::Colon) && self.scope == Scope::Key => {
+                self.scope = Scope::Item;
+            }
             _ => {}
         }
         Ok(())
@@ -125,13 +131,14 @@ impl Pass<'_> {
             return Ok(());
         }
         self.position.end_line(at)?;
-        if self.scope != Scope::Object {
+        if !matches!(self.scope, Scope::Key | Scope::Item) {
             self.masked[at.end - 1] = b'\n';
             self.scope = Scope::Header;
             self.position = Position::Start;
         } else if self.position == Position::Value {
             // After some values, hcl-edit would parse a bracketed key as a continuation.
             self.masked[at.end - 1] = b',';
+            self.scope = Scope::Key;
             self.position = Position::Start;
         }
         Ok(())
@@ -140,7 +147,7 @@ impl Pass<'_> {
     fn enter(&mut self, kind: Kind, at: &Range<usize>) {
         let inner = match kind {
             Kind::OpenBrace if self.scope == Scope::Header => Scope::Header,
-            Kind::OpenBrace => Scope::Object,
+            Kind::OpenBrace => Scope::Key,
             Kind::OpenQuote | Kind::OpenHeredoc => Scope::Template(Vec::new()),
             _ => Scope::Expression,
         };

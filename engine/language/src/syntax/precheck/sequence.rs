@@ -53,7 +53,7 @@ impl Position {
             (_, Kind::OpenParen) => Start,
             (_, Kind::OpenBracket) => Collection,
             (_, Kind::Minus) => Operator,
-            (Value, _) => return after_value(kind, at),
+            (Value, _) => return after_value(kind, scope, at),
             (_, Kind::Ident | Kind::Number) => Value,
             (_, Kind::OpenQuote | Kind::OpenHeredoc) => Start,
             (_, Kind::OpenBrace) => Collection,
@@ -71,13 +71,17 @@ impl Position {
     }
 }
 
-fn after_value(kind: Kind, at: &Range<usize>) -> Checked<Position> {
+fn after_value(kind: Kind, scope: &Scope, at: &Range<usize>) -> Checked<Position> {
     match kind {
         Kind::Comma => Ok(Position::Start),
         Kind::Dot => Ok(Position::Dot),
         Kind::Ellipsis => Ok(Position::Value),
         Kind::Operator | Kind::Question | Kind::Colon | Kind::DoubleColon | Kind::Other => {
             Ok(Position::Operator)
+        }
+        _ if *scope == Scope::Key => {
+            let detail = "Put an equals sign between the key and its value, as in key = value.";
+            refuse("Missing equals sign", detail, at)
         }
         _ => {
             let detail = "Two values follow each other. Separate items with commas, and arguments \

@@ -1,0 +1,7 @@
+module "etcd" {
+  source = "builtin:etcd-systemd"
+
+  members = { a = "10.0.0.6" }
+
+  snapshots {}
+}

@@ -1,0 +1,6 @@
+module "etcd" {
+  source = "builtin:etcd-systemd"
+
+  members   = { a = "10.0.0.6" }
+  snapshots = { schedule = "0 2 * * *" }
+}
