@@ -54,16 +54,88 @@ const MAX_WAVES: usize = 32;
 
 /// The queries for one object or data source in one wave.
 #[derive(Clone)]
-struct Lookup {
-    addr: InstanceAddr,
-    attrs: Value,
-    subject: Subject,
-    asks: Vec<Ask>,
+pub(crate) struct Lookup {
+    pub addr: InstanceAddr,
+    pub attrs: Value,
+    pub subject: Subject,
+    pub asks: Vec<Ask>,
+}
+
+/// What can be read with the observations so far.
+pub(crate) struct Wave {
+    pub lookups: Vec<Lookup>,
+    /// The objects and data sources of the configuration that the plan covers.
+    pub desired: Desired,
+}
+
+/// Yields waves of lookups, because the results of one wave can make further objects known.
+pub(crate) struct Waves<'a> {
+    inputs: &'a Inputs,
+    config_graph: &'a ConfigGraph,
+    options: &'a PlanOptions,
+    /// The state with the renames that have been detected so far.
+    pub prior: Prior<'a>,
+    remaining: usize,
+}
+
+impl<'a> Waves<'a> {
+    pub fn new(
+        inputs: &'a Inputs,
+        config_graph: &'a ConfigGraph,
+        state: &'a State,
+        options: &'a PlanOptions,
+    ) -> Waves<'a> {
+        Waves { inputs, config_graph, options, prior: Prior::of(state), remaining: MAX_WAVES }
+    }
+
+    /// Returns the next wave, or `None` once everything has been read. The caller adds the results
+    /// of each wave to `observed`.
+    pub fn next(&mut self, observed: &mut Observed) -> Option<Wave> {
+        let Waves { inputs, config_graph, options, .. } = *self;
+        let removed = RemovedModules::of(&inputs.config);
+        loop {
+            self.remaining = self.remaining.checked_sub(1)?;
+            let machines = observed.machines(&inputs.registry);
+            let (reconnected_state, _) = reconnected(&self.prior.state, &machines);
+            let state = &*reconnected_state;
+            let mut desired = Desired::find(inputs, config_graph, state, observed, options);
+            let mut renamed = renamed(state, &desired.objects, &inputs.registry);
+            // A `removed` block says that the module has no successor.
+            renamed.retain(|_, from| !removed.contains(from));
+            let reverted = reinstated(state, &desired.objects, &inputs.registry).into_iter();
+            renamed.extend(reverted.filter(|(to, _)| !self.prior.moved_from.contains_key(to)));
+            if !renamed.is_empty() {
+                drop(reconnected_state);
+                self.prior = self.prior.clone().readdressed(&renamed);
+                // These objects were observed as new before the rename was detected. Discard those
+                // results, so that the next wave refreshes the objects from their prior state.
+                for addr in renamed.keys().chain(renamed.values()) {
+                    observed.objects.remove(addr);
+                    observed.destinations.remove(addr);
+                }
+                // An object can move again in a later wave, so keep its address in the state.
+                observed.renamed.clone_from(&self.prior.moved_from);
+                continue;
+            }
+            let failed = observed.failed.keys().cloned().collect();
+            let targeting = Targeting::of(options, inputs, config_graph, state, &desired, &failed);
+            desired.keep(&targeting);
+            let lookups = lookups(inputs, state, observed, &desired, &targeting);
+            if lookups.is_empty() {
+                return None;
+            }
+            // Only data sources and imports can change the set of desired objects.
+            if desired.imports.is_empty() && !lookups.iter().any(Lookup::is_data_source) {
+                self.remaining = 0;
+            }
+            return Some(Wave { lookups, desired });
+        }
+    }
 }
 
 /// What a [`Lookup`] reads.
 #[derive(Clone)]
-enum Subject {
+pub(crate) enum Subject {
     /// An object where the state has it, or a new object.
     Object,
     /// The configured location of an object that the state has on another host.
@@ -90,48 +162,14 @@ pub async fn observe(
     context: ObserveContext<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Observed, Reported> {
-    let mut prior = Prior::of(state);
     let ObserveContext { look, events, .. } = context;
     let mut observed = Observed::default();
     let mut declared = BTreeSet::new();
-    let removed = RemovedModules::of(&inputs.config);
     if !has_external_objects(inputs, state) {
         return Ok(observed);
     }
-    // The replies of one wave can make further objects known, which the next wave queries.
-    for _ in 0..MAX_WAVES {
-        let machines = observed.machines(&inputs.registry);
-        let (reconnected_state, _) = reconnected(&prior.state, &machines);
-        let state = &*reconnected_state;
-        let mut desired = Desired::find(inputs, config_graph, state, &observed, options);
-        let mut renamed = renamed(state, &desired.objects, &inputs.registry);
-        // A `removed` block says that the module has no successor.
-        renamed.retain(|_, from| !removed.contains(from));
-        let reverted = reinstated(state, &desired.objects, &inputs.registry).into_iter();
-        renamed.extend(reverted.filter(|(to, _)| !prior.moved_from.contains_key(to)));
-        if !renamed.is_empty() {
-            drop(reconnected_state);
-            prior = prior.readdressed(&renamed);
-            // These objects were observed as new before the rename was detected. Discard those
-            // results, so that the next wave refreshes the objects from their prior state.
-            for addr in renamed.keys().chain(renamed.values()) {
-                observed.objects.remove(addr);
-                observed.destinations.remove(addr);
-            }
-            // An object can move again in a later wave, so keep its address in the state.
-            observed.renamed.clone_from(&prior.moved_from);
-            continue;
-        }
-        let failed = observed.failed.keys().cloned().collect();
-        let targeting = Targeting::of(options, inputs, config_graph, state, &desired, &failed);
-        desired.keep(&targeting);
-        let has_imports = !desired.imports.is_empty();
-        let lookups = lookups(inputs, state, &observed, desired, &targeting);
-        if lookups.is_empty() {
-            break;
-        }
-        // Only data sources and imports can change the set of desired objects.
-        let is_last_wave = !has_imports && !lookups.iter().any(Lookup::is_data_source);
+    let mut waves = Waves::new(inputs, config_graph, state, options);
+    while let Some(Wave { lookups, .. }) = waves.next(&mut observed) {
         let started = context.clock();
         let answers = ask_all(&lookups, look, events, &mut observed.failed).await;
         let asked = started..=context.clock();
@@ -139,10 +177,11 @@ pub async fn observe(
         for (lookup, replies) in lookups.into_iter().zip(answers) {
             record_replies(inputs, lookup, replies, &asked, &mut observed, diagnostics);
         }
-        if is_last_wave || diagnostics.has_errors() {
+        if diagnostics.has_errors() {
             break;
         }
     }
+    let prior = waves.prior;
     if options.goal == Goal::RenewOnly {
         query_clocks(&declared, context, &mut observed).await;
     }
@@ -221,18 +260,25 @@ pub async fn refresh_remarks(
     remarks
 }
 
-/// Probes all members of the clusters that the `touched` objects belong to, including members
-/// outside the plan's scope. Hosts that were unreachable earlier or are excluded on the command
-/// line are skipped, so their members count as down.
-pub(crate) async fn probe_members(
+/// The members of the clusters that a plan affects, before they are probed.
+pub(crate) struct AffectedMembers {
+    pub members: BTreeMap<InstanceAddr, ObservedMember>,
+    /// The probes of those members that can be probed.
+    pub lookups: Vec<Lookup>,
+    targeting: Targeting,
+}
+
+/// Finds all members of the clusters that the `touched` objects belong to, including members
+/// outside the plan's scope. Those on hosts that were unreachable earlier or are excluded on the
+/// command line get no probe, so they count as down.
+pub(crate) fn affected_members(
     inputs: &Inputs,
     config_graph: &ConfigGraph,
     state: &State,
     options: &PlanOptions,
     touched: &BTreeSet<InstanceAddr>,
-    context: ObserveContext<'_>,
     observed: &Observed,
-) -> (BTreeMap<InstanceAddr, ObservedMember>, Vec<(InstanceAddr, Diagnostic)>) {
+) -> AffectedMembers {
     let mut members = BTreeMap::new();
     let mut lookups = Vec::new();
     let prior = Prior::of(state).readdressed(&observed.renamed);
@@ -265,6 +311,22 @@ pub(crate) async fn probe_members(
         let is_replaced = options.replace.contains(&addr);
         members.insert(addr, ObservedMember { is_replaced, ..member });
     }
+    AffectedMembers { members, lookups, targeting }
+}
+
+/// Probes the [`affected_members`].
+pub(crate) async fn probe_members(
+    inputs: &Inputs,
+    config_graph: &ConfigGraph,
+    state: &State,
+    options: &PlanOptions,
+    touched: &BTreeSet<InstanceAddr>,
+    context: ObserveContext<'_>,
+    observed: &Observed,
+) -> (BTreeMap<InstanceAddr, ObservedMember>, Vec<(InstanceAddr, Diagnostic)>) {
+    let AffectedMembers { mut members, mut lookups, targeting } =
+        affected_members(inputs, config_graph, state, options, touched, observed);
+    let is_skipped = |host: &Host| observed.failed.contains_key(host) || targeting.excludes(host);
     let mut remarks = run_probes(inputs, lookups.clone(), context, &mut members).await;
     // One dropped connection must not refuse a plan, so a member is down only if two probes fail.
     // A member whose query timed out is not probed again, because that would double the wait.
@@ -475,7 +537,7 @@ fn lookups(
     inputs: &Inputs,
     state: &State,
     observed: &Observed,
-    desired: Desired,
+    desired: &Desired,
     targeting: &Targeting,
 ) -> Vec<Lookup> {
     let mut lookups = Vec::new();
@@ -497,7 +559,7 @@ fn lookups(
         .filter(|addr| !desired.objects.contains_key(*addr) && targeting.covers_stored(addr));
     for addr in orphans.chain(desired.objects.keys()) {
         if addr.block.mode == Mode::Managed && !observed.objects.contains_key(addr) {
-            lookups.extend(object_lookup(inputs, state, &desired, addr));
+            lookups.extend(object_lookup(inputs, state, desired, addr));
         }
     }
     for (addr, configured) in &desired.objects {
@@ -630,7 +692,7 @@ pub(crate) async fn query_host(
 
 /// Adds the result of a lookup to the observations. `replies` is `None` if one of its hosts failed.
 /// `asked` is the local time during which the hosts were queried, in Unix milliseconds.
-fn record_replies(
+pub(crate) fn record_replies(
     inputs: &Inputs,
     lookup: Lookup,
     replies: Option<Vec<Reply>>,

@@ -16,7 +16,7 @@ use crate::state::State;
 use crate::value::Value;
 
 /// The state with every object at its address in the current configuration.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Prior<'s> {
     /// The objects at their new addresses.
     pub state: Cow<'s, State>,
