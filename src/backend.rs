@@ -49,7 +49,8 @@ pub const WORKING_DIR: &str = ".quorate";
 /// The journal of a remote state. It exists only while a run has unsaved changes.
 const JOURNAL: &str = "quorate.journal";
 
-fn file() -> PathBuf {
+/// Returns the path of the settings that `init` saves.
+pub fn file() -> PathBuf {
     Path::new(WORKING_DIR).join("backend.json")
 }
 
@@ -153,10 +154,14 @@ pub fn connect(
     trust::check(environment, "backend", settings.urls())?;
     let text = |name: &str| environment.get(name).and_then(|value| value.into_string().ok());
     let settings = settings.clone().completed(text);
-    open(&settings, JOURNAL.into()).map_err(|error| {
+    let backend = open(&settings, JOURNAL.into()).map_err(|error| {
         let kind = settings.kind().name();
         Diagnostic::error("Invalid backend", format!("In the backend {kind:?}, {error}."))
-    })
+    })?;
+    let journal = backend.journal();
+    trust::check_link(environment, journal.path())?;
+    trust::check_link(environment, &journal.backup())?;
+    Ok(backend)
 }
 
 /// Opens the configured backend. Fails if it differs from the one that `init` saved.
@@ -184,6 +189,19 @@ pub fn of_config(
         required(&detail).help("Run \"quorate init\" first.")
     };
     Err(error.into())
+}
+
+/// Like [`of_config`], but needs no `init`, which writes files and tests the backend's lock. What
+/// `init` guards against, a run on an empty state, is harmless for a plan that cannot be applied.
+pub fn without_init(
+    context: &mut Context,
+    block: Option<&SettingsBlock>,
+) -> Result<Arc<dyn Backend>, Stop> {
+    if file().exists() {
+        return of_config(context, block);
+    }
+    let settings = configured_settings(block, &BTreeMap::new(), &mut context.diagnostics)?;
+    Ok(connect(&context.environment, &settings)?)
 }
 
 /// Opens the backend of the working directory without loading the whole configuration.

@@ -23,6 +23,7 @@ mod kubernetes;
 mod maintenance;
 mod migrate;
 mod new_ca;
+mod offline_plan;
 mod output;
 mod plan;
 mod plan_file;

@@ -73,7 +73,7 @@ pub fn run() -> ExitCode {
         Err(diagnostic) => {
             context.diagnostics.push(diagnostic);
             context.ui.report(&context.diagnostics, &context.sources);
-            Exit::User
+            Exit::of(&context.diagnostics)
         }
     };
     ExitCode::from(exit.code())
@@ -90,11 +90,13 @@ fn prepare(context: &Context) -> Result<(), Diagnostic> {
         let scale = scale.ok_or_else(|| Diagnostic::error("Invalid value", detail))?;
         quorate_engine::timeout::SCALE.get_or_init(|| scale);
     }
-    let Some(dir) = &context.chdir else { return Ok(()) };
-    std::env::set_current_dir(dir).map_err(|error| {
-        let detail = format!("Changing to {} (given with -C) failed: {error}.", dir.display());
-        Diagnostic::error("Invalid working directory", detail)
-    })
+    if let Some(dir) = &context.chdir {
+        std::env::set_current_dir(dir).map_err(|error| {
+            let detail = format!("Changing to {} (given with -C) failed: {error}.", dir.display());
+            Diagnostic::error("Invalid working directory", detail)
+        })?;
+    }
+    trust::check_working_directory(&context.environment)
 }
 
 /// Prints shell completion candidates, one per line.

@@ -21,7 +21,7 @@ use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule, schedule
 use quorate_engine::prepare::prepare;
 use quorate_engine::resource::{Env, Registry};
 use quorate_engine::source::Sources;
-use quorate_engine::state::{Holder, Lease, LockedState, Overwrite, State, Status};
+use quorate_engine::state::{Backend, Holder, Lease, LockedState, Overwrite, State, Status};
 use quorate_engine::value::{Text, Value};
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
@@ -118,7 +118,12 @@ pub fn with_hosts<T>(
 /// Reads the state of the working directory without locking it, for display.
 pub fn peek(context: &mut Context) -> Result<State, Stop> {
     let backend = backend::of_dir(context)?;
-    let state = quorate_engine::state::peek(&*backend, &signing::verifier(&*backend)?)?;
+    peek_at(context, &*backend)
+}
+
+/// Reads and verifies the state of a backend without locking it.
+pub fn peek_at(context: &mut Context, backend: &dyn Backend) -> Result<State, Stop> {
+    let state = quorate_engine::state::peek(backend, &signing::verifier(backend)?)?;
     let unfinished = unfinished(&state).map(|warning| match backend.holder() {
         Some(holder) => run_in_progress(&holder),
         None => warning,
@@ -150,6 +155,21 @@ pub fn checkout(environment: &Environment) -> Option<Inputs> {
     let variables = root_values(&config, given, Missing::Unknown, &*files, sources, diagnostics);
     let variables = variables.unwrap_or_default();
     Some(Inputs { config, variables, registry: registry(), files, now: 0 })
+}
+
+/// Adds the warnings about a finished plan. `public_keys` returns those of the operator.
+pub fn warn_about_plan(
+    plan: &Plan,
+    state: &State,
+    public_keys: impl Fn() -> Vec<String>,
+    diagnostics: &mut Diagnostics,
+) {
+    diagnostics.extend_with(unknown_serials(plan, state));
+    diagnostics.extend_with(dropped_serials(plan));
+    let planned = plan.objects.iter().filter_map(|object| object.change.after());
+    for bucket in planned.filter_map(Bucket::of) {
+        diagnostics.extend_with(bucket.check_recipients(&public_keys()));
+    }
 }
 
 /// The maximum number of unfinished objects to list. The rest are counted.
@@ -365,13 +385,8 @@ impl Session {
         if let Some(error) = observed.failed.values().find(|e| e.summary == trust::UNTRUSTED) {
             return Err(error.clone().into());
         }
-        diagnostics.extend_with(unknown_serials(&planning.plan, state));
-        diagnostics.extend_with(dropped_serials(&planning.plan));
+        warn_about_plan(&planning.plan, state, || self.identity.public_keys(), diagnostics);
         self.releases.fetch_planned(&planning.plan, &observed)?;
-        let planned = planning.plan.objects.iter().filter_map(|object| object.change.after());
-        for bucket in planned.filter_map(Bucket::of) {
-            diagnostics.extend_with(bucket.check_recipients(&self.identity.public_keys()));
-        }
         Ok(PlanResult { planning, observed })
     }
 

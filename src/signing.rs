@@ -23,7 +23,7 @@ use crate::{atomic_file, backend};
 pub const FILE: &str = "quorate.signing-key";
 
 /// Holds a new key from before the state is signed with it until it is in [`FILE`].
-const PENDING: &str = "quorate.signing-key.new";
+pub const PENDING: &str = "quorate.signing-key.new";
 
 /// The content of the key file.
 #[derive(Deserialize, Serialize)]

@@ -9,11 +9,13 @@ use std::path::Path;
 use quorate_engine::config::UnsealMethods;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::WorldError;
+use quorate_providers::etcd::release::LOCK_FILE;
 use quorate_providers::transport::connection::{Connection, Transport};
 use quorate_providers::transport::error;
 
 use crate::environment::Environment;
 use crate::text::shell_word;
+use crate::{backend, signing};
 
 /// The summary of the error for a setting without a grant.
 pub const UNTRUSTED: &str = "Untrusted setting";
@@ -43,6 +45,22 @@ pub fn check<'v>(
 /// Checks that a file is inside the confinement, or granted. `text` is the path as configured.
 pub fn check_path(environment: &Environment, text: &str, path: &Path) -> Result<(), Diagnostic> {
     if environment.files().is_outside(path) { check(environment, "path", [text]) } else { Ok(()) }
+}
+
+/// Checks a file that Quorate opens under a fixed name. A checkout can replace it with a link.
+pub fn check_link(environment: &Environment, path: &Path) -> Result<(), Diagnostic> {
+    if !path.is_symlink() {
+        return Ok(());
+    }
+    check_path(environment, &path.to_string_lossy(), path)
+}
+
+/// Checks the files with fixed names in the working directory, other than those of the state.
+pub fn check_working_directory(environment: &Environment) -> Result<(), Diagnostic> {
+    for name in [LOCK_FILE, signing::FILE, signing::PENDING, backend::WORKING_DIR] {
+        check_link(environment, Path::new(name))?;
+    }
+    check_link(environment, &backend::file())
 }
 
 /// Checks the identity file of a `seal` block.

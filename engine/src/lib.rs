@@ -32,6 +32,7 @@ mod inspect;
 pub mod lost_host;
 pub mod observe;
 pub mod observed;
+pub mod offline;
 pub mod plan;
 pub mod prepare;
 pub mod quorum;

@@ -72,8 +72,9 @@ impl Observed {
     pub fn machines(&self, registry: &Registry) -> Vec<Machine> {
         let machine = |(addr, (config, result)): (&InstanceAddr, &(Value, Value))| {
             let id = result.attr("machine_id")?.as_str()?;
-            let asks = registry.find_data_source(&addr.block.kind)?.look(config);
-            Some(Machine::new(&asks.first()?.host, id.into()))
+            let source = registry.find_data_source(&addr.block.kind)?;
+            let machine = Machine::new(&source.look(config).first()?.host, id.into());
+            Some(Machine { facts: source.lasting_facts(result), ..machine })
         };
         self.data.iter().filter_map(machine).collect()
     }

@@ -20,6 +20,7 @@ use crate::activity::Activity;
 use crate::addr::{BlockAddr, InstanceAddr, Mode};
 use crate::checks::Checks;
 use crate::diag::Diagnostic;
+use crate::offline::ExpectedHost;
 use crate::quorum::{
     ClusterId, Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn,
 };
@@ -286,6 +287,20 @@ pub trait Resource: Send + Sync {
     /// Interprets the replies to [`Resource::look`].
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen;
 
+    /// Returns what [`Resource::seen`] would find of a stored object, if its hosts were healthy and
+    /// as the last apply left them. An [offline plan](crate::offline) uses it in place of a refresh.
+    ///
+    /// A type needs this only for volatile attributes that it plans from. The state has those as
+    /// they were before the last change, or not at all.
+    fn expected(&self, stored: Value) -> Value {
+        stored
+    }
+
+    /// Returns what [`Resource::seen`] would find of a new object, if its hosts were empty.
+    fn expected_of_new(&self, _config: &Value) -> Seen {
+        Seen::Absent
+    }
+
     /// Returns warnings and findings from the replies to [`Resource::look`] that are not about an
     /// attribute, such as current health. A remark on an object that waits for members causes those
     /// members to be probed.
@@ -429,6 +444,18 @@ pub trait DataSource: Send + Sync {
         replies: &[Reply],
         asked: &RangeInclusive<i64>,
     ) -> Result<Value, Refusal>;
+
+    /// Returns the parts of a result that the state records for the host's machine. They must not
+    /// be secret, and must rarely change.
+    fn lasting_facts(&self, _result: &Value) -> BTreeMap<String, serde_json::Value> {
+        BTreeMap::new()
+    }
+
+    /// Returns what [`DataSource::read`] would, as far as the state tells. An
+    /// [offline plan](crate::offline) uses it in place of a query.
+    fn expected(&self, config: &Value, _host: ExpectedHost<'_>) -> Value {
+        self.unread(config)
+    }
 }
 
 /// All types that configurations can use.

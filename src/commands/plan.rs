@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
+use quorate_engine::config::Settings;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Goal;
+use quorate_engine::plan::{Goal, Plan};
+use quorate_engine::state::State;
 
 use super::reporter::Reporter;
-use super::{plan_file, resume_hint};
+use super::{offline_plan, plan_file, resume_hint};
 use crate::args::WorkArgs;
 use crate::audit;
 use crate::context::{Context, Stop};
@@ -27,6 +29,9 @@ pub struct PlanArgs {
     /// Plan to destroy all resources.
     #[arg(long, conflicts_with = "renew_only")]
     pub destroy: bool,
+    /// Compare with the state only, without any host, lock or key. The plan cannot be applied.
+    #[arg(long, conflicts_with = "renew_only")]
+    pub offline: bool,
     /// Exit with status 2 if there are changes.
     #[arg(long)]
     pub detailed_exitcode: bool,
@@ -45,6 +50,9 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     let reporter = Reporter::begin(context, args.json)?;
     if let Some(path) = &args.out {
         plan_file::refuse_overwrite(path)?;
+    }
+    if args.offline {
+        return offline_plan::run(context, args, &options, &reporter);
     }
     let session = Session::open_for(context, &args.work.variables, options.goal)?;
     let (runtime, _interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
@@ -79,10 +87,21 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
             .last_page()
             .line_after_gap(format!("To plan again and apply, run: {}", clean(&next)))?;
     }
-    let drift = audit::recipient_drift(locked.state(), &session.inputs.config.settings);
+    Ok(exit_status(context, args, plan, locked.state(), &session.inputs.config.settings))
+}
+
+/// Returns the exit status of a plan that was not refused.
+pub(super) fn exit_status(
+    context: &mut Context,
+    args: &PlanArgs,
+    plan: &Plan,
+    state: &State,
+    settings: &Settings,
+) -> Exit {
+    let drift = audit::recipient_drift(state, settings);
     let changes = args.detailed_exitcode && (!plan.is_no_op() || drift.is_some());
     context.diagnostics.extend_with(drift);
-    Ok(if changes { Exit::Changes } else { Exit::Success })
+    if changes { Exit::Changes } else { Exit::Success }
 }
 
 /// Prints the path of the saved plan and the command that applies it.

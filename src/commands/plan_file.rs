@@ -10,8 +10,11 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::saved::{self, Contents, PlanFileError, Saved, SavedInputs, StateChange};
-use quorate_engine::plan::{Plan, Planning, make};
+use quorate_engine::offline::OfflinePlan;
+use quorate_engine::plan::saved::{
+    self, Contents, PlanFileError, Saved, SavedInputs, StateChange, Viewable,
+};
+use quorate_engine::plan::{Planning, make};
 use quorate_engine::resource::Env as _;
 use quorate_engine::state::{QuorateVersion, State};
 use serde_json::json;
@@ -55,18 +58,35 @@ pub fn save(
 ) -> Result<(), Stop> {
     // A plan that cannot be scheduled is not saved.
     session.schedule(&made.planning, state)?;
-    let review = json!({ "directory": directory(), "notices": notices });
     let contents = Contents {
         inputs: &session.inputs,
         files: &session.disk.snapshot(),
         state,
         observed: &made.observed,
         plan: &made.planning.plan,
-        review,
+        review: review(notices),
     };
     let seal = |secret: &[u8]| session.identity.seal(secret);
-    let bytes = saved::write(&contents, &seal)?;
-    atomic_file::write(path, &bytes, 0o600).map_err(|error| {
+    write(path, &saved::write(&contents, &seal)?)
+}
+
+/// Writes an offline plan, which only `show` accepts.
+pub fn save_offline(
+    path: &Path,
+    plan: &OfflinePlan,
+    inputs: &Inputs,
+    notices: &[Notice],
+) -> Result<(), Stop> {
+    write(path, &saved::write_offline(plan, inputs, review(notices))?)
+}
+
+/// Returns what the views need besides the plan.
+fn review(notices: &[Notice]) -> serde_json::Value {
+    json!({ "directory": directory(), "notices": notices })
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<(), Stop> {
+    atomic_file::write(path, bytes, 0o600).map_err(|error| {
         let detail = format!("Writing the plan to {} failed: {error}.", path.display());
         Diagnostic::external("Cannot save the plan", detail).into()
     })
@@ -82,9 +102,10 @@ fn directory() -> String {
 }
 
 /// Returns where and when a saved plan was created.
-pub fn origin(saved: &Saved, plan: &Plan) -> Origin {
+pub fn origin(saved: &Viewable) -> Origin {
     let dir = saved.review["directory"].as_str().unwrap_or_default().to_owned();
-    Origin { directory: dir, serial: plan.base.1, time: rfc3339(saved.now) }
+    let (_, serial) = saved.plan.base;
+    Origin { directory: dir, serial, time: rfc3339(saved.now) }
 }
 
 /// Rejects options that cannot be combined with a saved plan.
@@ -119,6 +140,10 @@ fn read(path: &Path) -> Result<(Saved, String), Diagnostic> {
 /// Returns the error for an invalid plan file.
 pub fn unusable(path: &Path, reason: &PlanFileError) -> Diagnostic {
     let detail = format!("{} cannot be used as a plan: {reason}.", path.display());
+    if *reason == PlanFileError::Offline {
+        return Diagnostic::error("Cannot apply an offline plan", detail + " Nothing was changed.")
+            .help("Create a plan without -offline, and review that one.");
+    }
     Diagnostic::error("Invalid plan file", detail)
         .help("Create a new plan with \"quorate plan -out=FILE\".")
 }

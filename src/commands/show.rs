@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::saved::{self, PlanFileError, Saved};
+use quorate_engine::plan::saved::{self, PlanFileError, Viewable};
 use quorate_engine::state::{FileStore, State};
 
 use super::plan_file;
@@ -45,7 +45,7 @@ pub fn run(context: &mut Context, args: &ShowArgs) -> Result<Exit, Stop> {
         Some(path) => match read_file(path)? {
             File::State(_) if args.markdown || args.html => return Err(no_plan(path).into()),
             File::State(state) => *state,
-            File::Plan(plan) => return print_plan(context, path, &plan, args),
+            File::Plan(plan) => return print_plan(context, &plan, args),
         },
     };
     let objects = objects(&state);
@@ -73,7 +73,7 @@ pub fn run(context: &mut Context, args: &ShowArgs) -> Result<Exit, Stop> {
 /// The kinds of file that `show` can read.
 enum File {
     State(Box<State>),
-    Plan(Box<Saved>),
+    Plan(Box<Viewable>),
 }
 
 fn read_file(path: &Path) -> Result<File, Diagnostic> {
@@ -81,7 +81,7 @@ fn read_file(path: &Path) -> Result<File, Diagnostic> {
         let detail = format!("Reading {} failed: {error}.", path.display());
         Diagnostic::error("Cannot read file", detail)
     })?;
-    match saved::read(&bytes) {
+    match saved::read_viewable(&bytes) {
         Ok(plan) => Ok(File::Plan(Box::new(plan))),
         Err(PlanFileError::NotAPlan) => match FileStore::new(path).peek() {
             Ok(state) => Ok(File::State(Box::new(state))),
@@ -104,29 +104,22 @@ fn no_plan(path: &Path) -> Diagnostic {
     Diagnostic::error("Not a saved plan", detail).help(help)
 }
 
-fn print_plan(
-    context: &mut Context,
-    path: &Path,
-    saved: &Saved,
-    args: &ShowArgs,
-) -> Result<Exit, Stop> {
-    let refused = |reason| plan_file::unusable(path, &reason);
-    let plan = saved.plan().map_err(refused)?;
-    let origin = plan_file::origin(saved, &plan);
+fn print_plan(context: &mut Context, saved: &Viewable, args: &ShowArgs) -> Result<Exit, Stop> {
+    let Viewable { plan, variables, .. } = saved;
+    let origin = plan_file::origin(saved);
     let notices = notice::saved(&saved.review);
-    let summary = Summary::of(&plan, notices.iter().map(|notice| &*notice.title));
+    let summary = Summary::of(plan, notices.iter().map(|notice| &*notice.title));
     if args.markdown {
-        let comment = markdown::render(&plan, &origin, &notices, markdown::COMMENT_LIMIT);
+        let comment = markdown::render(plan, &origin, &notices, markdown::COMMENT_LIMIT);
         context.ui.out.write_all(comment.as_bytes())?;
     } else if args.html {
-        html::render(&plan, &origin, &notices, &mut context.ui.out)?;
+        html::render(plan, &origin, &notices, &mut context.ui.out)?;
     } else if args.json {
-        let variables = saved.variables().map_err(refused)?;
-        let mut document = json::plan::document(&plan, &variables, &origin.time, &registry());
+        let mut document = json::plan::document(plan, variables, &origin.time, &registry());
         document["summary"] = serde_json::json!(summary);
         context.ui.line(document)?;
     } else {
-        render(&plan, context.ui.view, &mut context.ui.out)?;
+        render(plan, context.ui.view, &mut context.ui.out)?;
         let mut page = context.ui.page();
         for notice in notices {
             page.gap()?;

@@ -1,10 +1,12 @@
 //! The command `quorate validate`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use clap::Args as ClapArgs;
 use quorate_engine::config::Missing;
 use quorate_engine::validate::{unknown_variables, validate};
+use quorate_providers::etcd::release::LockedReleaseData;
 
 use crate::args::VariableArgs;
 use crate::backend::configured_settings;
@@ -25,7 +27,7 @@ pub struct ValidateArgs {
     pub json: bool,
 }
 
-/// Validates the configuration without reading the hosts or the state.
+/// Validates the configuration and its lock file without reading the hosts or the state.
 pub fn run(context: &mut Context, args: &ValidateArgs) -> Result<Exit, Stop> {
     let outcome = check(context, &args.variables).map_err(|stop| match stop {
         Stop::Failed(diagnostic) => context.diagnostics.error(*diagnostic).into(),
@@ -62,6 +64,7 @@ fn check(context: &mut Context, args: &VariableArgs) -> Result<(), Stop> {
         &BTreeMap::new(),
         &mut context.diagnostics,
     )?;
-    let inputs = offline_inputs(context, config, variables)?;
+    let mut inputs = offline_inputs(context, config, variables)?;
+    inputs.registry.data_source(Arc::new(LockedReleaseData::default()));
     Ok(validate(&inputs, &mut context.diagnostics)?)
 }

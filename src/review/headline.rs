@@ -9,6 +9,10 @@ pub fn no_changes_sentence(plan: &Plan) -> &'static str {
             "Quorate found no differences on the reachable hosts. Some hosts are unreachable and \
              may need changes."
         }
+        _ if plan.offline.is_some() => {
+            "Quorate has compared the state with your configuration and found no differences. The \
+             hosts may still differ from the state."
+        }
         Goal::Destroy => {
             "Either you have not created any objects yet or the existing objects were already \
              deleted outside of Quorate."

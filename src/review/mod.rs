@@ -12,6 +12,7 @@ mod folded;
 mod headline;
 mod new_quorate;
 mod object_diff;
+mod offline;
 mod pem;
 mod pieces;
 pub mod rollout;

@@ -10,6 +10,7 @@ use quorate_engine::value::Value;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind, changes};
+use super::offline::Offline;
 use super::rollout::{self, Turn};
 use super::schemas::is_member;
 use super::{SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, new_quorate};
@@ -28,6 +29,8 @@ pub struct Summary {
     set_aside: Vec<String>,
     deleted: Vec<String>,
     forgotten_keys: Vec<SealedKeys>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offline: Option<Offline>,
 }
 
 #[derive(Serialize)]
@@ -61,14 +64,15 @@ impl Summary {
             set_aside: data_loss::set_aside(plan),
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
+            offline: plan.offline.as_ref().map(Offline::of),
         }
     }
 
-    /// Returns the fields to show, the most important last. There are none if the plan affects no
+    /// Returns the fields to show, the most important last. There are none if a real plan affects no
     /// cluster and deletes no data.
     pub fn fields(&self) -> Vec<Field> {
-        let mut fields: Vec<Field> =
-            self.clusters.iter().flat_map(ClusterSummary::fields).collect();
+        let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
+        fields.extend(self.clusters.iter().flat_map(ClusterSummary::fields));
         let deleted = self.deleted.iter().map(|what| format!("Permanently deleted: {what}"));
         let mut losses: Vec<String> = deleted.collect();
         for keys in &self.forgotten_keys {
@@ -129,8 +133,11 @@ impl ClusterSummary {
             return None;
         }
 
-        let (condition, is_down) = condition(&members, probed);
+        let (mut condition, is_down) = condition(&members, probed);
         let is_running = matches!(probed, Some(ClusterCondition::Running(_)));
+        if is_running && plan.offline.is_some() {
+            condition.push_str(" (assumed)");
+        }
         let changes_outside_rollout = |member: &&PlannedObject| {
             member.change.member_changes().is_empty() && !member.change.steps().is_empty()
         };

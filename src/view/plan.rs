@@ -59,6 +59,7 @@ fn write_no_changes(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
         _ if plan.warnings.iter().any(|found| found.severity == Severity::Error) => {
             "The cluster has a problem that an apply cannot fix."
         }
+        Goal::Converge if plan.offline.is_some() => "The state matches the configuration.",
         Goal::Converge => "Your infrastructure matches the configuration.",
         Goal::RenewOnly => "No certificate needs to be renewed.",
         Goal::Destroy => "No objects need to be destroyed.",

@@ -15,6 +15,7 @@ mod hardening;
 mod history;
 mod identity;
 mod import_certificate;
+mod offline;
 mod releases;
 mod saved;
 mod sensitive;

@@ -379,3 +379,36 @@ fn unattended_run_trusts_only_the_lock_file() {
     fs::write(path(&workspace, "quorate.lock"), &mirror.site.lock().unwrap().files[SUMS]).unwrap();
     succeeds(&workspace, &apply);
 }
+
+/// Each of these changes used to pass review, and then blocked the cluster after the merge.
+#[test]
+fn pull_request_fails_with_the_error_of_the_plan() {
+    let mirror = Mirror::start();
+    let workspace = workspace(&mirror.url);
+    succeeds(&workspace, APPLY);
+    mirror.requests();
+    let applied = read(&workspace, "main.hcl");
+    fs::write(path(&workspace, "main.hcl"), applied.replace("3.6.17", "3.6.18")).unwrap();
+    for command in ["validate", "plan -offline", "plan -input=false"] {
+        let why = refused(&workspace, &format!("quorate {command}"), 1);
+        assert!(why.contains("quorate.lock has no checksum for etcd-v3.6.18-linux-"), "{why}");
+    }
+
+    // As the error advises, the pull request gets the lines of the archives, and no others.
+    mirror.publish("3.6.18", &[]);
+    let sums = mirror.site.lock().unwrap().files["/v3.6.18/SHA256SUMS"].clone();
+    fs::write(path(&workspace, "quorate.lock"), &sums).unwrap();
+    succeeds(&workspace, "quorate validate");
+    let plan = refused(&workspace, "quorate plan -offline -detailed-exitcode", 2);
+    assert!(plan.contains("3.6.17") && plan.contains("3.6.18"), "{plan}");
+    assert_eq!(mirror.requests(), 0);
+    assert_eq!(read(&workspace, "quorate.lock").as_bytes(), sums);
+
+    // The pipeline does not commit the checksums of the binaries, which it adds.
+    succeeds(&workspace, "quorate apply -auto-approve -input=false");
+    fs::write(path(&workspace, "quorate.lock"), &sums).unwrap();
+    succeeds(&workspace, "quorate plan -offline -detailed-exitcode");
+
+    fs::write(path(&workspace, "quorate.lock"), "<<<<<<< HEAD\n").unwrap();
+    assert!(refused(&workspace, "quorate validate", 1).contains("Invalid lock file"));
+}

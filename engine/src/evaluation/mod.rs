@@ -38,7 +38,7 @@ use crate::diag::{Diagnostic, Diagnostics, Reported, Severity};
 use crate::eval::evaluate;
 use crate::resource::Registry;
 use crate::source::Span;
-use crate::value::{Text, Type, Value};
+use crate::value::{Text, Type, UnknownCause, Value};
 use value_budget::{Refusal, ValueBudget};
 
 /// The inputs of an evaluation. Evaluation is deterministic given these.
@@ -395,7 +395,7 @@ pub(crate) fn visible(after: &Value, addr: &InstanceAddr) -> Value {
         let value = match value {
             Value::Unknown(unknown) if unknown.cause.is_none() => {
                 let mut unknown = (**unknown).clone();
-                unknown.cause = Some(format!("{addr}.{name}").into());
+                unknown.cause = Some(UnknownCause::Attribute(format!("{addr}.{name}").into()));
                 Value::Unknown(unknown.into())
             }
             value => value.clone(),

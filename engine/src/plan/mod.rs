@@ -32,6 +32,7 @@ pub(crate) use targeting::Targeting;
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
 use crate::checks::EarlierData;
 use crate::diag::Diagnostic;
+use crate::offline::Assumptions;
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::resource::{Planned, Registry, Rollback};
 use crate::state::{Machine, QuorateVersion};
@@ -392,6 +393,9 @@ pub struct Plan {
     /// All known machines, with their connections.
     #[serde(skip)]
     pub machines: Vec<Machine>,
+    /// What the plan assumes, if it was made offline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offline: Option<Assumptions>,
     /// The unreachable hosts.
     pub unreached: Vec<UnreachableHost>,
     /// Warnings.

@@ -37,6 +37,13 @@ pub trait Membership: Send + Sync {
         replies: &[Reply],
     ) -> (ProbeResult, Vec<Diagnostic>);
 
+    /// Returns the probe result of a member whose cluster is healthy and as the state records it.
+    /// `cluster` has all its member objects. An [offline plan](crate::offline) uses it in place of
+    /// a probe.
+    fn expected_probe(&self, member: &ObservedMember, _cluster: &ObservedCluster) -> ProbeResult {
+        if member.existing.is_some() { ProbeResult::Simulated } else { ProbeResult::NoData }
+    }
+
     /// Returns true if the member is a real process, whose health can be checked.
     fn has_api(&self, _attrs: &Value) -> bool {
         false

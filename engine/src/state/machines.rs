@@ -19,12 +19,16 @@ pub struct Machine {
     pub id: Text,
     /// The connection of a [`Host`].
     pub connection: Json,
+    /// What the machine last reported about itself, by name. Only an offline plan reads it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub facts: BTreeMap<String, Json>,
 }
 
 impl Machine {
     /// Creates the record of the machine that a host connects to.
     pub fn new(host: &Host, id: Text) -> Machine {
-        Machine { id, connection: serde_json::from_str(&host.connection).unwrap_or_default() }
+        let connection = serde_json::from_str(&host.connection).unwrap_or_default();
+        Machine { id, connection, facts: BTreeMap::new() }
     }
 
     /// Returns the host that connects to the machine.
@@ -96,7 +100,8 @@ mod tests {
     use super::*;
 
     fn machine(id: &str, port: u16) -> Machine {
-        Machine { id: id.into(), connection: json!({ "address": "10.0.0.6", "port": port }) }
+        let connection = json!({ "address": "10.0.0.6", "port": port });
+        Machine { id: id.into(), connection, facts: BTreeMap::new() }
     }
 
     #[test]

@@ -207,13 +207,16 @@ impl SealedSecret {
             // Compare the secret with the value at the same path in `like`. If that is missing or
             // unknown and typed `any`, the secret may be a copy, so try every secret in `like`.
             match like.part(&self.path) {
-                Some(own) if own.is_wholly_known() => candidates.push(own),
+                Some(own) if own.is_wholly_known() || own.is_withheld() => candidates.push(own),
                 _ if type_at(ty, &self.path) == Type::Any => secrets_in(like, &mut candidates),
                 _ => {}
             }
         }
-        let same = candidates.into_iter().find(|value| self.matches(value.bare()));
-        let secret = match same {
+        let (withheld, known): (Vec<&Value>, Vec<&Value>) =
+            candidates.into_iter().partition(|value| value.is_withheld());
+        let same = known.into_iter().find(|value| self.matches(value.bare()));
+        // A withheld value cannot be compared. It is assumed to be unchanged.
+        let secret = match same.or(withheld.first().copied()) {
             Some(value) => value.bare().clone(),
             None => Value::unknown(type_at(ty, &self.path)),
         };
@@ -221,10 +224,12 @@ impl SealedSecret {
     }
 }
 
-/// Adds all known secrets in a value to `found`.
+/// Adds all known and withheld secrets in a value to `found`.
 fn secrets_in<'a>(value: &'a Value, found: &mut Vec<&'a Value>) {
     match value {
-        Value::Sensitive(inner) if inner.is_wholly_known() => found.push(value),
+        Value::Sensitive(inner) if inner.is_wholly_known() || inner.is_withheld() => {
+            found.push(value)
+        }
         Value::Sensitive(_) => {}
         _ => value.parts().for_each(|part| secrets_in(part, found)),
     }

@@ -9,17 +9,20 @@
 //! }
 //! ```
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 use quorate_engine::clock_skew::minutes_ahead;
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::offline::ExpectedHost;
 use quorate_engine::resource::{DataSource, Refusal};
 use quorate_engine::schema::{Attr, Schema};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Query, Reply};
 
 use super::facts::Facts;
+use super::recorded_facts;
 use super::steps;
 use crate::attrs;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -176,6 +179,20 @@ impl DataSource for HostData {
         ];
         let known = Facts::schema().into_iter().map(fact).chain(derived);
         Ok(Value::object(connection.attrs().into_iter().chain(known)))
+    }
+
+    fn lasting_facts(&self, result: &Value) -> BTreeMap<String, serde_json::Value> {
+        recorded_facts::select(result)
+    }
+
+    fn expected(&self, config: &Value, host: ExpectedHost<'_>) -> Value {
+        let unread = self.unread(config);
+        let Some(connection) = connection(config) else { return unread };
+        // A simulated host reports no facts, so its result is certain.
+        if connection.transport == Transport::Directory {
+            return self.read(config, &[Reply::Absent], &(0..=0)).unwrap_or(unread);
+        }
+        attrs::with(&unread, recorded_facts::expected(&connection.host(), host))
     }
 }
 

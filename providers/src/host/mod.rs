@@ -10,6 +10,7 @@ pub mod kernel;
 pub mod package;
 mod place;
 pub(crate) mod readiness;
+mod recorded_facts;
 pub(crate) mod steps;
 pub mod system_user;
 pub mod unit;

@@ -63,6 +63,18 @@ pub(super) fn fingerprints(bundle: Option<String>) -> Vec<String> {
     infos.map(|info| info.key_fingerprint).collect()
 }
 
+/// Returns the keys that the nodes hold after the last apply. The state has those from before it,
+/// and that apply has replaced the key of every trusted CA with that of the first, which issues.
+pub(super) fn expected_keys(stored: &Value) -> BTreeMap<String, String> {
+    let mut held_keys = CaKeys::of(stored).ca_keys().unwrap_or_default();
+    let trusted_keys = fingerprints(UsedEtcd::of(stored).etcd_ca_certificate_pem());
+    let Some(issuer_key) = trusted_keys.first() else { return held_keys };
+    for held_key in held_keys.values_mut().filter(|key| trusted_keys.contains(key)) {
+        held_key.clone_from(issuer_key);
+    }
+    held_keys
+}
+
 /// Plans the writes of the issuing CA's key.
 pub(super) fn plan(request: &PlanRequest<'_>, wanted: &UsedEtcd) -> Planned {
     let prior = request.prior.unwrap_or(&Value::NULL);

@@ -138,6 +138,32 @@ impl Resource for KubeadmCluster {
         ))
     }
 
+    /// The stored nodes have the captured keys and settings, and all others are empty.
+    fn expected(&self, stored: Value) -> Value {
+        let cluster = ControlPlaneAttrs::of(&stored);
+        let joined = cluster.nodes().unwrap_or_default();
+        let etcd_servers = cluster.endpoints().unwrap_or_default().join(",");
+        let captured = Captured::of(&stored).summary();
+        let mut observed = BTreeMap::new();
+        for (name, node) in real_nodes(&stored) {
+            let has_joined = joined.values().any(|old| old.host.is_same_machine(&node.host));
+            let expected = match &captured {
+                Some(summary) if has_joined => ObservedNode::joined(summary, &etcd_servers),
+                _ => ObservedNode::empty(),
+            };
+            observed.insert(name, expected);
+        }
+        attrs::with(
+            &stored,
+            [ControlPlaneAttrs::observed(observed), ControlPlaneAttrs::queried(None)],
+        )
+    }
+
+    /// Nothing is captured yet, so all nodes are empty.
+    fn expected_of_new(&self, config: &Value) -> Seen {
+        Seen::Present(self.expected(config.clone()))
+    }
+
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         plan::plan(request)
     }

@@ -181,6 +181,15 @@ impl Resource for KubeadmExternalEtcd {
         Seen::Present(attrs::with(attrs, seen))
     }
 
+    fn expected(&self, stored: Value) -> Value {
+        let healthy = [
+            UsedEtcd::unready(Vec::<String>::new()),
+            UsedEtcd::denied(BTreeMap::<String, String>::new()),
+            CaKeys::ca_keys(ca_key::expected_keys(&stored)),
+        ];
+        attrs::with(&stored, healthy)
+    }
+
     fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
         let Ok(etcd) = UsedEtcd::read(attrs) else { return Vec::new() };
         let nodes = Observed::of(&etcd, replies);

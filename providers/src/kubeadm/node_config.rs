@@ -26,6 +26,7 @@ use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
 
+use self::drift::Drift;
 use self::reading::Reading;
 pub(super) use self::reading::ReadingRequest;
 use super::api_client;
@@ -172,6 +173,15 @@ impl Resource for KubeadmNode {
         let seen =
             [NodeAttrs::drift(drift), NodeAttrs::running(running), NodeAttrs::condition(condition)];
         Seen::Present(attrs::with(&unchanged, seen))
+    }
+
+    fn expected(&self, stored: Value) -> Value {
+        let healthy = [
+            NodeAttrs::drift(Drift::new()),
+            NodeAttrs::condition(Condition::HEALTHY),
+            NodeAttrs::queried(None),
+        ];
+        attrs::with(&stored, healthy)
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {

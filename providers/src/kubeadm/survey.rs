@@ -141,6 +141,24 @@ async fn texts(caller: &Caller, paths: &[&str]) -> Result<BTreeMap<String, Strin
 }
 
 impl ObservedNode {
+    /// Returns a host that kubeadm has not set up.
+    pub fn empty() -> ObservedNode {
+        let summary = Summary {
+            files: BTreeMap::new(),
+            encryption_file: None,
+            encryption_keys: Vec::new(),
+            version: String::new(),
+            settings: None,
+        };
+        ObservedNode { summary, etcd_servers: None, is_node: false, fields: None }
+    }
+
+    /// Returns a control plane node that has these keys and settings.
+    pub fn joined(summary: &Summary, etcd_servers: &str) -> ObservedNode {
+        let etcd_servers = Some(etcd_servers.to_owned());
+        ObservedNode { summary: summary.clone(), etcd_servers, is_node: true, fields: None }
+    }
+
     /// Returns true if the host has an API server's manifest. The process may not be running.
     pub fn has_api_server(&self) -> bool {
         self.etcd_servers.is_some()

@@ -82,6 +82,10 @@ fn validate(module: &str, blocks: &[Block]) -> String {
     for name in ["ca.crt", "root.crt", "intermediate.crt"] {
         fs::write(dir.path().join(name), &ca).unwrap();
     }
+    // The reader's first plan with a version adds it to the lock file.
+    let archive = |version| format!("{}  etcd-v{version}-linux-amd64.tar.gz\n", "0".repeat(64));
+    let lock = ["3.5.36", "3.6.17", "3.7.4"].map(archive).concat();
+    fs::write(dir.path().join("quorate.lock"), lock).unwrap();
     for block in blocks {
         if let Action::Write { file } = &block.action {
             fs::write(dir.path().join(file), &block.text).unwrap();

@@ -54,6 +54,9 @@ pub enum Missing {
     Reject,
     /// Use an unknown value. For commands that only validate or try out expressions.
     Unknown,
+    /// Use a [withheld](Value::withheld) value if the variable is sensitive, and otherwise report
+    /// an error. For an offline plan, which runs without secrets.
+    WithholdSensitive,
 }
 
 /// Returns the value of every root module variable, converted to its type and marked if sensitive.
@@ -204,6 +207,9 @@ impl Gather<'_> {
         }
         if self.missing == Missing::Unknown || self.input_failed {
             return Some(Value::unknown(variable.ty.plain()));
+        }
+        if self.missing == Missing::WithholdSensitive && variable.sensitive {
+            return Some(Value::withheld(name, variable.ty.plain()));
         }
         let mut detail = format!("The variable {name:?} is not set and has no default value.");
         if let Some(description) = &variable.description {

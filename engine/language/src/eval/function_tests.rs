@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::check_calls::{function, function_names};
 use crate::context::{Ambient, FileError, Files};
-use crate::value::{Type, Unknown, Value};
+use crate::value::{Type, Unknown, UnknownCause, Value};
 
 #[derive(Debug)]
 struct Directory;
@@ -27,7 +27,8 @@ fn run(name: &str, args: &[Value]) -> Result<Value, String> {
 }
 
 fn pending_unknown(ty: Type) -> Value {
-    Unknown { cause: Some("pki_ca.etcd".into()), ..Unknown::of(ty).never_null() }.value()
+    let cause = Some(UnknownCause::Attribute("pki_ca.etcd".into()));
+    Unknown { cause, ..Unknown::of(ty).never_null() }.value()
 }
 
 #[test]

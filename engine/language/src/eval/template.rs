@@ -5,7 +5,7 @@ use hcl::edit::template::{Directive, Element, ForDirective, IfDirective, Templat
 
 use super::evaluator::{Evaluator, Outcome};
 use crate::diag::Reported;
-use crate::value::{Text, Type, Unknown, Value, normalized};
+use crate::value::{Type, Unknown, UnknownCause, Value, normalized};
 
 /// The maximum size of a rendered template, in bytes.
 const MAX_BYTES: usize = 64 << 20;
@@ -15,8 +15,8 @@ const MAX_BYTES: usize = 64 << 20;
 struct Rendered {
     text: String,
     sensitive: bool,
-    /// The offset of the first unknown part, and the object that it is waiting for.
-    first_unknown: Option<(usize, Option<Text>)>,
+    /// The offset of the first unknown part, and what it is waiting for.
+    first_unknown: Option<(usize, Option<UnknownCause>)>,
 }
 
 impl Rendered {

@@ -8,7 +8,7 @@ use crate::context::Ambient;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::source::{SourceId, Span};
 use crate::syntax::parse_expression;
-use crate::value::{Text, Type, Unknown, Value};
+use crate::value::{Text, Type, Unknown, UnknownCause, Value};
 
 /// A scope that provides a few known and unknown variables as `var.NAME`.
 struct Vars(BTreeMap<Text, Value>, Ambient);
@@ -338,10 +338,11 @@ fn a_key_that_looks_like_a_reference_is_refused() {
 
 #[test]
 fn derived_unknowns_keep_their_cause() {
+    let cause = Some(UnknownCause::Attribute("x.y.id".into()));
     let scope = |text: &str| {
         let expr = parse_expression(text, SourceId(0)).unwrap();
         let mut vars = vars();
-        let waiting = Unknown { cause: Some("x.y.id".into()), ..Unknown::of(Type::String) };
+        let waiting = Unknown { cause: cause.clone(), ..Unknown::of(Type::String) };
         vars.0.insert("waiting".into(), waiting.value());
         evaluate(&expr, &vars, &mut Diagnostics::default()).unwrap().waits_for()
     };
@@ -363,6 +364,6 @@ fn derived_unknowns_keep_their_cause() {
         "length(split(\",\", var.waiting))",
         "\"%{ for x in split(\",\", var.waiting) }${x}%{ endfor }\"",
     ] {
-        assert_eq!(scope(text).as_deref(), Some("x.y.id"), "{text}");
+        assert_eq!(scope(text), cause, "{text}");
     }
 }

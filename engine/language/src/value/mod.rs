@@ -26,7 +26,7 @@ pub use stored::{with_plaintext_secrets, with_secrets};
 pub(crate) use types::is_name;
 pub use types::{Attrs, ObjectAttr, Type};
 pub(crate) use unify::unify;
-pub use unknown::Unknown;
+pub use unknown::{Unknown, UnknownCause};
 
 /// A string in Unicode Normalization Form C (NFC). Cheap to clone.
 pub type Text = Arc<str>;

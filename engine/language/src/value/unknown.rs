@@ -1,5 +1,6 @@
 //! Values that are known only after apply.
 
+use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -13,10 +14,28 @@ pub struct Unknown {
     pub ty: Type,
     /// True if the value is certainly not null.
     pub not_null: bool,
-    /// The object that the value is waiting for, for diagnostics: `pki_ca.etcd.crt`.
-    pub cause: Option<Text>,
+    /// What the value is waiting for.
+    pub cause: Option<UnknownCause>,
     /// The known prefix of a string that a template will produce. May be empty.
     pub beginning: Text,
+}
+
+/// Why a value is unknown.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum UnknownCause {
+    /// It depends on this attribute of an object, such as `pki_ca.etcd.crt`.
+    Attribute(Text),
+    /// It depends on this sensitive variable, which an offline plan was not given.
+    Withheld(Text),
+}
+
+impl fmt::Display for UnknownCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            UnknownCause::Attribute(address) => f.write_str(address),
+            UnknownCause::Withheld(name) => write!(f, "var.{name}"),
+        }
+    }
 }
 
 impl Unknown {
@@ -68,8 +87,19 @@ impl Value {
         Unknown::of(ty).never_null().value()
     }
 
+    /// Creates the value of a sensitive variable that is set, but was not given to this run.
+    pub fn withheld(name: &Text, ty: Type) -> Value {
+        let cause = Some(UnknownCause::Withheld(name.clone()));
+        Unknown { cause, ..Unknown::of(ty).never_null() }.value()
+    }
+
+    /// Returns true if the value, or a part of it, is made from a [withheld](Value::withheld) one.
+    pub fn is_withheld(&self) -> bool {
+        matches!(self.waits_for(), Some(UnknownCause::Withheld(_)))
+    }
+
     /// Returns the cause of the first unknown part of this value that has one.
-    pub fn waits_for(&self) -> Option<Text> {
+    pub fn waits_for(&self) -> Option<UnknownCause> {
         match self.bare() {
             Value::Unknown(unknown) => unknown.cause.clone(),
             bare => bare.parts().find_map(Value::waits_for),

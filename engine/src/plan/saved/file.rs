@@ -5,8 +5,23 @@ use serde::de::DeserializeOwned;
 
 use crate::digest::sha256_hex;
 
-/// The first word of the first line.
-const MAGIC: &str = "quorate-plan";
+/// The kind of a plan file, which is the first word of its first line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A plan with its inputs.
+    Applicable,
+    /// An offline plan, without inputs.
+    Offline,
+}
+
+impl Kind {
+    fn word(self) -> &'static str {
+        match self {
+            Kind::Applicable => "quorate-plan",
+            Kind::Offline => "quorate-offline-plan",
+        }
+    }
+}
 
 /// The plan file format version that this release writes and reads.
 pub(super) const VERSION: u64 = 6;
@@ -17,6 +32,9 @@ pub enum PlanFileError {
     /// The file is not a plan file.
     #[error("it is not a saved plan")]
     NotAPlan,
+    /// The file has an offline plan, which can only be shown.
+    #[error("it was made with -offline, from assumptions about the hosts, and can only be shown")]
+    Offline,
     /// The file uses a different format version.
     #[error(
         "it has format version {0}, but this version of Quorate reads version {VERSION}. Apply it \
@@ -39,17 +57,24 @@ pub enum PlanFileError {
     Malformed(&'static str),
 }
 
-pub(super) fn wrap(document: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+pub(super) fn wrap(kind: Kind, document: &impl Serialize) -> serde_json::Result<Vec<u8>> {
     let body = serde_json::to_string(document)?;
     let sum = sha256_hex(body.as_bytes());
-    Ok(format!("{MAGIC} {VERSION} {} {sum}\n{body}\n", body.len()).into_bytes())
+    Ok(format!("{} {VERSION} {} {sum}\n{body}\n", kind.word(), body.len()).into_bytes())
 }
 
+/// Returns the kind of a plan file, or `None` for any other file.
+pub(super) fn kind(bytes: &[u8]) -> Option<Kind> {
+    let word = bytes.split(|byte| *byte == b' ').next()?;
+    [Kind::Applicable, Kind::Offline].into_iter().find(|kind| kind.word().as_bytes() == word)
+}
+
+/// Parses the document of a plan file of either kind.
 pub(super) fn unwrap<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, PlanFileError> {
     let end = bytes.iter().take(200).position(|byte| *byte == b'\n');
     let line = std::str::from_utf8(&bytes[..end.unwrap_or(bytes.len().min(200))]);
-    let mut words = line.unwrap_or_default().split(' ');
-    if words.next() != Some(MAGIC) {
+    let mut words = line.unwrap_or_default().split(' ').skip(1);
+    if kind(bytes).is_none() {
         return Err(PlanFileError::NotAPlan);
     }
     let version = words.next().and_then(|word| word.parse().ok()).ok_or(PlanFileError::NotAPlan)?;
@@ -78,7 +103,7 @@ mod tests {
 
     #[test]
     fn rejects_every_truncation_and_altered_byte() {
-        let whole = wrap(&json!({ "a": [1, "two"], "b": null })).unwrap();
+        let whole = wrap(Kind::Applicable, &json!({ "a": [1, "two"], "b": null })).unwrap();
         assert_eq!(unwrap(&whole), Ok(json!({ "a": [1, "two"], "b": null })));
         for end in 0..whole.len() {
             assert!(unwrap::<Json>(&whole[..end]).is_err(), "cut at {end}");
@@ -94,7 +119,7 @@ mod tests {
 
     #[test]
     fn reports_the_specific_error() {
-        let whole = String::from_utf8(wrap(&json!({ "a": 1 })).unwrap()).unwrap();
+        let whole = String::from_utf8(wrap(Kind::Applicable, &json!({ "a": 1 })).unwrap()).unwrap();
         let newer = whole.replacen(&format!(" {VERSION} "), " 7 ", 1);
         assert_eq!(unwrap::<Json>(newer.as_bytes()), Err(PlanFileError::Version(7)));
         assert_eq!(unwrap::<Json>(b"resource \"a\" \"b\" {}\n"), Err(PlanFileError::NotAPlan));

@@ -9,6 +9,7 @@
 //! contain a sensitive value are sealed along with it.
 
 mod file;
+mod viewable;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,9 @@ use crate::observed::Observed;
 use crate::plan::{Plan, PlanOptions};
 use crate::state::{QuorateVersion, State, version};
 use crate::value::{Text, Value, with_plaintext_secrets, with_secrets};
+use file::Kind;
 pub use file::PlanFileError;
+pub use viewable::{Viewable, read_viewable, write_offline};
 
 /// The contents of a plan file.
 pub struct Contents<'a> {
@@ -134,9 +137,9 @@ pub fn write(contents: &Contents<'_>, seal: &Seal<'_>) -> Result<Vec<u8>, Box<Di
         opening: opening.unwrap_or_default(),
         sealed: sealed.text().map_err(|error| bug(&error))?.map(|text| seal(&text)).transpose()?,
     };
-    let bytes = file::wrap(&document).map_err(|error| bug(&error))?;
+    let bytes = file::wrap(Kind::Applicable, &document).map_err(|error| bug(&error))?;
     // Detect nesting that is too deep for the parser now, rather than at apply time.
-    let readable = read(&bytes).and_then(|saved| saved.plan());
+    let readable = read(&bytes).and_then(|_| read_viewable(&bytes));
     readable.map(|_| bytes).map_err(|reason| bug(&reason))
 }
 
@@ -203,8 +206,11 @@ pub struct SavedInputs {
     secrets: Vec<Value>,
 }
 
-/// Reads a saved plan and checks its digest.
+/// Reads a saved plan in order to apply it, and checks its digest.
 pub fn read(bytes: &[u8]) -> Result<Saved, PlanFileError> {
+    if file::kind(bytes) == Some(Kind::Offline) {
+        return Err(PlanFileError::Offline);
+    }
     file::unwrap(bytes)
 }
 
@@ -223,18 +229,6 @@ fn part<'d, T: Deserialize<'d>>(json: &'d Json, name: &'static str) -> Result<T,
 }
 
 impl Saved {
-    /// Returns the plan as it was reviewed, with placeholders for sensitive values.
-    pub fn plan(&self) -> Result<Plan, PlanFileError> {
-        let Base { lineage, serial, .. } = &self.state;
-        let plan: Plan = part(&self.plan, "plan")?;
-        Ok(Plan { base: (lineage.clone(), *serial), ..plan })
-    }
-
-    /// Returns the values of the root module's variables, with placeholders for sensitive values.
-    pub fn variables(&self) -> Result<BTreeMap<Text, Value>, PlanFileError> {
-        part(&self.variables, "variables")
-    }
-
     /// Compares a state with the one that the plan is based on.
     pub fn state_change(&self, state: &State) -> Option<StateChange> {
         let saved = &self.state;

@@ -265,7 +265,7 @@ impl<'a> Selector<'a> {
         let Some(attrs) = self.desired.objects.get(addr).and_then(Value::entries) else {
             return Vec::new();
         };
-        attrs.values().filter_map(Value::waits_for).collect()
+        attrs.values().filter_map(Value::waits_for).map(|cause| cause.to_string().into()).collect()
     }
 
     fn is_excluded(&self, addr: &InstanceAddr) -> bool {

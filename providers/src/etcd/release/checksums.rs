@@ -50,11 +50,27 @@ impl Checksums {
 
     /// Returns the checksums of a release, if all of them are listed.
     pub fn of(&self, release: &Release) -> Option<Pinned> {
-        let binary = |name: &&str| {
-            Some((name.to_string(), self.0.get(&format!("{}/{name}", release.name()))?.clone()))
-        };
+        let binary = |name: &&str| Some((name.to_string(), self.binary(release, name)?.to_owned()));
         let binaries = release.binaries().iter().map(binary).collect::<Option<_>>()?;
-        Some(Pinned { archive: self.0.get(&release.archive())?.clone(), binaries })
+        Some(Pinned { archive: self.archive(release)?.to_owned(), binaries })
+    }
+
+    /// Returns the checksum of a release's archive.
+    pub fn archive(&self, release: &Release) -> Option<&str> {
+        self.0.get(&release.archive()).map(String::as_str)
+    }
+
+    /// Returns the checksum of one of a release's binaries.
+    pub fn binary(&self, release: &Release, name: &str) -> Option<&str> {
+        self.0.get(&format!("{}/{name}", release.name())).map(String::as_str)
+    }
+
+    /// Returns true if an archive of this version is listed, for `arch` or else for any.
+    pub fn has_archive(&self, version: &str, arch: Option<&str>) -> bool {
+        let prefix = format!("etcd-v{version}-linux-");
+        let mut listed_arches =
+            self.0.keys().filter_map(|file| file.strip_prefix(&prefix)?.strip_suffix(".tar.gz"));
+        listed_arches.any(|listed| arch.is_none_or(|arch| arch == listed))
     }
 
     /// Returns the content of the lock file.

@@ -9,6 +9,7 @@
 mod archive;
 mod checksums;
 mod download;
+mod locked;
 mod store;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,8 @@ use crate::attrs;
 use crate::attrs::typed::attributes;
 
 pub use checksums::LOCK_FILE;
+use checksums::Pinned;
+pub use locked::LockedReleaseData;
 pub use store::{CHECKSUM_MISMATCH, DownloadEvent, ReleaseStore};
 
 /// The version that `quorate init` pins.
@@ -109,6 +112,16 @@ impl Release {
         format!(".quorate/{}", self.name())
     }
 
+    /// Returns the result of the data source.
+    fn with_contents(&self, config: &Value, pinned: Pinned) -> Value {
+        let contents = [
+            Contents::sha256(pinned.archive),
+            Contents::checksums(pinned.binaries),
+            Contents::directory(self.directory()),
+        ];
+        attrs::with(config, contents)
+    }
+
     /// Returns the names of the binaries. `etcdutl` was added in etcd 3.5.
     fn binaries(&self) -> &'static [&'static str] {
         if self.version.starts_with("3.4.") {
@@ -145,11 +158,6 @@ impl DataSource for EtcdReleaseData {
     fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
         let release = Release::read(config)?;
         let pinned = self.0.pinned(&release)?;
-        let contents = [
-            Contents::sha256(pinned.archive),
-            Contents::checksums(pinned.binaries),
-            Contents::directory(release.directory()),
-        ];
-        Ok(attrs::with(config, contents))
+        Ok(release.with_contents(config, pinned))
     }
 }

@@ -224,7 +224,7 @@ impl ReleaseStore {
     }
 }
 
-fn read_lock() -> Result<Checksums, Diagnostic> {
+pub(super) fn read_lock() -> Result<Checksums, Diagnostic> {
     let lock = match download::read(LOCK_FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Checksums::default()),
         read => read.map_err(|error| error.to_string()).and_then(|text| Checksums::parse(&text)),
@@ -235,12 +235,12 @@ fn read_lock() -> Result<Checksums, Diagnostic> {
     })
 }
 
-fn not_locked(release: &Release) -> Diagnostic {
+pub(super) fn not_locked(release: &Release) -> Diagnostic {
     let archive = release.archive();
     let sums = release.location("SHA256SUMS");
     let detail = format!("{LOCK_FILE} has no checksum for {archive}. No host was changed.");
     Diagnostic::error("etcd release is not locked", detail).help(format!(
-        "Run \"quorate plan\" without -input=false, or copy the archive's line from {sums} to \
+        "Run \"quorate plan\" without -input=false and -offline, or copy the archive's line from {sums} to \
          {LOCK_FILE}. Then commit the file."
     ))
 }

@@ -23,7 +23,7 @@ use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::former_member::FormerMember;
-use crate::etcd::topology::{exchange, probe, routes};
+use crate::etcd::topology::{exchange, expected, probe, routes};
 use crate::etcd::{activity, plan, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
@@ -234,6 +234,10 @@ impl<R: Runner> Resource for MemberType<R> {
         Seen::Present(attrs::with(&seen, data_elsewhere(&self.runner, &seen)))
     }
 
+    fn expected(&self, stored: Value) -> Value {
+        attrs::with(&stored, self.runner.expected())
+    }
+
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         plan::plan(&self.runner, &self.schema, request)
     }
@@ -274,6 +278,10 @@ impl<R: Runner> Membership for MemberType<R> {
 
     fn has_api(&self, attrs: &Value) -> bool {
         !files::is_simulated(attrs)
+    }
+
+    fn expected_probe(&self, member: &ObservedMember, cluster: &ObservedCluster) -> ProbeResult {
+        expected::probe_result(member, cluster)
     }
 
     fn reads(&self, member: &ObservedMember, op: &Op) -> bool {

@@ -113,6 +113,11 @@ pub(crate) trait Runner: fmt::Debug + Send + Sync {
     /// Returns attributes derived from the observed files and the replies to [`Runner::look`].
     fn seen(&self, object: &Value, replies: &[Reply]) -> Vec<(&'static str, Value)>;
 
+    /// Returns the volatile attributes that [`Runner::seen`] finds for a healthy member.
+    fn expected(&self) -> Vec<(&'static str, Value)> {
+        Vec::new()
+    }
+
     /// Returns the attribute that holds the process state, and its healthy value. Returns `None` if
     /// the runner itself keeps the process in sync with its files.
     fn state(&self) -> Option<(&'static str, &'static str)> {

@@ -257,6 +257,10 @@ impl Runner for Systemd {
         user.into_iter().chain(unit).chain([bootstrap_guard::seen(replies.get(1))]).collect()
     }
 
+    fn expected(&self) -> Vec<(&'static str, Value)> {
+        vec![Running::is_inactive(None), Running::needs_reload(None)]
+    }
+
     fn state(&self) -> Option<(&'static str, &'static str)> {
         Some((Names::<Running>::state, RUNNING))
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod clients;
 pub(super) mod exchange;
+pub(super) mod expected;
 pub(super) mod former_member;
 pub(super) mod known_member;
 pub(super) mod managed_cluster;

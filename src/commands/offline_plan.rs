@@ -1,0 +1,63 @@
+//! The command `quorate plan -offline`.
+//!
+//! The configuration may be hostile, so this opens no [`Session`](crate::session::Session): it has
+//! no connections, no lock and no store of releases, and never loads the age identity.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_engine::config::Missing;
+use quorate_engine::config_graph::build;
+use quorate_engine::evaluation::Inputs;
+use quorate_engine::offline;
+use quorate_engine::plan::PlanOptions;
+use quorate_providers::etcd::release::LockedReleaseData;
+
+use super::plan::{PlanArgs, exit_status};
+use super::plan_file;
+use super::reporter::Reporter;
+use crate::backend;
+use crate::context::{Context, Stop};
+use crate::exit::Exit;
+use crate::session::{offline_inputs, peek_at, warn_about_plan};
+use crate::view::notice::notices;
+
+/// Creates and shows an offline plan.
+pub fn run(
+    context: &mut Context,
+    args: &PlanArgs,
+    options: &PlanOptions,
+    reporter: &Reporter,
+) -> Result<Exit, Stop> {
+    let config = context.config()?;
+    let variables = context.variables(Missing::WithholdSensitive, &config, &args.work.variables)?;
+    let config_graph = build(&config, &mut context.diagnostics)?;
+    let mut inputs = offline_inputs(context, config, variables)?;
+    let backend = backend::without_init(context, inputs.config.settings.backend.as_ref())?;
+    let state = peek_at(context, &*backend)?;
+    let releases = LockedReleaseData::with_uploads(&state, &inputs.registry);
+    inputs.registry.data_source(Arc::new(releases));
+
+    let offline = offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;
+    let plan = offline.plan();
+    warn_about_plan(plan, &state, || recipients(&inputs), &mut context.diagnostics);
+    reporter.report_plan(context, plan)?;
+    if let Some(path) = &args.out {
+        plan_file::save_offline(path, &offline, &inputs, &notices(context.diagnostics.iter()))?;
+        if !args.json {
+            print_saved_note(context, path)?;
+        }
+    }
+    Ok(exit_status(context, args, plan, &state, &inputs.config.settings))
+}
+
+/// Returns the public keys in the `seal` block, which stand for those of the missing identity.
+fn recipients(inputs: &Inputs) -> Vec<String> {
+    let recipients = inputs.config.settings.seal.iter().flat_map(|seal| &seal.recipients);
+    recipients.map(|(recipient, _)| recipient.clone()).collect()
+}
+
+fn print_saved_note(context: &mut Context, path: &Path) -> Result<(), Stop> {
+    let note = format!("Saved the plan for \"quorate show\" to: {}", path.display());
+    Ok(context.ui.last_page().line_after_gap(note)?)
+}
