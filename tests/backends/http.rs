@@ -22,6 +22,14 @@ impl Gitlab {
         Gitlab { server: Server::start(command), dir }
     }
 
+    pub(super) fn port(&self) -> u16 {
+        self.server.port
+    }
+
+    pub(super) fn lock_as_another_run(&self) {
+        fs::write(self.dir.path().join("lock"), r#"{"ID": "another"}"#).unwrap();
+    }
+
     /// Returns the content of a file on the server.
     pub(super) fn stored(&self, name: &str) -> String {
         fs::read_to_string(self.dir.path().join(name)).unwrap_or_default()

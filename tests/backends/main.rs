@@ -12,6 +12,7 @@ use std::sync::LazyLock;
 
 mod concurrency;
 mod http;
+mod offline;
 mod proxy;
 mod s3;
 mod signing;

@@ -33,6 +33,7 @@ mod layouts;
 mod lifecycle;
 mod live_cluster;
 mod members;
+mod offline;
 mod patroni;
 mod pki_layouts;
 mod power_cuts;

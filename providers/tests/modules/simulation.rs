@@ -22,6 +22,7 @@ mod hand_made;
 mod in_effect;
 mod invariants;
 mod kubernetes;
+mod offline;
 mod optional_inputs;
 mod outages;
 mod restore;
@@ -122,6 +123,9 @@ async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), S
     // A separate stream keeps the seed's other events unchanged. The lab does not replay it.
     run.enables_auth = Rng(seed.rotate_left(32) ^ 0xa07).below(3) == 0 && !is_for_lab();
     run.wipes_lost_hosts = Rng(seed.rotate_left(16) ^ 0x70b).below(2) == 0;
+    // A separate stream again. These plans are never applied.
+    let offline_edits = &mut Rng(seed.rotate_left(40) ^ 0x0ff);
+    run.compare_offline_plans(offline_edits).await?;
     for event in events {
         if !is_for_lab() {
             run.preceding_event(&mut Rng(event.rotate_left(32))).await?;
@@ -132,7 +136,9 @@ async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), S
     }
     run.converge().await?;
     run.follow_findings().await?;
-    run.adopt_and_converge().await
+    run.compare_offline_plans(offline_edits).await?;
+    run.adopt_and_converge().await?;
+    run.compare_offline_plans(offline_edits).await
 }
 
 /// Runs a simulation on its own thread, to contain panics.

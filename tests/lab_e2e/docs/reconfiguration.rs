@@ -8,6 +8,7 @@ use super::reader::{Reader, assert_contains};
 use crate::external_etcd::Balancer;
 use crate::kubernetes::{upgrade, wait_for_api_server};
 use crate::lab;
+use crate::offline::assert_same_review;
 
 const RECONFIGURE: &str = "kubernetes.md#reconfigure-the-control-plane";
 const RENEW: &str = "kubernetes.md#renew-the-certificates-of-kubernetes";
@@ -84,9 +85,21 @@ fn roll_back_a_bad_flag(reader: &Reader) {
     reader.assert_converged(&THREE);
 }
 
+fn assert_same_offline(reader: &Reader) {
+    let json = |options: &str| {
+        reader.run(&format!("quorate plan {options} -out ~/compared.plan"));
+        reader.run("quorate show -json ~/compared.plan 2> /dev/null")
+    };
+    let offline = json("-offline");
+    assert_contains(&offline, "kubeadm_node");
+    assert_same_review(&json(""), &offline);
+    println!("The offline plan has the changes of the real one.");
+}
+
 fn reconfigure_despite_kills(reader: &mut Reader) {
     reader.step(RECONFIGURE);
     reader.step(RECONFIGURE);
+    assert_same_offline(reader);
     kill_when(reader, "quorate apply", "h4", &format!("grep -q audit {MANIFEST}"));
     let has_kubelet_setting = "grep -q maxPods /var/lib/kubelet/config.yaml";
     kill_when(reader, "quorate apply", "h6", has_kubelet_setting);

@@ -50,10 +50,11 @@ pub(super) enum Situation {
     NameAndHostReusedAsAdvised,
     HandMadeMemberRuns,
     HandMadeMemberIsStopped,
+    PlannedOffline,
 }
 
 impl Situation {
-    const ALL: [Situation; 16] = [
+    const ALL: [Situation; 17] = [
         Situation::SnapshotsSet,
         Situation::SnapshotsChanged,
         Situation::SnapshotsUnset,
@@ -70,6 +71,7 @@ impl Situation {
         Situation::NameAndHostReusedAsAdvised,
         Situation::HandMadeMemberRuns,
         Situation::HandMadeMemberIsStopped,
+        Situation::PlannedOffline,
     ];
 
     /// Returns the situations in the change from one applied configuration to the next.

@@ -1,0 +1,134 @@
+//! Compares offline plans with real ones, on hosts whose facts and replies are real.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::guides::APPLY;
+use crate::lab;
+use crate::workspace::{Run, Workspace};
+
+/// Returns what a reviewer and a policy learn from a saved plan, apart from the order of the
+/// members, which the leader decides, and from the warnings, which include findings on the hosts.
+fn review(json: &str) -> BTreeSet<String> {
+    let plan: Value = serde_json::from_str(json).unwrap();
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let mut lines = BTreeSet::new();
+    for object in list(&plan["resource_changes"]) {
+        lines.insert(format!("{} {}", object["address"], object["change"]["actions"]));
+    }
+    let summary = &plan["summary"];
+    for cluster in list(&summary["clusters"]) {
+        let condition = cluster["condition"].as_str().unwrap().trim_end_matches(" (assumed)");
+        lines.insert(format!("condition: {condition}"));
+        for field in ["changes", "in_progress", "downtime"] {
+            lines.insert(format!("{field}: {}", cluster[field]));
+        }
+        for turn in list(&cluster["order"]) {
+            let description = turn["description"].as_str().unwrap().replace(", the leader,", "");
+            lines.insert(format!("{description}: tolerates {}", turn["tolerance_during"]));
+        }
+    }
+    for field in ["other_changes", "set_aside", "deleted", "forgotten_keys"] {
+        lines.insert(format!("{field}: {}", summary[field]));
+    }
+    lines.insert(format!("{} safeguards", list(&summary["safeguards"]).len()));
+    lines
+}
+
+fn error_titles(run: &Run) -> Vec<String> {
+    run.err.lines().filter(|line| line.contains("Error: ")).map(str::to_owned).collect()
+}
+
+/// Asserts that the offline plan has the exit status, changes and errors of the real one, and that
+/// its output has the `expected` text.
+fn assert_same_offline(workspace: &Workspace, expected: &str) {
+    let real = workspace.run(&["plan", "-detailed-exitcode", "-out=real.plan"]);
+    let offline = workspace.run(&["plan", "-offline", "-detailed-exitcode", "-out=offline.plan"]);
+    let printed = format!("{}{}", offline.out, offline.err);
+    assert_eq!(offline.code, real.code, "{printed}\n{}{}", real.out, real.err);
+    assert_eq!(error_titles(&offline), error_titles(&real), "{printed}");
+    assert!(printed.contains(expected), "{expected}: {printed}");
+    if real.code == Some(1) {
+        return;
+    }
+    let json = |file| workspace.run(&["show", "-json", file]).expect_exit(0).out;
+    assert_same_review(&json("real.plan"), &json("offline.plan"));
+}
+
+/// Compares the output of `show -json` for a real and an offline plan.
+pub fn assert_same_review(real: &str, offline: &str) {
+    let real = review(real);
+    let offline = review(offline);
+    let differences: Vec<&String> = real.symmetric_difference(&offline).collect();
+    assert!(differences.is_empty(), "{differences:#?}\nThe offline plan has: {offline:#?}");
+}
+
+/// Compares the plans of an edit, and reverts it.
+fn compare_edit(workspace: &Workspace, from: &str, to: &str, expected: &str) {
+    let file = workspace.work().join("main.hcl");
+    let before = fs::read_to_string(&file).unwrap();
+    workspace.edit(from, to);
+    assert_same_offline(workspace, expected);
+    fs::write(file, before).unwrap();
+}
+
+/// Adopts a cluster that `tests/lab/layout` has set up, and starts to manage its member `first`.
+fn check_adopted(layout: &str, first: &str, ca_key: &str) {
+    lab::reset();
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab/layout");
+    let output = Command::new(script).arg(layout).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let workspace = Workspace::empty();
+    workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+    let import = workspace.run(&["plan", "-offline"]).expect_exit(3);
+    assert!(import.err.contains("Cannot plan offline"), "{}", import.err);
+    workspace.run(&APPLY).expect_exit(0);
+    assert_same_offline(&workspace, "No changes");
+
+    let key = lab::on("h1", &format!("cat {ca_key}"));
+    fs::write(workspace.work().join("key.vars.hcl"), format!("ca_key = <<EOT\n{key}EOT\n"))
+        .unwrap();
+    workspace.run(&["apply", "-auto-approve", "-var-file=key.vars.hcl"]).expect_exit(0);
+    workspace.edit(&format!("    \"{first}\",\n"), "");
+    assert_same_offline(&workspace, first);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn upgrade_replacement_and_ca_rotation_plan_the_same_offline() {
+        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+        let workspace = Workspace::services("3.5.36");
+        let cas = |names: &str| format!("certificate_authorities = [{names}]");
+        workspace.with_inputs(&format!("snapshots = {{}}\n{}", cas("\"etcd-ca\"")));
+        assert_same_offline(&workspace, "does not exist yet");
+        workspace.run(&APPLY).expect_exit(0);
+        assert_same_offline(&workspace, "No changes");
+
+        compare_edit(&workspace, "3.5.36", "3.6.17", "3.6.17");
+        compare_edit(&workspace, "3.5.36", "3.7.4", "Intermediate etcd upgrade required");
+        let old_member = "infra2 = \"10.77.0.13\"";
+        compare_edit(&workspace, old_member, "infra3 = \"10.77.0.14\"", "infra3 joins");
+        compare_edit(&workspace, old_member, "infra2 = \"10.77.0.14\"", "infra2 leaves");
+
+        let both = cas("\"etcd-ca\", \"next\"");
+        workspace.edit(&cas("\"etcd-ca\""), &both);
+        assert_same_offline(&workspace, "infra0 restarts");
+        workspace.run(&APPLY).expect_exit(0);
+        compare_edit(&workspace, &both, &cas("\"next\""), "old CA are still in use");
+        compare_edit(&workspace, &both, &cas("\"next\", \"etcd-ca\""), "pki_certificate");
+    }
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn adopted_clusters_plan_the_same_offline() {
+        check_adopted("kubespray", "etcd1", "/etc/ssl/etcd/ssl/ca-key.pem");
+        check_adopted("stacked", "h1", "/etc/kubernetes/pki/etcd/ca.key");
+    }
+}
