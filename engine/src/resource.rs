@@ -87,6 +87,9 @@ pub struct PlanRequest<'a> {
     pub in_flight: bool,
     /// True if the object must be renewed in place although its attributes do not change.
     pub renew: bool,
+    /// True if `quorate restore` applies the plan, with no prompt of its own. A change that the
+    /// recovery does not need can wait for an ordinary plan.
+    pub is_part_of_restore: bool,
     /// The time of the plan, in Unix seconds.
     pub now: i64,
     /// The cluster that the object is a member of. `None` for types that are not members, and in

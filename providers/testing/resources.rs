@@ -172,6 +172,7 @@ impl<'a> PlanCase<'a> {
     pub(crate) fn request(&self) -> PlanRequest<'a> {
         PlanRequest {
             renew: false,
+            is_part_of_restore: false,
             prior: self.prior,
             found: self.found,
             config: self.config,

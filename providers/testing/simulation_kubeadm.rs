@@ -156,7 +156,7 @@ pub(super) fn answer(world: &World, query: &Query) -> Option<Reply> {
             let version = world.facts.as_ref()?.attr("kubeadm_version")?.as_str()?;
             Some(Reply::Value(format!("v{version}").into()))
         }
-        Query::KubeadmDryRun { config } => Some(dry_run(config)),
+        Query::KubeadmDryRun { config } => Some(dry_run(config, world)),
         Query::Http { url } if url.ends_with(":10248/healthz") => {
             world.text(KUBELET_CONFIG)?.contains("broken").then_some(Reply::Absent)
         }
@@ -181,7 +181,7 @@ pub(super) fn answer(world: &World, query: &Query) -> Option<Reply> {
     }
 }
 
-fn dry_run(text: &str) -> Reply {
+fn dry_run(text: &str, world: &World) -> Reply {
     for (kind, field) in [("ClusterConfiguration", "certSAN"), ("KubeletConfiguration", "maxPod")] {
         if text.contains(&format!("{field}:")) {
             return Reply::Failed(format!(
@@ -190,6 +190,11 @@ fn dry_run(text: &str) -> Reply {
         }
     }
     let config = Config::parse(text);
+    let dir = config.settings.cluster["certificatesDir"].as_str().unwrap_or_default();
+    let has = |name: &str| world.files.contains_key(&format!("{dir}/{name}"));
+    if has("ca.crt") && !has("ca.key") {
+        return Reply::Failed("invalid or incomplete external CA".to_owned());
+    }
     let mut documents =
         COMPONENTS.map(|[name, section, _]| config.manifest(name, section)).to_vec();
     documents.push(yaml::document(&config.settings.cluster));
@@ -237,6 +242,8 @@ impl Inner {
                 config.settings = self.config_maps.clone().unwrap();
                 if config.node.get("controlPlane").is_some() {
                     set_up(world, &config, validity);
+                } else {
+                    write(world, "/etc/kubernetes/pki/ca.crt", "the cluster's CA".to_owned());
                 }
                 write(world, KUBELET_CONFIG, yaml::document(&config.settings.kubelet));
             }

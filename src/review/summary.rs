@@ -245,7 +245,8 @@ pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     let mut shown = BTreeSet::new();
     let notes = planned.flat_map(|planned| planned.notes.clone());
     let notes = notes.filter(|note| shown.insert(note.clone()));
-    let nodes = objects.filter_map(|PlannedObject { change, .. }| {
+    let joins = objects.filter(|object| &*object.addr.block.kind == "kubeadm_join");
+    let nodes = joins.filter_map(|PlannedObject { change, .. }| {
         let verb = match change.action() {
             Action::Create => "add",
             Action::Replace => "replace",

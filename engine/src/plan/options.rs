@@ -36,6 +36,9 @@ pub struct PlanOptions {
     /// planned as a new object that starts alone, from data that the command puts in place.
     #[serde(skip)]
     pub restore: Vec<Target>,
+    /// See [`crate::resource::PlanRequest::is_part_of_restore`].
+    #[serde(skip)]
+    pub is_part_of_restore: bool,
 }
 
 /// The part of the configuration that a plan covers.

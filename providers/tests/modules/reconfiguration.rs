@@ -6,6 +6,7 @@ use quorate_engine::apply::Outcome;
 use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_engine::resource::Env;
 use quorate_engine::world::Op;
+use quorate_providers::etcd::restore::{ClusterToRestore, Request};
 use quorate_providers::etcd::simulation::{API_SERVER, Simulation};
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 use quorate_providers::registry::registry;
@@ -15,6 +16,7 @@ use tokio::sync::OnceCell;
 use crate::control_plane::{add_flag, encrypt, encrypt_at, read};
 use crate::fixture::Fixture;
 use crate::members::{ALL, NAMES, hcl};
+use crate::restore_command::Session;
 use crate::{Bench, Planned};
 
 const POLICY: &str = "/etc/kubernetes/audit/policy.yaml";
@@ -293,6 +295,7 @@ async fn plan_refuses_misspelled_keys_and_fixed_settings() {
     for (hcl, part) in [
         (config(misspelled), r#"unknown field "certSAN""#),
         (config("kubelet_configuration = { maxPod = 1 }"), "Correct `kubelet_configuration`"),
+        (config(&misspelled.replace(r#"["a"]"#, "[]")), r#"unknown field "certSAN""#),
         (config(subnet), "Remove `networking.serviceSubnet`"),
         (config("").replace("100:6443", "101:6443"), r#"back to "10.0.0.100:6443""#),
         (config(r#"skip_phases = ["addon/kube-proxy"]"#), "Set `skip_phases` back to []"),
@@ -394,6 +397,34 @@ async fn drift_is_named_and_repaired_but_encryption_stays() {
     let other_file = r#"{ encryption-provider-config = "/audit/keys.yaml", audit-policy-file"#;
     let refused = cluster.refusal(&config(&AUDIT.replace("{ audit-policy-file", other_file))).await;
     assert_contains(&refused, "Declare the file that is in use");
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_server_that_may_have_encrypted_secrets_is_not_rolled_back() {
+    let cluster = Cluster::new().await;
+    let encrypts = config(
+        r#"kubelet_configuration = { providerID = "broken" }
+        cluster_configuration = {
+          apiServer = { extraArgs = { encryption-provider-config = "/etc/kubernetes/pki/keys.yaml" } }
+        }"#,
+    );
+    assert!(!cluster.try_apply(&encrypts, Goal::Converge).await.1.is_complete());
+    assert_contains(&read(&cluster.hosts[1], API_SERVER), "--encryption-provider-config");
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_leaves_running_nodes_to_the_next_plan() {
+    let cluster = Cluster::new().await;
+    add_flag(&cluster.hosts[1], "--v=4");
+    let snapshot = Some(cluster.bench.snapshot(1));
+    let request = |_: &ClusterToRestore| Request { snapshot, ..Request::default() };
+    let mut session = Session::default();
+    let is_complete = cluster.bench.run_restore(&config(AUDIT), request, &mut session).await;
+    assert!(is_complete, "{}", crate::text(&session.diagnostics));
+    assert_contains(&read(&cluster.hosts[1], API_SERVER), "--v=4");
+    let notes = cluster.converge(&config(AUDIT)).await;
+    assert_contains(&notes, "remove --v");
+    cluster.assert_audits(&[1, 2]);
 }
 
 #[tokio::test(start_paused = true)]

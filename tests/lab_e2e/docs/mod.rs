@@ -19,7 +19,7 @@ mod kubernetes;
 mod lost_kubernetes;
 mod page;
 mod reader;
-mod reconfiguration;
+mod reconfigured_kubernetes;
 mod recovery;
 mod screens;
 mod terminal;

@@ -184,6 +184,7 @@ impl Planner<'_> {
     fn request(&self, instance: &InstanceAt<'_>) -> Request {
         Request {
             now: self.inputs.now,
+            is_part_of_restore: self.options.is_part_of_restore,
             ignore: instance.block.lifecycle.ignore_changes.clone(),
             cluster: self.clusters.get(&instance.addr).cloned(),
             turn: self.turns.get(&(instance.addr.clone(), ChangePhase::CreateOrUpdate)).cloned(),

@@ -26,6 +26,8 @@ pub struct Request {
     pub in_flight: bool,
     /// See [`PlanRequest::renew`].
     pub renew: bool,
+    /// See [`PlanRequest::is_part_of_restore`].
+    pub is_part_of_restore: bool,
     /// The time of the plan.
     pub now: i64,
     /// The `ignore_changes` setting.
@@ -57,6 +59,7 @@ impl Request {
             proposed: &proposed,
             in_flight: self.in_flight,
             renew: self.renew,
+            is_part_of_restore: self.is_part_of_restore,
             now: self.now,
             cluster: self.cluster.as_deref(),
             member: self.cluster.as_ref().and_then(|cluster| cluster.members.get(addr)),

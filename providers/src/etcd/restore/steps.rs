@@ -66,6 +66,7 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     async fn plan(&mut self, options: PlanOptions) -> Result<Planned, O::Error> {
+        let options = PlanOptions { is_part_of_restore: true, ..options };
         let mut found = Diagnostics::default();
         let result = self.operator.plan(self.state.state(), &options, &mut found).await;
         let (mut planning, observed) = match result {

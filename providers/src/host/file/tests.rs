@@ -69,6 +69,7 @@ impl<R: Resource> Harness<R> {
         let found = if prior.is_none() { self.see(&proposed).await } else { None };
         let request = PlanRequest {
             renew: false,
+            is_part_of_restore: false,
             prior: prior.as_ref(),
             found: found.as_ref(),
             config,

@@ -23,11 +23,16 @@ pub(super) fn check(
     let wanted = Declared::known(request.proposed)?.cluster_fields();
     let previous = match (request.prior, config_map) {
         (Some(prior), _) if super::is_managed(prior) => Declared::of(prior)?.cluster_fields(),
-        // Without a record, an undeclared field cannot be told from a default.
+        // Without a record, an undeclared field cannot be told from a default, nor a changed one
+        // from another spelling. The nodes show those as drift.
         (_, Some(config_map)) => {
-            let mut declared = config_map.clone();
-            declared.retain(|path, _| wanted.contains_key(path));
-            declared
+            let mut previous = wanted.clone();
+            for (path, value) in config_map {
+                if is_address(path) && wanted.contains_key(path) {
+                    previous.insert(path.clone(), value.clone());
+                }
+            }
+            previous
         }
         (_, None) => return Ok(()),
     };
@@ -36,7 +41,7 @@ pub(super) fn check(
             continue;
         }
         // A rebuild generates all files again. Only the restored data and the workers stay.
-        if is_rebuild && path != ENDPOINT && !fields::is_in(path, "networking") {
+        if is_rebuild && !is_address(path) {
             continue;
         }
         let is_migrated = config_map.is_some_and(|fields| fields.get(path) == wanted.get(path));
@@ -45,6 +50,11 @@ pub(super) fn check(
         }
     }
     Ok(())
+}
+
+/// Returns true for a field on which the stored objects or the workers depend.
+fn is_address(path: &str) -> bool {
+    path == ENDPOINT || fields::is_in(path, "networking")
 }
 
 fn refusal(request: &PlanRequest<'_>, path: &str, previous: Option<&String>) -> Refusal {

@@ -83,7 +83,9 @@ impl<'a> Comparison<'a> {
                     "it runs Kubernetes {running:?}, and its kubeadm is {installed:?}. Finish \
                      `kubeadm upgrade`, or install the kubeadm of that version"
                 ),
-                _ => "its kubeadm did not run. Install a supported version".to_owned(),
+                _ => "its kubeadm did not run in time, or at all. Install a supported version, at \
+                      a path that only root can change"
+                    .to_owned(),
             });
         };
         let Ok(wanted) = &generated.wanted else {

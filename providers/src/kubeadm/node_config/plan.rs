@@ -56,6 +56,12 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     if planned.replace.is_some() || case.node.host.is_dir() {
         return Ok(planned);
     }
+    // A restore shows no plan before its last apply, so a flag would be dropped unseen. Nor should
+    // it restart more than it must.
+    if request.is_part_of_restore && running.is_some() {
+        planned.after = request.prior.cloned().unwrap_or(planned.after);
+        return Ok(planned);
+    }
     match &running {
         Some(running) => case.converge(running, &mut planned)?,
         None => case.await_setup(&mut planned)?,
@@ -86,9 +92,12 @@ impl Case<'_> {
         let mut notes = Vec::new();
         if !self.is_renewal_only {
             self.add_changed_settings(&mut work, &mut notes);
+            // A misspelled key can have an empty value, which changes no field.
+            if self.recorded != self.wanted {
+                self.check_accepted()?;
+            }
             // The state must not record settings that the node does not get.
             if work != Work::default() {
-                self.check_accepted()?;
                 self.check_no_obstacle()?;
             }
             planned.warnings.extend(self.unchecked_warning());
@@ -357,9 +366,9 @@ impl Case<'_> {
                 self.node.node_name
             );
             let warning = Diagnostic::warning("Kubernetes keys are not captured", detail);
-            return Some(
-                warning.help("Afterward, run `quorate apply` again, and back up the state."),
-            );
+            let help = "Once its API server is ready, this change is not rolled back. Afterward, run \
+                        `quorate apply` again, and back up the state.";
+            return Some(warning.help(help));
         }
         let was_declared = self.recorded.encryption_file().is_some();
         if was_declared && !is_declared {

@@ -15,6 +15,7 @@ use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
+use crate::kube::release::CERTIFICATES_DIR;
 use crate::kubeadm::api_client;
 use crate::kubeadm::certificates::{self, Renewal};
 use crate::kubeadm::component::Component;
@@ -29,6 +30,9 @@ pub(super) const KUBELET: &str = "kubelet";
 /// What a dry run uses for values that are not compared, so that kubeadm detects nothing.
 const ANY_ADDRESS: &str = "192.0.2.1";
 const ANY_SOCKET: &str = "unix:///run/containerd/containerd.sock";
+/// The certificate directory of a dry run, which does not exist. kubeadm takes a `ca.crt` without
+/// its key, as on a worker, for an external CA, and then fails unless it finds all certificates.
+const NO_CERTIFICATES: &str = "/run/quorate.no-certificates";
 
 /// The node to read, and the settings to compare it with.
 #[derive(Debug, Serialize, Deserialize)]
@@ -159,7 +163,8 @@ impl ReadingRequest {
         inherited: &Inherited<'_>,
     ) -> Result<Option<Result<Documents, String>>, WorldError> {
         // The plan reports why there are no settings, such as an unsupported version.
-        let Ok(settings) = declared.settings(inherited) else { return Ok(None) };
+        let Ok(mut settings) = declared.settings(inherited) else { return Ok(None) };
+        settings.cluster.insert("certificatesDir".into(), NO_CERTIFICATES.into());
         let node = NodeSettings {
             name: Some(&self.name),
             advertise_address: Some(self.address.as_deref().unwrap_or(ANY_ADDRESS)),
@@ -168,7 +173,10 @@ impl ReadingRequest {
         let etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
         let config = settings.init_config(&node, &etcd);
         Ok(match ask(caller, vec![Query::KubeadmDryRun { config }]).await?.pop() {
-            Some(Reply::Value(yaml)) => yaml.as_str().map(|yaml| Ok(Documents::parse(yaml))),
+            Some(Reply::Value(yaml)) => {
+                let yaml = yaml.as_str().unwrap_or_default();
+                Some(Ok(Documents::parse(&yaml.replace(NO_CERTIFICATES, CERTIFICATES_DIR))))
+            }
             Some(Reply::Failed(error)) => Some(Err(error)),
             _ => None,
         })

@@ -125,9 +125,25 @@ impl Procedure<'_> {
         if self.work.restarts_kubelet {
             steps.extend(self.restart_kubelet(self.wanted));
         }
-        let rollback = Rollback { covers: first_change..steps.len(), steps: self.rollback()? };
+        let mut covers = first_change..steps.len();
+        // Once it serves, it may encrypt Secrets that it could not read with its previous manifest.
+        if self.starts_to_encrypt()
+            && let Some(wait) = steps.iter().position(waits::is_for_api_server)
+        {
+            covers.end = wait + 1;
+        }
+        let rollback = Rollback { covers, steps: self.rollback()? };
         steps.push(node::remove_backups(host));
         Ok((steps, rollback))
+    }
+
+    /// Returns true if the backup of the API server's manifest may lack an encryption configuration
+    /// that the new one has.
+    fn starts_to_encrypt(&self) -> bool {
+        if self.wanted.encryption_file().is_none() || self.recorded.encryption_file().is_some() {
+            return false;
+        }
+        self.running.encryption_file.is_none() || self.work.is_resumed
     }
 
     fn change_control_plane(&self) -> Result<Vec<Step>, Refusal> {

@@ -132,19 +132,21 @@ source_address() {
     fi
     printf 'v %s %s\n' "$1" "$(printf '%s\n' "$a" | base64 -w 0)"
 }
+# Fails unless kubeadm is installed where only root can replace it.
+has_kubeadm() { a=$(command -v kubeadm) && resolve "$a" >/dev/null; }
 kubeadm_version() {
-    a=$(timeout 10 kubeadm version -o short 2>/dev/null </dev/null) || return 0
+    has_kubeadm && a=$(timeout $((20 * SCALE)) kubeadm version -o short 2>/dev/null </dev/null) || return 0
     printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
 }
 # Prints what kubeadm generates from configuration $2. A dry run writes its files only below the
 # directory in the variable, which is in memory and is removed afterward.
 kubeadm_dry_run() (
-    d=$(mktemp -d /run/quorate.kubeadm.XXXXXX) || exit 0
+    has_kubeadm && d=$(mktemp -d /run/quorate.kubeadm.XXXXXX) || exit 0
     trap 'rm -rf -- "$d"' EXIT
     trap 'exit 1' HUP INT TERM PIPE
     export KUBEADM_INIT_DRYRUN_DIR="$d/out"
     mkdir -- "$d/out" && printf %s "$2" >"$d/in" || exit 0
-    k() { timeout 10 kubeadm "$@" "$d/in" >"$d/printed" 2>"$d/errors" </dev/null; }
+    k() { timeout $((12 * SCALE)) kubeadm "$@" "$d/in" >"$d/printed" 2>"$d/errors" </dev/null; }
     k config validate --config && k init phase control-plane all --dry-run --config &&
         k init phase kubelet-start --dry-run --config && k config migrate --old-config
     r=$?
