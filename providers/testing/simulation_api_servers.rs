@@ -29,7 +29,7 @@ pub(super) struct ApiServer {
     trusted_cas: String,
     cert: String,
     /// True if it exits at each start.
-    is_broken: bool,
+    pub is_broken: bool,
     /// When the `admin.conf` expires that its host had when it started. It stands for all of
     /// kubeadm's certificates, which take effect with a restart.
     expiry: Option<i64>,

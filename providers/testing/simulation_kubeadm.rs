@@ -174,8 +174,8 @@ pub(super) fn answer(world: &World, query: &Query) -> Option<Reply> {
         Query::Log { pod: Some(pod), .. } => {
             let [name, ..] = COMPONENTS.into_iter().find(|[name, ..]| pod.starts_with(name))?;
             let line = "2026-01-01T00:00:00Z stderr F Error: the setting is broken".to_owned();
-            let runs = if crashes(world.text(&manifest_path(name))?, world) { 2 } else { 0 };
-            Some(Reply::Log { unit: Vec::new(), pod: vec![line; runs] })
+            let pod = crashes(world.text(&manifest_path(name))?, world).then_some(line);
+            Some(Reply::Log { unit: Vec::new(), pod: pod.into_iter().collect() })
         }
         _ => None,
     }

@@ -1,6 +1,5 @@
 //! The conditions that the change of a node waits for.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -33,7 +32,7 @@ enum Awaited {
     Read,
 }
 
-/// What a wait does if the component's log shows that it keeps exiting.
+/// What a wait does if the component's log shows that it has exited with an error.
 #[derive(PartialEq)]
 pub(super) enum OnCrash {
     Fail,
@@ -137,8 +136,8 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
         (Awaited::KubeletHealthy, _) => {
             failure_log::explained(pending("it does not respond"), step, replies)
         }
-        (Awaited::ApiServerReady, [_, _, log @ ..]) => {
-            unless_crashing(restart::awaited(step, &replies[..2]), log)
+        (Awaited::ApiServerReady, [process, _, log @ ..]) => {
+            unless_crashing(restart::awaited(step, &replies[..2]), process, log)
         }
         (Awaited::Listening, [process, response, log @ ..]) => {
             let status = match response {
@@ -146,33 +145,25 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
                 Reply::Http { .. } => WaitStatus::Met,
                 _ => pending("it is not listening yet"),
             };
-            unless_crashing(status, log)
+            unless_crashing(status, process, log)
         }
         _ => pending("the host's reply is incomplete"),
     }
 }
 
-/// Fails a pending wait once the component has exited twice with the same error. Waiting for the
-/// timeout would leave it down for minutes.
-fn unless_crashing(status: WaitStatus, log: &[Reply]) -> WaitStatus {
-    let WaitStatus::Pending(why) = status else { return status };
-    let [Reply::Log { pod, .. }] = log else { return WaitStatus::Pending(why) };
-    let mut earlier = BTreeSet::new();
-    let mut last = None;
-    for error in pod.iter().filter_map(|line| exit_error(line)) {
-        let shown: String = error.chars().take(MAX_MESSAGE_LEN).collect();
-        // Two runs differ in numbers, such as a source port.
-        let is_repeated =
-            !earlier.insert(error.replace(|letter: char| letter.is_ascii_digit(), ""));
-        if is_repeated {
-            return WaitStatus::Failed(format!("it keeps exiting with: {shown}"));
-        }
-        last = Some(shown);
+/// Fails a pending wait once the component has exited with an error. Waiting for the timeout would
+/// leave it down for minutes, and a rollback is safe even if the next start would have worked. A
+/// second exit cannot be required, because the kubelet keeps only the log of the last run.
+fn unless_crashing(status: WaitStatus, process: &Reply, log: &[Reply]) -> WaitStatus {
+    let WaitStatus::Pending(_) = status else { return status };
+    // The error is that of an earlier run.
+    if node::runs(process) {
+        return status;
     }
-    match last {
-        Some(error) => WaitStatus::Failing(format!("it exited with: {error}")),
-        None => WaitStatus::Pending(why),
-    }
+    let [Reply::Log { pod, .. }] = log else { return status };
+    let Some(error) = pod.iter().rev().find_map(|line| exit_error(line)) else { return status };
+    let shown: String = error.chars().take(MAX_MESSAGE_LEN).collect();
+    WaitStatus::Failed(format!("it exited with: {shown}"))
 }
 
 /// Returns the error with which a component exits, from a line of its container's log.
@@ -199,20 +190,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_repeated_exit_fails_a_wait() {
+    fn only_an_exit_with_an_error_fails_a_wait() {
         let flag = "Error: unknown flag: --x";
         let policy = r#"E1231 04:00:01.1       1 run.go:72] "command failed" err="no policy""#;
         let port = r#"E1231 04:00:01.1 1 run.go:72] "command failed" err="address already in use""#;
         let noise = "E1231 04:00:01.1       1 controller.go:97] Error removing old endpoints";
-        let status = |messages: &[&str]| {
-            let pod = messages.iter().map(|text| format!("2026-01-01T00:00:00Z stderr F {text}"));
-            let log = Reply::Log { unit: Vec::new(), pod: pod.collect() };
-            unless_crashing(WaitStatus::Pending(String::new()), &[log])
-        };
-        let failed = |error: &str| WaitStatus::Failed(format!("it keeps exiting with: {error}"));
-        assert_eq!(status(&[flag, flag]), failed("unknown flag: --x"));
-        assert_eq!(status(&[policy, noise, policy]), failed("\"no policy\""));
-        assert!(matches!(status(&[flag, policy]), WaitStatus::Failing(_)));
-        assert!(matches!(status(&[port, port, noise, noise]), WaitStatus::Pending(_)));
+        let pending = || WaitStatus::Pending(String::new());
+        let failed = |error: &str| WaitStatus::Failed(format!("it exited with: {error}"));
+        for (message, pids, expected) in [
+            (flag, vec![], failed("unknown flag: --x")),
+            (policy, vec![], failed("\"no policy\"")),
+            (policy, vec![7], pending()),
+            (port, vec![], pending()),
+            (noise, vec![], pending()),
+        ] {
+            let pod = vec![format!("2026-01-01T00:00:00Z stderr F {message}")];
+            let log = [Reply::Log { unit: Vec::new(), pod }];
+            assert_eq!(unless_crashing(pending(), &Reply::Processes(pids), &log), expected);
+        }
     }
 }
