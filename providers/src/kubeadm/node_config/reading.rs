@@ -170,7 +170,11 @@ impl ReadingRequest {
             advertise_address: Some(self.address.as_deref().unwrap_or(ANY_ADDRESS)),
             cri_socket: Some(ANY_SOCKET),
         };
-        let etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
+        let mut etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
+        // kubeadm adds a volume for etcd files that are outside the certificate directory.
+        for path in [&mut etcd.ca_file, &mut etcd.cert_file, &mut etcd.key_file] {
+            *path = path.replace(CERTIFICATES_DIR, NO_CERTIFICATES);
+        }
         let config = settings.init_config(&node, &etcd);
         Ok(match ask(caller, vec![Query::KubeadmDryRun { config }]).await?.pop() {
             Some(Reply::Value(yaml)) => {
