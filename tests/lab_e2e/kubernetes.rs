@@ -256,7 +256,7 @@ mod slow {
     /// while it restarts an API server.
     #[test]
     #[ignore = "needs the lab"]
-    fn member_change_after_kubeadm_upgrade_changes_only_the_endpoints() {
+    fn member_change_after_kubeadm_upgrade_keeps_the_version() {
         lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
         ["h1", "h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubelet", host, "1.33.4"])));
         ["h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubernetes", host, "1.33.4"])));
@@ -268,13 +268,6 @@ mod slow {
         wait_for_api_server("h3");
         upgrade("h3", "apply v1.34.3 --yes");
         upgrade("h4", "node");
-        let manual = "    - --audit-log-maxage=7";
-        let edit =
-            format!("sed '/- kube-apiserver$/a\\{manual}' {API_SERVER} >/etc/kubernetes/edited");
-        lab::on("h4", &format!("{edit} && mv /etc/kubernetes/edited {API_SERVER}"));
-        until("h4 runs with the flag", || {
-            lab::succeeds_on("h4", "grep -qs 'maxage=[7]' /proc/*/cmdline")
-        });
         ["h3", "h4"].into_iter().for_each(wait_for_api_server);
         let manifests = || ["h3", "h4"].map(|host| read(host, API_SERVER));
         let upgraded = manifests();
@@ -283,9 +276,20 @@ mod slow {
         assert_eq!(manifests(), upgraded);
         workspace.run(&PLAN).expect_exit(0);
 
-        workspace.edit("  skip_phases ", "  kubernetes_version = \"1.33.6\"\n  skip_phases ");
+        workspace.edit("  skip_phases ", "  kubernetes_version = \"1.35.0\"\n  skip_phases ");
         let warned = workspace.run(&PLAN).expect_exit(2).err;
-        assert!(warned.contains("Settings do not affect a running node"), "{warned}");
+        assert!(warned.contains("Kubernetes is not upgraded"), "{warned}");
+
+        let manual = "    - --audit-log-maxage=7";
+        let edit =
+            format!("sed '/- kube-apiserver$/a\\{manual}' {API_SERVER} >/etc/kubernetes/edited");
+        lab::on("h4", &format!("{edit} && mv /etc/kubernetes/edited {API_SERVER}"));
+        until("h4 runs with the flag", || {
+            lab::succeeds_on("h4", "grep -qs 'maxage=[7]' /proc/*/cmdline")
+        });
+        ["h3", "h4"].into_iter().for_each(wait_for_api_server);
+        let planned = workspace.run(&PLAN).expect_exit(2).out;
+        assert!(planned.contains("drift in kube-apiserver on h4"), "{planned}");
 
         workspace.edit("h1 = \"10.77.0.11\"", "h1 = \"10.77.0.11\", h2 = \"10.77.0.12\"");
         let outage = longest_outage(&["10.77.0.13", "10.77.0.14"], || {
@@ -301,7 +305,7 @@ mod slow {
         for host in ["h3", "h4"] {
             let manifest = read(host, API_SERVER);
             assert!(manifest.contains(servers) && manifest.contains(":v1.34.3\n"), "{manifest}");
-            assert_eq!(manifest.contains(manual), host == "h4");
+            assert!(!manifest.contains(manual), "{manifest}");
         }
         let config = kubectl("h4", "-n kube-system get configmap kubeadm-config -o yaml");
         assert!(config.contains("v1.34.3") && config.contains("10.77.0.12:2379"), "{config}");

@@ -375,8 +375,8 @@ impl Case {
 }
 
 const ACCESS_HELP: &str = "To change the etcd members or CA, Quorate needs /etc/kubernetes/admin.conf \
-                           on each control plane node. If kubeadm's certificates have expired, run \
-                           `kubeadm certs renew all` there and restart the API server.";
+                           on each control plane node. If kubeadm's certificates have expired, \
+                           `quorate status` prints the command that renews them.";
 
 /// Formats one reason per node.
 fn list(reasons: &BTreeMap<String, String>) -> String {
