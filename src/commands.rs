@@ -22,7 +22,7 @@ mod initial_configuration;
 mod kubernetes;
 mod maintenance;
 mod migrate;
-mod new_ca;
+mod new_keys;
 mod offline_plan;
 mod output;
 mod plan;

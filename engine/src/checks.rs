@@ -1,6 +1,6 @@
 //! The interface to a provider's checks of its running clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +8,8 @@ use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::quorum::MemberIds;
 use crate::quorum::lineage::ClusterRecord;
+use crate::resource::Registry;
+use crate::state::State;
 use crate::value::Value;
 use crate::world::{Host, Look, Step, WorldError};
 
@@ -50,11 +52,38 @@ pub struct EarlierData {
     pub snapshots: Vec<String>,
 }
 
+/// The condition of a control plane that keeps its data in a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ControlPlaneCondition {
+    /// The address of the module that lists its nodes.
+    pub name: String,
+    /// The versions of its API servers. There are several during an upgrade.
+    pub versions: BTreeSet<String>,
+    /// The number of control plane nodes.
+    pub api_servers: usize,
+    /// How many of them have an API server that is ready.
+    pub ready: usize,
+    /// How many of them could not be checked.
+    pub unknown: usize,
+    /// When the first certificate on any of its nodes expires, as Unix time.
+    pub next_expiry: Option<i64>,
+}
+
+/// What the checks have found before a plan or after an apply.
+#[derive(Debug, Default)]
+pub struct Inspection {
+    /// The findings, each with the object that it concerns.
+    pub findings: Vec<(InstanceAddr, Diagnostic)>,
+    /// The control planes of which a node was queried.
+    pub control_planes: Vec<ControlPlaneCondition>,
+}
+
 /// Finds problems of running clusters.
 #[async_trait::async_trait]
 pub trait Checks: Send + Sync {
-    /// Returns an error for each requirement of a plan that a host does not meet. `removals`
-    /// has the steps of the objects that the plan destroys.
+    /// Returns an error for each requirement of a plan that a host does not meet, and warnings
+    /// about objects that do not fit together. `removals` has the steps of the objects that the
+    /// plan destroys.
     async fn preflight(
         &self,
         look: &dyn Look,
@@ -80,4 +109,15 @@ pub trait Checks: Send + Sync {
         failed: &BTreeMap<Host, WorldError>,
         now: i64,
     ) -> Vec<(InstanceAddr, Diagnostic)>;
+
+    /// Queries the nodes of the control planes in the state, at the Unix time `now`. Contacts only
+    /// the hosts for which `is_reached` returns true.
+    async fn control_planes(
+        &self,
+        look: &dyn Look,
+        state: &State,
+        registry: &Registry,
+        is_reached: &(dyn for<'h> Fn(&'h Host) -> bool + Sync),
+        now: i64,
+    ) -> Inspection;
 }

@@ -1,23 +1,23 @@
 //! Runs a provider's checks on the objects in the state, for a plan and after an apply.
 
-use crate::addr::InstanceAddr;
-use crate::checks::Proposed;
+use crate::checks::{Inspection, Proposed};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
 use crate::plan::{Action, Goal, Plan};
+use crate::resource::Seen;
 use crate::state::State;
 use crate::world::{Host, Look, Step};
 
 /// Checks the objects that a plan has refreshed, or could not because their hosts are unreachable.
-/// No other host is contacted. Returns each finding with the object that it concerns.
+/// No other host is contacted.
 pub(crate) async fn inspect(
     Inputs { registry, now, .. }: &Inputs,
     state: &State,
     observed: &Observed,
     look: &dyn Look,
-) -> Vec<(InstanceAddr, Diagnostic)> {
-    let Some(checks) = &registry.checks else { return Vec::new() };
+) -> Inspection {
+    let Some(checks) = &registry.checks else { return Inspection::default() };
     let mut objects = state.cluster_objects(registry);
     objects.retain(|object| match object.attrs.attr("host").and_then(Host::from_value) {
         Some(host) => {
@@ -29,7 +29,25 @@ pub(crate) async fn inspect(
     former_members.retain(|member| {
         observed.returned.values().any(|host| host.members.contains_key(&member.addr))
     });
-    checks.run(look, &objects, &former_members, &observed.failed, *now).await
+    let is_reached = |host: &Host| has_refreshed_object(observed, host);
+    let (mut findings, nodes) = tokio::join!(
+        checks.run(look, &objects, &former_members, &observed.failed, *now),
+        checks.control_planes(look, state, registry, &is_reached, *now)
+    );
+    findings.extend(nodes.findings);
+    Inspection { findings, control_planes: nodes.control_planes }
+}
+
+/// Returns true if a plan has found one of its objects on `host`, which has not failed since.
+fn has_refreshed_object(observed: &Observed, host: &Host) -> bool {
+    if observed.failed.contains_key(host) {
+        return false;
+    }
+    observed.objects.values().any(|seen| {
+        let Seen::Present(object) = seen else { return false };
+        let name = object.attr("host").and_then(|host| host.attr("name")?.as_str());
+        name == Some(&*host.name) && Host::of_object(object).as_ref() == Some(host)
+    })
 }
 
 /// Checks that the hosts can run a plan's steps. A restore needs only one host of its plan, and a

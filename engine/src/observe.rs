@@ -196,8 +196,9 @@ pub async fn observe(
         if options.goal == Goal::Converge {
             observed.returned = observe_returned(&state, &inputs.registry, &observed, look).await;
         }
-        let findings = inspect(inputs, &state, &observed, look).await;
-        observed.remarks.extend(findings);
+        let inspection = inspect(inputs, &state, &observed, look).await;
+        observed.remarks.extend(inspection.findings);
+        observed.control_planes = inspection.control_planes;
     }
     refuse_without_hosts(&observed, &declared, diagnostics);
     diagnostics.reported().map(|()| observed)
@@ -247,7 +248,7 @@ pub async fn refresh_remarks(
         lookups.push(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks });
     }
     let answers = ask_all(&lookups, look, &IgnoreEvents, &mut BTreeMap::new()).await;
-    let findings = inspect(inputs, state, before, look).await;
+    let findings = inspect(inputs, state, before, look).await.findings;
     let mut remarks = Vec::new();
     for (Lookup { addr, attrs, .. }, replies) in lookups.into_iter().zip(answers) {
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { continue };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::InstanceAddr;
-use crate::checks::EarlierData;
+use crate::checks::{ControlPlaneCondition, EarlierData};
 use crate::clock_skew::ClockSkew;
 use crate::diag::Diagnostic;
 use crate::lost_host::ReturnedHost;
@@ -34,6 +34,9 @@ pub struct Observed {
     pub returned: BTreeMap<Text, ReturnedHost>,
     /// What earlier clusters have left on the hosts of clusters whose members are all new.
     pub earlier_data: Vec<EarlierData>,
+    /// The condition of the control planes in the state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub control_planes: Vec<ControlPlaneCondition>,
     /// Warnings and findings, each with the object it refers to.
     #[serde(skip)]
     pub remarks: Vec<(InstanceAddr, Diagnostic)>,

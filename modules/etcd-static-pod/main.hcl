@@ -158,6 +158,13 @@ resource "etcd_cluster" "this" {
   snapshot_before_changes = var.snapshot_before_changes ? local.snapshot_dir : null
 }
 
+# What `kubeadm upgrade` must keep. An adoption changes nothing, so this waits for the first member
+# that leaves keep_existing_config.
+locals {
+  metrics_flags   = { for flag in ["listen-metrics-urls"] : flag => join(",", var.metrics_urls) if length(var.metrics_urls) > 0 }
+  member_settings = { data_dir = local.data_dir, extra_args = merge(local.metrics_flags, var.extra_args, local.peer_flags, local.crl_flags) }
+}
+
 # Keeps a kubeadm cluster's API servers pointed at the current members.
 resource "kubeadm_external_etcd" "this" {
   for_each = toset(length(var.control_planes) > 0 ? ["kubeadm"] : [])
@@ -170,6 +177,7 @@ resource "kubeadm_external_etcd" "this" {
   key_file                = "${local.client_file}.key"
   etcd_ca_certificate_pem = local.ca_certificates
   ca                      = local.ca
+  member_settings         = length(setsubtract(keys(var.members), var.keep_existing_config)) == 0 ? null : local.member_settings
 
   depends_on = [host_file.ca, pki_certificate.apiserver_etcd_client, systemd_service.firewall]
 }

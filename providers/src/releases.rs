@@ -13,6 +13,7 @@ pub(crate) struct Releases {
     pub etcd: Vec<Minor>,
     pub advisories: Vec<Advisory>,
     pub kubernetes: BTreeMap<u32, BTreeMap<u32, String>>,
+    pub external_etcd: BTreeMap<u32, BTreeMap<u32, String>>,
 }
 
 #[derive(Default, Deserialize)]

@@ -54,3 +54,11 @@ kubernetes:
   35: {0: 3.6.6-0}
   36: {0: 3.6.8-0}
   37: {0: 3.7.0-0}
+
+# The oldest external etcd that kubeadm accepts, by Kubernetes minor version and first patch. From
+# `MinExternalEtcdVersion` in the same file. Only confirmed values are listed, so some patch
+# releases need a later etcd than this says. kubeadm then reports that during the apply.
+external_etcd:
+  29: {0: 3.4.13}
+  31: {0: 3.5.11}
+  34: {3: 3.5.24}

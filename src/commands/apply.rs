@@ -15,7 +15,7 @@ use quorate_engine::state::{LockedState, Status, Stored};
 use tokio::runtime::Runtime;
 
 use super::reporter::Reporter;
-use super::{condition, new_ca, plan_file, resume_hint};
+use super::{condition, new_keys, plan_file, resume_hint};
 use crate::args::WorkArgs;
 use crate::audit;
 use crate::context::{Context, Stop};
@@ -204,7 +204,7 @@ impl Work<'_> {
         locked: &mut LockedState,
         args: &ApplyArgs,
     ) -> Result<Exit, Stop> {
-        let cas = new_ca::cas(locked.state());
+        let keys = new_keys::Keys::of(locked.state());
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
         let changed = plan.plan().changed_hosts().into_iter().cloned().collect();
         let (outcome, mut condition) = runtime.block_on(async {
@@ -231,7 +231,7 @@ impl Work<'_> {
             resume_hint::command(self.command, is_saved, &work, dir, config, Some(&outcome));
         self.reporter.report_outcome(context, self.command, &outcome)?;
         if !args.json {
-            new_ca::print_next_steps(context, self.session, locked, &cas)?;
+            new_keys::print_next_steps(context, self.session, locked, &keys)?;
             if outcome.is_complete() && !changed.is_empty() {
                 condition.extend(condition::rotations(locked.state()));
             }

@@ -9,6 +9,8 @@ use quorate_engine::plan::Target;
 use quorate_engine::state::{Entry, IssuedCertificate, LockedState};
 use quorate_providers::etcd::clients::{certificate_status, endpoints, issue};
 use quorate_providers::etcd::find_cluster;
+use quorate_providers::etcd::health::report::report_on_nodes;
+use quorate_providers::kubeadm::status::Kubernetes;
 use serde_json::json;
 
 use crate::args::{LockArgs, duration};
@@ -17,8 +19,9 @@ use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
-use crate::session::{lock_state, peek, registry};
+use crate::session::{lock_state, peek, registry, with_hosts};
 use crate::text::{clean, rfc3339};
+use crate::view::kubernetes::write_certificates;
 
 /// The subcommands of `cert`.
 #[derive(Clone, Debug, Subcommand)]
@@ -26,7 +29,8 @@ pub enum CertCommand {
     /// Issue a client certificate. It grants full access to the data.
     #[command(after_help = "Example:\n  quorate cert issue patroni -valid-for=90d")]
     Issue(IssueArgs),
-    /// List the certificates that have not expired. To revoke one, add it to revoked_serials.
+    /// List etcd's unexpired certificates, and those of the Kubernetes nodes. To revoke one of
+    /// etcd's, add it to revoked_serials.
     #[command(after_help = "Example:\n  quorate cert list")]
     List,
 }
@@ -85,7 +89,26 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
     for IssuedCertificate { name, serial, not_after } in unexpired {
         row([name, serial, not_after, &status(serial)])?;
     }
+    list_nodes(context, Kubernetes::all(&state, &registry()))?;
     Ok(Exit::Success)
+}
+
+/// Lists the certificates of kubeadm and the kubelet, which only the nodes have.
+fn list_nodes(context: &mut Context, clusters: Vec<Kubernetes>) -> Result<(), Stop> {
+    if clusters.is_empty() {
+        return Ok(());
+    }
+    let now = now();
+    let (clusters, findings) =
+        with_hosts(None, async |hosts, _| Ok(report_on_nodes(hosts, clusters, now).await))?;
+    for cluster in &clusters {
+        write_certificates(&mut context.ui.page(), cluster, now)?;
+    }
+    // The list is also needed to revoke a certificate during an incident, so nothing fails it.
+    for finding in findings {
+        context.diagnostics.push(finding.diagnostic.as_warning());
+    }
+    Ok(())
 }
 
 /// Issues a certificate and records it. Only then is its key written or printed.

@@ -11,12 +11,16 @@ use quorate_engine::apply::Stop;
 use quorate_engine::state::State;
 use quorate_engine::timeout::scaled;
 use quorate_engine::world::Host;
+use quorate_providers::etcd::health::report::report_on_nodes;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
+use quorate_providers::kubeadm::status::Kubernetes;
 use quorate_providers::transport::Hosts;
 
+use crate::identity::now;
 use crate::interrupt::Interrupts;
-use crate::review::ca_rotation;
+use crate::review::{ca_rotation, kubernetes};
 use crate::session::registry;
+use crate::text::clean;
 use crate::view::Page;
 use crate::view::status::condition;
 
@@ -25,8 +29,49 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 
 const CHECK: &str = "For details, run: quorate status";
 
-/// Describes the clusters that have a member on one of the `changed` hosts. Contacts no other host.
+/// Describes the Kubernetes clusters and the etcd clusters that have a node or a member on one of
+/// the `changed` hosts.
 pub async fn query(
+    hosts: &Hosts,
+    state: &State,
+    changed: &BTreeSet<Host>,
+    is_ok: bool,
+    interrupts: &Interrupts,
+) -> Vec<String> {
+    let (mut lines, etcd) = tokio::join!(
+        query_nodes(hosts, state, changed, interrupts),
+        query_members(hosts, state, changed, is_ok, interrupts)
+    );
+    // Kubernetes depends on etcd, so the advice for etcd is the more important.
+    lines.extend(etcd);
+    lines
+}
+
+async fn query_nodes(
+    hosts: &Hosts,
+    state: &State,
+    changed: &BTreeSet<Host>,
+    interrupts: &Interrupts,
+) -> Vec<String> {
+    let mut clusters = Kubernetes::all(state, &registry());
+    clusters.retain(|cluster| cluster.nodes.iter().any(|node| changed.contains(&node.host)));
+    let mut stop = interrupts.stop.clone();
+    tokio::select! {
+        biased;
+        Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => Vec::new(),
+        (clusters, _) = report_on_nodes(hosts, clusters, now()) => of_kubernetes(&clusters),
+    }
+}
+
+/// Describes Kubernetes clusters whose nodes have been queried.
+pub fn of_kubernetes(clusters: &[Kubernetes]) -> Vec<String> {
+    let conditions: Vec<_> = clusters.iter().map(Kubernetes::condition).collect();
+    let lines = kubernetes::lines(&conditions).into_iter();
+    lines.map(|line| format!("Kubernetes: {}.", clean(&line))).collect()
+}
+
+/// Contacts no host that has not changed.
+async fn query_members(
     hosts: &Hosts,
     state: &State,
     changed: &BTreeSet<Host>,

@@ -6,11 +6,13 @@ use clap::{Args as ClapArgs, Subcommand};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::value::Value;
+use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 
 use crate::atomic_file;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
+use crate::identity::now;
 use crate::session::{registry, with_hosts};
 
 /// The subcommands of `kubernetes`.
@@ -39,9 +41,12 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
     let (KubernetesCommand::Kubeconfig(to) | KubernetesCommand::ExportKeys(to)) = command;
     let object = &control_plane(context, to.target.as_ref())?;
     let path = &to.path;
+    let mut validity = String::new();
     let written = if let KubernetesCommand::Kubeconfig(_) = command {
-        let text =
-            with_hosts(None, async |hosts, _| Ok(recovery::kubeconfig(hosts, object).await?))?;
+        let recovery::Kubeconfig { text, not_after } = with_hosts(None, async |hosts, _| {
+            Ok(recovery::kubeconfig(hosts, object, now()).await?)
+        })?;
+        validity = format!(", which expires in {}", age(not_after - now()));
         let parent = std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")));
         parent.and_then(|()| atomic_file::create_new(path, text.as_bytes()))
     } else {
@@ -57,7 +62,9 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
         let help = "Existing files are never overwritten. Name a new path.";
         Diagnostic::error("Cannot write the credentials", detail).help(help)
     })?;
-    context.ui.line(format_args!("Wrote {path}. Anyone who can read it controls the cluster."))?;
+    context.ui.line(format_args!(
+        "Wrote {path}{validity}. Anyone who can read it controls the cluster."
+    ))?;
     Ok(Exit::Success)
 }
 

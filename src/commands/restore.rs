@@ -28,7 +28,7 @@ use quorate_providers::transport::local::local_file;
 use super::apply::{Work, finish};
 use super::reporter::Reporter;
 use super::snapshot::catalog::{self, Catalog};
-use super::{condition, new_ca, resume_hint};
+use super::{condition, new_keys, resume_hint};
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::audit;
 use crate::backend::WORKING_DIR;
@@ -127,7 +127,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let Session { inputs, config_graph, .. } = session;
     let cluster =
         &ClusterToRestore::find(inputs, config_graph, state.state(), args.target.as_slice())?;
-    let cas = new_ca::cas(state.state());
+    let keys = new_keys::Keys::of(state.state());
     let (runtime, interrupts) = runtime(state.lease(), session.hosts.clone())?;
     let work = &Work { session, command: Command::Apply, reporter, interrupts: &interrupts };
     let fetch = |given| runtime.block_on(fetch(context, session, state.state(), cluster, given));
@@ -185,7 +185,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     if let Some(outcome) = joined {
         reporter.report_outcome(context, work.command, outcome)?;
     }
-    new_ca::print_next_steps(context, session, state, &cas)?;
+    new_keys::print_next_steps(context, session, state, &keys)?;
     // Until the restored cluster serves, the errors name the next command.
     if is_restored {
         let page = &mut context.ui.last_page();

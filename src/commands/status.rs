@@ -12,6 +12,7 @@ use quorate_providers::etcd::health::checks::Finding;
 use quorate_providers::etcd::health::diagnosis::recently_started;
 use quorate_providers::etcd::health::report::{Report, Request, report};
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost};
+use quorate_providers::kubeadm::status::Kubernetes;
 use quorate_providers::transport::connection::{Connection, Transport};
 use serde_json::{Value as Json, json};
 
@@ -21,6 +22,7 @@ use crate::exit::Exit;
 use crate::identity::now;
 use crate::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::text::rfc3339;
+use crate::view::kubernetes as nodes;
 use crate::view::status::{condition, days_left, write_cluster, write_not_evaluated};
 
 const SIMULATED: &str = "These hosts are simulated in local directories, so no etcd is running.\n\
@@ -77,13 +79,14 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         recorded,
         certificates,
         control_planes,
+        kubernetes: Kubernetes::all(&state, &registry()),
         former_members,
         backup_tests,
         period: args.between,
         hashkv: args.hashkv,
         now,
     };
-    let Report { clusters, failed, findings, recommendations } =
+    let Report { clusters, kubernetes, failed, findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     for error in &failed {
         context.diagnostics.error(error.diagnostic());
@@ -92,7 +95,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         context.diagnostics.push(finding.diagnostic.clone());
     }
     if args.json {
-        let document = document(&clusters, &findings, &recommendations, now);
+        let document = document(&clusters, &kubernetes, &findings, &recommendations, now);
         context.ui.line(format_args!("{document:#}"))?;
     } else {
         for cluster in &clusters {
@@ -101,7 +104,11 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
                 write_not_evaluated(&mut context.ui.page(), &recently_started(cluster, now))?;
             }
         }
-        let lines: Vec<_> = clusters.iter().map(condition).chain(rotations).collect();
+        for cluster in &kubernetes {
+            nodes::write_nodes(&mut context.ui.page(), cluster, now)?;
+        }
+        let mut lines = super::condition::of_kubernetes(&kubernetes);
+        lines.extend(clusters.iter().map(condition).chain(rotations));
         super::condition::write(&mut context.ui.last_page(), &lines)?;
     }
 
@@ -165,16 +172,20 @@ pub fn ssh_host(name: &str) -> Host {
 
 fn document(
     clusters: &[ClusterStatus],
+    kubernetes: &[Kubernetes],
     findings: &[Finding],
     recommendations: &[Finding],
     now: i64,
 ) -> Json {
     let clusters: Vec<Json> = clusters.iter().map(|cluster| cluster_json(cluster, now)).collect();
+    let kubernetes: Vec<Json> =
+        kubernetes.iter().map(|cluster| nodes::to_json(cluster, now)).collect();
     let findings: Vec<Json> = findings.iter().map(finding_json).collect();
     let recommendations: Vec<Json> = recommendations.iter().map(finding_json).collect();
     json!({
         "format_version": "1.0",
         "clusters": clusters,
+        "kubernetes": kubernetes,
         "findings": findings,
         "recommendations": recommendations,
     })
@@ -187,7 +198,7 @@ fn finding_json(Finding { name, member, diagnostic, .. }: &Finding) -> Json {
 fn cluster_json(cluster: &ClusterStatus, now: i64) -> Json {
     let members = cluster.members.iter().map(|member| {
         let certificates = member.certificates.iter().map(|certificate| {
-            json!({ "path": certificate.path, "days_left": days_left(certificate, now) })
+            json!({ "path": certificate.path, "days_left": days_left(certificate.not_after, now) })
         });
         json!({
             "name": member.name,

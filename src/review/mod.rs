@@ -10,6 +10,7 @@ mod data_loss;
 mod earlier_data;
 mod folded;
 mod headline;
+pub mod kubernetes;
 mod new_quorate;
 mod object_diff;
 mod offline;

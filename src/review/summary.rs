@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::ModuleInstance;
-use quorate_engine::checks::EarlierData;
+use quorate_engine::checks::{ControlPlaneCondition, EarlierData};
 use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, Rollout};
 use quorate_engine::value::Value;
@@ -13,7 +13,9 @@ use super::changes::{Change, ChangeKind, changes};
 use super::offline::Offline;
 use super::rollout::{self, Turn};
 use super::schemas::is_member;
-use super::{SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, new_quorate};
+use super::{
+    SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, kubernetes, new_quorate,
+};
 use crate::text::{count, some_of};
 
 /// A label and its lines. Views omit a field without lines.
@@ -23,6 +25,8 @@ pub type Field = (&'static str, Vec<String>);
 #[derive(Serialize)]
 pub struct Summary {
     clusters: Vec<ClusterSummary>,
+    #[serde(serialize_with = "control_planes_json")]
+    kubernetes: Vec<ControlPlaneCondition>,
     other_changes: Vec<String>,
     safeguards: Vec<String>,
     warnings: Vec<String>,
@@ -31,6 +35,13 @@ pub struct Summary {
     forgotten_keys: Vec<SealedKeys>,
     #[serde(skip_serializing_if = "Option::is_none")]
     offline: Option<Offline>,
+}
+
+fn control_planes_json<S: serde::Serializer>(
+    conditions: &[ControlPlaneCondition],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(conditions.iter().map(kubernetes::to_json))
 }
 
 #[derive(Serialize)]
@@ -58,6 +69,7 @@ impl Summary {
                 .iter()
                 .filter_map(|module| ClusterSummary::of(plan, module))
                 .collect(),
+            kubernetes: plan.control_planes.clone(),
             other_changes: other_changes(plan, &modules),
             safeguards: rollout::safeguards(&plan.safeguards),
             warnings: warnings.into_iter().map(str::to_owned).collect(),
@@ -93,6 +105,7 @@ impl Summary {
             if losses.is_empty() {
                 losses.push("None".to_owned());
             }
+            fields.push(("Kubernetes", kubernetes::lines(&self.kubernetes)));
             fields.push(("Other", self.other_changes.clone()));
             fields.push(("Safeguards", self.safeguards.clone()));
             if !self.warnings.is_empty() {

@@ -5,6 +5,7 @@ pub mod dot;
 pub mod event;
 pub mod html;
 pub mod json;
+pub mod kubernetes;
 pub mod markdown;
 pub mod meter;
 pub mod notice;

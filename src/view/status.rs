@@ -4,7 +4,7 @@ use std::io;
 
 use quorate_engine::quorum::majority;
 use quorate_providers::etcd::health::diagnosis::age;
-use quorate_providers::etcd::health::status::{ClusterStatus, Expiry, MemberStatus};
+use quorate_providers::etcd::health::status::{ClusterStatus, MemberStatus};
 use quorate_providers::units::size;
 
 use crate::review::rollout::health;
@@ -35,11 +35,14 @@ pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> 
         rows.iter_mut().for_each(|cells| cells[1].clear());
     }
     for column in OPTIONAL {
-        if aligned(&rows).iter().any(|line| line.chars().count() > page.options.width.max(WIDTH)) {
+        if aligned(TITLES, &rows)
+            .iter()
+            .any(|line| line.chars().count() > page.options.width.max(WIDTH))
+        {
             rows.iter_mut().for_each(|cells| cells[column].clear());
         }
     }
-    aligned(&rows).iter().try_for_each(|line| page.line(line))?;
+    aligned(TITLES, &rows).iter().try_for_each(|line| page.line(line))?;
     page.gap()?;
     for MemberStatus { name, error, .. } in &cluster.members {
         error.iter().try_for_each(|error| page.prose(&clean(&format!("{name}: {error}"))))?;
@@ -119,10 +122,7 @@ fn cells(member: &MemberStatus, now: i64) -> [String; 9] {
         [size(member.db_size), size(member.db_size_in_use), of_quota]
     };
     let next = member.certificates.iter().min_by_key(|certificate| certificate.not_after);
-    let next = next.map_or_else(String::new, |next| match next.not_after - now {
-        left @ 0.. => format!("in {}", age(left)),
-        left => format!("expired {} ago", age(-left)),
-    });
+    let next = next.map_or_else(String::new, |next| time_left(next.not_after, now));
     [
         clean(&member.name).into_owned(),
         role.to_owned(),
@@ -136,28 +136,36 @@ fn cells(member: &MemberStatus, now: i64) -> [String; 9] {
     ]
 }
 
+/// Describes an expiry time: `in 12 days` or `expired 3 days ago`.
+pub fn time_left(not_after: i64, now: i64) -> String {
+    match not_after - now {
+        left @ 0.. => format!("in {}", age(left)),
+        left => format!("expired {} ago", age(-left)),
+    }
+}
+
 /// Returns the whole days until a certificate expires, negative if it has expired.
-pub fn days_left(certificate: &Expiry, now: i64) -> i64 {
-    (certificate.not_after - now).div_euclid(SECONDS_A_DAY)
+pub fn days_left(not_after: i64, now: i64) -> i64 {
+    (not_after - now).div_euclid(SECONDS_A_DAY)
 }
 
 /// Formats the rows as an aligned table, omitting empty columns.
-fn aligned(rows: &[[String; 9]]) -> Vec<String> {
+pub fn aligned<const N: usize>(titles: [&str; N], rows: &[[String; N]]) -> Vec<String> {
     let width =
         |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let columns: Vec<usize> = (0..TITLES.len()).filter(|column| width(*column) > 0).collect();
-    let line = |cells: &[String; 9]| {
-        let cell = |column: &usize| {
-            let width = width(*column).max(TITLES[*column].len());
-            format!("  {:width$}", cells[*column])
-        };
-        columns.iter().map(cell).collect::<String>().trim_end().to_owned()
+    let columns = (0..N).filter(|column| width(*column) > 0);
+    let widths: Vec<(usize, usize)> =
+        columns.map(|column| (column, width(column).max(titles[column].len()))).collect();
+    let line = |cells: &[String; N]| {
+        let cell = |&(column, width): &(usize, usize)| format!("  {:width$}", cells[column]);
+        widths.iter().map(cell).collect::<String>().trim_end().to_owned()
     };
-    std::iter::once(&TITLES.map(str::to_owned)).chain(rows).map(line).collect()
+    std::iter::once(&titles.map(str::to_owned)).chain(rows).map(line).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_providers::etcd::health::status::Expiry;
     use quorate_providers::etcd_api::alarm::Alarm;
 
     use super::*;

@@ -30,7 +30,7 @@ pub use schedule::{Job, Schedule, schedule};
 pub(crate) use targeting::Targeting;
 
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
-use crate::checks::EarlierData;
+use crate::checks::{ControlPlaneCondition, EarlierData};
 use crate::diag::Diagnostic;
 use crate::offline::Assumptions;
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
@@ -379,6 +379,9 @@ pub struct Plan {
     pub conditions: BTreeMap<InstanceAddr, ClusterCondition>,
     /// What earlier clusters have left on the hosts of the clusters that the plan bootstraps.
     pub earlier_data: Vec<EarlierData>,
+    /// The condition of the control planes at the time of the plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub control_planes: Vec<ControlPlaneCondition>,
     /// The changed objects of built-in modules. Each has the values that its module wants reviewed
     /// instead of its attributes, or null.
     pub builtin: BTreeMap<InstanceAddr, Value>,

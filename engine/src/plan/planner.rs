@@ -397,6 +397,7 @@ impl<'a> Planner<'a> {
             }
         }
         // New members of a running cluster copy its data, so they do not start empty.
+        plan.control_planes.clone_from(&self.observed.control_planes);
         for found in &self.observed.earlier_data {
             if self.clusters.get(&found.member).is_some_and(|cluster| cluster.is_new()) {
                 plan.earlier_data.push(found.clone());

@@ -21,6 +21,11 @@ pub(crate) struct Readiness {
 }
 
 impl Readiness {
+    /// Collects the problems that keep `host` from running what `purpose` names.
+    pub fn new(host: String, purpose: &'static str, problems: Vec<String>) -> Readiness {
+        Readiness { host, purpose, problems }
+    }
+
     /// Returns a warning if there are problems and the object already exists.
     ///
     /// # Errors

@@ -1,5 +1,7 @@
 //! The defaults of each Kubernetes release: directories, images and kubeadm APIs.
 
+use std::collections::BTreeMap;
+
 use super::version::{KubernetesVersion, Since};
 use crate::releases::RELEASES;
 
@@ -14,7 +16,17 @@ pub(crate) const V1BETA4: Since = Since::minor(31);
 impl KubernetesVersion {
     /// The tag of the etcd image that kubeadm deploys by default, or the last known one.
     pub(crate) fn default_etcd_tag(self) -> &'static str {
-        let tags = RELEASES.kubernetes.range(..=self.minor()).flat_map(|(minor, tags)| {
+        self.entry_in(&RELEASES.kubernetes)
+    }
+
+    /// The oldest external etcd that this kubeadm is known to accept.
+    pub(crate) fn oldest_external_etcd(self) -> &'static str {
+        self.entry_in(&RELEASES.external_etcd)
+    }
+
+    /// Returns the last entry at or before this version, in a table by minor and first patch.
+    fn entry_in(self, table: &BTreeMap<u32, BTreeMap<u32, String>>) -> &str {
+        let tags = table.range(..=self.minor()).flat_map(|(minor, tags)| {
             let last = if *minor == self.minor() { self.patch() } else { None };
             tags.iter().filter(move |(patch, _)| last.is_none_or(|last| **patch <= last))
         });
@@ -55,6 +67,13 @@ mod tests {
             ("1.38.0", "3.7.0-0"),
         ] {
             assert_eq!(at(version).default_etcd_tag(), tag, "{version}");
+        }
+    }
+
+    #[test]
+    fn oldest_external_etcd_holds_until_a_later_entry() {
+        for (version, etcd) in [("1.30.2", "3.4.13"), ("1.33.4", "3.5.11"), ("1.35.0", "3.5.24")] {
+            assert_eq!(at(version).oldest_external_etcd(), etcd, "{version}");
         }
     }
 

@@ -20,6 +20,7 @@ use serde_json::{Value as Json, json};
 
 use super::node::{ADMIN_CONF, MANIFEST};
 use super::node_config::ReadingRequest;
+use super::stacked::LocalEtcd;
 use super::survey::NodeReply;
 use crate::host::steps;
 use crate::kube::kubeadm_config::{ExternalEtcd, Settings};
@@ -55,6 +56,7 @@ enum Call {
     Access,
     Keys,
     SetEtcd(Option<ExternalEtcd>),
+    SetLocalEtcd(LocalEtcd),
 }
 
 fn request(api_server: Call) -> Json {
@@ -108,6 +110,12 @@ pub(super) fn set_etcd(host: &Host, etcd: Option<ExternalEtcd>) -> Step {
     Step::on(host, Op::Call { request: request(Call::SetEtcd(etcd)), what: what.to_owned() })
 }
 
+/// Returns a step that records the settings of the stacked members in kubeadm's ConfigMap.
+pub(super) fn set_local_etcd(host: &Host, etcd: LocalEtcd) -> Step {
+    let what = "set the members' flags and data directory in the kubeadm-config ConfigMap";
+    Step::on(host, Op::Call { request: request(Call::SetLocalEtcd(etcd)), what: what.to_owned() })
+}
+
 impl ApiServerCall {
     /// Runs one of this module's queries.
     pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
@@ -145,16 +153,18 @@ impl ApiServerCall {
         }
     }
 
-    /// Runs the step from [`set_etcd`].
+    /// Runs the step from [`set_etcd`] or [`set_local_etcd`].
     pub(crate) async fn change(&self, caller: &Caller) -> Result<Reply, WorldError> {
-        let Call::SetEtcd(etcd) = &self.api_server else {
-            return Err(caller.unknown("a query was sent as a change"));
+        let edit = |config| match &self.api_server {
+            Call::SetEtcd(etcd) => with_etcd(config, etcd.as_ref()),
+            Call::SetLocalEtcd(etcd) => with_local_etcd(config, etcd),
+            _ => Err("a query was sent as a change".to_owned()),
         };
         let client = Client::of(caller).await?.map_err(|why| not_updated(caller, &why))?;
         let mut failure = String::new();
         for _ in 0..MAX_ATTEMPTS {
             let found = response_body(&client.get(CONFIG).await?);
-            let updated = match found.and_then(|config| with_etcd(config, etcd.as_ref())) {
+            let updated = match found.and_then(edit) {
                 Ok(Some(next)) => response_body(&client.put(CONFIG, &next).await?).map(drop),
                 unchanged_or_failed => unchanged_or_failed.map(drop),
             };
@@ -240,7 +250,7 @@ pub(super) fn recorded_endpoints(reply: &Reply) -> Option<String> {
 }
 
 /// Parses an entry of a ConfigMap.
-fn document_in(reply: &Reply, key: &str) -> Option<serde_json::Map<String, Json>> {
+pub(super) fn document_in(reply: &Reply, key: &str) -> Option<serde_json::Map<String, Json>> {
     serde_saphyr::from_str(response_body(reply).ok()?["data"][key].as_str()?).ok()
 }
 
@@ -317,6 +327,17 @@ fn with_etcd(mut config: Json, external: Option<&ExternalEtcd>) -> Result<Option
         return Ok(None);
     }
     cluster["etcd"] = next;
+    config["data"]["ClusterConfiguration"] = yaml::document(&cluster).into();
+    Ok(Some(config))
+}
+
+/// Like [`with_etcd`], for the settings of the stacked members.
+fn with_local_etcd(mut config: Json, local: &LocalEtcd) -> Result<Option<Json>, String> {
+    let text = config["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
+    let mut cluster: Json = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+    if !local.write(&mut cluster) {
+        return Ok(None);
+    }
     config["data"]["ClusterConfiguration"] = yaml::document(&cluster).into();
     Ok(Some(config))
 }

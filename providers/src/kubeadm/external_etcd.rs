@@ -28,6 +28,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Query, Reply, Step, WantContent};
 
 use super::ca_key::{self, CaKeys};
+use super::stacked::{self, Stacked};
 use super::{api_client, node, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, attributes, record};
@@ -127,7 +128,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         "kubeadm_external_etcd",
         0,
         "The etcd settings of the API servers in a running kubeadm cluster.",
-        [UsedEtcd::schema(), CaKeys::schema()].concat(),
+        [UsedEtcd::schema(), CaKeys::schema(), Stacked::schema()].concat(),
     )
 });
 
@@ -175,6 +176,9 @@ impl Resource for KubeadmExternalEtcd {
             UsedEtcd::denied(by_name(|node| node.denial())),
             UsedEtcd::kubeadm_endpoints(
                 nodes.iter().find_map(|node| api_client::recorded_endpoints(node.access)),
+            ),
+            Stacked::kubeadm_member_settings(
+                nodes.iter().find_map(|node| stacked::digest_in(node.access)),
             ),
             CaKeys::ca_keys(by_name(|node| ca_key::fingerprint(node.ca_key))),
         ];
@@ -239,6 +243,7 @@ impl Resource for KubeadmExternalEtcd {
             // The next refresh reads the new value.
             kubeadm_endpoints = None;
         }
+        stacked::plan(request, hosts.last().copied(), &mut planned);
 
         if let Some(prior) = &case.prior {
             planned.warnings.extend(case.wanted.rollback_warning(prior));

@@ -217,6 +217,15 @@ impl Resource for KubeadmJoin {
     }
 }
 
+/// Returns the name and the host of a `kubeadm_join` object that is a worker.
+pub(super) fn worker(object: &Value) -> Option<(String, ManagedHost)> {
+    let node = Node::of(object);
+    if node.control_plane() == Some(true) {
+        return None;
+    }
+    Some((node.node_name()?, node.host()?))
+}
+
 fn cluster_of(config: &Value) -> &Value {
     config.attr(Names::<Node>::cluster).unwrap_or(&Value::NULL)
 }
@@ -301,6 +310,7 @@ impl Node {
             steps.push(node::write(host, path, Content::Unknown));
         }
         steps.push(node::write(host, JOIN_CONFIG, Content::Unknown));
+        steps.push(node::enable_kubelet(host));
         steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &[], is_retry));
         // That file contains the token too.
         steps.push(files::remove(host, JOIN_CONFIG));

@@ -12,8 +12,11 @@ mod join;
 mod keys;
 mod node;
 mod node_config;
+pub(crate) mod readiness;
 pub mod recovery;
 pub(crate) mod restart;
+mod stacked;
+pub mod status;
 mod survey;
 
 pub use api_client::ApiServerCall;
@@ -21,5 +24,5 @@ pub use cluster::{KIND as CLUSTER, KubeadmCluster};
 pub use external_etcd::KubeadmExternalEtcd;
 pub(crate) use external_etcd::UsedEtcd;
 pub use join::KubeadmJoin;
-pub(crate) use node::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST};
+pub(crate) use node::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST, sets_up_node};
 pub use node_config::KubeadmNode;

@@ -66,6 +66,21 @@ const NODE_FILES: [&str; 5] = [
     KUBELET_CONFIG,
     "/var/lib/kubelet/kubeadm-flags.env",
 ];
+/// The preflight checks that fail on the files and processes of an interrupted `kubeadm init` or
+/// `kubeadm join`. (kubeadm, cmd/kubeadm/app/preflight/checks.go)
+const LEFTOVER_CHECKS: [&str; 11] = [
+    "DirAvailable--etc-kubernetes-manifests",
+    "FileAvailable--etc-kubernetes-bootstrap-kubelet.conf",
+    "FileAvailable--etc-kubernetes-kubelet.conf",
+    "FileAvailable--etc-kubernetes-manifests-kube-apiserver.yaml",
+    "FileAvailable--etc-kubernetes-manifests-kube-controller-manager.yaml",
+    "FileAvailable--etc-kubernetes-manifests-kube-scheduler.yaml",
+    "FileAvailable--etc-kubernetes-pki-ca.crt",
+    "Port-6443",
+    "Port-10250",
+    "Port-10257",
+    "Port-10259",
+];
 /// The command timeout. It covers image pulls and kubeadm's four-minute wait for a control plane.
 pub(super) const LIMIT: Duration = Duration::from_secs(900);
 
@@ -80,7 +95,14 @@ attributes! {
 }
 
 impl Options {
-    /// Runs kubeadm with a configuration file. A retry ignores all preflight errors.
+    /// Returns true if kubeadm treats the errors of a preflight check as warnings.
+    pub fn ignores(&self, check: &str) -> bool {
+        let mut ignored = self.ignore_preflight_errors.iter();
+        ignored.any(|name| name.eq_ignore_ascii_case(check) || name.eq_ignore_ascii_case("all"))
+    }
+
+    /// Runs kubeadm with a configuration file. A retry also ignores the preflight errors that the
+    /// earlier attempt has caused, but not the one that may have stopped it.
     pub fn kubeadm(
         &self,
         host: &Host,
@@ -88,10 +110,13 @@ impl Options {
         skipped: &[&str],
         is_retry: bool,
     ) -> Step {
-        // The files and ports of the interrupted run would fail the preflight checks.
-        let ignored =
-            if is_retry { "all".to_owned() } else { self.ignore_preflight_errors.join(",") };
-        let ignored = format!("--ignore-preflight-errors={ignored}");
+        let mut ignored: Vec<&str> =
+            self.ignore_preflight_errors.iter().map(String::as_str).collect();
+        if is_retry {
+            // kubeadm rejects a list that has both `all` and a name.
+            ignored.extend(LEFTOVER_CHECKS.into_iter().filter(|check| !self.ignores(check)));
+        }
+        let ignored = format!("--ignore-preflight-errors={}", ignored.join(","));
         let skipped = format!("--skip-phases={}", skipped.join(","));
         let mut words = vec!["kubeadm", verb, "--config", config];
         for flag in [&ignored, &skipped] {
@@ -109,6 +134,18 @@ pub(super) fn version_in(manifest: &str) -> Option<String> {
     let (_, rest) = manifest.split_once("kube-apiserver:v")?;
     let is_in_tag = |letter: &char| letter.is_ascii_alphanumeric() || "._-".contains(*letter);
     Some(rest.chars().take_while(is_in_tag).collect::<String>().replace('_', "+"))
+}
+
+/// Makes the kubelet start at boot. kubeadm only starts it, and RPM packages do not enable it.
+pub(super) fn enable_kubelet(host: &Host) -> Step {
+    unit::unit(host, KUBELET, UnitVerb::Enable)
+}
+
+/// Returns true if a step runs `kubeadm init` or `kubeadm join`, and not only one of their phases.
+pub(crate) fn sets_up_node(step: &Step) -> bool {
+    let Op::Run { argv, .. } = &step.op else { return false };
+    let words: Vec<&str> = argv.iter().map(String::as_str).collect();
+    matches!(words[..], ["kubeadm", "init" | "join", "--config", ..])
 }
 
 /// Deletes a Node object through the control plane node `via`.
@@ -245,5 +282,24 @@ pub(super) fn awaited(replies: &[Reply]) -> WaitStatus {
         [Reply::File(_), Reply::Absent] => WaitStatus::Failed(is_node.to_owned()),
         _ if replies.iter().any(runs) => WaitStatus::Pending("it is still running".to_owned()),
         _ => WaitStatus::Met,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::host;
+
+    #[test]
+    fn retry_adds_only_the_checks_of_leftovers() {
+        let command = |ignored: &str, is_retry| {
+            let options =
+                Options { ignore_preflight_errors: vec![ignored.into()], cri_socket: None };
+            options.kubeadm(&host("cp0"), ["init", "x"], &[], is_retry).op.to_string()
+        };
+        let prefix = "kubeadm init --config x --ignore-preflight-errors=";
+        assert_eq!(command("Mem", false), format!("{prefix}Mem"));
+        assert_eq!(command("Mem", true), format!("{prefix}Mem,{}", LEFTOVER_CHECKS.join(",")));
+        assert_eq!(command("All", true), format!("{prefix}All"));
     }
 }

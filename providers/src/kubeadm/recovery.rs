@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::resource::Env;
@@ -19,6 +20,7 @@ use super::node::ADMIN_CONF;
 use super::survey::{NodeReply, ObservedNode, Verdict};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube::yaml;
+use crate::tls::bundle;
 
 /// A control plane, with what its reachable nodes have.
 pub(crate) struct ObservedControlPlane {
@@ -169,24 +171,62 @@ pub fn export(
     Ok(files.into_iter().map(|(name, text)| (name, text.into())).collect())
 }
 
-/// Returns the administrator's kubeconfig of the first node that has one.
+/// The administrator's kubeconfig of one node.
+pub struct Kubeconfig {
+    /// The content of the file, including the private key.
+    pub text: Zeroizing<String>,
+    /// When its certificate expires, as Unix time.
+    pub not_after: i64,
+}
+
+/// Returns the administrator's kubeconfig of the first node on which it is valid.
 ///
 /// # Errors
-/// Fails if no reachable node has a valid `admin.conf`.
-pub async fn kubeconfig(look: &dyn Look, object: &Value) -> Result<Zeroizing<String>, Diagnostic> {
-    let mut detail = format!("No reachable control plane node has a valid {ADMIN_CONF}.");
-    for node in real_nodes(object).values() {
-        let query = Query::File { path: ADMIN_CONF.into(), content: WantContent::Always };
-        match look.ask(&node.host, vec![query]).await.as_deref() {
-            Ok([Reply::File(file)]) => match file.content.as_deref().and_then(only_credentials) {
-                Some(config) => return Ok(yaml::document(&config).into()),
-                None => continue,
-            },
-            Ok(_) => {}
-            Err(error) => detail += &format!("\n{}", error.detail),
+/// Fails if no reachable node has a usable `admin.conf`, or if all have expired at the Unix time
+/// `now`.
+pub async fn kubeconfig(
+    look: &dyn Look,
+    object: &Value,
+    now: i64,
+) -> Result<Kubeconfig, Diagnostic> {
+    let query = Query::File { path: ADMIN_CONF.into(), content: WantContent::Always };
+    let mut problems = Vec::new();
+    let mut has_expired = false;
+    for (name, node) in real_nodes(object) {
+        let found = match look.ask(&node.host, vec![query.clone()]).await {
+            Ok(replies) => replies.first().and_then(kubeconfig_in),
+            Err(error) => {
+                problems.push(error.detail);
+                continue;
+            }
+        };
+        match found {
+            Some(kubeconfig) if kubeconfig.not_after >= now => return Ok(kubeconfig),
+            Some(_) => {
+                has_expired = true;
+                problems.push(format!("{name}: its certificate has expired."));
+            }
+            None => problems.push(format!("{name}: it is missing, or embeds no certificate.")),
         }
     }
-    Err(Diagnostic::external("Cannot read the kubeconfig", detail).help("Run `quorate plan`."))
+    let detail = format!(
+        "No reachable control plane node has a valid {ADMIN_CONF}. No file was written.\n{}",
+        problems.join("\n")
+    );
+    let help = match (has_expired, is_managed(object)) {
+        (true, true) => "Run `quorate apply -renew-only`, and then this command again.",
+        (true, false) => "Run `quorate status` for the command that renews the certificates.",
+        (false, _) => "Run `quorate plan`.",
+    };
+    Err(Diagnostic::external("Cannot read the kubeconfig", detail).help(help))
+}
+
+fn kubeconfig_in(reply: &Reply) -> Option<Kubeconfig> {
+    let Reply::File(file) = reply else { return None };
+    let config = only_credentials(file.content.as_deref()?)?;
+    let encoded = config["users"][0]["user"]["client-certificate-data"].as_str()?;
+    let not_after = bundle::expiry(str::from_utf8(&BASE64_STANDARD.decode(encoded).ok()?).ok()?)?;
+    Some(Kubeconfig { text: yaml::document(&config).into(), not_after })
 }
 
 /// Drops everything that could make kubectl run a command or read a local file.

@@ -3,6 +3,6 @@
 mod dropin;
 pub(crate) mod failure_log;
 mod inputs;
-mod readiness;
+pub(crate) mod readiness;
 
 pub use dropin::KubeletDropin;

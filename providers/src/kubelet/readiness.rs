@@ -12,7 +12,7 @@ use crate::kube::version::Since;
 /// The kubelet's API and health ports, both on loopback.
 const KUBELET_PORTS: [u16; 2] = [10250, 10248];
 /// The release from which the kubelet refuses by default to start with cgroup v1.
-const NO_CGROUP_V1: Since = Since::minor(35);
+pub(crate) const NO_CGROUP_V1: Since = Since::minor(35);
 
 /// Checks whether an object's host is ready for a kubelet with the drop-in at `drop_in`.
 pub(super) fn for_kubelet(config: &Value, kubelet: &EtcdKubelet, drop_in: &str) -> Readiness {
@@ -52,8 +52,12 @@ fn is_missing(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
 }
 
 fn swap_enabled(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
-    let refused = facts.swap == Some(true) && !kubelet.tolerates_swap;
-    refused.then(|| {
+    if kubelet.tolerates_swap { None } else { swap_problem(facts) }
+}
+
+/// Describes the problem if swap is on, which a kubelet refuses by default.
+pub(crate) fn swap_problem(facts: &Facts) -> Option<String> {
+    (facts.swap == Some(true)).then(|| {
         "swap is on, so the kubelet will not start: run `swapoff -a` and remove swap from \
          /etc/fstab"
             .to_owned()
@@ -65,6 +69,11 @@ fn lacks_runtime(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
     if !containerd || !are_known(facts) {
         return None;
     }
+    runtime_problem(facts)
+}
+
+/// Describes the problem if the host has no container runtime that a kubelet can use.
+pub(crate) fn runtime_problem(facts: &Facts) -> Option<String> {
     let runtime = facts.container_runtime.as_ref()?;
     if runtime.name.is_none() {
         return Some(

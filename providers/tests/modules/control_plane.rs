@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
-use quorate_providers::etcd::health::report::{self, report};
 use quorate_providers::etcd::restore::{ClusterToRestore, Request};
 use quorate_providers::etcd::simulation::API_SERVER;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
@@ -239,27 +238,4 @@ async fn unsupported_kubeadm_is_refused_by_the_plan() {
     }));
     let refused = refusal(&bench, &TWO[..1]).await;
     assert!(refused.contains("1.28.9 is not supported"), "{refused}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn status_names_a_node_that_it_cannot_check() {
-    let (bench, hosts) = created().await;
-    const CERTIFICATE: &str = "pki_certificate";
-    let unchecked = async |kinds: &[&str]| {
-        let [control_planes, certificates] =
-            [CLUSTER, CERTIFICATE].map(|kind| match kinds.contains(&kind) {
-                true => bench.lock().state().values_of(kind, &registry()),
-                false => Vec::new(),
-            });
-        let request = report::Request { control_planes, certificates, ..Default::default() };
-        let found = report(&*bench.hosts, request).await.findings.into_iter();
-        let found = found.filter(|of| of.name == "control_plane_not_checked");
-        Vec::from_iter(found.map(|of| of.diagnostic.detail))
-    };
-    assert_eq!(unchecked(&[CLUSTER, CERTIFICATE]).await, [""; 0]);
-    hosts[1].world().files.remove("/etc/kubernetes/pki/apiserver-etcd-client.crt").unwrap();
-    hosts[2].fault(0, HostFault::Unreachable);
-    let detail = |host| format!("Cannot read the keys or the etcd client certificate of {host}.");
-    assert_eq!(unchecked(&[CLUSTER]).await, [detail("infra2")]);
-    assert_eq!(unchecked(&[CLUSTER, CERTIFICATE]).await, ["infra1", "infra2"].map(detail));
 }

@@ -102,6 +102,22 @@ async fn migration_can_roll_back_while_control_planes_have_members() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn config_map_of_stacked_members_gets_their_flags_unless_sensitive() {
+    let (bench, hosts, _) = stacked().await;
+    let flags =
+        r#"extra_args = { quota-backend-bytes = "4294967296", log-level = sensitive("warn") }"#;
+    let with_flags =
+        |members| hcl(members, 2).replace("key_algorithm", &format!("{flags}\n key_algorithm"));
+    // The simulated API server has no ConfigMap to compare with, but a rollback always writes it.
+    bench.apply(&with_flags(&ALL[..3])).await;
+    bench.apply(&with_flags(&ALL[..2])).await;
+    let done: String = hosts.iter().map(|host| format!("{:?}", host.world().done)).collect();
+    let call = done.split_once("SetLocalEtcd").unwrap().1.split_once("what:").unwrap().0;
+    assert!(call.contains("4294967296") && !call.contains("log-level"), "{call}");
+    assert_eq!(bench.plan(&with_flags(&ALL[..2])).await.changes, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn plan_refuses_to_strand_an_api_server() {
     let (bench, hosts, _) = stacked().await;
     let refused = async |hcl: &str, targets: &[&str]| {

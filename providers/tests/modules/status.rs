@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 use quorate_providers::etcd::health::report::{Report, Request, report};
-use quorate_providers::etcd::health::status::MemberHost;
 use quorate_providers::registry::registry;
 use tokio::time::{Instant, sleep};
 
@@ -127,12 +126,10 @@ async fn revision_below_the_recorded_one_is_a_finding() {
 
 #[tokio::test(start_paused = true)]
 async fn member_that_could_bootstrap_again_is_a_finding() {
-    let (bench, ..) = three_members().await;
-    let mut members = stored(&bench, "etcd_static_pod");
-    let manifest = members[1].attr("manifest").and_then(Value::as_str).unwrap();
-    let manifest = manifest.replace("initial-cluster-state=existing", "initial-cluster-state=new");
-    members[1] = with(&members[1], "manifest", manifest.as_str().into());
-    let hosts = members.iter().filter_map(MemberHost::of).collect();
-    let report = report(&*bench.hosts, Request { hosts, now: NOW, ..Request::default() }).await;
+    const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+    let (bench, hosts, _) = crate::members::running(3).await;
+    let manifest = hosts[1].world().text(MANIFEST).unwrap().replace("state=existing", "state=new");
+    hosts[1].put(MANIFEST, 0o600, manifest.as_bytes());
+    let report = status(&bench, &*bench.hosts).await;
     assert_eq!(findings(&report), [("no_bootstrap_guard", Some("infra1"))]);
 }

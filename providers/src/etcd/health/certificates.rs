@@ -1,7 +1,5 @@
 //! The expiry of the certificates of members and API servers.
 
-use std::collections::BTreeSet;
-
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look};
@@ -18,11 +16,11 @@ const DAYS_LEFT: i64 = 14;
 const RENEW: &str = "Run `quorate apply` to renew it. Schedule a weekly apply to automate renewal.";
 
 /// Reads the API servers' `pki_certificate` objects from their hosts, where kubeadm may have
-/// renewed them. The expiry is `None` if the certificate cannot be read.
+/// renewed them. The error says why a certificate cannot be read.
 pub(super) async fn of_api_servers(
     look: &dyn Look,
     certificates: &[Value],
-) -> Vec<(Host, Option<Expiry>)> {
+) -> Vec<(Host, Result<Expiry, String>)> {
     let client_certificates = certificates
         .iter()
         .filter(|object| attrs::text(object, "profile") == Some("apiserver-etcd-client"));
@@ -30,7 +28,11 @@ pub(super) async fn of_api_servers(
         let host = attrs::host(object).ok()?;
         let path = attrs::text(object, "cert_path")?;
         let expiry = in_one_round_trip(look, &host, |ask| Expiry::read(path, ask)).await;
-        Some((host, expiry.ok().flatten()))
+        let expiry = match expiry {
+            Ok(expiry) => expiry.ok_or_else(|| format!("{path} is missing or invalid.")),
+            Err(error) => Err(error.detail),
+        };
+        Some((host, expiry))
     };
     join_all(client_certificates.map(read)).await.into_iter().flatten().collect()
 }
@@ -50,7 +52,7 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
         problem(earliest, &observed.member.name)
     });
     for (host, expiry) in &view.api_servers {
-        if let Some(expiry) = expiry {
+        if let Ok(expiry) = expiry {
             problems.extend(problem(expiry, &host.name));
         }
     }
@@ -60,7 +62,7 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
 pub(super) fn expired(view: &View<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (host, expiry) in &view.api_servers {
-        if let Some(Expiry { path, not_after }) = expiry
+        if let Ok(Expiry { path, not_after }) = expiry
             && *not_after < view.now
         {
             let detail = format!("{path} of {host} has expired.");
@@ -68,25 +70,4 @@ pub(super) fn expired(view: &View<'_>) -> Vec<Problem> {
         }
     }
     problems
-}
-
-/// Reports the control plane nodes whose keys or etcd client certificate could not be read.
-pub(super) fn not_checked(view: &View<'_>) -> Vec<Problem> {
-    let mut names = BTreeSet::new();
-    for (host, expiry) in &view.api_servers {
-        if expiry.is_none() {
-            names.insert(host.name.clone());
-        }
-    }
-    for control_plane in &view.control_planes {
-        for host in control_plane.unread() {
-            names.insert(host.name);
-        }
-    }
-    let problem = |host| {
-        let detail = format!("Cannot read the keys or the etcd client certificate of {host}.");
-        let help = "Run `quorate plan`, which reports an unreachable host or a missing file.";
-        Problem::new("Control plane node not checked", detail, help)
-    };
-    names.into_iter().map(problem).collect()
 }

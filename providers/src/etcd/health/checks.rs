@@ -7,7 +7,10 @@ use self::Severity::{Failure, Recommendation, Warning};
 use super::hashkv::Hashes;
 use super::problem::Problem;
 use super::view::View;
-use super::{cluster_checks as cluster, host_checks as host, recommendations};
+use super::{
+    cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes,
+    recommendations,
+};
 use crate::etcd::spec::lint;
 use crate::etcd_api::alarm::Alarm;
 
@@ -160,6 +163,14 @@ pub const CHECKS: &[Check] = &[
         in_plan: false,
         meaning: "An external API server's etcd client certificate has expired.",
         run: super::certificates::expired,
+    },
+    Check {
+        name: "kubernetes_certificate_expired",
+        severity: Failure,
+        in_plan: true,
+        meaning: "A [certificate or kubeconfig](kubernetes.md#check-the-nodes) of a Kubernetes \
+                  node has expired.",
+        run: kubernetes::expired,
     },
     Check {
         name: "quorum_lost",
@@ -325,6 +336,21 @@ pub const CHECKS: &[Check] = &[
         run: super::certificates::expiring,
     },
     Check {
+        name: "kubernetes_certificate_expiring",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A [certificate or kubeconfig](kubernetes.md#check-the-nodes) of a Kubernetes \
+                  node expires soon.",
+        run: kubernetes::expiring,
+    },
+    Check {
+        name: "api_server_not_ready",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The API server of a control plane node is not running, or `/readyz` fails.",
+        run: kubernetes::api_server_not_ready,
+    },
+    Check {
         name: "kubernetes_keys_not_captured",
         severity: Warning,
         in_plan: false,
@@ -338,11 +364,12 @@ pub const CHECKS: &[Check] = &[
         },
     },
     Check {
-        name: "control_plane_not_checked",
+        name: "node_not_checked",
         severity: Warning,
         in_plan: false,
-        meaning: "A control plane node's keys or etcd client certificate cannot be read.",
-        run: super::certificates::not_checked,
+        meaning: "A Kubernetes node is unreachable, or its keys, certificates or readiness \
+                  cannot be read.",
+        run: kubernetes::not_checked,
     },
     Check {
         name: "clock_skew",
@@ -355,8 +382,8 @@ pub const CHECKS: &[Check] = &[
         name: "no_bootstrap_guard",
         severity: Warning,
         in_plan: false,
-        meaning: "A member could form a new, empty cluster if it started without its data. For a \
-                  static pod, this is as of the last apply. `quorate apply` adds the guard.",
+        meaning: "A member could form a new, empty cluster if it started without its data. \
+                  `quorate apply` adds the guard.",
         run: |view| view.each_host(host::no_bootstrap_guard),
     },
     Check {
@@ -387,7 +414,8 @@ pub const CHECKS: &[Check] = &[
         in_plan: false,
         meaning: "A systemd member has no \
                   [auto-compaction](compaction-and-defragmentation.md#enable-auto-compaction), \
-                  and clients have compacted less than half of the history.",
+                  no known API server uses it, and clients have compacted less than half of \
+                  the history.",
         run: recommendations::no_compaction,
     },
 ];

@@ -3,7 +3,7 @@
 //! A plan must not write, so paths are judged by mount options, owners and modes. A port counts as
 //! open if the kernel resets the connection, so no listener is needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::checks::Proposed;
 use quorate_engine::diag::Diagnostic;
@@ -12,12 +12,12 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Requirement::{self, Executable, Reachable, RootOnly, Tools, Writable};
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb};
 
-use super::new_disks;
+use super::{new_disks, new_nodes, stale_ca_keys};
 use crate::attrs;
 use crate::builtin_block::BuiltinBlock;
 use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::runner::systemd;
-use crate::etcd::spec::member::{self, Lifecycle};
+use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::etcd::topology::requirement::{Need, check, tools};
 use crate::host::files;
@@ -100,9 +100,49 @@ pub(super) async fn of_plan(
     }
     let disks: Vec<_> =
         members.iter().map(|(host, member)| new_disks::check(look, host, member)).collect();
-    let (mut errors, small_disks) = tokio::join!(unmet(look, needs), join_all(disks));
+    let (mut errors, small_disks, nodes, stale_keys) = tokio::join!(
+        unmet(look, needs),
+        join_all(disks),
+        new_nodes::of_plan(look, objects),
+        stale_ca_keys::check(look, objects)
+    );
     errors.extend(small_disks.into_iter().flatten());
+    errors.extend(nodes);
+    errors.extend(stale_keys);
+    errors.extend(mixed_default_images(objects));
     errors
+}
+
+/// Refuses new static pods that get different etcd releases, because their hosts' kubelets differ.
+/// A member that joins an existing cluster gets that cluster's version.
+fn mixed_default_images(objects: &[Proposed<'_>]) -> Option<Diagnostic> {
+    let mut by_block: BTreeMap<_, Vec<&Proposed<'_>>> = BTreeMap::new();
+    for pod in objects.iter().filter(|object| &*object.addr.block.kind == "etcd_static_pod") {
+        // The members of one cluster have the same `cluster` attribute.
+        let cluster = attrs::text_map(pod.after, "cluster");
+        by_block.entry((&pod.addr.module, cluster)).or_default().push(pod);
+    }
+    for pods in by_block.values().filter(|pods| pods.iter().all(|pod| pod.before.is_none())) {
+        let mut by_image = BTreeMap::new();
+        let mut versions = BTreeSet::new();
+        for inputs in pods.iter().map(|pod| Inputs::of(pod.after)) {
+            let Some(image) = inputs.image() else { continue };
+            by_image.entry(image).or_insert(inputs.name().unwrap_or_default());
+            versions.insert(inputs.kubernetes_version());
+        }
+        if by_image.len() < 2 || versions.len() < 2 {
+            continue;
+        }
+        let rows: String =
+            by_image.iter().map(|(image, name)| format!("\n  {name}: {image}")).collect();
+        let detail = format!(
+            "The default image follows each host's kubelet, and these differ. Nothing was \
+             changed.{rows}"
+        );
+        let error = Diagnostic::error("Members would run different etcd versions", detail);
+        return Some(error.help("Set `etcd_version` or `kubernetes_version`."));
+    }
+    None
 }
 
 /// Returns true if two members are in the same block, and at least one is new on its host.

@@ -10,7 +10,8 @@ use super::status::MemberHost;
 pub(super) struct Problem {
     /// The responsible member, if there is exactly one.
     pub member: Option<String>,
-    /// The member in the state through which the problem was found. A plan probes its cluster.
+    /// The object in the state through which the problem was found. If that is a member, a plan
+    /// probes its cluster.
     pub witness: Option<InstanceAddr>,
     pub diagnostic: Diagnostic,
 }

@@ -46,6 +46,10 @@ pub(super) fn no_compaction(view: &View<'_>) -> Vec<Problem> {
     each(view, |cluster| {
         let keeps_history = |member: &&MemberStatus| {
             let Some(compacted) = member.compact_revision else { return false };
+            // A new API server has not compacted yet.
+            if view.kubernetes.iter().any(|known| known.endpoints.contains(&member.client_url)) {
+                return false;
+            }
             let lacks_auto_compaction =
                 view.hosts.iter().any(|host| host.is_of(member) && !host.expects_compaction);
             lacks_auto_compaction && compacted < member.revision.div_ceil(2)

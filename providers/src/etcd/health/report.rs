@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::checks::{Checks, ClusterObject, EarlierData, Proposed};
+use quorate_engine::checks::{Checks, ClusterObject, EarlierData, Inspection, Proposed};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::Standing;
-use quorate_engine::state::BackupTest;
+use quorate_engine::resource::Registry;
+use quorate_engine::state::{BackupTest, State};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Step, WorldError};
 
@@ -23,6 +24,7 @@ use crate::etcd::resource::cluster::{ClusterAttrs, has_member};
 use crate::etcd::topology::former_member::returned;
 use crate::etcd::topology::observation::{Expiry, Observation, observe};
 use crate::kubeadm::recovery::ObservedControlPlane;
+use crate::kubeadm::status::Kubernetes;
 
 /// What to report on.
 #[derive(Default)]
@@ -35,6 +37,8 @@ pub struct Request {
     pub certificates: Vec<Value>,
     /// The `kubeadm_cluster` objects in the state.
     pub control_planes: Vec<Value>,
+    /// The Kubernetes clusters in the state.
+    pub kubernetes: Vec<Kubernetes>,
     /// The members in the state's records of lost hosts.
     pub former_members: Vec<ClusterObject>,
     /// The tests of backups in the history of the state, oldest first.
@@ -52,6 +56,8 @@ pub struct Request {
 pub struct Report {
     /// The clusters found on the hosts.
     pub clusters: Vec<ClusterStatus>,
+    /// The Kubernetes clusters, with what their nodes have reported.
+    pub kubernetes: Vec<Kubernetes>,
     /// The errors of the unreachable hosts.
     pub failed: Vec<WorldError>,
     /// The findings, most severe first.
@@ -98,20 +104,22 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let comparisons: Vec<_> = compared.map(|cluster| Hashes::of(patient, hosts, cluster)).collect();
     let hashes = join_all(comparisons).await.into_iter().flatten().collect();
     let keys = request.control_planes.iter();
-    let (control_planes, metrics, clocks, mut api_servers) = tokio::join!(
+    let (kubernetes, control_planes, metrics, clocks, mut api_servers) = tokio::join!(
+        query_nodes(look, patient, request.kubernetes.clone(), &|_| true),
         join_all(keys.map(|object| ObservedControlPlane::read(patient, object, object.clone()))),
         measure(look, hosts, &clusters, *now, request.period),
         Clocks::read(look, hosts),
         super::certificates::of_api_servers(look, &request.certificates)
     );
     api_servers.retain(|(host, expiry)| {
-        !is_reported_with_member(host, expiry.as_ref(), hosts, &observations)
+        !is_reported_with_member(host, expiry.as_ref().ok(), hosts, &observations)
     });
     let view = View {
         hosts,
         observations: &observations,
         recorded,
         returned,
+        kubernetes: &kubernetes,
         now: *now,
         clusters: &clusters,
         metrics,
@@ -123,7 +131,33 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let results = CHECKS.iter().flat_map(|check| check.findings(&view));
     let (recommendations, findings) =
         results.partition(|finding| finding.severity == Severity::Recommendation);
-    Report { clusters, failed, findings, recommendations }
+    Report { clusters, kubernetes, failed, findings, recommendations }
+}
+
+/// Queries only the nodes of Kubernetes clusters, and evaluates their responses at the Unix time
+/// `now`.
+pub async fn report_on_nodes(
+    patient: &dyn Look,
+    clusters: Vec<Kubernetes>,
+    now: i64,
+) -> (Vec<Kubernetes>, Vec<Finding>) {
+    let clusters = query_nodes(&WithDeadline::new(patient), patient, clusters, &|_| true).await;
+    let view = View { kubernetes: &clusters, now, ..View::default() };
+    let findings = CHECKS.iter().flat_map(|check| check.findings(&view)).collect();
+    (clusters, findings)
+}
+
+async fn query_nodes(
+    first: &dyn Look,
+    patient: &dyn Look,
+    clusters: Vec<Kubernetes>,
+    is_selected: &(dyn Fn(&Host) -> bool + Sync),
+) -> Vec<Kubernetes> {
+    let mut queries = Vec::new();
+    for cluster in clusters {
+        queries.push(cluster.query(first, patient, is_selected));
+    }
+    join_all(queries).await
 }
 
 /// Returns true if the report on a member already covers an API server's certificate. `expiry` is
@@ -198,8 +232,29 @@ impl Checks for PlanChecks {
             now,
             ..View::default()
         };
-        let findings =
-            CHECKS.iter().filter(|check| check.in_plan).flat_map(|check| check.findings(&view));
-        findings.filter_map(|finding| Some((finding.witness?, finding.diagnostic))).collect()
+        findings_of_plan(&view)
     }
+
+    async fn control_planes(
+        &self,
+        look: &dyn Look,
+        state: &State,
+        registry: &Registry,
+        is_reached: &(dyn for<'h> Fn(&'h Host) -> bool + Sync),
+        now: i64,
+    ) -> Inspection {
+        let mut clusters =
+            query_nodes(look, look, Kubernetes::all(state, registry), is_reached).await;
+        clusters.retain(|cluster| cluster.nodes.iter().any(|node| node.report.is_ok()));
+        Inspection {
+            findings: findings_of_plan(&View { kubernetes: &clusters, now, ..View::default() }),
+            control_planes: clusters.iter().map(Kubernetes::condition).collect(),
+        }
+    }
+}
+
+fn findings_of_plan(view: &View<'_>) -> Vec<(InstanceAddr, Diagnostic)> {
+    let checks = CHECKS.iter().filter(|check| check.in_plan);
+    let findings = checks.flat_map(|check| check.findings(view));
+    findings.filter_map(|finding| Some((finding.witness?, finding.diagnostic))).collect()
 }

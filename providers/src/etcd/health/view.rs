@@ -14,6 +14,7 @@ use crate::etcd::topology::former_member::Returned;
 use crate::etcd::topology::observation::{Expiry, Observation};
 use crate::etcd_api::Status;
 use crate::kubeadm::recovery::ObservedControlPlane;
+use crate::kubeadm::status::Kubernetes;
 
 /// The members and their hosts. A plan leaves the fields after `now` empty: they take further
 /// round trips.
@@ -27,13 +28,15 @@ pub(super) struct View<'a> {
     pub recorded: &'a [Value],
     /// The former members on lost hosts that have been seen again.
     pub returned: Vec<Returned<'a>>,
+    /// The Kubernetes clusters, with what their nodes have reported.
+    pub kubernetes: &'a [Kubernetes],
     /// The current Unix time.
     pub now: i64,
     /// The clusters, as the members see each other.
     pub clusters: &'a [ClusterStatus],
     pub metrics: Vec<ClusterMetrics<'a>>,
     /// The etcd client certificates of the API servers, except those in `observations`.
-    pub api_servers: Vec<(Host, Option<Expiry>)>,
+    pub api_servers: Vec<(Host, Result<Expiry, String>)>,
     pub control_planes: Vec<ObservedControlPlane>,
     pub clocks: Clocks,
     pub hashes: Vec<Hashes>,

@@ -40,11 +40,18 @@ pub(crate) fn initial_size(runner: &dyn Runner, object: &Value) -> Option<usize>
 pub(crate) fn has_bootstrap_guard(object: &Value) -> bool {
     match of(object).kind() {
         RunnerKind::Systemd => bootstrap_guard::has_drop_in(object),
-        RunnerKind::Kubelet => Kubelet.known_flags(object).is_some_and(|flags| {
-            flags.get("initial-cluster-state").is_some_and(|state| state == "existing")
-                && flags.get("initial-cluster").is_some_and(|all| all.contains(GUARD_URL))
-        }),
+        RunnerKind::Kubelet => Kubelet.known_flags(object).is_some_and(|flags| is_guarded(&flags)),
     }
+}
+
+/// Returns true if a static pod with these flags can neither bootstrap nor join without its data.
+pub(crate) fn is_guarded(flags: &Flags) -> bool {
+    if flags.get("initial-cluster-state").is_none_or(|state| state != "existing") {
+        return false;
+    }
+    let Some(peers) = flags.get("initial-cluster") else { return false };
+    // `kubeadm upgrade` lists only the member itself, which leaves it no peer to ask.
+    peers.contains(GUARD_URL) || !peers.contains(',')
 }
 
 /// Returns the directory of a member's write-ahead log.

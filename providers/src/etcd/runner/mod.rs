@@ -9,5 +9,7 @@ pub(super) mod systemd;
 pub(super) mod temporary;
 pub(super) mod unit_settings;
 
-pub(super) use self::dispatch::{flags_of, has_bootstrap_guard, initial_size, of, wal_path};
+pub(super) use self::dispatch::{
+    flags_of, has_bootstrap_guard, initial_size, is_guarded, of, wal_path,
+};
 pub(super) use self::interface::*;

@@ -67,6 +67,8 @@ pub struct MemberHost {
     pub(crate) lacks_bootstrap_guard: bool,
     /// The query for the drop-in that guards a member under systemd.
     pub(crate) guard_drop_in: Option<Query>,
+    /// The path of a static pod's manifest, which `kubeadm upgrade` may have replaced.
+    pub(crate) manifest: Option<String>,
     /// The unit that loads the firewall rules, if there are any.
     pub(crate) firewall_unit: Option<String>,
     /// True if the member has auto-compaction, or is a static pod, which Kubernetes compacts.
@@ -119,6 +121,7 @@ impl MemberHost {
             log: runner.log(member).ok()?,
             lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
             guard_drop_in,
+            manifest: manifest_path(member),
             firewall_unit: Lifecycle::of(member).firewall().map(|firewall| firewall.unit),
             expects_compaction: is_compacted_by_kubernetes || has_auto_compaction,
             wal_dir,
@@ -149,6 +152,7 @@ impl MemberHost {
             heartbeat: heartbeat(None),
             lacks_bootstrap_guard: false,
             guard_drop_in: None,
+            manifest: None,
             firewall_unit: None,
             expects_compaction: true,
             wal_dir: None,
@@ -180,6 +184,12 @@ impl MemberHost {
     pub(crate) fn standing(&self, id: &ClusterId) -> Standing {
         self.cluster_record.as_ref().map_or(Standing::Unknown, |record| record.standing(id))
     }
+}
+
+fn manifest_path(member: &Value) -> Option<String> {
+    let runner = runner::of(member);
+    let RunnerKind::Kubelet = runner.kind() else { return None };
+    Some(runner.startup_files(member).ok()?.pop()?.path)
 }
 
 /// Returns the paths of a member's certificates: those that it names, or else kubeadm's.

@@ -1,5 +1,7 @@
 //! What a host reports about its own member, in one round trip.
 
+use std::collections::BTreeMap;
+
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Disk, Host, Look, Query, Reply, WantContent, WorldError};
 
@@ -8,9 +10,10 @@ use super::member_host::MemberHost;
 use super::member_state::{Location, MemberState};
 use super::requirement::{check, tools};
 use crate::attrs;
-use crate::etcd::runner::bootstrap_guard;
+use crate::etcd::runner::{bootstrap_guard, is_guarded};
 use crate::etcd::spec::flags::{Ports, https};
 use crate::etcd_api::{Call, Denial};
+use crate::kube::pod::ParsedPod;
 use crate::tls::bundle;
 
 /// A member and its host. Whatever the host could not tell is absent.
@@ -82,6 +85,10 @@ impl Observation {
             Some(query) => !bootstrap_guard::is_effective(&ask(query.clone())),
             None => false,
         };
+        let lacks_guard = match member.manifest.as_ref().and_then(|path| pod_flags(path, ask)) {
+            Some(flags) => !is_guarded(&flags),
+            None => member.lacks_bootstrap_guard,
+        };
         let runs_as_root = member.user.is_none();
         Observation {
             member: member.clone(),
@@ -89,7 +96,7 @@ impl Observation {
             missing_tools: check(&member.host, &tools(runs_as_root), ask),
             firewall: member.firewall_unit.clone().map(|name| ask(Query::Unit { name })),
             denials,
-            lacks_bootstrap_guard: member.lacks_bootstrap_guard || has_ineffective_drop_in,
+            lacks_bootstrap_guard: lacks_guard || has_ineffective_drop_in,
             disks: location.storage().filter_map(|path| disk(path, ask)).collect(),
             snapshot_disk: member.snapshot_dir.as_ref().and_then(|path| disk(path, ask)),
             other_owners: other_owners(member, ask),
@@ -108,6 +115,13 @@ impl Observation {
             && self.state.missing_mount.is_none()
             && self.state.api.status.is_err()
     }
+}
+
+/// Returns the flags in a manifest, or `None` if it is missing or invalid.
+fn pod_flags(path: &str, ask: &mut Ask<'_>) -> Option<BTreeMap<String, String>> {
+    let query = Query::File { path: path.to_owned(), content: WantContent::Always };
+    let Reply::File(file) = ask(query) else { return None };
+    Some(ParsedPod::parse(str::from_utf8(&file.content?).ok()?).ok()?.flags())
 }
 
 fn disk(path: &str, ask: &mut Ask<'_>) -> Option<(String, Disk)> {

@@ -250,6 +250,7 @@ impl Case<'_> {
         for path in written {
             planned.steps.push(node::write(host, path, Content::Unknown));
         }
+        planned.steps.push(node::enable_kubelet(host));
         planned.steps.push(options.kubeadm(host, ["init", INIT_CONFIG], &skipped, is_retry));
         if is_rebuild {
             // kubeadm has recorded the add-ons as disabled, because this run has skipped them.
