@@ -19,6 +19,7 @@ mod help;
 mod history;
 mod init;
 mod initial_configuration;
+mod initial_kubernetes;
 mod kubernetes;
 mod maintenance;
 mod migrate;
@@ -90,7 +91,7 @@ pub struct Args {
 pub enum Command {
     /// Prepare a working directory and create an age identity for encrypting secrets.
     #[command(
-        after_help = "Example:\n  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8\n  quorate init -migrate-state"
+        after_help = "Example:\n  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8\n  quorate init a=10.0.0.6 -node cp0=10.0.0.10 -control-plane-endpoint=lb:6443\n  quorate init -migrate-state"
     )]
     Init(migrate::InitArgs),
     /// Generate a configuration for an existing cluster.

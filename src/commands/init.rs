@@ -23,7 +23,7 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
     make_dir()?;
     if !args.members.is_empty() {
         must_be_empty()?;
-        initial_configuration::write(context, &args.members, &args.etcd)?;
+        initial_configuration::write(context, &args.members, &args.etcd, &args.kubernetes)?;
     }
     let config = if is_empty() {
         context.diagnostics.extend_with(terraform_names::files());

@@ -17,6 +17,7 @@ use quorate_providers::etcd::health::preflight;
 use quorate_providers::etcd::release::{CHECKSUM_MISMATCH, DEFAULT_VERSION};
 use quorate_providers::modules::runner_for;
 
+use super::initial_kubernetes::KubernetesArgs;
 use super::status::ssh_host;
 use crate::context::{Context, Stop};
 use crate::releases;
@@ -24,6 +25,11 @@ use crate::session::with_hosts;
 
 const CONFIGURATION: &str = "main.hcl";
 const IGNORE_FILE: &str = ".gitignore";
+const ENDPOINTS_OUTPUT: &str = r#"# The client URLs of all members, for API servers and other clients.
+output "endpoints" {
+  value = module.etcd.endpoints
+}
+"#;
 
 /// The content of the generated `.gitignore`.
 pub const IGNORED: &str = include_str!("../../examples/gitops/.gitignore");
@@ -39,12 +45,12 @@ pub struct EtcdArgs {
     pub etcd_package: bool,
 }
 
-/// A member given on the command line: `infra0=root@10.0.0.6`, or `root@etcd0.example.com`.
+/// A member or a node on the command line: `infra0=root@10.0.0.6`, or `root@etcd0.example.com`.
 #[derive(Clone, Debug)]
 pub struct MemberArg {
-    name: String,
+    pub(super) name: String,
     user: Option<String>,
-    address: IpAddr,
+    pub(super) address: IpAddr,
     dns_name: Option<String>,
 }
 
@@ -89,37 +95,54 @@ fn resolve(name: &str) -> Result<IpAddr, String> {
 
 impl MemberArg {
     /// Returns the SSH destination.
-    fn host(&self) -> String {
+    pub(super) fn host(&self) -> String {
         let user = self.user.as_ref().map(|user| format!("{user}@"));
         format!("{}{}", user.unwrap_or_default(), self.address)
     }
 }
 
 /// Probes the hosts to choose a runner, fetches the etcd release, then writes the configuration.
-pub fn write(context: &mut Context, members: &[MemberArg], etcd: &EtcdArgs) -> Result<(), Stop> {
+pub fn write(
+    context: &mut Context,
+    members: &[MemberArg],
+    etcd: &EtcdArgs,
+    kubernetes: &KubernetesArgs,
+) -> Result<(), Stop> {
     let user = user_of(members)?;
-    check_unique(members)?;
+    let nodes: Vec<MemberArg> = kubernetes.hosts().cloned().collect();
+    let node_users = nodes.iter().map(|node| node.user.as_deref());
+    let node_user = common_user(node_users, "nodes", "the generated configuration")?;
+    check_unique(&[members, &nodes].concat())?;
     let needs_systemd = etcd.etcd_package || etcd.etcd_mirror.is_some();
     let (facts, runner) = with_hosts(None, async |hosts, _| {
         let targets: Vec<_> =
             members.iter().map(|member| (ssh_host(&member.host()), member.address)).collect();
-        let asks = targets.iter().map(|(host, _)| hosts.ask(host, vec![Query::Facts]));
-        let facts = facts(join_all(asks).await)?;
+        let all: Vec<_> = members.iter().chain(&nodes).map(|arg| ssh_host(&arg.host())).collect();
+        let asks = all.iter().map(|host| hosts.ask(host, vec![Query::Facts]));
+        let mut facts = facts(join_all(asks).await)?;
+        // The nodes only had to be reachable. The members' hosts decide how etcd runs.
+        facts.truncate(members.len());
         let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
         let has_release = runner == Runner::Systemd && !etcd.etcd_package;
         // These are warnings, because the inputs that they name belong in the file written below.
-        let unmet = preflight::of_defaults(hosts, &targets, has_release).await;
+        let mut unmet = preflight::of_defaults(hosts, &targets, has_release).await;
+        let help = "Fix these problems before you run `quorate apply`.";
+        unmet.extend(kubernetes.check(hosts).await.into_iter().map(|error| error.help(help)));
         unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
         Ok((facts, runner))
     })?;
     if matches!(runner, Runner::Systemd) && !etcd.etcd_package {
         fetch_release(context, &facts, etcd.etcd_mirror.as_deref())?;
     }
-    let inputs = production_inputs(runner, etcd);
-    create_file(CONFIGURATION, &configuration(members, user, runner, &inputs))?;
+    let kubernetes = kubernetes.module(node_user);
+    let inputs = production_inputs(runner, etcd, kubernetes.is_some());
+    let text = configuration(members, user, runner, &inputs, kubernetes.as_deref());
+    create_file(CONFIGURATION, &text)?;
     let version = if etcd.etcd_package { "from the distribution" } else { DEFAULT_VERSION };
     let supervisor = if matches!(runner, Runner::Kubelet) { "kubelet" } else { "systemd" };
-    context.ui.line(format_args!("Created {CONFIGURATION}: {supervisor} runs etcd {version}."))?;
+    let more = if kubernetes.is_some() { ", and kubeadm sets up Kubernetes" } else { "" };
+    let created = format!("Created {CONFIGURATION}: {supervisor} runs etcd {version}{more}.");
+    context.ui.line(created)?;
     if !Path::new(IGNORE_FILE).exists() {
         create_file(IGNORE_FILE, IGNORED)?;
         context
@@ -176,14 +199,14 @@ fn check_unique(members: &[MemberArg]) -> Result<(), Diagnostic> {
     let mut addresses = BTreeSet::new();
     for MemberArg { name, address, .. } in members {
         let detail = if !names.insert(name) {
-            format!("Two members have the name {name}.")
+            format!("Two hosts have the name {name}.")
         } else if !addresses.insert(address.to_canonical()) {
-            format!("Two members have the address {address}.")
+            format!("Two hosts have the address {address}.")
         } else {
             continue;
         };
-        let help = "Give each member a unique name and address.";
-        return Err(Diagnostic::error("Duplicate member", detail).help(help));
+        let help = "Give each member and each node a unique name and address.";
+        return Err(Diagnostic::error("Duplicate host", detail).help(help));
     }
     Ok(())
 }
@@ -202,7 +225,7 @@ fn facts(replies: Vec<Result<Vec<Reply>, WorldError>>) -> Result<Vec<Value>, Sto
 }
 
 /// Returns the module inputs that a production cluster needs, each with a comment.
-fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
+fn production_inputs(runner: Runner, etcd: &EtcdArgs, has_kubernetes: bool) -> String {
     let mut text = String::new();
     let mut add = |comment: &str, input: &str| text += &format!("\n  # {comment}\n  {input}\n");
     if !etcd.etcd_package {
@@ -214,7 +237,7 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
         add("The source of the release. Its checksums are pinned in quorate.lock.", &input);
     }
     // Static pods are meant for Kubernetes, whose API server compacts etcd.
-    if matches!(runner, Runner::Systemd) {
+    if matches!(runner, Runner::Systemd) && !has_kubernetes {
         let comment = "Discards history after 8 hours. Remove this if Kubernetes uses the cluster.";
         add(comment, r#"extra_args = { auto-compaction-retention = "8h" }"#);
     }
@@ -223,7 +246,16 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
     text
 }
 
-fn configuration(members: &[MemberArg], user: Option<&str>, runner: Runner, more: &str) -> String {
+/// Returns the text of the file. `more` are further inputs of the etcd module, and `kubernetes` is
+/// the call of the module that uses it.
+fn configuration(
+    members: &[MemberArg],
+    user: Option<&str>,
+    runner: Runner,
+    more: &str,
+    kubernetes: Option<&str>,
+) -> String {
+    let clients = kubernetes.unwrap_or(ENDPOINTS_OUTPUT);
     let width = members.iter().map(|member| quoted(&member.name).len()).max().unwrap_or_default();
     let row = |member: &MemberArg| {
         let name = member.dns_name.as_ref().map(|name| format!(" # {name}")).unwrap_or_default();
@@ -242,18 +274,14 @@ fn configuration(members: &[MemberArg], user: Option<&str>, runner: Runner, more
 {members}  }}
 {more}}}
 
-# The client URLs of all members, for API servers and other clients.
-output "endpoints" {{
-  value = module.etcd.endpoints
-}}
-"#,
+{clients}"#,
         runner.module(),
         user.unwrap_or_default()
     )
 }
 
 /// Quotes an object key unless it is an identifier.
-fn quoted(name: &str) -> String {
+pub(super) fn quoted(name: &str) -> String {
     let is_identifier = !name.contains('.') && name.starts_with(|c: char| c.is_ascii_alphabetic());
     if is_identifier { name.to_owned() } else { format!("\"{name}\"") }
 }
@@ -291,7 +319,8 @@ mod tests {
                 &members,
                 user,
                 runner,
-                &production_inputs(runner, &EtcdArgs::default()),
+                &production_inputs(runner, &EtcdArgs::default(), false),
+                None,
             );
             let source = Sources::default().add(CONFIGURATION, text.as_str());
             assert_eq!(syntax::format(&text, source).unwrap(), text);
@@ -313,11 +342,41 @@ mod tests {
             (Runner::Systemd, mirror, [true; 4]),
             (Runner::Systemd, package, [false, false, true, true]),
         ] {
-            let text = production_inputs(runner, &etcd);
+            let text = production_inputs(runner, &etcd, false);
             assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
-            let text = configuration(&members(&["a=10.0.0.6"]), None, runner, &text);
+            let text = configuration(&members(&["a=10.0.0.6"]), None, runner, &text, None);
             assert_valid([(CONFIGURATION, text)].into_iter().collect());
         }
+    }
+
+    /// Returns the words of a configuration without its comments and commas.
+    fn words(text: &str) -> Vec<&str> {
+        let code = text.lines().filter_map(|line| line.split('#').next());
+        code.flat_map(|line| line.split([' ', ','])).filter(|word| !word.is_empty()).collect()
+    }
+
+    #[test]
+    fn command_in_the_readme_writes_the_example_in_the_readme() {
+        #[derive(clap::Parser)]
+        struct Init {
+            #[command(flatten)]
+            args: crate::commands::migrate::InitArgs,
+        }
+        let readme = include_str!("../../README.md");
+        let block = |start| readme.split_once(start).unwrap().1.split_once("```").unwrap().0;
+        let command = block("```sh\nquorate init ").replace(" -", " --").replace('\\', "");
+        let command = ["init"].into_iter().chain(command.split_whitespace());
+        let args = <Init as clap::Parser>::parse_from(command).args;
+
+        let user = user_of(&args.members).unwrap();
+        let inputs = production_inputs(Runner::Systemd, &args.etcd, true);
+        let kubernetes = args.kubernetes.module(user);
+        let text =
+            configuration(&args.members, user, Runner::Systemd, &inputs, kubernetes.as_deref());
+        assert_eq!(words(&text), words(block("```hcl\n")));
+        let source = Sources::default().add(CONFIGURATION, text.as_str());
+        assert_eq!(syntax::format(&text, source).unwrap(), text);
+        assert_valid([(CONFIGURATION, text)].into_iter().collect());
     }
 
     #[test]

@@ -11,6 +11,7 @@ use quorate_engine::state::{Backend, Overwrite};
 use quorate_providers::backend::{Kind, Settings};
 
 use super::initial_configuration::{EtcdArgs, MemberArg};
+use super::initial_kubernetes::KubernetesArgs;
 use crate::args::switch;
 use crate::backend::{
     SavedBackend, configured_settings, connect, lock, setting_text, verify_locking,
@@ -29,6 +30,9 @@ pub struct InitArgs {
     /// The etcd installation of a new cluster.
     #[command(flatten)]
     pub etcd: EtcdArgs,
+    /// The Kubernetes nodes that use a new cluster.
+    #[command(flatten)]
+    pub kubernetes: KubernetesArgs,
     /// A backend setting, or a file of NAME = VALUE lines, to merge with the backend block. Secrets
     /// are not allowed.
     #[arg(long, value_name = "NAME=VALUE|FILE")]

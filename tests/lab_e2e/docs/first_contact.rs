@@ -38,7 +38,7 @@ mod slow {
         let reader = Reader::new(Hosts::WithKubelet, &addresses);
         ["h4", "h5"].into_iter().for_each(|node| drop(lab::lab(&["kubernetes", node])));
         let _balancer = Balancer::before(&["h4", "h5"]);
-        let example = include_str!("../../../README.md").split("```").nth(1).unwrap();
+        let example = include_str!("../../../README.md").split("```").nth(3).unwrap();
         // Hardened hosts refuse root.
         let example = reader.substitute(&example["hcl".len()..]).replace("\"root\"", "\"ops\"");
         reader.run("mkdir prod; cd prod");

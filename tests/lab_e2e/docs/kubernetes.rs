@@ -30,7 +30,7 @@ const ADDRESSES: [&str; 7] =
 
 /// Creates the documented cluster with this Kubernetes version, in a lab of `hosts` hosts.
 pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Balancer) {
-    let mut reader = Reader::after_quick_start(Hosts::WithKubelet, &ADDRESSES[..hosts]);
+    let mut reader = Reader::new(Hosts::WithKubelet, &ADDRESSES[..hosts]);
     for node in ["h4", "h5", "h6"] {
         if version != lab::env("LAB_KUBERNETES") {
             lab::lab(&["kubelet", node, version]);
@@ -41,7 +41,11 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     let balancer = Balancer::before(&["h4", "h5"]);
     reader.step("kubernetes.md#create-a-cluster-with-external-etcd");
     reader.configure("kubernetes", &format!("{WITHOUT_REGISTRY}\n{inputs}"));
-    reader.follow("kubernetes.md#create-a-cluster-with-external-etcd");
+    let created = reader.follow("kubernetes.md#create-a-cluster-with-external-etcd");
+    assert_contains(&created, "a CA key and the Kubernetes keys");
+    assert_contains(&created, "To use kubectl, run: quorate kubernetes kubeconfig");
+    assert_contains(&created, &format!("Kubernetes: v{version}, 2 of 2 API servers ready"));
+    reader.run("quorate etcdctl put first written");
     wait_for_nodes(&reader, 3);
     reader.assert_converged(&THREE);
     (reader, balancer)
@@ -52,13 +56,28 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
 fn kubernetes_is_created_and_loses_its_first_node() {
     let (mut reader, balancer) = create(7, &lab::env("LAB_KUBERNETES"), "");
     reader.follow("connect-clients.md#connect-an-application-in-kubernetes");
+    let checked = reader.follow("kubernetes.md#check-the-nodes");
+    println!("{checked}");
+    assert_contains(&checked, "2 of 2 API servers ready");
+    for (node, certificate) in [("cp1", "admin.conf"), ("cp1", "apiserver"), ("worker0", "kubelet")]
+    {
+        let is_row = |line: &str| line.split_whitespace().take(2).eq([node, certificate]);
+        assert!(checked.lines().any(is_row), "{node} {certificate}");
+    }
 
     lab::lab(&["off", "h4"]);
     drop(balancer);
     let _balancer = Balancer::before(&["h5", "h7"]);
+    reader.follow("kubernetes.md#replace-a-control-plane-node");
+    lab::on("h7", "sysctl -qw net.ipv4.ip_forward=0");
+    let refused = reader.run_expecting("quorate plan", 1);
+    assert_contains(&refused, "it lacks kubectl");
+    assert_contains(&refused, "IP forwarding is off");
     lab::lab(&["kubernetes", "h7"]);
+    lab::on("h7", "systemctl disable kubelet");
     reader.run("rm $KUBECONFIG && quorate kubernetes kubeconfig $KUBECONFIG");
-    println!("{}", reader.follow_and_apply("kubernetes.md#replace-a-control-plane-node"));
+    println!("{}", reader.run("quorate apply"));
+    lab::on("h7", "systemctl is-enabled kubelet");
     wait_for_nodes(&reader, 3);
     reader.assert_converged(&THREE);
     let secret = reader.run("kubectl --server=https://10.77.0.17:6443 describe secret app-etcd");
