@@ -21,11 +21,12 @@ const MARKER: &str = "hunter2";
 const VARIABLE: &str = "variable \"secret\" {\n  type = string\n  sensitive = true\n}\n";
 /// A configuration with a secret in each attribute of [`ACCEPTED`] except the CA key.
 const CONFIGURATION: &str = include_str!("configs/sensitive.hcl");
-const ACCEPTED: [&str; 8] = [
+const ACCEPTED: [&str; 9] = [
     "etcd_service.extra_args",
     "etcd_static_pod.extra_args",
     "etcd_static_pod.extra_envs",
     "host_file.content",
+    "kubeadm_external_etcd.member_settings",
     "pki_ca.private_key_pem",
     "systemd_service.restart_on",
     "terraform_data.input",
