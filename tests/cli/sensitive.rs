@@ -19,7 +19,8 @@ use super::saved::{path, refused, succeeds, text};
 
 const MARKER: &str = "hunter2";
 const VARIABLE: &str = "variable \"secret\" {\n  type = string\n  sensitive = true\n}\n";
-/// A configuration with a secret in each attribute of [`ACCEPTED`] except the CA key.
+/// A configuration with a secret in each attribute of [`ACCEPTED`], except for the CA key and
+/// `member_settings`, which is not stored.
 const CONFIGURATION: &str = include_str!("configs/sensitive.hcl");
 const ACCEPTED: [&str; 9] = [
     "etcd_service.extra_args",
