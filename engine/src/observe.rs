@@ -24,7 +24,7 @@ use crate::plan::{Desired, Goal, PlanOptions, Targeting};
 use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters, host_address};
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
-use crate::resource::{Env, Seen};
+use crate::resource::{Env, Resource, Seen};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
 use crate::state::{State, Status, reconnected};
@@ -76,6 +76,8 @@ pub(crate) struct Waves<'a> {
     /// The state with the renames that have been detected so far.
     pub prior: Prior<'a>,
     remaining: usize,
+    /// The number of failed hosts before a wave that was expected to be the last.
+    failed_before_last: Option<usize>,
 }
 
 impl<'a> Waves<'a> {
@@ -85,12 +87,23 @@ impl<'a> Waves<'a> {
         state: &'a State,
         options: &'a PlanOptions,
     ) -> Waves<'a> {
-        Waves { inputs, config_graph, options, prior: Prior::of(state), remaining: MAX_WAVES }
+        Waves {
+            inputs,
+            config_graph,
+            options,
+            prior: Prior::of(state),
+            remaining: MAX_WAVES,
+            failed_before_last: None,
+        }
     }
 
     /// Returns the next wave, or `None` once everything has been read. The caller adds the results
     /// of each wave to `observed`.
     pub fn next(&mut self, observed: &mut Observed) -> Option<Wave> {
+        // An object that spans a host which has just failed is queried again without that host.
+        if self.failed_before_last == Some(observed.failed.len()) {
+            return None;
+        }
         let Waves { inputs, config_graph, options, .. } = *self;
         let removed = RemovedModules::of(&inputs.config);
         loop {
@@ -126,7 +139,7 @@ impl<'a> Waves<'a> {
             }
             // Only data sources and imports can change the set of desired objects.
             if desired.imports.is_empty() && !lookups.iter().any(Lookup::is_data_source) {
-                self.remaining = 0;
+                self.failed_before_last = Some(observed.failed.len());
             }
             return Some(Wave { lookups, desired });
         }
@@ -568,6 +581,11 @@ fn lookups(
             lookups.extend(destination_lookup(inputs, state, addr, configured));
         }
     }
+    for lookup in &mut lookups {
+        if targeting.hosts_missing_from(&lookup.addr).is_some() {
+            lookup.asks.retain(|ask| !targeting.missing_hosts().contains(&ask.host));
+        }
+    }
     lookups.retain(|lookup| lookup.asks.iter().all(|ask| !observed.failed.contains_key(&ask.host)));
     // Query the configured hosts first. Their machine IDs show whether a host in the state is a
     // configured machine whose connection settings have changed.
@@ -708,6 +726,7 @@ pub(crate) fn record_replies(
     }
     let Subject::Data(config) = subject else {
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { return };
+        let replies = with_missing_hosts(&**resource, &attrs, &asks, replies);
         let seen = match resource.seen(&attrs, &replies) {
             Seen::Present(seen) => Seen::Present(propagate(resource.schema(), &attrs, seen)),
             Seen::Absent => Seen::Absent,
@@ -733,6 +752,26 @@ pub(crate) fn record_replies(
             if diagnostics.iter().any(|reported| reported.detail == refusal.diagnostic.detail) => {}
         Err(refusal) => diagnostics.push(config.refused(refusal, &addr)),
     }
+}
+
+/// Returns a reply to each query of an object, given the `replies` to those that were `asked`.
+fn with_missing_hosts(
+    resource: &dyn Resource,
+    attrs: &Value,
+    asked: &[Ask],
+    replies: Vec<Reply>,
+) -> Vec<Reply> {
+    if !resource.spans_hosts() {
+        return replies;
+    }
+    let mut replies = replies.into_iter();
+    let mut completed = Vec::new();
+    for ask in resource.look(attrs) {
+        let was_asked = asked.iter().any(|asked| asked.host == ask.host);
+        let reply = if was_asked { replies.next() } else { None };
+        completed.push(reply.unwrap_or(Reply::HostMissing));
+    }
+    completed
 }
 
 /// Returns a result with every attribute of the schema.

@@ -27,7 +27,7 @@ use crate::quorum::{
 use crate::schema::Schema;
 use crate::value::Value;
 use crate::verify::{Safeguarder, Verifier};
-use crate::world::{Ask, Reply, Step};
+use crate::world::{Ask, Host, Reply, Step};
 
 /// A resource type's rejection of a configuration or change.
 #[derive(Clone, Debug)]
@@ -100,6 +100,9 @@ pub struct PlanRequest<'a> {
     /// This change's place in the rollout. `None` if the cluster is not running, and before the
     /// rollout has been ordered (such a plan is never applied).
     pub turn: Option<&'a Turn>,
+    /// The hosts that no step or query may use, because they are unreachable or excluded. Empty if
+    /// the plan has all configured hosts. See [`Resource::spans_hosts`].
+    pub missing: &'a [Host],
 }
 
 /// The planned change of one object.
@@ -128,24 +131,35 @@ pub struct Planned {
     /// Warnings.
     #[serde(skip)]
     pub warnings: Vec<Diagnostic>,
+    /// See [`Planned::held_back`].
+    #[serde(skip)]
+    pub held_back: Option<String>,
 }
 
 impl Planned {
     /// Returns a change without notes or warnings.
     pub fn new(after: Value, steps: Vec<Step>) -> Planned {
-        let (replace, notes, member_changes, rollback, unseals, warnings) = Default::default();
-        let rollout_rank = None;
         Planned {
             after,
             steps,
-            replace,
-            notes,
-            member_changes,
-            rollback,
-            rollout_rank,
-            unseals,
-            warnings,
+            replace: None,
+            notes: Vec::new(),
+            member_changes: Vec::new(),
+            rollback: None,
+            rollout_rank: None,
+            unseals: None,
+            warnings: Vec::new(),
+            held_back: None,
         }
+    }
+
+    /// Returns a change that is unsafe while the hosts in [`PlanRequest::missing`] are missing. The
+    /// plan then skips the object and its dependents, and changes everything else.
+    ///
+    /// `rule` is a sentence for the operator that says what waits, and why.
+    pub fn held_back(request: &PlanRequest<'_>, rule: impl Into<String>) -> Planned {
+        let unchanged = request.prior.unwrap_or(request.proposed).clone();
+        Planned { held_back: Some(rule.into()), ..Planned::new(unchanged, Vec::new()) }
     }
 }
 
@@ -352,6 +366,16 @@ pub trait Resource: Send + Sync {
         None
     }
 
+    /// Returns true if an object stands for several hosts, and goes on while some are missing. Any
+    /// other object is skipped if it needs a missing host.
+    ///
+    /// Such an object is refreshed with [`Reply::HostMissing`] for those hosts, and its
+    /// configuration has unknown values for them, even during apply. It must either leave them out
+    /// of its steps and catch up when they respond, or be [`Planned::held_back`].
+    fn spans_hosts(&self) -> bool {
+        false
+    }
+
     /// Returns true if an object waits for the members that it depends on to be healthy. If they
     /// are unhealthy, planning probes them and takes the results into account.
     fn waits_for_members(&self) -> bool {
@@ -507,6 +531,11 @@ impl Registry {
             return None;
         }
         self.find_resource(&addr.block.kind)?.membership()
+    }
+
+    /// Returns true if an object's type [spans hosts](Resource::spans_hosts).
+    pub(crate) fn spans_hosts(&self, addr: &InstanceAddr) -> bool {
+        self.find_resource(&addr.block.kind).is_some_and(|kind| kind.spans_hosts())
     }
 
     /// Returns true if an object is a member of a cluster, or was one until its host was lost.

@@ -294,6 +294,9 @@ pub enum Reply {
     },
     /// The object does not exist or does not respond.
     Absent,
+    /// The query was not sent, because its host is missing. Only the refresh of an object that
+    /// [spans hosts](crate::resource::Resource::spans_hosts) has such replies.
+    HostMissing,
     /// A file.
     File(FileReply),
     /// A directory.

@@ -187,6 +187,7 @@ impl<'a> PlanCase<'a> {
                 all.members.values().find(|member| member.attrs().is_some_and(is_named))
             }),
             turn: self.turn,
+            missing: &[],
         }
     }
 }

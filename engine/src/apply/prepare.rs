@@ -78,6 +78,12 @@ impl Coordinator<'_> {
             let first_error = diagnostics.iter().next().cloned();
             return Err(first_error.unwrap_or_else(|| missing_type(addr)));
         };
+        // What a missing host would have reported stays unknown, and such an object leaves it out.
+        let request = self.sources[index].request.as_ref();
+        let lacks_hosts = request.is_some_and(|request| !request.missing.is_empty());
+        if lacks_hosts && self.run.inputs.registry.spans_hosts(addr) {
+            return Ok(configured);
+        }
         if !configured.raw.is_wholly_known() {
             let detail = format!(
                 "The configuration of {addr} is still unknown after its dependencies completed."

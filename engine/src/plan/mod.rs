@@ -331,6 +331,8 @@ pub struct UnreachableHost {
     pub error: WorldError,
     /// The skipped objects, whose state entries stay unchanged.
     pub objects: Vec<InstanceAddr>,
+    /// The safety rules that hold back changes on other hosts, each as a sentence.
+    pub held_back: Vec<String>,
 }
 
 impl UnreachableHost {

@@ -14,6 +14,7 @@ mod member_data;
 mod member_inputs;
 mod member_types;
 mod members;
+mod missing_hosts;
 mod orphans;
 mod passed_names;
 mod removed_modules;
@@ -33,6 +34,7 @@ pub use member_inputs::Reader;
 pub(crate) use members::observed_clusters;
 pub use request::Request;
 
+use super::targeting::HeldBack;
 use super::{
     Action, Change, Desired, Extent, Goal, OutputChange, Plan, PlanOptions, PlannedObject,
     Targeting, UnreachableHost,
@@ -111,6 +113,36 @@ pub fn make(
     options: &PlanOptions,
     diagnostics: &mut Diagnostics,
 ) -> Result<Planning, Reported> {
+    // Only its planned change shows that an object must wait for a missing host. Its dependents have
+    // seen that change by then, so the plan starts over without it. Each round skips more objects.
+    let earlier_diagnostics = diagnostics.clone();
+    let mut held_back = BTreeMap::new();
+    loop {
+        match attempt(inputs, config_graph, recorded, observed, options, &held_back, diagnostics)? {
+            Attempt::Planned(planning) => return Ok(*planning),
+            Attempt::HeldBack(more) => held_back.extend(more),
+        }
+        *diagnostics = earlier_diagnostics.clone();
+    }
+}
+
+/// The result of planning with a given scope.
+enum Attempt {
+    Planned(Box<Planning>),
+    /// These objects must be skipped too.
+    HeldBack(BTreeMap<InstanceAddr, HeldBack>),
+}
+
+/// Creates a plan that skips the objects that are `held_back`, unless it finds more of them.
+fn attempt(
+    inputs: &Inputs,
+    config_graph: &ConfigGraph,
+    recorded: &State,
+    observed: &Observed,
+    options: &PlanOptions,
+    held_back: &BTreeMap<InstanceAddr, HeldBack>,
+    diagnostics: &mut Diagnostics,
+) -> Result<Attempt, Reported> {
     let prior = Prior::of(recorded).readdressed(&observed.renamed);
     for (_, remark) in &observed.remarks {
         diagnostics.push(remark.clone());
@@ -126,9 +158,15 @@ pub fn make(
     let has_restore = state.clusters.iter().any(|record| record.unfinished_restore().is_some());
     let desired = if is_partial || has_restore { Some(find_desired()) } else { None };
     let targeting = match &desired {
-        Some(desired) => {
-            Targeting::of(options, inputs, config_graph, &state, desired, &unreachable)
-        }
+        Some(desired) => Targeting::holding_back(
+            options,
+            inputs,
+            config_graph,
+            &state,
+            desired,
+            &unreachable,
+            held_back,
+        ),
         None => Targeting::everything(inputs),
     };
     if options.goal == Goal::Converge
@@ -159,9 +197,17 @@ pub fn make(
 
     let earlier_diagnostics = diagnostics.clone();
     let mut first_pass = new_planner();
-    let tables = first_pass.plan_changes(&prior, &reconnected, diagnostics)?;
+    let tables = first_pass.plan_changes(&prior, &reconnected, diagnostics);
+    first_pass.hold_back_steps_on_missing_hosts();
+    first_pass.held_back.retain(|addr, _| !held_back.contains_key(addr));
+    // This comes before the errors, which may be about the dependents of these objects.
+    if !first_pass.held_back.is_empty() {
+        return Ok(Attempt::HeldBack(first_pass.held_back));
+    }
+    let tables = tables?;
     if first_pass.plan.rollouts.is_empty() {
-        return first_pass.finish(tables, recorded, diagnostics);
+        let planning = first_pass.finish(tables, recorded, diagnostics)?;
+        return Ok(Attempt::Planned(Box::new(planning)));
     }
     // Plan again, now that the rollouts are ordered: a member's steps depend on who is in the
     // cluster at its turn. When members predicted that themselves, one removed a member that had
@@ -169,7 +215,8 @@ pub fn make(
     *diagnostics = earlier_diagnostics;
     let mut second_pass = Planner { turns: first_pass.turns(), ..new_planner() };
     let tables = second_pass.plan_changes(&prior, &reconnected, diagnostics)?;
-    second_pass.finish(tables, recorded, diagnostics)
+    let planning = second_pass.finish(tables, recorded, diagnostics)?;
+    Ok(Attempt::Planned(Box::new(planning)))
 }
 
 struct Planner<'a> {
@@ -197,6 +244,8 @@ struct Planner<'a> {
     configured: HashMap<InstanceAddr, Value>,
     /// The configuration of each object that the plan does not cover.
     skipped: Vec<(InstanceAddr, Value)>,
+    /// The covered objects whose changes have turned out to need a missing host.
+    held_back: BTreeMap<InstanceAddr, HeldBack>,
     plan: Plan,
     sources: Vec<Source>,
     removed_before: Vec<(usize, usize)>,
@@ -216,6 +265,7 @@ impl<'a> Planner<'a> {
             host: host.clone(),
             error: error.clone(),
             objects: targeting.unreached(host),
+            held_back: targeting.rules_of(host),
         };
         // A lost host holds nothing up: the plan goes on without it, and warns.
         let failed = observed.failed.iter().filter(|(host, _)| !targeting.is_lost(host));
@@ -223,6 +273,7 @@ impl<'a> Planner<'a> {
             base: (state.lineage.clone(), state.serial),
             options: options.clone(),
             unreached: failed.map(to_unreachable).collect(),
+            warnings: missing_hosts::held_back_by_exclusion(targeting),
             ..Plan::default()
         };
         let references = config_graph.mentioned_blocks();
@@ -249,6 +300,7 @@ impl<'a> Planner<'a> {
             visited: HashSet::default(),
             configured: HashMap::default(),
             skipped: Vec::new(),
+            held_back: BTreeMap::new(),
             plan,
             sources: Vec::new(),
             removed_before: Vec::new(),

@@ -1,6 +1,11 @@
 //! Determines the scope of a plan: the objects selected on the command line, minus those on
-//! unreachable hosts and their dependents. An unreachable host therefore blocks no other host.
+//! missing hosts and their dependents. A host is missing if it is unreachable or excluded.
+//!
+//! A missing host delays only itself. Nearly everything depends on an object that spans hosts, such
+//! as a cluster, so such an object is not skipped with one of its hosts. It goes on without that
+//! host, unless it names a safety rule that holds it back.
 
+mod removals;
 mod select;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +21,14 @@ use crate::state::State;
 use crate::world::Host;
 use select::Selector;
 
+/// Why a change that is not on a missing host waits for that host.
+#[derive(Clone, Debug)]
+pub(crate) struct HeldBack {
+    pub host: Host,
+    /// A sentence that says what waits, and why.
+    pub rule: String,
+}
+
 /// The scope of a plan. By default a plan covers everything.
 #[derive(Debug, Default)]
 pub struct Targeting {
@@ -29,6 +42,8 @@ pub struct Targeting {
     skipped: HashSet<InstanceAddr>,
     /// The stored objects that are kept even if the configuration does not declare them.
     kept: BTreeSet<Slot>,
+    /// The stored objects that stay as they are until a missing host responds.
+    waiting: BTreeSet<InstanceAddr>,
     /// The stored objects that depend on the targets.
     dependents: BTreeSet<Slot>,
     /// For each node, whether all blocks that it depends on are fully in scope.
@@ -41,6 +56,14 @@ pub struct Targeting {
     lost: BTreeSet<Host>,
     /// The objects skipped because of each unreachable host.
     unreached: BTreeMap<Host, BTreeSet<InstanceAddr>>,
+    /// The hosts that cannot be used, including the lost ones. Empty if only those are missing.
+    missing: Vec<Host>,
+    /// The declared instances that are skipped because a host is missing.
+    skipped_for_host: HashSet<InstanceAddr>,
+    /// The objects that span hosts and go on without some of them, with those hosts.
+    incomplete: BTreeMap<InstanceAddr, BTreeSet<Host>>,
+    /// The safety rules that hold back changes on other hosts, by missing host.
+    rules: BTreeMap<Host, BTreeSet<String>>,
 }
 
 impl Targeting {
@@ -58,10 +81,24 @@ impl Targeting {
         desired: &Desired,
         failed: &BTreeSet<Host>,
     ) -> Targeting {
+        let held_back = BTreeMap::new();
+        Targeting::holding_back(options, inputs, config_graph, state, desired, failed, &held_back)
+    }
+
+    /// Like [`Targeting::of`], but also skips the objects that are `held_back`.
+    pub(crate) fn holding_back(
+        options: &PlanOptions,
+        inputs: &Inputs,
+        config_graph: &ConfigGraph,
+        state: &State,
+        desired: &Desired,
+        failed: &BTreeSet<Host>,
+        held_back: &BTreeMap<InstanceAddr, HeldBack>,
+    ) -> Targeting {
         if options.extent == Extent::All && failed.is_empty() {
             return Targeting::everything(inputs);
         }
-        Selector::new(options, inputs, config_graph, state, desired, failed).select()
+        Selector::new(options, inputs, config_graph, state, desired, failed, held_back).select()
     }
 
     /// Returns true if the plan may skip objects.
@@ -84,7 +121,8 @@ impl Targeting {
                 matches_any(targets, addr) || goes_with_target
             }
         };
-        in_extent && !is_in(&self.kept, addr) && !self.removed.contains(addr)
+        let is_kept = is_in(&self.kept, addr) || self.waiting.contains(addr);
+        in_extent && !is_kept && !self.removed.contains(addr)
     }
 
     /// Returns the instances of the configuration that the plan does not cover.
@@ -125,6 +163,26 @@ impl Targeting {
     /// Returns the objects that are skipped because a host is unreachable.
     pub fn unreached(&self, host: &Host) -> Vec<InstanceAddr> {
         self.unreached.get(host).into_iter().flatten().cloned().collect()
+    }
+
+    /// See [`crate::resource::PlanRequest::missing`].
+    pub(crate) fn missing_hosts(&self) -> &[Host] {
+        &self.missing
+    }
+
+    /// Returns true if an instance of the configuration is skipped because a host is missing.
+    pub(crate) fn is_skipped_for_host(&self, addr: &InstanceAddr) -> bool {
+        self.skipped_for_host.contains(addr)
+    }
+
+    /// Returns the hosts without which an object that spans hosts goes on, if there are any.
+    pub(crate) fn hosts_missing_from(&self, addr: &InstanceAddr) -> Option<&BTreeSet<Host>> {
+        self.incomplete.get(addr)
+    }
+
+    /// Returns the safety rules that hold back changes on other hosts while `host` is missing.
+    pub(crate) fn rules_of(&self, host: &Host) -> Vec<String> {
+        self.rules.get(host).into_iter().flatten().cloned().collect()
     }
 }
 

@@ -7,10 +7,11 @@
 //! `kubeadm_node`.
 //!
 //! The keys are captured and not generated, because kubeadm and operators rotate them. Only a
-//! rebuild gets earlier encryption keys: a node that joins must equal the others. An unreachable
-//! node postpones a capture, as it does every object that spans hosts.
+//! rebuild gets earlier encryption keys: a node that joins must equal the others. See
+//! [`missing_nodes`] for what happens while a node is unreachable.
 
 mod fixed_settings;
+mod missing_nodes;
 mod plan;
 mod unused_etcd;
 
@@ -168,6 +169,10 @@ impl Resource for KubeadmCluster {
         plan::plan(request)
     }
 
+    fn spans_hosts(&self) -> bool {
+        true
+    }
+
     /// The objects of the nodes remove their files.
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
@@ -303,12 +308,14 @@ pub(super) fn real_nodes(object: &Value) -> BTreeMap<String, ControlPlane> {
     nodes.into_iter().flatten().filter(|(_, node)| !node.host.is_dir()).collect()
 }
 
-/// Returns `None` if any reply is not one to [`api_client::keys`].
+/// Leaves out the nodes on missing hosts. Returns `None` if any other reply is not one to
+/// [`api_client::keys`].
 fn observe(
     names: impl Iterator<Item = String>,
     replies: &[Reply],
 ) -> Option<BTreeMap<String, ObservedNode>> {
-    names.zip(replies).map(|(name, reply)| Some((name, NodeReply::of(reply)?.observed()))).collect()
+    let answered = names.zip(replies).filter(|(_, reply)| **reply != Reply::HostMissing);
+    answered.map(|(name, reply)| Some((name, NodeReply::of(reply)?.observed()))).collect()
 }
 
 /// Decrypts the capture of an object, if it has one.

@@ -14,6 +14,8 @@
 //! members, and kubeadm is configured for external etcd. Only `--etcd-servers` is edited, because
 //! `kubeadm init phase control-plane` would undo upgrades and manual changes.
 
+mod missing_nodes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
@@ -94,13 +96,14 @@ struct Observed<'r> {
 }
 
 impl<'r> Observed<'r> {
+    /// Leaves out the nodes on missing hosts.
     fn of(etcd: &'r UsedEtcd, replies: &'r [Reply]) -> Vec<Observed<'r>> {
         let (per_node, _) = replies.as_chunks::<QUERIES_PER_NODE>();
         let nodes = etcd.real_nodes().zip(per_node);
         let nodes = nodes.map(|((name, _), [manifest, stopped, process, access, ca_key])| {
             Observed { name, manifest, stopped, process, access, ca_key }
         });
-        nodes.collect()
+        nodes.filter(|node| *node.manifest != Reply::HostMissing).collect()
     }
 
     /// Returns `--etcd-servers`, or `None` if the node has no manifest.
@@ -170,8 +173,14 @@ impl Resource for KubeadmExternalEtcd {
             nodes.iter().filter_map(|node| Some((node.name.clone(), value(node)?))).collect()
         };
         let unready = nodes.iter().filter(|node| !restart::is_ready(node.process, node.access));
+        // The API server of a missing node is taken to run as recorded, so that it keeps a member.
+        let mut etcd_servers = UsedEtcd::of(attrs).etcd_servers().unwrap_or_default();
+        etcd_servers.retain(|name, _| {
+            etcd.control_planes.contains_key(name) && nodes.iter().all(|node| node.name != name)
+        });
+        etcd_servers.extend(by_name(|node| node.etcd_servers()));
         let seen = [
-            UsedEtcd::etcd_servers(by_name(|node| node.etcd_servers())),
+            UsedEtcd::etcd_servers(etcd_servers),
             UsedEtcd::unready(unready.map(|node| node.name.clone()).collect::<Vec<_>>()),
             UsedEtcd::denied(by_name(|node| node.denial())),
             UsedEtcd::kubeadm_endpoints(
@@ -212,7 +221,12 @@ impl Resource for KubeadmExternalEtcd {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        let proposed = missing_nodes::as_recorded(request)?;
+        let request = &PlanRequest { proposed: &proposed, ..*request };
         let case = Case::of(request)?;
+        if let Some(rule) = missing_nodes::rule_against_going_on(&case) {
+            return Ok(Planned::held_back(request, rule));
+        }
         let mut planned = ca_key::plan(request, &case.wanted);
         let mut etcd_servers = case.servers_before_restarts();
         let mut kubeadm_endpoints = case.kubeadm_endpoints.clone();
@@ -263,6 +277,10 @@ impl Resource for KubeadmExternalEtcd {
         ca_key::realize(request, env)
     }
 
+    fn spans_hosts(&self) -> bool {
+        true
+    }
+
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
     }
@@ -284,6 +302,8 @@ struct Case {
     unready: Vec<String>,
     /// For each configured node that cannot update kubeadm's ConfigMap, the reason.
     denied: BTreeMap<String, String>,
+    /// The hosts that are unreachable or excluded.
+    missing: Vec<Host>,
     /// True if an earlier run left this change unfinished.
     is_resumed: bool,
     /// The time of the plan, in Unix seconds.
@@ -303,16 +323,18 @@ impl Case {
             kubeadm_endpoints: UsedEtcd::of(seen).kubeadm_endpoints(),
             unready: UsedEtcd::of(seen).unready().unwrap_or_default(),
             denied,
+            missing: request.missing.to_vec(),
             is_resumed: request.in_flight,
             now: request.now,
             wanted,
         })
     }
 
-    /// Returns the configured nodes that have an API server.
+    /// Returns the configured nodes that respond and have an API server.
     fn in_restart_order(&self) -> Vec<(&String, &ControlPlane)> {
         let mut nodes: Vec<_> = self.wanted.real_nodes().collect();
         nodes.retain(|(name, _)| self.etcd_servers.contains_key(*name));
+        nodes.retain(|(_, node)| !self.missing.contains(&node.host));
         // An interrupted run may have left an API server restarting. It must be back first.
         nodes.sort_by_key(|(name, _)| !self.unready.contains(name));
         nodes

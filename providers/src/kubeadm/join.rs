@@ -285,7 +285,7 @@ impl Node {
         let token_file = &*self.token_file();
         let is_retry = request.in_flight;
         let is_control_plane = !keys.is_empty();
-        let options = Options::read(cluster_of(request.config))?;
+        let options = Options::read(cluster_of(request.config))?.despite(request.missing);
 
         let mut steps = vec![restart::until_ready(via), node::gate(host, "join", is_retry)];
         // kubeadm rejects the name of a Node that still counts as ready.

@@ -95,6 +95,17 @@ attributes! {
 }
 
 impl Options {
+    /// Lets kubeadm run although these hosts are `missing`. Its preflight check fails unless every
+    /// etcd endpoint responds (`ExternalEtcdVersionCheck`), while an API server needs only one.
+    pub fn despite(mut self, missing: &[Host]) -> Options {
+        const CHECK: &str = "ExternalEtcdVersion";
+        // kubeadm rejects the name of a check beside `all`.
+        if !missing.is_empty() && !self.ignores(CHECK) {
+            self.ignore_preflight_errors.push(CHECK.to_owned());
+        }
+        self
+    }
+
     /// Returns true if kubeadm treats the errors of a preflight check as warnings.
     pub fn ignores(&self, check: &str) -> bool {
         let mut ignored = self.ignore_preflight_errors.iter();

@@ -46,6 +46,11 @@ impl Planner<'_> {
         resource: &dyn Resource,
     ) -> Value {
         let ty = resource.schema().ty();
+        // Its cluster goes on without it. The configuration says which member is meant, and the
+        // unknown URLs keep clients from being sent to a host that has no data, or outdated data.
+        if self.is_missing_before_join(addr) {
+            return visible(&configured.typed, addr);
+        }
         let value = match self.state.objects.get(addr) {
             // An interrupted creation has recorded its unknown values as null.
             Some(stored) if stored.status == Status::Creating => Some(configured.typed.clone()),
@@ -186,6 +191,7 @@ impl Planner<'_> {
             now: self.inputs.now,
             is_part_of_restore: self.options.is_part_of_restore,
             ignore: instance.block.lifecycle.ignore_changes.clone(),
+            missing: self.targeting.missing_hosts().to_vec(),
             cluster: self.clusters.get(&instance.addr).cloned(),
             turn: self.turns.get(&(instance.addr.clone(), ChangePhase::CreateOrUpdate)).cloned(),
             ..Request::default()
@@ -219,9 +225,11 @@ impl Planner<'_> {
         let addr = &instance.addr;
         let Some(prior) = request.prior.clone() else {
             let planned = request.plan(resource, configured, None, addr)?;
+            self.note_held_back(addr, &planned);
             return Ok(Change::Create { planned });
         };
         let planned = request.plan(resource, configured, Some(&prior), addr)?;
+        self.note_held_back(addr, &planned);
         let differs = |attr: &Attr| prior.attr(attr.name) != planned.after.attr(attr.name);
         let mut because = replacing(resource.schema(), differs);
         if let Some(reason) = &planned.replace {

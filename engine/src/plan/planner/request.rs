@@ -11,6 +11,7 @@ use crate::resource::{PlanRequest, Planned, Resource};
 use crate::schema::{Role, Schema};
 use crate::sensitive::{Secrets, hide_contents, propagate};
 use crate::value::Value;
+use crate::world::Host;
 
 /// The planning request passed to a resource type. Apply repeats it once all values are known.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +37,8 @@ pub struct Request {
     pub cluster: Option<Arc<ObservedCluster>>,
     /// See [`PlanRequest::turn`].
     pub turn: Option<Arc<Turn>>,
+    /// See [`PlanRequest::missing`].
+    pub missing: Vec<Host>,
 }
 
 impl Request {
@@ -64,6 +67,7 @@ impl Request {
             cluster: self.cluster.as_deref(),
             member: self.cluster.as_ref().and_then(|cluster| cluster.members.get(addr)),
             turn: self.turn.as_deref(),
+            missing: &self.missing,
         };
         let mut planned =
             resource.plan(&request).map_err(|refusal| configured.refused(refusal, addr))?;

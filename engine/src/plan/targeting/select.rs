@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 
-use super::{Links, Targeting, matches_any, slot};
+use super::removals::Removals;
+use super::{HeldBack, Links, Targeting, matches_any, slot};
 use crate::addr::{InstanceAddr, Key, Mode, ModuleInstance};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::evaluation::{Inputs, NodeRef};
@@ -19,8 +20,8 @@ use crate::world::Host;
 enum Reason {
     /// The command line excludes it, or something that it needs.
     Excluded,
-    /// It needs this host, which is unreachable.
-    Unreachable(Host),
+    /// It needs this host, which is unreachable or excluded.
+    Missing(Host),
 }
 
 /// How much of a block is in scope.
@@ -36,15 +37,20 @@ pub(super) struct Selector<'a> {
     config_graph: &'a ConfigGraph,
     state: &'a State,
     desired: &'a Desired,
+    held_back: &'a BTreeMap<InstanceAddr, HeldBack>,
     dependencies: Dependencies<'a>,
     /// The module and the instance key of each configured cluster member.
     members: BTreeSet<(&'a ModuleInstance, &'a Option<Key>)>,
     /// The hosts that are excluded or unreachable.
-    skipped_hosts: BTreeMap<Host, Reason>,
+    skipped_hosts: BTreeSet<Host>,
     /// The skipped instances, and the blocks that contain them.
     skipped: HashMap<NodeRef, Reason>,
     /// The values that are unknown because a host is skipped, such as `data.host.a.hostname`.
     unknown: HashMap<Text, Reason>,
+    /// Those of the unknown values that are attributes of members on missing hosts.
+    unknown_of_members: HashSet<Text>,
+    /// The missing hosts that each instance does without, because a dependency goes on without them.
+    done_without: HashMap<NodeRef, BTreeSet<Host>>,
     /// The hosts of each object.
     hosts: BTreeMap<InstanceAddr, BTreeSet<Host>>,
     scope: Targeting,
@@ -59,6 +65,7 @@ impl<'a> Selector<'a> {
         state: &'a State,
         desired: &'a Desired,
         failed: &BTreeSet<Host>,
+        held_back: &'a BTreeMap<InstanceAddr, HeldBack>,
     ) -> Self {
         let members =
             desired.objects.keys().filter(|addr| inputs.registry.membership(addr).is_some());
@@ -68,11 +75,14 @@ impl<'a> Selector<'a> {
             config_graph,
             state,
             desired,
+            held_back,
             dependencies: Dependencies::of(config_graph, &desired.tables),
             members: members.map(|addr| (&addr.module, &addr.key)).collect(),
-            skipped_hosts: BTreeMap::new(),
+            skipped_hosts: BTreeSet::new(),
             skipped: HashMap::default(),
             unknown: HashMap::default(),
+            unknown_of_members: HashSet::default(),
+            done_without: HashMap::default(),
             hosts: BTreeMap::new(),
             scope: Targeting {
                 is_partial: true,
@@ -82,9 +92,7 @@ impl<'a> Selector<'a> {
             },
         };
         selector.scope.lost = selector.lost_hosts(failed);
-        let failed = failed.difference(&selector.scope.lost).cloned();
-        selector.skipped_hosts =
-            failed.map(|host| (host.clone(), Reason::Unreachable(host))).collect();
+        selector.skipped_hosts = failed.difference(&selector.scope.lost).cloned().collect();
         selector
     }
 
@@ -122,6 +130,9 @@ impl<'a> Selector<'a> {
     /// Returns the scope: what `-target` selects, if it is used, except what must be skipped.
     pub fn select(mut self) -> Targeting {
         self.skip_excluded_hosts();
+        if !self.skipped_hosts.is_empty() {
+            self.scope.missing = self.skipped_hosts.union(&self.scope.lost).cloned().collect();
+        }
         let managed = self.blocks(Mode::Managed);
         for (node, module) in &managed {
             self.mark_skipped(*node, *module);
@@ -143,6 +154,9 @@ impl<'a> Selector<'a> {
                 if !is_covered {
                     self.scope.skipped.insert(addr.clone());
                 }
+                if matches!(reason, Some(Reason::Missing(_))) {
+                    self.scope.skipped_for_host.insert(addr.clone());
+                }
                 // A host is not to blame for an object that `-target` leaves out anyway.
                 if is_wanted && let Some(reason) = reason {
                     self.record_if_unreachable(addr, reason);
@@ -161,7 +175,11 @@ impl<'a> Selector<'a> {
 
     /// Lists a skipped object under the unreachable host that is the reason, if one is.
     fn record_if_unreachable(&mut self, addr: &InstanceAddr, reason: Reason) {
-        if let Reason::Unreachable(host) = reason {
+        let Reason::Missing(host) = reason else { return };
+        if let Some(HeldBack { rule, .. }) = self.held_back.get(addr) {
+            self.scope.rules.entry(host.clone()).or_default().insert(rule.clone());
+        }
+        if !self.scope.excluded.contains(&host) {
             self.scope.unreached.entry(host).or_default().insert(addr.clone());
         }
     }
@@ -193,11 +211,11 @@ impl<'a> Selector<'a> {
             if self.is_excluded(addr) {
                 for host in &hosts {
                     self.scope.excluded.insert(host.clone());
-                    self.skipped_hosts.insert(host.clone(), Reason::Excluded);
+                    self.skipped_hosts.insert(host.clone());
                 }
             }
-            let reason = hosts.iter().find_map(|host| self.skipped_hosts.get(host)).cloned();
-            if let Some(reason) = reason {
+            if let Some(host) = hosts.into_iter().find(|host| self.skipped_hosts.contains(host)) {
+                let reason = Reason::Missing(host);
                 self.mark_unknown(addr, &reason);
                 self.record_if_unreachable(addr, reason);
             }
@@ -217,6 +235,11 @@ impl<'a> Selector<'a> {
                 && !self.state.objects.contains_key(addr)
             {
                 self.mark_unknown(addr, &reason);
+                if self.inputs.registry.membership(addr).is_some()
+                    && self.missing_host_of(addr, &reason).is_some()
+                {
+                    self.unknown_of_members.extend(self.attrs_of(addr));
+                }
             }
             self.skipped.insert(NodeRef::Block(node, module), reason.clone());
             self.skipped.insert(instance, reason);
@@ -225,11 +248,77 @@ impl<'a> Selector<'a> {
 
     /// Returns the reason to skip an object because a dependency is skipped. An object can still be
     /// destroyed when its dependency is skipped.
-    fn dependency_reason(&self, instance: NodeRef) -> Option<Reason> {
+    fn dependency_reason(&mut self, instance: NodeRef) -> Option<Reason> {
         if self.options.goal == Goal::Destroy {
             return None;
         }
-        self.needs(instance).iter().find_map(|dependency| self.skipped.get(dependency)).cloned()
+        let needs = self.needs(instance);
+        if !needs.iter().any(|dependency| self.skipped.contains_key(dependency)) {
+            return None;
+        }
+        let spanning = self.desired.places.get(&instance).filter(|addr| self.goes_on(addr));
+        let done_without = self.hosts_missing_from_any(&needs);
+        for dependency in needs {
+            for skipped in self.instances_in(dependency) {
+                let Some(reason) = self.skipped.get(&skipped).cloned() else { continue };
+                let Some(addr) = self.desired.places.get(&skipped) else { return Some(reason) };
+                let Some(host) = self.missing_host_of(addr, &reason) else { return Some(reason) };
+                if let Some(spanning) = spanning {
+                    self.scope.incomplete.entry(spanning.clone()).or_default().insert(host);
+                    continue;
+                }
+                // An object that follows a cluster and "all of its nodes" follows the nodes that the
+                // cluster has. One that names a node needs that node.
+                let is_one_of_many = matches!(dependency, NodeRef::Block(..)) && addr.key.is_some();
+                if is_one_of_many && done_without.contains(&host) {
+                    continue;
+                }
+                return Some(reason);
+            }
+        }
+        self.done_without.insert(instance, done_without);
+        None
+    }
+
+    /// Returns the instances that a dependency stands for.
+    fn instances_in(&self, dependency: NodeRef) -> Vec<NodeRef> {
+        match dependency {
+            NodeRef::Block(node, module) => self.instances(node, module),
+            _ => vec![dependency],
+        }
+    }
+
+    /// Returns the hosts without which any of these dependencies goes on.
+    fn hosts_missing_from_any(&self, dependencies: &[NodeRef]) -> BTreeSet<Host> {
+        let mut hosts = BTreeSet::new();
+        for instance in dependencies.iter().flat_map(|dependency| self.instances_in(*dependency)) {
+            hosts.extend(self.done_without.get(&instance).into_iter().flatten().cloned());
+            let Some(addr) = self.desired.places.get(&instance) else { continue };
+            hosts.extend(self.scope.incomplete.get(addr).into_iter().flatten().cloned());
+        }
+        hosts
+    }
+
+    /// Returns true for an object that is not skipped because some of its hosts are missing. Only a
+    /// converging plan does with a part of the hosts: a destroyed cluster must stop everywhere.
+    fn goes_on(&self, addr: &InstanceAddr) -> bool {
+        self.options.goal == Goal::Converge
+            && self.inputs.registry.spans_hosts(addr)
+            && self.desired.objects.contains_key(addr)
+    }
+
+    /// Returns the missing host for which an object is skipped, if the object belongs to that host.
+    fn missing_host_of(&self, addr: &InstanceAddr, reason: &Reason) -> Option<Host> {
+        let Reason::Missing(host) = reason else { return None };
+        // It belongs to all of its hosts, so skipping it also affects those that respond.
+        if self.inputs.registry.spans_hosts(addr) {
+            return None;
+        }
+        let is_queried_there = self.hosts.get(addr).is_some_and(|hosts| hosts.contains(host));
+        // An object has no queries while a path is unknown, as one that depends on its host is.
+        let configured = self.desired.objects.get(addr).and_then(Host::of_object);
+        let belongs_to_host = is_queried_there || configured.as_ref() == Some(host);
+        belongs_to_host.then(|| host.clone())
     }
 
     /// Returns an object's dependencies. The objects of a member do not depend on a block that has
@@ -245,19 +334,28 @@ impl<'a> Selector<'a> {
         needs
     }
 
-    /// Returns why an object is skipped for its own sake: it is excluded, is on a skipped host, or
-    /// has an attribute that stays unknown. Also records the object's hosts.
+    /// Returns why an object is skipped for its own sake: it is excluded or held back, is on a
+    /// skipped host, or has an attribute that stays unknown. Also records the object's hosts.
     fn own_reason(&mut self, addr: &InstanceAddr) -> Option<Reason> {
         let hosts = self.hosts_of(addr);
-        let host_reason = hosts.iter().find_map(|host| self.skipped_hosts.get(host)).cloned();
+        let missing: BTreeSet<Host> = hosts.intersection(&self.skipped_hosts).cloned().collect();
         self.hosts.insert(addr.clone(), hosts);
         if self.is_excluded(addr) {
             return Some(Reason::Excluded);
         }
-        if host_reason.is_some() {
-            return host_reason;
+        if let Some(HeldBack { host, .. }) = self.held_back.get(addr) {
+            return Some(Reason::Missing(host.clone()));
         }
-        self.awaited_by(addr).iter().find_map(|value| self.unknown.get(value)).cloned()
+        let mut awaited = self.awaited_by(addr);
+        if self.goes_on(addr) {
+            if !missing.is_empty() {
+                self.scope.incomplete.insert(addr.clone(), missing);
+            }
+            awaited.retain(|value| !self.unknown_of_members.contains(value));
+        } else if let Some(host) = missing.into_iter().next() {
+            return Some(Reason::Missing(host));
+        }
+        awaited.iter().find_map(|value| self.unknown.get(value)).cloned()
     }
 
     /// Returns the names of the unknown values that an object's attributes wait for.
@@ -340,18 +438,32 @@ impl<'a> Selector<'a> {
     fn keep_stored(&mut self) {
         let state = self.state;
         let declared: HashSet<&InstanceAddr> = self.desired.places.values().collect();
-        let mut staying = Vec::new();
+        let mut skipped = BTreeMap::new();
         for addr in state.objects.keys() {
             if declared.contains(addr) || self.scope.removed.contains(addr) {
                 continue;
             }
             if let Some(reason) = self.own_reason(addr) {
-                self.record_if_unreachable(addr, reason);
-                staying.push(slot(addr));
+                self.record_if_unreachable(addr, reason.clone());
+                skipped.insert(addr, reason);
             }
         }
-        let skipped = self.skipped.keys().filter_map(|instance| self.desired.places.get(instance));
-        staying.extend(skipped.filter(|addr| state.objects.contains_key(addr)).map(slot));
+        for (instance, reason) in &self.skipped {
+            let Some(addr) = self.desired.places.get(instance) else { continue };
+            if state.objects.contains_key(addr) {
+                skipped.insert(addr, reason.clone());
+            }
+        }
+        let mut staying = Vec::new();
+        let mut waiting = BTreeMap::new();
+        for (addr, reason) in skipped {
+            match reason {
+                Reason::Missing(host) if self.options.goal == Goal::Converge => {
+                    waiting.insert(addr, host);
+                }
+                Reason::Missing(_) | Reason::Excluded => staying.push(slot(addr)),
+            }
+        }
         let to_dependencies = Links::new(state, |dependent, dependency| (dependent, dependency));
         let to_dependents = Links::new(state, |dependent, dependency| (dependency, dependent));
         // An object that stays must not lose what it uses.
@@ -363,6 +475,33 @@ impl<'a> Selector<'a> {
         self.scope.kept.extend(staying);
         let targets = state.objects.keys().filter(|addr| matches_any(self.options.targets(), addr));
         self.scope.dependents = to_dependents.reach(targets.map(|addr| (addr.config(), None)));
+        self.keep_waiting(&waiting, &declared);
+    }
+
+    /// Keeps the stored objects that are `waiting` for a missing host, and holds back the removals
+    /// that would be unsafe without that host.
+    fn keep_waiting(
+        &mut self,
+        waiting: &BTreeMap<&InstanceAddr, Host>,
+        declared: &HashSet<&InstanceAddr>,
+    ) {
+        if self.scope.missing.is_empty() {
+            return;
+        }
+        self.scope.waiting = waiting.keys().map(|addr| (*addr).clone()).collect();
+        let stored = self.state.objects.keys();
+        let removed = stored.filter(|addr| !declared.contains(addr));
+        let removed: Vec<_> = removed.filter(|addr| self.scope.covers_stored(addr)).collect();
+        if self.options.goal != Goal::Converge || removed.is_empty() {
+            return;
+        }
+        let removals = Removals::new(self.state, &self.inputs.registry, &self.scope.lost, removed);
+        for (addr, held_back) in removals.held_back(waiting, &self.scope.incomplete) {
+            let HeldBack { host, rule } = held_back;
+            self.scope.rules.entry(host.clone()).or_default().insert(rule);
+            self.record_if_unreachable(&addr, Reason::Missing(host));
+            self.scope.waiting.insert(addr);
+        }
     }
 
     /// Skips the data sources of hosts that no object in scope is on or depends on.
@@ -408,7 +547,7 @@ impl<'a> Selector<'a> {
             return has_arguments || is_awaited();
         }
         let hosts = self.hosts_of_data(addr);
-        if hosts.iter().any(|host| self.skipped_hosts.contains_key(host)) {
+        if hosts.iter().any(|host| self.skipped_hosts.contains(host)) {
             return false;
         }
         // A host without any object is left out by `-target`, but not by `-exclude`.

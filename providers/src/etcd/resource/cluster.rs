@@ -8,13 +8,17 @@
 //!
 //! Three healthy members can still be three separate clusters, so every member is queried for its
 //! cluster ID and member list.
+//!
+//! The cluster goes on while a minority of the hosts is missing. A member on such a host stays in
+//! `endpoints`, so that an outage restarts no client. One that has yet to join is left out until it
+//! has, because its host has no data, or the data from before a restore.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_engine::activity::Activity;
 use quorate_engine::quorum::lineage::{Standing, is_split};
-use quorate_engine::quorum::{ClusterId, ObservedCluster};
+use quorate_engine::quorum::{ClusterId, ObservedCluster, majority};
 use quorate_engine::resource::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
@@ -173,14 +177,18 @@ impl Resource for EtcdCluster {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        if attrs::any_unknown(request.proposed, &[MEMBERS]) {
+        let proposed = without_unjoined_members(request);
+        if let Some(rule) = rule_against_going_on(request, &proposed) {
+            return Ok(Planned::held_back(request, rule));
+        }
+        if attrs::any_unknown(&proposed, &[MEMBERS]) {
             return Ok(self.plan_open(request));
         }
-        let members = members(request.proposed);
-        let queried: Vec<_> = members.iter().filter(|member| member.is_queryable()).collect();
-        let proposed = ClusterAttrs::of(request.proposed);
-        let known = [endpoints(&members), ClusterAttrs::revision(proposed.revision())];
-        let after = attrs::with(request.proposed, known);
+        let members = members(&proposed);
+        let mut queried: Vec<_> = members.iter().filter(|member| member.is_queryable()).collect();
+        queried.retain(|member| !request.missing.contains(&member.host));
+        let revision = ClusterAttrs::of(&proposed).revision();
+        let after = attrs::with(&proposed, [endpoints(&members), ClusterAttrs::revision(revision)]);
         let names: Vec<String> = queried.iter().map(|member| member.name.to_string()).collect();
         let names = ClusterAttrs::responding(names);
         if queried.is_empty() {
@@ -206,6 +214,10 @@ impl Resource for EtcdCluster {
         Vec::new()
     }
 
+    fn spans_hosts(&self) -> bool {
+        true
+    }
+
     fn waits_for_members(&self) -> bool {
         true
     }
@@ -227,7 +239,7 @@ impl Resource for EtcdCluster {
 
     fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
         let poll = Poll::of(step, replies);
-        let awaited = match agreement(&queried(after), &poll) {
+        let awaited = match agreement(&awaited_by(step, after), &poll) {
             Ok(agreement) => match ClusterAttrs::of(after).cluster_id() {
                 Some(claimed) if claimed != agreement.cluster_id => WaitStatus::Failed(format!(
                     "the members belong to cluster {}, not {claimed}",
@@ -264,8 +276,9 @@ impl Resource for EtcdCluster {
     }
 
     fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
-        let mut polls = steps.iter().zip(replies).map(|(step, replies)| Poll::of(step, replies));
-        let agreement = polls.find_map(|poll| agreement(&queried(&after), &poll).ok());
+        let agreement = steps.iter().zip(replies).find_map(|(step, replies)| {
+            agreement(&awaited_by(step, &after), &Poll::of(step, replies)).ok()
+        });
         let Some(agreement) = agreement else { return after };
         let known = [
             ClusterAttrs::cluster_id(agreement.cluster_id),
@@ -281,6 +294,49 @@ impl EtcdCluster {
         let after = attrs::with_unknown(request.proposed, &self.schema, &open);
         Planned::new(after, Vec::new())
     }
+}
+
+/// Returns the proposed object without the members on missing hosts that have yet to join. Their
+/// URLs are unknown.
+fn without_unjoined_members(request: &PlanRequest<'_>) -> Value {
+    let Some(members) = request.proposed.attr(MEMBERS) else { return request.proposed.clone() };
+    let Value::Map(map) = members.bare() else { return request.proposed.clone() };
+    let mut joined = map.items.clone();
+    joined.retain(|_, member| {
+        let is_missing = attrs::host(member).is_ok_and(|host| request.missing.contains(&host));
+        !is_missing || member.is_wholly_known()
+    });
+    let joined = Value::map(map.elem.clone(), joined).sensitive_if(members.is_sensitive());
+    attrs::with(request.proposed, [(MEMBERS, joined)])
+}
+
+/// Returns why the cluster, as `proposed`, cannot go on without the missing hosts.
+fn rule_against_going_on(request: &PlanRequest<'_>, proposed: &Value) -> Option<&'static str> {
+    if request.missing.is_empty() {
+        return None;
+    }
+    // They may depend on a missing host, and then stay unknown during the apply.
+    if attrs::any_unknown(proposed, &[MEMBERS]) {
+        return Some("What uses etcd waits, because the URLs of the members are not known.");
+    }
+    let joined = members(proposed);
+    let reachable = joined.iter().filter(|member| !request.missing.contains(&member.host)).count();
+    // Without a recorded ID, a minority of the configured members may be a cluster of its own.
+    let is_recorded = request.prior.is_some_and(|prior| unverified_id(prior).is_none());
+    let configured = request.proposed.attr(MEMBERS).and_then(Value::entries);
+    let voters = if is_recorded { joined.len() } else { configured.map_or(0, BTreeMap::len) };
+    if reachable < majority(voters) {
+        return Some("What uses etcd waits, because too few members are reachable for a quorum.");
+    }
+    None
+}
+
+/// Returns the members that a [`wait`] queries. It leaves out those on missing hosts.
+fn awaited_by(step: &Step, object: &Value) -> Vec<MemberEndpoint> {
+    let Op::Await { asks, .. } = &step.op else { return Vec::new() };
+    let mut members = queried(object);
+    members.retain(|member| asks.iter().any(|ask| ask.host == member.host));
+    members
 }
 
 /// Returns the cluster ID given at import, if it has not been verified against the members yet.

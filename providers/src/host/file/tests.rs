@@ -81,6 +81,7 @@ impl<R: Resource> Harness<R> {
             cluster: None,
             member: None,
             turn: None,
+            missing: &[],
         };
         self.resource.plan(&request)
     }

@@ -9,7 +9,8 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step};
 
 use super::{
-    Captured, ControlPlaneAttrs, Joining, SCHEMA, fixed_settings, is_managed, unused_etcd,
+    Captured, ControlPlaneAttrs, Joining, SCHEMA, fixed_settings, is_managed, missing_nodes,
+    unused_etcd,
 };
 use crate::attrs;
 use crate::attrs::host::ManagedHost;
@@ -38,7 +39,7 @@ struct Case<'a> {
     prior: &'a Value,
     /// Describes the keys and settings in the state, if it has any.
     captured: Option<Summary>,
-    /// What the refresh found on the configured nodes, by name. Empty if they were not queried.
+    /// What the refresh found on the configured nodes that responded, by name.
     nodes: BTreeMap<String, ObservedNode>,
 }
 
@@ -54,6 +55,9 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
             .and_then(|object| ControlPlaneAttrs::of(object).observed())
             .unwrap_or_default(),
     };
+    if let Some(rule) = missing_nodes::rule_against_going_on(request, &case.wanted, &case.nodes) {
+        return Ok(Planned::held_back(request, rule));
+    }
     let mut planned = Planned::new(case.unchanged(), Vec::new());
     if let Some(error) = case.foreign_node() {
         // Its keys must not be captured, and no node must join through it.
@@ -223,7 +227,10 @@ impl Case<'_> {
         // Invalid settings must fail the plan, and not only the apply.
         let declared = Declared::known(self.request.proposed)?;
         initial_settings(self.request.config, self.prior, name, None)?;
-        let options = Options::read(self.request.proposed)?;
+        let options = Options::read(self.request.proposed)?.despite(self.request.missing);
+        if is_rebuild {
+            planned.warnings.extend(missing_nodes::rebuild_warning(self.request, &self.wanted));
+        }
 
         let skip_phases =
             DeclaredAttrs::of(self.request.proposed).skip_phases().unwrap_or_default();
@@ -298,7 +305,9 @@ impl Case<'_> {
         let joining = match Verdict::of(&self.nodes, self.captured.as_ref()) {
             Verdict::Captured => {
                 // A joining node needs the keys and settings as they are at the time of the apply.
-                if self.runs_kubeadm() && !all_have_joined && !hosts.is_empty() {
+                // Without all nodes, it gets those of the state, which the others were found to have.
+                let has_all_nodes = missing_nodes::names(self.request, &self.wanted).is_empty();
+                if self.runs_kubeadm() && !all_have_joined && !hosts.is_empty() && has_all_nodes {
                     self.capture(&hosts, planned);
                 }
                 Joining {
@@ -331,7 +340,9 @@ impl Case<'_> {
             attrs::same(self.prior, self.request.proposed, &[Names::<ControlPlaneAttrs>::nodes]);
         let is_settled = has_same_nodes && all_have_joined && planned.steps.is_empty();
         // Otherwise an API server that restarts would make the plan differ from the state.
-        if is_settled && stored_via.is_some() {
+        let is_via_usable =
+            stored_via.as_ref().is_some_and(|via| !self.request.missing.contains(via));
+        if is_settled && is_via_usable {
             return;
         }
         let via = ControlPlaneAttrs::via(self.choose_via(stored_via.as_ref()));
