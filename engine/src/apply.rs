@@ -41,7 +41,9 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::{Evaluator, Inputs};
 use crate::event::Events;
-use crate::plan::{Action, Job, Plan, Planning, Safeguards, Schedule, Source, Summary};
+use crate::plan::{
+    Action, Job, Plan, Planning, Safeguards, Schedule, Source, Summary, UnreachableHost,
+};
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::resource::Env;
 use crate::state::{Entry, LockedState, StoreError};
@@ -113,6 +115,8 @@ pub struct Outcome {
     pub unhealthy: Vec<Diagnostic>,
     /// True if a safeguard failed before the first change.
     pub is_blocked: bool,
+    /// The hosts for which the plan skipped objects. [`Outcome::is_complete`] is about the others.
+    pub unreached: Vec<UnreachableHost>,
 }
 
 impl Outcome {
@@ -141,6 +145,7 @@ pub async fn apply(
     let job_count = pending_dependencies.len();
     let ready = (0..job_count).filter(|job| pending_dependencies[*job] == 0).collect();
     let (intent_sender, intents) = mpsc::unbounded_channel();
+    let outcome = Outcome { unreached: plan.unreached.clone(), ..Outcome::default() };
     let mut coordinator = Coordinator {
         plan,
         sources,
@@ -159,7 +164,7 @@ pub async fn apply(
         intent_sender,
         intents,
         flush_waiters: Vec::new(),
-        outcome: Outcome::default(),
+        outcome,
         run,
         state,
     };

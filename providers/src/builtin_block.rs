@@ -4,7 +4,7 @@
 //! preflight check or a line of the plan's summary. The blocks that `adopt` imports into are not
 //! listed: an import into an undeclared block is an error, which the tests of `adopt` would show.
 
-use quorate_engine::addr::InstanceAddr;
+use quorate_engine::addr::{InstanceAddr, Key, ModuleInstance};
 
 /// The name under which both etcd modules call `builtin:etcd-snapshots`.
 const SNAPSHOTS_CALL: &str = "snapshots";
@@ -56,6 +56,35 @@ impl BuiltinBlock {
     }
 }
 
+/// The blocks that have an instance for each entry of an input: the module, the resource type, the
+/// name and that input. The first that a host has an instance of is why the host is configured.
+const HOST_INPUTS: [(&str, &str, &str, &str); 5] = [
+    ("etcd-static-pod", "etcd_static_pod", "member", "members"),
+    ("etcd-systemd", "etcd_service", "member", "members"),
+    ("control-plane", "kubeadm_join", "control_plane", "nodes"),
+    ("control-plane", "kubeadm_join", "worker", "workers"),
+    ("etcd-systemd", "pki_certificate", "apiserver_etcd_client", "control_planes"),
+];
+
+/// Returns the module that lists the host `name`, and the input in which it does, judging by these
+/// `objects`.
+pub fn input_with_host<'a>(
+    name: &str,
+    objects: &'a [InstanceAddr],
+) -> Option<(&'a ModuleInstance, &'static str)> {
+    let key = Some(Key::Name(name.into()));
+    for (_, kind, block, input) in HOST_INPUTS {
+        let mut entries =
+            objects.iter().filter(|addr| addr.key == key && !addr.module.0.is_empty());
+        if let Some(addr) =
+            entries.find(|addr| *addr.block.kind == *kind && *addr.block.name == *block)
+        {
+            return Some((&addr.module, input));
+        }
+    }
+    None
+}
+
 /// Returns true if an object belongs to the snapshot job of an etcd module.
 pub fn is_in_snapshot_job(addr: &InstanceAddr) -> bool {
     addr.module.0.last().is_some_and(|(call, _)| **call == *SNAPSHOTS_CALL)
@@ -77,6 +106,21 @@ mod tests {
             assert!(text_of(module).contains(&header), "{module} lacks {header}");
             let addr = format!("module.etcd.{kind}.{name}[\"infra0\"]").parse().unwrap();
             assert_eq!(BuiltinBlock::of(&addr), Some(block));
+        }
+    }
+
+    #[test]
+    fn every_input_with_hosts_is_declared_in_its_module() {
+        for (module, kind, name, input) in HOST_INPUTS {
+            let text = text_of(module);
+            assert!(
+                text.contains(&format!("resource \"{kind}\" \"{name}\" {{")),
+                "{module} {name}"
+            );
+            assert!(text.contains(&format!("variable \"{input}\" {{")), "{module} {input}");
+            let objects = [format!("module.a.{kind}.{name}[\"h1\"]").parse().unwrap()];
+            assert_eq!(input_with_host("h1", &objects).map(|(_, input)| input), Some(input));
+            assert_eq!(input_with_host("h2", &objects), None);
         }
     }
 

@@ -1,12 +1,13 @@
 //! `quorate apply` and `quorate destroy`
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
 use quorate_engine::apply::{
     Outcome, Rejection, Revalidated, Run, Stop as StopSignal, apply, revalidate,
 };
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, Diagnostics, Fault};
 use quorate_engine::observe::refresh_remarks;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Goal, PlanOptions, Planning, Schedule};
@@ -24,7 +25,7 @@ use crate::interrupt::{Interrupts, runtime};
 use crate::session::{PlanResult, Session};
 use crate::store_errors::state_failed;
 use crate::ui::{APPLY, DESTROY, Question};
-use crate::view::progress::{Command, write_next_command};
+use crate::view::progress::{Command, is_finished, write_next_command};
 
 /// How many times `-auto-approve` plans again if the cluster changes before the first step.
 ///
@@ -212,10 +213,12 @@ impl Work<'_> {
             self.refresh_findings(context, observed, locked, &outcome).await;
             let hosts = &self.session.hosts;
             let is_ok = outcome.is_complete();
+            let state = locked.state();
+            let unreached = &outcome.unreached;
             let condition =
-                condition::query(hosts, locked.state(), &changed, is_ok, self.interrupts).await;
+                condition::query(hosts, state, &changed, unreached, is_ok, self.interrupts).await;
             self.close().await;
-            (outcome, condition)
+            (outcome, condition.lines)
         });
         // Tasks that are still running after an abort stop when the process exits.
         runtime.shutdown_background();
@@ -234,6 +237,9 @@ impl Work<'_> {
             new_keys::print_next_steps(context, self.session, locked, &keys)?;
             if outcome.is_complete() && !changed.is_empty() {
                 condition.extend(condition::rotations(locked.state()));
+            }
+            if is_finished(&outcome) {
+                condition.extend(remaining_problems(&context.diagnostics));
             }
             condition::write(&mut context.ui.last_page(), &condition)?;
             write_next_command(&mut context.ui.last_page(), &outcome, &resume_command)?;
@@ -323,6 +329,17 @@ impl Work<'_> {
             false => self.session.hosts.close().await,
         }
     }
+}
+
+/// Names the findings that fail a command although it has made all of its changes.
+fn remaining_problems(diagnostics: &Diagnostics) -> Option<String> {
+    let problems = diagnostics.iter().filter(|diagnostic| diagnostic.fault == Fault::External);
+    let titles: BTreeSet<&str> = problems.map(|diagnostic| diagnostic.summary).collect();
+    if titles.is_empty() {
+        return None;
+    }
+    let titles: Vec<&str> = titles.into_iter().collect();
+    Some(format!("Not solved by this apply (see above): {}.", titles.join("; ")))
 }
 
 /// Reports the errors of an apply, and returns its exit status.

@@ -8,6 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use quorate_engine::apply::Stop;
+use quorate_engine::plan::UnreachableHost;
 use quorate_engine::state::State;
 use quorate_engine::timeout::scaled;
 use quorate_engine::world::Host;
@@ -29,22 +30,32 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 
 const CHECK: &str = "For details, run: quorate status";
 
+/// The condition of the clusters that a command has changed.
+#[derive(Default)]
+pub struct Condition {
+    /// The lines to show.
+    pub lines: Vec<String>,
+    /// The names of the members that those lines count as not healthy.
+    pub unhealthy: Vec<String>,
+}
+
 /// Describes the Kubernetes clusters and the etcd clusters that have a node or a member on one of
-/// the `changed` hosts.
+/// the `changed` hosts. `unreached` has the hosts that the command's plan has skipped.
 pub async fn query(
     hosts: &Hosts,
     state: &State,
     changed: &BTreeSet<Host>,
+    unreached: &[UnreachableHost],
     is_ok: bool,
     interrupts: &Interrupts,
-) -> Vec<String> {
+) -> Condition {
     let (mut lines, etcd) = tokio::join!(
         query_nodes(hosts, state, changed, interrupts),
-        query_members(hosts, state, changed, is_ok, interrupts)
+        query_members(hosts, state, changed, unreached, is_ok, interrupts)
     );
     // Kubernetes depends on etcd, so the advice for etcd is the more important.
-    lines.extend(etcd);
-    lines
+    lines.extend(etcd.lines);
+    Condition { lines, unhealthy: etcd.unhealthy }
 }
 
 async fn query_nodes(
@@ -75,41 +86,49 @@ async fn query_members(
     hosts: &Hosts,
     state: &State,
     changed: &BTreeSet<Host>,
+    unreached: &[UnreachableHost],
     is_ok: bool,
     interrupts: &Interrupts,
-) -> Vec<String> {
-    let mut members = MemberHost::all(state, &registry());
+) -> Condition {
+    let registry = registry();
+    let mut members = MemberHost::all(state, &registry);
     members.retain(|member| changed.contains(&member.host) && !member.is_simulated);
     if members.is_empty() {
-        return Vec::new();
+        return Condition::default();
     }
     let limit = if is_ok { Duration::MAX } else { scaled(TIMEOUT) };
     let mut stop = interrupts.stop.clone();
     let found = tokio::select! {
         biased;
-        Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => return Vec::new(),
+        Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => return Condition::default(),
         found = tokio::time::timeout(limit, clusters(hosts, members)) => found,
     };
+    // Members that are configured but have yet to join make the cluster small. None must be added.
+    let mut skipped = unreached.iter().flat_map(|host| &host.objects);
+    let has_all_members = is_ok && !skipped.any(|addr| registry.membership(addr).is_some());
     let mut lines = Vec::new();
+    let mut unhealthy = Vec::new();
     if let Ok((found, _)) = found {
         for cluster in found.iter().filter(|cluster| cluster.id.is_some()) {
             lines.push(condition(cluster));
-            lines.extend(advice(cluster));
+            lines.extend(advice(cluster, has_all_members));
+            let members = cluster.members.iter().filter(|member| !member.is_healthy);
+            unhealthy.extend(members.map(|member| member.name.clone()));
         }
     }
     // Members on other hosts may respond although these do not.
     if lines.is_empty() {
         lines.push(format!("The cluster's condition is unknown. {CHECK}"));
     }
-    lines
+    Condition { lines, unhealthy }
 }
 
-fn advice(cluster: &ClusterStatus) -> Option<String> {
+fn advice(cluster: &ClusterStatus, has_all_members: bool) -> Option<String> {
     if cluster.members.iter().any(|member| !member.is_healthy || !member.alarms.is_empty()) {
         return Some(CHECK.to_owned());
     }
     let grow = "To tolerate a failure, list at least three `members`, and run: quorate apply";
-    if cluster.voters() < 3 { Some(grow.to_owned()) } else { None }
+    if has_all_members && cluster.voters() < 3 { Some(grow.to_owned()) } else { None }
 }
 
 /// Describes the CA rotations that are in progress.

@@ -12,7 +12,7 @@ use quorate_providers::etcd::find_cluster;
 use quorate_providers::etcd::health::report::PlanChecks;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
-use super::condition;
+use super::condition::{self, Condition};
 use super::maintenance::{begin, printer};
 use crate::args::{LockArgs, duration};
 use crate::audit;
@@ -24,6 +24,9 @@ use crate::review::{Field, step_line};
 use crate::session::{lock_state, registry, with_hosts};
 use crate::text::{clean, count, some_of};
 use crate::ui::APPLY;
+
+/// How long a member that appears unhealthy at the end has to respond.
+const SECOND_QUERY_AFTER: Duration = Duration::from_secs(5);
 
 /// Arguments of `restart`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -122,17 +125,28 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             let findings = PlanChecks.run(hosts, &objects, &[], &<_>::default(), now).await;
             findings.into_iter().for_each(|(_, finding)| context.diagnostics.push(finding));
         }
-        let mut lines =
-            condition::query(hosts, locked.state(), &changed, result.is_ok(), interrupts).await;
+        let query =
+            || condition::query(hosts, locked.state(), &changed, &[], result.is_ok(), interrupts);
+        let mut found = query().await;
+        // One slow response must not fail the command.
+        if result.is_ok() && !found.unhealthy.is_empty() {
+            tokio::time::sleep(SECOND_QUERY_AFTER).await;
+            found = query().await;
+        }
+        let Condition { mut lines, unhealthy } = found;
         let left: BTreeSet<_> = step_members.iter().skip(started.saturating_sub(1)).collect();
         let left = some_of(left);
-        if result.is_ok() {
+        if result.is_ok() && unhealthy.is_empty() {
             lines.insert(0, format!("The rolling {command} of {members} is complete."));
+        } else if result.is_ok() {
+            let names = some_of(&unhealthy);
+            let line = format!("The rolling {command} of {members} is done. Not healthy: {names}.");
+            lines.insert(0, clean(&line).into_owned());
         } else if !left.is_empty() {
             lines.push(format!("Not done: {left}. The same command continues there."));
         }
         condition::write(&mut context.ui.last_page(), &lines)?;
-        result.map(|()| Exit::Success)
+        result.map(|()| if unhealthy.is_empty() { Exit::Success } else { Exit::World })
     });
     audit::finish(context, &mut locked, outcome)
 }

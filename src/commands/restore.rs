@@ -167,8 +167,12 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let hosts = &restoring.operator.hosts;
     let final_state = restoring.state.state();
     let is_ok = matches!(&outcome, Ok(Some(joined)) if joined.is_complete());
-    let condition =
-        runtime.block_on(condition::query(&session.hosts, final_state, hosts, is_ok, &interrupts));
+    let unreached = match &outcome {
+        Ok(Some(joined)) => &joined.unreached[..],
+        _ => &[],
+    };
+    let query = condition::query(&session.hosts, final_state, hosts, unreached, is_ok, &interrupts);
+    let condition = runtime.block_on(query).lines;
     runtime.block_on(work.close());
     runtime.shutdown_background();
     downloads::remove_all();

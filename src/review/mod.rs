@@ -36,7 +36,7 @@ pub use schemas::is_member;
 pub use sealed_keys::SealedKeys;
 pub use sections::{Place, Section, host_of, sections};
 pub use summary::{Field, Summary, kubernetes_changes};
-pub use unreached::unreached;
+pub use unreached::{held_back, unreached};
 pub use value::attribute_rows;
 
 /// The level of detail of a rendered plan. Neither level omits a change.

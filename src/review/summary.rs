@@ -14,7 +14,8 @@ use super::offline::Offline;
 use super::rollout::{self, Turn};
 use super::schemas::is_member;
 use super::{
-    SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, kubernetes, new_quorate,
+    SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, held_back, kubernetes,
+    new_quorate,
 };
 use crate::text::{count, some_of};
 
@@ -30,6 +31,7 @@ pub struct Summary {
     other_changes: Vec<String>,
     safeguards: Vec<String>,
     warnings: Vec<String>,
+    held_back: Vec<String>,
     set_aside: Vec<String>,
     deleted: Vec<String>,
     forgotten_keys: Vec<SealedKeys>,
@@ -73,6 +75,7 @@ impl Summary {
             other_changes: other_changes(plan, &modules),
             safeguards: rollout::safeguards(&plan.safeguards),
             warnings: warnings.into_iter().map(str::to_owned).collect(),
+            held_back: held_back(&plan.unreached),
             set_aside: data_loss::set_aside(plan),
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
@@ -81,7 +84,7 @@ impl Summary {
     }
 
     /// Returns the fields to show, the most important last. There are none if a real plan affects no
-    /// cluster and deletes no data.
+    /// cluster, deletes no data and reaches all hosts.
     pub fn fields(&self) -> Vec<Field> {
         let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
         fields.extend(self.clusters.iter().flat_map(ClusterSummary::fields));
@@ -113,6 +116,7 @@ impl Summary {
             }
         }
         fields.extend([
+            ("Held back", self.held_back.clone()),
             ("Set aside", self.set_aside.clone()),
             ("Old data", old_data),
             ("Data loss", losses),

@@ -1,8 +1,11 @@
 //! Lists unreachable hosts and the objects that the plan skips on them.
 
+use quorate_engine::addr::Mode;
 use quorate_engine::plan::{Plan, UnreachableHost};
+use quorate_providers::builtin_block::input_with_host;
 
 use super::row::{Mark, Row};
+use crate::text::count;
 
 /// The maximum number of objects to list per host. The rest are counted.
 const MAX_LISTED: usize = 20;
@@ -12,8 +15,29 @@ pub fn unreached(plan: &Plan) -> Vec<Row> {
     plan.unreached.iter().flat_map(rows).collect()
 }
 
+/// Says what waits for each unreachable host, and which edit releases it.
+pub fn held_back(hosts: &[UnreachableHost]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for UnreachableHost { host, objects, held_back, .. } in hosts {
+        let address = host.with_address();
+        lines.push(match objects.iter().filter(|addr| addr.block.mode == Mode::Managed).count() {
+            0 => format!("{address} is unreachable."),
+            skipped => format!("{address} is unreachable: {} skipped.", count(skipped, "resource")),
+        });
+        lines.extend(held_back.iter().cloned());
+        let place = match input_with_host(&host.name, objects) {
+            Some((module, input)) => format!("`{input}` in {module}"),
+            None => "the configuration".to_owned(),
+        };
+        lines.push(format!(
+            "Bring {host} back or, if it is permanently lost, remove it from {place}."
+        ));
+    }
+    lines
+}
+
 fn rows(unreached: &UnreachableHost) -> Vec<Row> {
-    let UnreachableHost { host, error, objects } = unreached;
+    let UnreachableHost { host, error, objects, .. } = unreached;
     let mut rows = vec![Row::new(0, Mark::Same, format!("{host}: {}", error.summary))];
     for object in objects.iter().take(MAX_LISTED) {
         rows.push(Row::new(1, Mark::Same, object.to_string()));

@@ -27,7 +27,7 @@ use crate::text::{clean, seconds};
 
 pub(super) use screen::row;
 use screen::{Live, Screen};
-pub use summary::{Command, headline, write_next_command, write_summary};
+pub use summary::{Command, headline, is_finished, write_next_command, write_summary};
 
 /// The interval between "Still creating..." lines for an object.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(10);

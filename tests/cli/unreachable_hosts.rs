@@ -18,6 +18,8 @@ const CLUSTER: &str = r#"module "etcd" {
 
 const WITHOUT: &str = "-exclude=module.etcd.data.host.member[\"infra2\"]";
 
+const RELEASE: &str = "remove it from `members` in module.etcd.";
+
 /// A working directory in which a configuration was applied.
 pub fn applied(hcl: &str) -> Workspace {
     let workspace = Workspace(tempfile::tempdir().unwrap());
@@ -46,6 +48,7 @@ fn unreachable_host_does_not_block_other_hosts() {
         "Unreachable hosts:\n    infra2: Invalid root directory\n",
         "module.etcd.etcd_static_pod.member[\"infra2\"]",
         "No changes. The reachable hosts need no changes.",
+        "Held back   infra2 is unreachable: 7 resources skipped.",
         "-exclude='module.etcd.data.host.member[\"infra2\"]'",
     ] {
         assert!(printed.contains(part), "{part}\n{printed}");
@@ -61,7 +64,8 @@ fn unreachable_host_does_not_block_other_hosts() {
     assert_eq!(shown["complete"], false);
     assert_eq!(shown["unreached_hosts"][0]["host"], "infra2");
     let printed = refused(&workspace, "quorate apply plan.bin", 3);
-    assert!(printed.contains("Apply complete!"), "{printed}");
+    assert!(printed.contains("Apply incomplete: a host is unreachable."), "{printed}");
+    assert!(printed.contains(&format!("{RELEASE}\nThen run:\n  quorate apply\n")), "{printed}");
     assert!(has_flag(&workspace, "infra0") && has_flag(&workspace, "infra1"));
 
     fs::remove_file(&host).unwrap();

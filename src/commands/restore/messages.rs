@@ -16,9 +16,8 @@ use quorate_providers::kubeadm::api_servers::ApiServer;
 use super::Terminal;
 use crate::commands::maintenance::printer;
 use crate::context::Stop;
-use crate::review::Field;
-use crate::review::grouped;
 use crate::review::rollout::tolerates;
+use crate::review::{Field, grouped, held_back};
 use crate::text::{count, rfc3339, some_of};
 
 impl Terminal<'_> {
@@ -43,6 +42,7 @@ impl Terminal<'_> {
                     ("Changes", changes),
                     ("Order", self.member_rows(member, preview, found)),
                     ("Other", self.other_changes(preview)?),
+                    ("Held back", held_back(&preview.plan().unreached)),
                     ("Downtime", vec![format!("{outage} {}", downtime(found))]),
                     ("Caution", cautions),
                     ("Data loss", vec![loss]),

@@ -16,7 +16,7 @@ use serde_json::Value as Json;
 use crate::review::{drift_title, plan_counts, title};
 use crate::view::diagnostic::{diagnostic_json, severity_word};
 use crate::view::event::sentence;
-use crate::view::progress::{Command, headline};
+use crate::view::progress::{Command, headline, is_finished};
 
 /// A JSON lines writer.
 pub struct Stream(Mutex<Box<dyn Write + Send>>);
@@ -79,7 +79,7 @@ impl Stream {
 
     /// Reports the outcome of an apply.
     pub fn outcome(&self, command: Command, result: &Outcome) {
-        let outcome = match (result.interrupted, result.is_complete()) {
+        let outcome = match (result.interrupted, is_finished(result)) {
             (true, _) => "interrupted",
             (false, true) => "complete",
             (false, false) => "incomplete",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::Outcome;
 
-use crate::review::counts_done;
+use crate::review::{counts_done, held_back};
 use crate::text::{capitalized, clean, count, seconds};
 use crate::view::page::{Page, Tone};
 
@@ -52,7 +52,7 @@ pub fn write_summary(
     };
     let title = format!("{}{took}", headline(command, outcome));
     page.gap()?;
-    if outcome.is_complete() && !outcome.interrupted {
+    if is_finished(outcome) {
         return page.line(page.paint(Tone::Add, title));
     }
     page.line(page.paint(Tone::Change, title))?;
@@ -70,16 +70,28 @@ pub fn write_summary(
     write_list(page, "Not started:", skipped.chain(more))
 }
 
-/// Suggests `resume_command` if the run is incomplete.
+/// Returns true if nothing is left to do on any host.
+pub fn is_finished(outcome: &Outcome) -> bool {
+    outcome.is_complete() && !outcome.interrupted && outcome.unreached.is_empty()
+}
+
+/// Says what waits for unreachable hosts, and suggests `resume_command` if the run is incomplete.
 pub fn write_next_command(
     page: &mut Page<'_>,
     outcome: &Outcome,
     resume_command: &str,
 ) -> io::Result<()> {
-    if outcome.is_complete() && !outcome.interrupted {
+    if is_finished(outcome) {
         return Ok(());
     }
     page.gap()?;
+    for line in held_back(&outcome.unreached) {
+        page.prose(&clean(&line))?;
+    }
+    if outcome.is_complete() && !outcome.interrupted {
+        page.prose("Then run:")?;
+        return page.line(format!("  {}", clean(resume_command)));
+    }
     let is_saved = outcome.store_error.is_none() && outcome.output_errors.is_empty();
     let saved = if is_saved {
         "All completed changes are saved in the state."
@@ -96,7 +108,9 @@ pub fn write_next_command(
 pub fn headline(command: Command, outcome: &Outcome) -> String {
     let result = match (outcome.interrupted, outcome.is_complete()) {
         (true, _) => "interrupted.",
-        (false, true) => "complete!",
+        (false, true) if outcome.unreached.is_empty() => "complete!",
+        (false, true) if outcome.unreached.len() == 1 => "incomplete: a host is unreachable.",
+        (false, true) => "incomplete: hosts are unreachable.",
         (false, false) if outcome.is_blocked => "stopped before its first change.",
         (false, false) if !outcome.unhealthy.is_empty() => "failed its health check.",
         (false, false) => "incomplete.",
