@@ -18,8 +18,6 @@ const CLUSTER: &str = r#"module "etcd" {
 
 const WITHOUT: &str = "-exclude=module.etcd.data.host.member[\"infra2\"]";
 
-const RELEASE: &str = "remove it from `members` in module.etcd.";
-
 /// A working directory in which a configuration was applied.
 pub fn applied(hcl: &str) -> Workspace {
     let workspace = Workspace(tempfile::tempdir().unwrap());
@@ -65,7 +63,7 @@ fn unreachable_host_does_not_block_other_hosts() {
     assert_eq!(shown["unreached_hosts"][0]["host"], "infra2");
     let printed = refused(&workspace, "quorate apply plan.bin", 3);
     assert!(printed.contains("Apply incomplete: a host is unreachable."), "{printed}");
-    assert!(printed.contains(&format!("{RELEASE}\nThen run:\n  quorate apply\n")), "{printed}");
+    assert!(printed.contains("permanently lost, remove it from `members` in"), "{printed}");
     assert!(has_flag(&workspace, "infra0") && has_flag(&workspace, "infra1"));
 
     fs::remove_file(&host).unwrap();

@@ -24,6 +24,11 @@ impl Fixture {
         hosts.iter().for_each(|name| drop(healthy_host(&fakes, name)));
         let bench = Bench::with(Hosts::with_fakes(fakes.clone()));
         bench.apply(hcl).await;
+        Fixture::of(&bench, fakes, simulation)
+    }
+
+    /// Keeps the state of a workspace with its hosts.
+    pub fn of(bench: &Bench, fakes: Fakes, simulation: Arc<Simulation>) -> Fixture {
         let state = fs::read(bench.dir.path().join("state.json")).unwrap();
         Fixture { state, fakes, simulation }
     }

@@ -22,6 +22,7 @@ mod hand_made;
 mod in_effect;
 mod invariants;
 mod kubernetes;
+mod missing_host;
 mod offline;
 mod optional_inputs;
 mod outages;
@@ -137,6 +138,9 @@ async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), S
     run.converge().await?;
     run.follow_findings().await?;
     run.compare_offline_plans(offline_edits).await?;
+    if !is_for_lab() {
+        run.converge_without_one_host(&mut Rng(seed.rotate_left(24) ^ 0x0ff)).await?;
+    }
     run.adopt_and_converge().await?;
     run.compare_offline_plans(offline_edits).await
 }

@@ -5,6 +5,7 @@ use std::time::Instant;
 use super::everyday::THREE;
 use super::kubernetes::{create, install_kubectl, wait_for_nodes};
 use super::reader::{Reader, assert_contains};
+use crate::external_etcd::Balancer;
 use crate::kubernetes::{until, upgrade};
 use crate::lab;
 use crate::s3_server::S3Server;
@@ -59,8 +60,70 @@ fn assert_recovered(reader: &Reader, token: &str) {
     reader.assert_converged(&THREE);
 }
 
+/// Gives the host `name` the address of the lab's `host` in the configuration.
+fn readdress(reader: &Reader, name: &str, host: &str) {
+    let address = format!("10.77.0.1{}", &host[1..]);
+    reader.run(&format!(r#"sed -i -E 's/({name} *= *)"[0-9.]+"/\1"{address}"/' main.hcl"#));
+}
+
 mod slow {
     use super::*;
+
+    /// The lab has nine addresses, so the two hosts that do not boot have each other's old one.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn kubernetes_is_rebuilt_at_new_addresses_without_a_member_and_a_node() {
+        let (mut reader, balancer) = create(9, &lab::env("LAB_KUBERNETES"), FAST_RESTARTS);
+        reader.run("kubectl create secret generic app --from-literal=password=hidden");
+        reader.follow("connect-clients.md#get-the-endpoints");
+        let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
+        server.request(&["-X", "PUT"], "backups").unwrap();
+        reader.follow("backup-and-restore.md#store-backups-in-s3");
+        let kubeconfig = std::fs::read(reader.terminal.home().join("prod.kubeconfig")).unwrap();
+        reader.move_to_new_machine();
+        install_kubectl(&reader);
+        reader.run("mkdir ~/.kube");
+        std::fs::write(reader.terminal.home().join(".kube/config"), kubeconfig).unwrap();
+
+        for host in ["h1", "h2", "h3", "h4", "h5"] {
+            lab::lab(&["off", host]);
+        }
+        drop(balancer);
+        let _balancer = Balancer::before(&["h9", "h3"]);
+        lab::lab(&["kubernetes", "h9"]);
+        let hosts =
+            [("infra0", "h7"), ("infra1", "h8"), ("infra2", "h5"), ("cp0", "h3"), ("cp1", "h9")];
+        for (name, host) in hosts {
+            readdress(&reader, name, host);
+        }
+        let procedure = reader.code_of("disaster-recovery.md#rebuild-kubernetes");
+        let restore = "restore -powered-off=infra0,infra1,infra2 latest";
+        let output = reader.run_expecting(&procedure.replace("restore latest", restore), 3);
+        println!("{output}");
+        let (_, last_lines) = output.split_once("Apply incomplete: hosts are unreachable").unwrap();
+        assert_contains(last_lines, "remove it from `members` in module.etcd");
+        assert_contains(last_lines, "remove it from `nodes` in module.kubernetes");
+        assert!(!last_lines.contains("at least three"), "{last_lines}");
+
+        assert_contains(&reader.run("kubectl get secret app -o yaml"), "aGlkZGVu");
+        let endpoints = reader.run("quorate output -raw endpoints_csv");
+        assert_eq!(endpoints.trim(), "https://10.77.0.17:2379,https://10.77.0.18:2379");
+        for host in ["h7", "h8"] {
+            lab::on(host, "systemctl is-active etcd-snapshot.timer");
+        }
+        assert_contains(&reader.run_expecting("quorate apply", 3), "No changes.");
+
+        reader.reinstall(&["h3", "h5"]);
+        lab::lab(&["kubernetes", "h3"]);
+        println!("{}", reader.follow("disaster-recovery.md#if-a-new-host-does-not-boot"));
+        reader.assert_converged(&THREE);
+        wait_for_nodes(&reader, 3);
+        lab::on("h5", "systemctl is-active etcd-snapshot.timer");
+        for host in ["h3", "h9"] {
+            lab::on(host, "grep -F 10.77.0.15:2379 /etc/kubernetes/manifests/kube-apiserver.yaml");
+        }
+        reader.run("kubectl --server=https://10.77.0.13:6443 get secret app");
+    }
 
     #[test]
     #[ignore = "needs the lab"]

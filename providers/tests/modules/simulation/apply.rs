@@ -58,6 +58,7 @@ impl Run {
         {
             let Planned { changes, diagnostics, .. } = &pending.planned;
             self.check_empty_plan_implies_quorum(changes, diagnostics)?;
+            self.check_skipped_objects_have_a_rule(&pending.planned)?;
         }
         Ok(Plan { options, form })
     }
@@ -144,7 +145,7 @@ impl Run {
         let (is_complete, mut diagnostics) = (outcome.is_complete(), planned.diagnostics);
         let failed = outcome.failed.into_iter().map(|(_, why)| why);
         failed.chain(outcome.unhealthy).for_each(|why| diagnostics.push(why));
-        if is_complete && !planned.has_skipped && *options == PlanOptions::default() {
+        if is_complete && planned.unreached.is_empty() && *options == PlanOptions::default() {
             let mut placements = self.desired.members.values();
             if !placements.any(|(host, _)| self.is_unreachable(*host)) {
                 if let Some(previous) = self.applied.replace(self.desired.clone()) {

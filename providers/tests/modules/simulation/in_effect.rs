@@ -17,16 +17,7 @@ pub(super) const RESTRICTION_FLAG: &str = "peer-cert-allowed-hostname";
 
 impl Run {
     pub fn check_optional_inputs_in_effect(&self) -> Result<(), String> {
-        for host in 0..MACHINES {
-            let mut placements = self.desired.members.values();
-            let member = placements.find(|(member_host, _)| *member_host == host);
-            let address = member.map(|(_, address)| address.as_str());
-            self.check_firewall(host, address.is_some())?;
-            match (self.desired.optional.snapshots, address) {
-                (Some(job), Some(address)) => self.check_snapshot_job(host, job, address)?,
-                _ => self.check_no_snapshot_job(host)?,
-            }
-        }
+        (0..MACHINES).try_for_each(|host| self.check_optional_inputs_on(host))?;
         // A member that keeps its existing configuration also keeps its flags.
         if !self.desired.keep_existing_config.is_empty() {
             return Ok(());
@@ -35,6 +26,18 @@ impl Run {
             return Err("the plan is empty, but the revocations differ".to_owned());
         }
         self.check_restriction()
+    }
+
+    /// Checks the firewall and the snapshot job of one host.
+    pub fn check_optional_inputs_on(&self, host: usize) -> Result<(), String> {
+        let mut placements = self.desired.members.values();
+        let member = placements.find(|(member_host, _)| *member_host == host);
+        let address = member.map(|(_, address)| address.as_str());
+        self.check_firewall(host, address.is_some())?;
+        match (self.desired.optional.snapshots, address) {
+            (Some(job), Some(address)) => self.check_snapshot_job(host, job, address),
+            _ => self.check_no_snapshot_job(host),
+        }
     }
 
     fn check_firewall(&self, host: usize, has_member: bool) -> Result<(), String> {

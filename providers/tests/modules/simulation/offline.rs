@@ -62,7 +62,7 @@ impl Run {
         };
         let planned = &pending.planned;
         let has_findings = planned.diagnostics.iter().any(|found| found.fault == Fault::External);
-        planned.changes.is_empty() && !planned.has_skipped && !has_findings
+        planned.changes.is_empty() && planned.unreached.is_empty() && !has_findings
     }
 
     fn any_edit(&mut self, rng: &mut Rng) -> String {
