@@ -147,7 +147,11 @@ impl Resource for KubeadmJoin {
         }
         let mut steps = Vec::new();
         // Only a worker has `via`. It is drained first, because only its kubelet can stop its pods.
-        if let Some(via) = &node.via {
+        if let Some(recorded_via) = &node.via {
+            // The cluster may have chosen another node while this one was unreachable.
+            let mut clusters = request.spanning.iter();
+            let current_via = clusters.find_map(|cluster| ControlPlaneAttrs::of(cluster).via());
+            let via = current_via.as_ref().unwrap_or(recorded_via);
             steps.extend(node::drain_and_delete(via, &node.node_name));
             // An interrupted join may have left its bootstrap token there.
             steps.push(files::remove(via, &node.token_file()));
