@@ -38,12 +38,19 @@ struct Config {
     site: usize,
     schedule: Option<&'static str>,
     etcd_inputs: &'static str,
+    kubernetes_inputs: &'static str,
 }
 
 impl Config {
     fn initial() -> Config {
         let etcd_inputs = r#"clients = ["10.0.0.0/8"]"#;
-        Config { names: HOSTS.into(), site: 0, schedule: Some("daily"), etcd_inputs }
+        Config {
+            names: HOSTS.into(),
+            site: 0,
+            schedule: Some("daily"),
+            etcd_inputs,
+            kubernetes_inputs: "",
+        }
     }
 
     fn with(mut self, name: &'static str) -> Config {
@@ -79,7 +86,7 @@ impl Config {
             Some(schedule) => format!("snapshots = {{ schedule = {schedule:?} }}"),
             None => String::new(),
         };
-        let Config { site, etcd_inputs, .. } = self;
+        let Config { site, etcd_inputs, kubernetes_inputs, .. } = self;
         format!(
             r#"
             data "host" "member" {{
@@ -110,6 +117,7 @@ impl Config {
               workers                = {{ {workers} }}
               hosts                  = data.host.node
               control_plane_endpoint = "10.0.0.100:6443"
+              {kubernetes_inputs}
             }}
             output "endpoints" {{
               value = module.etcd.endpoints_csv
@@ -226,6 +234,8 @@ impl Site {
             let manifest = self.read(&machine, API_SERVER).unwrap();
             let flag = format!("--etcd-servers={}\n", self.endpoints());
             assert!(manifest.contains(&flag), "{machine} lacks {flag}: {manifest}");
+            let has_flag = manifest.contains("--audit-log-maxage=7");
+            assert_eq!(has_flag, config.kubernetes_inputs.contains("audit"), "{manifest}");
         }
         for name in config.of_role("w") {
             assert!(self.read(&config.machine(name), KUBELET_CONF).is_some(), "{name}");
@@ -323,6 +333,43 @@ async fn settings_change_without_any_one_host() {
     let etcd_inputs = "clients = [\"10.0.0.0/9\"]\nsans = [\"etcd.example.org\"]";
     let config = Config { schedule: Some("hourly"), etcd_inputs, ..Config::initial() };
     change(config, HOSTS.map(|off| (off, Converges))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_servers_get_a_flag_unless_only_one_responds() {
+    let kubernetes_inputs = r#"cluster_configuration = {
+      apiServer = { extraArgs = [{ name = "audit-log-maxage", value = "7" }] }
+    }"#;
+    let held_back = HeldBack("The only API server that responds gets no new settings");
+    let cases = [("e0", Converges), ("cp0", held_back), ("w0", Converges)];
+    change(Config { kubernetes_inputs, ..Config::initial() }, cases).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubelets_are_reconfigured_without_one_node() {
+    let kubernetes_inputs = "kubelet_configuration = { maxPods = 50 }";
+    let config = Config { kubernetes_inputs, ..Config::initial() };
+    change(config, ["cp0", "w0"].map(|off| (off, Converges))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn certificates_are_renewed_without_one_host() {
+    const ELAPSED: i64 = 360 * 86_400;
+    let config = Config::initial();
+    for off in ROLES {
+        let mut site = Site::running().await;
+        site.bench.advance_clock(ELAPSED);
+        site.simulation.set_time(site.bench.env.now);
+        site.power_off(&config.machine(off));
+        let (planned, outcome) = site.bench.try_run(&config.hcl(), Goal::RenewOnly, true).await;
+        assert!(outcome.as_ref().is_some_and(Outcome::is_complete), "{outcome:?}");
+        let changes = planned.changes.join("\n");
+        assert!(changes.contains(r#"pki_certificate.server["e1"]"#), "{changes}");
+        assert!(changes.contains(r#"pki_certificate.etcd_client["cp1"]"#), "{changes}");
+        let is_held_back = !planned.unreached[0].held_back.is_empty();
+        assert_eq!(is_held_back, off == "cp0");
+        assert_eq!(changes.contains("kubeadm_node"), !is_held_back, "{changes}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -97,10 +97,12 @@ impl Planner<'_> {
             prior: Some(seen.clone()),
             in_flight: stored.status.is_in_flight(),
             now: self.inputs.now,
+            missing: self.targeting.missing_hosts().to_vec(),
             ..Request::default()
         };
         let recorded = Configured { raw, typed, places: Arc::new(Locations::none(addr.config())) };
         let planned = request.plan(resource, &recorded, Some(&seen), addr)?;
+        self.note_held_back(addr, &planned);
         self.plan.warnings.extend(planned.warnings.iter().cloned());
         if planned.steps.is_empty() {
             return Ok(());

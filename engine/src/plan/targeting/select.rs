@@ -458,7 +458,9 @@ impl<'a> Selector<'a> {
         let mut waiting = BTreeMap::new();
         for (addr, reason) in skipped {
             match reason {
-                Reason::Missing(host) if self.options.goal == Goal::Converge => {
+                // Only `destroy` keeps all that such an object depends on. A renewal that did would
+                // skip the certificates of every host.
+                Reason::Missing(host) if self.options.goal != Goal::Destroy => {
                     waiting.insert(addr, host);
                 }
                 Reason::Missing(_) | Reason::Excluded => staying.push(slot(addr)),

@@ -113,6 +113,12 @@ impl Case<'_> {
         if work == Work::default() {
             return Ok(());
         }
+        if work.restarted.contains(&Component::ApiServer) && self.is_last_api_server() {
+            let rule = "The only API server that responds gets no new settings or certificates, \
+                        because a restart would take Kubernetes down.";
+            *planned = Planned::held_back(self.request, rule);
+            return Ok(());
+        }
         notes.extend(self.restart_note(&work));
         let procedure = Procedure {
             node: &self.node,
@@ -129,6 +135,17 @@ impl Case<'_> {
         planned.notes = notes;
         planned.rollout_rank = Some(self.rank());
         Ok(())
+    }
+
+    /// Returns true if the API server serves, and the hosts of all the others are missing.
+    fn is_last_api_server(&self) -> bool {
+        // A single node restarts with announced downtime, and one that is down takes nothing away.
+        if self.node.other_api_servers.is_empty() || self.condition.is_unready {
+            return false;
+        }
+        let is_missing =
+            |name: &String| self.request.missing.iter().any(|host| *host.name == **name);
+        self.node.other_api_servers.keys().all(is_missing)
     }
 
     /// Returns the node's place among the nodes that change.
