@@ -73,7 +73,7 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn kubernetes_is_rebuilt_at_new_addresses_without_a_member_and_a_node() {
-        let (mut reader, balancer) = create(9, &lab::env("LAB_KUBERNETES"), FAST_RESTARTS);
+        let (mut reader, balancer) = create(6, &lab::env("LAB_KUBERNETES"), FAST_RESTARTS);
         reader.run("kubectl create secret generic app --from-literal=password=hidden");
         reader.follow("connect-clients.md#get-the-endpoints");
         let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
@@ -85,6 +85,7 @@ mod slow {
         reader.run("mkdir ~/.kube");
         std::fs::write(reader.terminal.home().join(".kube/config"), kubeconfig).unwrap();
 
+        lab::lab(&["up", "9"]);
         for host in ["h1", "h2", "h3", "h4", "h5"] {
             lab::lab(&["off", host]);
         }
