@@ -160,3 +160,18 @@ pub fn write(page: &mut Page<'_>, lines: &[String]) -> io::Result<()> {
     }
     lines.iter().try_for_each(|line| page.prose(line))
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_providers::etcd::health::status::MemberStatus;
+
+    use super::*;
+
+    #[test]
+    fn more_members_are_advised_only_if_all_configured_ones_have_joined() {
+        let voter = MemberStatus { votes: true, is_healthy: true, ..MemberStatus::default() };
+        let cluster = ClusterStatus { members: vec![voter; 2], ..ClusterStatus::default() };
+        assert!(advice(&cluster, true).is_some_and(|line| line.contains("at least three")));
+        assert_eq!(advice(&cluster, false), None);
+    }
+}
