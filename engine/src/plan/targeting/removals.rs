@@ -18,6 +18,8 @@ const STILL_USED: &str = "Nothing is removed that a skipped resource may still u
 pub(super) struct Removals<'a> {
     state: &'a State,
     registry: &'a Registry,
+    /// The links from each stored block to those that it depends on.
+    dependencies: Links,
     /// The host of each stored object that has one.
     hosts: BTreeMap<&'a InstanceAddr, Host>,
     /// The stored objects that are no longer configured, except for those on lost hosts.
@@ -39,7 +41,8 @@ impl<'a> Removals<'a> {
         }
         // Nothing can use an object on a lost host, and a dead member keeps others from joining.
         removed.retain(|addr| !hosts.get(addr).is_some_and(|host| lost.contains(host)));
-        Removals { state, registry, hosts, removed }
+        let dependencies = Links::new(state, |dependent, dependency| (dependent, dependency));
+        Removals { state, registry, dependencies, hosts, removed }
     }
 
     /// Returns the removals that must wait. `waiting` has the stored objects that are skipped for a
@@ -89,8 +92,7 @@ impl<'a> Removals<'a> {
         host: &Host,
         held_back: &mut BTreeMap<InstanceAddr, HeldBack>,
     ) {
-        let links = Links::new(self.state, |dependent, dependency| (dependent, dependency));
-        let dependencies = links.reach([slot(spanning)]);
+        let dependencies = self.dependencies.reach([slot(spanning)]);
         for &member in &self.removed {
             if self.registry.membership(member).is_none() || !is_in(&dependencies, member) {
                 continue;
@@ -152,12 +154,11 @@ impl<'a> Removals<'a> {
             return false;
         }
         // Nodes of one cluster use that cluster, whichever other nodes it has.
+        let used = self.dependencies.reach([slot(staying)]);
         let objects = self.state.objects.keys();
         let mut clusters = objects.filter(|addr| self.registry.spans_hosts(addr));
-        let share_a_cluster = clusters.any(|cluster| {
-            let cluster = cluster.config();
-            self.depends_on(removed, &cluster) && self.depends_on(staying, &cluster)
-        });
+        let share_a_cluster = clusters
+            .any(|cluster| self.depends_on(removed, &cluster.config()) && is_in(&used, cluster));
         !share_a_cluster
     }
 
