@@ -187,8 +187,8 @@ pub struct DestroyRequest<'a> {
     pub is_destroy: bool,
     /// True if the object is a member of a cluster that has not had quorum yet.
     pub is_bootstrapping: bool,
-    /// The objects of its module that it depends on and that [span hosts](Resource::spans_hosts), as
-    /// they are before any step. What `prior` has copied from them is outdated if it was skipped.
+    /// The objects of its module that it depends on and that [span hosts](Resource::spans_hosts),
+    /// as they are before any step. What `prior` has copied from them may be outdated.
     pub spanning: Vec<Value>,
 }
 

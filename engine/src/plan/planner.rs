@@ -113,8 +113,8 @@ pub fn make(
     options: &PlanOptions,
     diagnostics: &mut Diagnostics,
 ) -> Result<Planning, Reported> {
-    // Only its planned change shows that an object must wait for a missing host. Its dependents have
-    // seen that change by then, so the plan starts over without it. Each round skips more objects.
+    // Only its planned change shows that an object must wait for a missing host. Its dependents
+    // have seen that change by then, so the plan starts over without it. Each round skips more.
     let earlier_diagnostics = diagnostics.clone();
     let mut held_back = BTreeMap::new();
     loop {

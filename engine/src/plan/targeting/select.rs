@@ -49,7 +49,7 @@ pub(super) struct Selector<'a> {
     unknown: HashMap<Text, Reason>,
     /// Those of the unknown values that are attributes of members on missing hosts.
     unknown_of_members: HashSet<Text>,
-    /// The missing hosts that each instance does without, because a dependency goes on without them.
+    /// The missing hosts that each instance does without, because one of its dependencies does.
     done_without: HashMap<NodeRef, BTreeSet<Host>>,
     /// The hosts of each object.
     hosts: BTreeMap<InstanceAddr, BTreeSet<Host>>,
@@ -267,7 +267,7 @@ impl<'a> Selector<'a> {
                     self.scope.incomplete.entry(spanning.clone()).or_default().insert(host);
                     continue;
                 }
-                // An object that follows a cluster and "all of its nodes" follows the nodes that the
+                // An object that follows a cluster and "all of its nodes" follows those that the
                 // cluster has. One that names a node needs that node.
                 let is_one_of_many = matches!(dependency, NodeRef::Block(..)) && addr.key.is_some();
                 if is_one_of_many && done_without.contains(&host) {

@@ -680,8 +680,8 @@ pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal 
         ClusterCondition::Unknown(names) => (
             format!("the hosts of {} are unreachable and may hold a cluster", names.join(", ")),
             "Bring the hosts back or fix their connection settings. A cluster is bootstrapped only \
-             after every host is confirmed to have no member data. If a host has never had a member, \
-             you can remove it from `members` for now, and add it once it responds.",
+             after every host is confirmed to have no member data. If a host has never had a \
+             member, you can remove it from `members` for now, and add it once it responds.",
         ),
         ClusterCondition::Down(names) => (
             format!("there is cluster data on {}, but no member is reachable", names.join(", ")),

@@ -305,7 +305,7 @@ impl Case<'_> {
         let joining = match Verdict::of(&self.nodes, self.captured.as_ref()) {
             Verdict::Captured => {
                 // A joining node needs the keys and settings as they are at the time of the apply.
-                // Without all nodes, it gets those of the state, which the others were found to have.
+                // Without all nodes, it gets those of the state, which the others had at plan time.
                 let has_all_nodes = missing_nodes::names(self.request, &self.wanted).is_empty();
                 if self.runs_kubeadm() && !all_have_joined && !hosts.is_empty() && has_all_nodes {
                     self.capture(&hosts, planned);
