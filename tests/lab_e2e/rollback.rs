@@ -49,12 +49,14 @@ fn member_is_rolled_back_or_recreated() {
     workspace.run(&APPLY).expect_exit(0);
     let client = Client::new();
 
-    // This flag makes etcd exit at startup.
-    let broken = "extra_args = { auth-token = \"jwt,pub-key=/none,sign-method=RS256\" }";
+    // These flags make etcd exit at startup, after nothing worse than a warning in its log.
+    let broken = "extra_args = { tls-min-version = \"TLS1.3\", tls-max-version = \"TLS1.2\" }";
     assert_healthy_after(&client, || {
         workspace.with_inputs(broken);
         let failed = workspace.run(&APPLY).expect_exit(3);
         assert!(failed.err.contains("The change was rolled back"), "{}", failed.err);
+        let error = failed.err.replace('│', " ").split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(error.contains("failed to verify flags"), "{error}");
         assert!(failed.out.contains("Rolling back. The step"), "{}", failed.out);
         workspace.edit(broken, "");
     });

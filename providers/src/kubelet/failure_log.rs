@@ -175,6 +175,8 @@ fn parse_etcd_line(line: &str) -> Option<Message> {
         let severity = match get("level")? {
             "fatal" | "panic" => Severity::Fatal,
             "error" => Severity::Error,
+            // etcd 3.5 and later exit after this warning (`startEtcdOrProxyV2` in etcdmain).
+            "warn" if get("msg") == Some("failed to verify flags") => Severity::Fatal,
             "warn" => Severity::Warning,
             _ => return None,
         };
@@ -188,7 +190,8 @@ fn parse_etcd_line(line: &str) -> Option<Message> {
         let is_level = |mark| start.strip_suffix(mark).filter(is_time).is_some();
         forms.into_iter().find(|(mark, _)| is_level(*mark)).map(|(_, severity)| (rest, severity))
     });
-    let fatal_prefixes = ["panic: ", "fatal error: ", "flag provided"];
+    let fatal_prefixes =
+        ["panic: ", "fatal error: ", "flag provided", "invalid value ", "invalid boolean value "];
     let is_fatal = fatal_prefixes.iter().any(|start| text.starts_with(start));
     let (text, severity) = found.or(is_fatal.then_some((text, Severity::Fatal)))?;
     message(severity, text)
@@ -319,6 +322,17 @@ mod tests {
         let line = r#"{"level":"fatal","msg":"invalid downgrade; server version is lower than determined cluster version","current-server-version":"3.5.36","determined-cluster-version":"3.6"}"#;
         let log = Reply::Log { unit: Vec::new(), pod: vec![line.to_owned()] };
         assert_eq!(last_fatal_message(&query(None), &log).unwrap().1, Some(Advice::DamagedData));
+    }
+
+    /// etcd 3.5.36 and 3.6.17 exited after these lines.
+    #[test]
+    fn rejected_flag_is_quoted_and_ends_the_wait() {
+        let unverified = r#"{"level":"warn","msg":"failed to verify flags","error":"--a is odd"}"#;
+        let unparsed = r#"invalid value "x" for flag -snapshot-count: parse error"#;
+        for (line, cause) in [(unverified, "--a is odd"), (unparsed, "-snapshot-count")] {
+            let status = explain(&[], &[line, line]);
+            assert!(matches!(&status, WaitStatus::Failed(why) if why.contains(cause)), "{line}");
+        }
     }
 
     #[test]

@@ -273,7 +273,8 @@ logs() {
     # Each pattern is anchored, because any client can get text into the middle of a line.
     p='^F[0-9]{4} |^Error: |^E[0-9]{4} .*"command failed"|^([^ ]+: )?[Ff]ailed (at|to locate) '
     p=$p'|^\{"level":"(fatal|panic|error)"|^[-0-9:. ]+ [CE] \| |^panic: |^fatal error: |^flag '
-    p=$p'|^\{"level":"warn",("(ts|caller)":"[^"]*",)*"msg":"found different hash'
+    p=$p'|^\{"level":"warn",("(ts|caller)":"[^"]*",)*"msg":"(found different hash|failed to verify flags)'
+    p=$p'|^invalid (boolean )?value '
     if [ -n "$3" ]; then p="$p|syncing pod.*[/\"]$3-"; fi
     # etcd 3.4 logs the severity as a journal priority, not in the message.
     u=$( ($j | grep -aE "$p"; $j --priority crit) 2>/dev/null </dev/null |
