@@ -1,19 +1,14 @@
-//! Describes this run for the state's history, and compares the recipients with that history.
+//! Describes this run for the state's history.
 
-use std::collections::BTreeSet;
 use std::process::Command;
 
 use quorate_engine::config::Settings;
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Holder, LockedState, Overwrite, RunRecord, State};
 
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::store_errors::state_failed;
 use crate::text::shell_word;
-
-/// The operation that encrypts all secrets for the configured recipients.
-pub const RESEAL: &str = "state reseal";
 
 /// Makes the first change of a state record this run. A command that may encrypt passes `settings`.
 pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
@@ -25,7 +20,7 @@ pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
         operation,
         command: command_line(),
         commit: commit(),
-        recipients: settings.map(recipients),
+        recipients: settings.map(Settings::recipients),
         ..RunRecord::default()
     });
 }
@@ -34,7 +29,7 @@ pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
 pub fn push(locked: &mut LockedState, next: State, overwrite: Overwrite) -> Result<(), Stop> {
     begin(locked, None);
     if let Some(run) = &mut locked.run {
-        run.recipients = used_recipients(&next).cloned().reduce(|common, used| &common | &used);
+        run.recipients = next.used_recipients().cloned().reduce(|common, used| &common | &used);
         run.exit_status = Some(0);
     }
     Ok(locked.push(next, overwrite)?)
@@ -81,36 +76,4 @@ fn commit() -> Option<String> {
     let describe = ["describe", "--always", "--dirty", "--abbrev=64", "--exclude=*"];
     let output = git().args(describe).output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
-fn recipients(settings: &Settings) -> BTreeSet<String> {
-    settings.seal.iter().flat_map(|seal| &seal.recipients).map(|(text, _)| text.clone()).collect()
-}
-
-/// Returns the recipients of each run since the last reseal.
-fn used_recipients(state: &State) -> impl Iterator<Item = &BTreeSet<String>> {
-    let reseal = state.history.iter().rposition(|run| run.operation == RESEAL);
-    state.history.iter().skip(reseal.unwrap_or(0)).flat_map(|run| &run.recipients)
-}
-
-/// Warns if secrets may be encrypted for other recipients than those in the configuration.
-pub fn recipient_drift(state: &State, settings: &Settings) -> Option<Diagnostic> {
-    let wanted = recipients(settings);
-    let differences: BTreeSet<String> =
-        used_recipients(state).flat_map(|used| used ^ &wanted).collect();
-    if differences.is_empty() {
-        return None;
-    }
-    let mut lines = String::new();
-    for recipient in &differences {
-        if wanted.contains(recipient) {
-            lines.push_str(&format!("\n  + {recipient} cannot decrypt yet"));
-        } else {
-            lines.push_str(&format!("\n  - {recipient} can still decrypt"));
-        }
-    }
-    let detail = format!("The state is encrypted for other recipients than configured:{lines}");
-    let help = "Run \"quorate state reseal\". A removed recipient may have a copy of the CA key: \
-                see SECURITY.md.";
-    Some(Diagnostic::warning("Recipients have changed", detail).help(help))
 }

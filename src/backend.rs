@@ -262,7 +262,7 @@ pub fn lock_with(
     let lineage = || random_id(&context.environment);
     let locked = LockedState::open(backend, signing, request, overwrite, lineage)?;
     warn_of_resumed(&locked, &mut context.diagnostics);
-    versions::check(context, &locked, access)?;
+    check_access(context, &locked, access)?;
     Ok(locked)
 }
 
@@ -304,8 +304,16 @@ pub fn unlocked(
     let holder = holder(&context.environment, operation);
     let lineage = || random_id(&context.environment);
     let unlocked = LockedState::open_unlocked(backend, signing, &holder, lineage)?;
-    versions::check(context, &unlocked, access)?;
+    check_access(context, &unlocked, access)?;
     Ok(unlocked)
+}
+
+/// Stops a command that could not write the state before it changes a host.
+fn check_access(context: &mut Context, locked: &LockedState, access: Access) -> Result<(), Stop> {
+    if access == Access::Write {
+        signing::check_can_sign(locked)?;
+    }
+    versions::check(context, locked, access)
 }
 
 fn print_waiting(by: Option<&Holder>) {

@@ -14,6 +14,7 @@ use quorate_engine::config::{Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Secrets;
 use quorate_engine::resource::Env;
+use quorate_engine::state::Recipients;
 use quorate_providers::seal::{SealError, Sealer, UnsealError, Unsealer, generate_identity};
 use zeroize::Zeroizing;
 
@@ -119,6 +120,17 @@ impl LocalIdentity {
             environment: environment.clone(),
             location: Location::of(environment, opening),
             recipients: Vec::new(),
+            sealer: OnceLock::new(),
+            identity: OnceLock::new(),
+        }
+    }
+
+    /// Returns the same identity with other recipients.
+    pub fn sealing_for(&self, recipients: &Recipients) -> LocalIdentity {
+        LocalIdentity {
+            environment: self.environment.clone(),
+            location: self.location.clone(),
+            recipients: recipients.iter().cloned().collect(),
             sealer: OnceLock::new(),
             identity: OnceLock::new(),
         }

@@ -17,6 +17,7 @@ mod exit;
 mod identity;
 mod interrupt;
 mod log;
+mod recipients;
 mod reference;
 mod releases;
 pub mod review;

@@ -40,7 +40,8 @@ use crate::environment::Environment;
 use crate::identity::LocalIdentity;
 use crate::interrupt::{Interrupts, runtime};
 use crate::log::Logged;
-use crate::{audit, releases, signing, trust, versions};
+use crate::signing::KeyFile;
+use crate::{audit, recipients, releases, signing, trust, versions};
 
 /// The inputs and connections of one run.
 pub struct Session {
@@ -65,6 +66,8 @@ pub enum Access {
     Read,
     /// Changes the state, which needs the private signing key.
     Write,
+    /// Changes the state, but signs it with a new key.
+    Rekey,
 }
 
 /// A plan and the observations that it is based on.
@@ -329,10 +332,30 @@ impl Session {
         args: &WorkArgs,
     ) -> Result<LockedState, Stop> {
         let mut locked = self.open_state(context, operation, Access::Write, args.lock_timeout())?;
-        let settings = &self.inputs.config.settings;
-        context.diagnostics.extend_with(audit::recipient_drift(locked.state(), settings));
-        audit::begin(&mut locked, Some(settings));
+        audit::begin(&mut locked, Some(&self.inputs.config.settings));
         Ok(locked)
+    }
+
+    /// Makes a renewal encrypt for the recipients that the state has. It runs without review, so it
+    /// must neither grant nor revoke access.
+    pub fn keep_recipients(&mut self, locked: &mut LockedState) {
+        let Some(recorded) = locked.state().used_recipients().last().cloned() else { return };
+        self.identity = Arc::new(self.identity.sealing_for(&recorded));
+        if let Some(run) = &mut locked.run {
+            run.recipients = Some(recorded);
+        }
+    }
+
+    /// Checks a plan's change of recipients. See [`recipients::check`].
+    pub fn check_recipients(
+        &self,
+        plan: &Plan,
+        locked: &LockedState,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<(), Stop> {
+        let settings = &self.inputs.config.settings;
+        let key_file = KeyFile::of_locked(locked)?;
+        Ok(recipients::check(plan, locked.state(), settings, key_file, diagnostics)?)
     }
 
     /// Reads the state. Locks it if there is a `lock_timeout`.
@@ -347,7 +370,7 @@ impl Session {
         let earlier = context.diagnostics.len();
         let signing = match access {
             Access::Write => signing::signer(context, &*backend, Some(self.identity.clone()))?,
-            Access::Read => signing::verifier(&*backend)?,
+            Access::Read | Access::Rekey => signing::verifier(&*backend)?,
         };
         let Some(timeout) = lock_timeout else {
             return backend::unlocked(context, backend, signing, operation, access);

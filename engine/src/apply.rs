@@ -109,7 +109,7 @@ pub struct Outcome {
     pub store_error: Option<StoreError>,
     /// The outputs of the root module.
     pub outputs: BTreeMap<String, Value>,
-    /// Errors from storing outputs. Sealing a sensitive output requires a recipient.
+    /// Errors from storing outputs, which may need a recipient, and from changing the recipients.
     pub output_errors: Vec<Diagnostic>,
     /// The clusters that failed a safeguard, or the health check after the last change.
     pub unhealthy: Vec<Diagnostic>,

@@ -10,7 +10,7 @@ use quorate_engine::apply::{
 use quorate_engine::diag::{Diagnostic, Diagnostics, Fault};
 use quorate_engine::observe::refresh_remarks;
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Goal, PlanOptions, Planning, Schedule};
+use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule};
 use quorate_engine::state::{LockedState, Status, Stored};
 
 use tokio::runtime::Runtime;
@@ -22,6 +22,7 @@ use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::{Interrupts, runtime};
+use crate::recipients::PendingChange;
 use crate::session::{PlanResult, Session};
 use crate::store_errors::state_failed;
 use crate::ui::{APPLY, DESTROY, Question};
@@ -64,9 +65,12 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
     }
     let goal = if command == Command::Destroy { Goal::Destroy } else { Goal::Converge };
     let options = args.work.plan_options(goal)?;
-    let session = Session::open_for(context, &args.work.variables, options.goal)?;
+    let mut session = Session::open_for(context, &args.work.variables, options.goal)?;
     let (runtime, interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
     let mut locked = session.lock_for(context, command.name(), &args.work)?;
+    if options.goal == Goal::RenewOnly {
+        session.keep_recipients(&mut locked);
+    }
     let work = Work { session: &session, command, reporter: &reporter, interrupts: &interrupts };
     // With -auto-approve, replan if the plan is stale, such as after a member finished starting.
     let mut retries = if args.auto_approve { STALE_PLAN_RETRIES } else { 0 };
@@ -77,12 +81,14 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
         else {
             return Ok(Exit::User);
         };
+        let recipients = work.recipient_change(context, &planning.plan, &locked)?;
         let schedule = session.schedule(&planning, locked.state())?;
         match runtime.block_on(work.revalidate((planning, schedule), &observed, &locked)) {
             Err(Rejection::Stale(_)) if retries > 0 => retries -= 1,
             result => {
                 let plan = runtime.block_on(work.begin(context, result))?;
-                return work.run(context, runtime, plan, &observed, &mut locked, args);
+                let approved = Approved { plan, observed: &observed, recipients };
+                return work.run(context, runtime, approved, &mut locked, args);
             }
         }
         context.diagnostics = before.clone();
@@ -109,11 +115,14 @@ fn apply_saved(
     reporter: &Reporter,
 ) -> Result<Exit, Stop> {
     plan_file::refuse_flags(&args.work, command)?;
-    let replay = plan_file::reopen(context, path, &args.work.variables)?;
+    let mut replay = plan_file::reopen(context, path, &args.work.variables)?;
     replay.refuse_other_checkout(&context.environment)?;
+    let (runtime, interrupts) = runtime(Some(context.locks.clone()), replay.session.hosts.clone())?;
+    let mut locked = replay.session.lock_for(context, command.name(), &args.work)?;
+    if replay.goal() == Goal::RenewOnly {
+        replay.session.keep_recipients(&mut locked);
+    }
     let session = &replay.session;
-    let (runtime, interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
-    let mut locked = session.lock_for(context, command.name(), &args.work)?;
     locked.run.iter_mut().for_each(|run| run.plan = Some(replay.sha256.clone()));
     let planning = replay.make(context, locked.state())?;
     session.releases.fetch_planned(&planning.plan, replay.observed())?;
@@ -122,11 +131,13 @@ fn apply_saved(
     context.diagnostics.retain(|diagnostic| !planning.plan.warnings.contains(diagnostic));
     session.prepare_secrets(&planning.plan)?;
     let work = Work { session, command, reporter, interrupts: &interrupts };
+    let recipients = work.recipient_change(context, &planning.plan, &locked)?;
     let schedule = session.schedule(&planning, locked.state())?;
     let result =
         runtime.block_on(work.revalidate((planning, schedule), replay.observed(), &locked));
     let plan = runtime.block_on(work.begin(context, result))?;
-    work.run(context, runtime, plan, replay.observed(), &mut locked, args)
+    let approved = Approved { plan, observed: replay.observed(), recipients };
+    work.run(context, runtime, approved, &mut locked, args)
 }
 
 fn needs_approval() -> Diagnostic {
@@ -148,6 +159,13 @@ fn approved(context: &mut Context, args: &ApplyArgs, command: Command) -> Result
         context.ui.line(format_args!("\n{} cancelled.", command.title()))?;
     }
     Ok(approved)
+}
+
+/// A plan that has passed all checks.
+struct Approved<'a> {
+    plan: Revalidated,
+    observed: &'a Observed,
+    recipients: Option<PendingChange>,
 }
 
 /// Everything needed to apply a plan.
@@ -173,6 +191,7 @@ impl Work<'_> {
         let planning = session.plan(locked.state(), options, &*events, &mut context.diagnostics);
         let result = runtime.block_on(reporter.during(0, planning))?;
         let plan = &result.planning.plan;
+        session.check_recipients(plan, locked, &mut context.diagnostics)?;
         reporter.report_plan(context, plan)?;
         if let Err(error) = session.try_secrets(plan) {
             context.ui.flush_last_page()?;
@@ -196,19 +215,27 @@ impl Work<'_> {
         Ok(Some(result))
     }
 
+    fn recipient_change(
+        &self,
+        context: &Context,
+        plan: &Plan,
+        locked: &LockedState,
+    ) -> Result<Option<PendingChange>, Stop> {
+        PendingChange::of(&context.environment, &self.session.inputs.config.settings, plan, locked)
+    }
+
     fn run(
         &self,
         context: &mut Context,
         runtime: Runtime,
-        plan: Revalidated,
-        observed: &Observed,
+        Approved { plan, observed, recipients }: Approved<'_>,
         locked: &mut LockedState,
         args: &ApplyArgs,
     ) -> Result<Exit, Stop> {
         let keys = new_keys::Keys::of(locked.state());
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
         let changed = plan.plan().changed_hosts().into_iter().cloned().collect();
-        let (outcome, mut condition) = runtime.block_on(async {
+        let (mut outcome, mut condition) = runtime.block_on(async {
             let outcome = self.apply(plan, locked, args.work.parallelism).await;
             self.refresh_findings(context, observed, locked, &outcome).await;
             let hosts = &self.session.hosts;
@@ -222,6 +249,10 @@ impl Work<'_> {
         });
         // Tasks that are still running after an abort stop when the process exits.
         runtime.shutdown_background();
+        let mut has_resealed = false;
+        if let Some(change) = recipients {
+            has_resealed = change_recipients(context, change, locked, &mut outcome);
+        }
         let config = &self.session.inputs.config;
         let dir = context.chdir.as_deref();
         let is_saved = args.file.is_some();
@@ -234,6 +265,12 @@ impl Work<'_> {
             resume_hint::command(self.command, is_saved, &work, dir, config, Some(&outcome));
         self.reporter.report_outcome(context, self.command, &outcome)?;
         if !args.json {
+            if has_resealed {
+                context
+                    .ui
+                    .last_page()
+                    .line_after_gap("Re-encrypted the state for its new recipients.")?;
+            }
             new_keys::print_next_steps(context, self.session, locked, &keys)?;
             if outcome.is_complete() && !changed.is_empty() {
                 condition.extend(condition::rotations(locked.state()));
@@ -340,6 +377,30 @@ fn remaining_problems(diagnostics: &Diagnostics) -> Option<String> {
     }
     let titles: Vec<&str> = titles.into_iter().collect();
     Some(format!("Not solved by this apply (see above): {}.", titles.join("; ")))
+}
+
+/// Makes the plan's change of recipients, and returns true if it is made. A failed step does not
+/// prevent it, because a broken host must not keep a person in the state.
+fn change_recipients(
+    context: &mut Context,
+    change: PendingChange,
+    locked: &mut LockedState,
+    outcome: &mut Outcome,
+) -> bool {
+    // The next plan has the change again.
+    if outcome.interrupted || outcome.store_error.is_some() {
+        return false;
+    }
+    match change.perform(locked) {
+        Ok(warnings) => {
+            warnings.into_iter().for_each(|warning| context.diagnostics.push(warning));
+            true
+        }
+        Err(error) => {
+            outcome.output_errors.push(error);
+            false
+        }
+    }
 }
 
 /// Reports the errors of an apply, and returns its exit status.

@@ -141,7 +141,7 @@ fn warn_of_existing_secrets(context: &mut Context) {
                   identity cannot decrypt them.";
     let help = "If you have one of those identities, replace the new file with it or set \
                 QUORATE_IDENTITY to its path. Otherwise, add your public key to the recipients in \
-                the \"seal\" block, and ask a user with access to run \"quorate state reseal\".";
+                the \"seal\" block, and ask a user with access to run \"quorate apply\".";
     let summary = "State is encrypted for other identities";
     context.diagnostics.push(Diagnostic::warning(summary, detail).help(help));
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use quorate_engine::config::Missing;
 use quorate_engine::config_graph::build;
-use quorate_engine::evaluation::Inputs;
 use quorate_engine::offline;
 use quorate_engine::plan::PlanOptions;
 use quorate_providers::etcd::release::LockedReleaseData;
@@ -16,11 +15,12 @@ use quorate_providers::etcd::release::LockedReleaseData;
 use super::plan::{PlanArgs, exit_status};
 use super::plan_file;
 use super::reporter::Reporter;
-use crate::backend;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{offline_inputs, peek_at, warn_about_plan};
+use crate::signing::KeyFile;
 use crate::view::notice::notices;
+use crate::{backend, recipients};
 
 /// Creates and shows an offline plan.
 pub fn run(
@@ -40,7 +40,12 @@ pub fn run(
 
     let offline = offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;
     let plan = offline.plan();
-    warn_about_plan(plan, &state, || recipients(&inputs), &mut context.diagnostics);
+    let settings = &inputs.config.settings;
+    // The recipients stand for the public keys of the missing identity.
+    let public_keys = || settings.recipients().into_iter().collect();
+    warn_about_plan(plan, &state, public_keys, &mut context.diagnostics);
+    let key_file = KeyFile::of_backend(&*backend)?;
+    recipients::check(plan, &state, settings, key_file, &mut context.diagnostics)?;
     reporter.report_plan(context, plan)?;
     if let Some(path) = &args.out {
         plan_file::save_offline(path, &offline, &inputs, &notices(context.diagnostics.iter()))?;
@@ -48,13 +53,7 @@ pub fn run(
             print_saved_note(context, path)?;
         }
     }
-    Ok(exit_status(context, args, plan, &state, &inputs.config.settings))
-}
-
-/// Returns the public keys in the `seal` block, which stand for those of the missing identity.
-fn recipients(inputs: &Inputs) -> Vec<String> {
-    let recipients = inputs.config.settings.seal.iter().flat_map(|seal| &seal.recipients);
-    recipients.map(|(recipient, _)| recipient.clone()).collect()
+    Ok(exit_status(args, plan))
 }
 
 fn print_saved_note(context: &mut Context, path: &Path) -> Result<(), Stop> {

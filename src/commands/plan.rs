@@ -3,15 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
-use quorate_engine::config::Settings;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Goal, Plan};
-use quorate_engine::state::State;
 
 use super::reporter::Reporter;
 use super::{offline_plan, plan_file, resume_hint};
 use crate::args::WorkArgs;
-use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::runtime;
@@ -65,6 +62,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
         planning
     })?;
     let plan = &made.planning.plan;
+    session.check_recipients(plan, &locked, &mut context.diagnostics)?;
     reporter.report_plan(context, plan)?;
     let notices = notices(context.diagnostics.iter());
     if let Err(error) = session.try_secrets(plan) {
@@ -87,21 +85,12 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
             .last_page()
             .line_after_gap(format!("To plan again and apply, run: {}", clean(&next)))?;
     }
-    Ok(exit_status(context, args, plan, locked.state(), &session.inputs.config.settings))
+    Ok(exit_status(args, plan))
 }
 
 /// Returns the exit status of a plan that was not refused.
-pub(super) fn exit_status(
-    context: &mut Context,
-    args: &PlanArgs,
-    plan: &Plan,
-    state: &State,
-    settings: &Settings,
-) -> Exit {
-    let drift = audit::recipient_drift(state, settings);
-    let changes = args.detailed_exitcode && (!plan.is_no_op() || drift.is_some());
-    context.diagnostics.extend_with(drift);
-    if changes { Exit::Changes } else { Exit::Success }
+pub(super) fn exit_status(args: &PlanArgs, plan: &Plan) -> Exit {
+    if args.detailed_exitcode && !plan.is_no_op() { Exit::Changes } else { Exit::Success }
 }
 
 /// Prints the path of the saved plan and the command that applies it.

@@ -14,7 +14,7 @@ use quorate_engine::offline::OfflinePlan;
 use quorate_engine::plan::saved::{
     self, Contents, PlanFileError, Saved, SavedInputs, StateChange, Viewable,
 };
-use quorate_engine::plan::{Planning, make};
+use quorate_engine::plan::{Goal, Planning, make};
 use quorate_engine::resource::Env as _;
 use quorate_engine::state::{QuorateVersion, State};
 use serde_json::json;
@@ -93,7 +93,7 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), Stop> {
 }
 
 /// Returns the working directory relative to its repository root, or else its base name.
-fn directory() -> String {
+pub fn directory() -> String {
     let current = std::env::current_dir().unwrap_or_default();
     let root = current.ancestors().skip(1).find(|dir| dir.join(".git").exists());
     let shown = root.and_then(|root| current.strip_prefix(root).ok());
@@ -198,18 +198,27 @@ fn refuse_stale(path: &Path, plan: &Saved, state: &State) -> Result<(), Diagnost
             format!("these objects have changed: {}", some_of(&names))
         }
     };
+    Err(stale(path, &what))
+}
+
+fn stale(path: &Path, what: &str) -> Diagnostic {
     let detail = format!(
         "The state no longer matches the one that {} was created from: {what}. Nothing was \
          changed.",
         path.display()
     );
-    Err(Diagnostic::error("Saved plan is stale", detail).help("Create and review a new plan."))
+    Diagnostic::error("Saved plan is stale", detail).help("Create and review a new plan.")
 }
 
 impl Replay<'_> {
     /// Returns the observations that the plan was made from.
     pub fn observed(&self) -> &Observed {
         &self.materials.observed
+    }
+
+    /// Returns the goal of the plan.
+    pub fn goal(&self) -> Goal {
+        self.materials.options.goal
     }
 
     /// Rejects a plan whose inputs differ from the working directory, if that has a configuration.
@@ -252,6 +261,10 @@ impl Replay<'_> {
         let SavedInputs { observed, options, .. } = materials;
         let planning =
             make(&session.inputs, &session.config_graph, state, observed, options, diagnostics)?;
+        let reviewed = plan.recipients().map_err(|reason| unusable(path, &reason))?;
+        if reviewed != planning.plan.recipients {
+            return Err(stale(path, "its recipients have changed").into());
+        }
         plan.verify(&planning.plan, materials).map_err(|what| {
             let detail = format!(
                 "Recomputing the plan in {} gave a different result at {what}. Nothing was \

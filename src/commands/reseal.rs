@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::state::{LockedState, Overwrite, Resealed, reseal};
+use quorate_engine::state::{Overwrite, Resealed, Signing};
 
 use crate::args::LockArgs;
 use crate::audit;
@@ -12,10 +12,13 @@ use crate::backend;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::{Keyring, LocalIdentity};
-use crate::session::{Access, registry};
-use crate::signing::{self, KeyFile};
+use crate::recipients::{resealed, unreadable_warning};
+use crate::session::Access;
+use crate::signing::{self, FILE, KeyFile, NextKey, SealedKey};
 use crate::text::count;
 use crate::ui::RESEAL;
+
+const OPERATION: &str = "state reseal";
 
 /// Arguments of `state reseal`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -30,6 +33,10 @@ pub struct ResealArgs {
     /// Skip approval, even if none of your identities can decrypt the state afterwards.
     #[arg(long)]
     pub auto_approve: bool,
+    /// Only update quorate.signing-key, so that an apply can remove a recipient. After that apply,
+    /// drop the old key from the file.
+    #[arg(long, conflicts_with_all = ["from", "dry_run", "auto_approve"])]
+    pub prepare: bool,
     /// State locking options.
     #[command(flatten)]
     pub lock: LockArgs,
@@ -41,27 +48,23 @@ pub struct ResealArgs {
 /// The new key is saved in a second file, which only this command reads, before the state is
 /// written.
 pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
+    if args.prepare {
+        return prepare(context, args);
+    }
     let config = context.config()?;
     let backend = backend::of_dir(context)?;
     let key = match args.dry_run {
         true => signing::verifier(&*backend)?,
         false => signing::resume(context, &*backend)?,
     };
-    let access = if args.dry_run { Access::Read } else { Access::Write };
+    let access = if args.dry_run { Access::Read } else { Access::Rekey };
     let timeout = args.lock.lock_timeout;
-    let mut locked = backend::lock_with(
-        context,
-        backend,
-        key,
-        audit::RESEAL,
-        access,
-        timeout,
-        Overwrite::IfNewer,
-    )?;
+    let mut locked =
+        backend::lock_with(context, backend, key, OPERATION, access, timeout, Overwrite::IfNewer)?;
     let ring = Keyring::gather(&context.environment, &config.settings, args.from.as_deref())?;
-    let resealed = resealed(&ring, &locked)?;
+    let resealed = resealed(&ring, locked.state())?;
     context.diagnostics.extend_with(unreadable_warning(resealed.unreadable));
-    let drift = audit::recipient_drift(locked.state(), &config.settings);
+    let drift = locked.state().recipient_change(&config.settings.recipients());
     if resealed.values + resealed.keys == 0 && !locked.is_remote() && drift.is_none() {
         context.ui.line("The state contains no encrypted secrets.")?;
         return Ok(Exit::Success);
@@ -77,13 +80,14 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     locked.set_exit_status(0)?;
     if locked.is_remote() {
         let random = LocalIdentity::from_environment(&context.environment);
-        let (file, key) = KeyFile::generate(&random, |seed| ring.seal(seed))?;
+        let (sealed, key) = SealedKey::generate(&random, |seed| ring.seal(seed))?;
+        let file = KeyFile::from(sealed);
         file.save_pending()?;
-        locked.replace_key(resealed.state.clone(), key)?;
+        locked.save_resealed(resealed.state.clone(), key)?;
         file.save(context)?;
         context.ui.line(format_args!("Signed the state as serial {}.", locked.state().serial))?;
     } else {
-        locked.push(resealed.state.clone(), Overwrite::IfNewer)?;
+        locked.save_resealed(resealed.state.clone(), Signing::Off)?;
     }
     let exit = print_result(context, "Re-encrypted", &resealed, &ring)?;
     context.ui.line("")?;
@@ -96,26 +100,65 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     Ok(exit)
 }
 
-fn resealed(ring: &Keyring, locked: &LockedState) -> Result<Resealed, Diagnostic> {
-    let mut reencrypt = |sealed: &str| ring.seal(&ring.unseal(sealed)?);
-    reseal(locked.state(), &registry(), &mut reencrypt).map_err(|error| {
-        let detail = format!("{} Nothing was changed.", error.detail);
-        Diagnostic { detail, ..*error }
-    })
+/// Brings the key file in line with the state and the configuration, and changes nothing else.
+///
+/// The file gets a second key while a removal is pending, and otherwise has only the state's key.
+fn prepare(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
+    let config = context.config()?;
+    let backend = backend::of_dir(context)?;
+    let key = signing::verifier(&*backend)?;
+    // Without the lock, an apply could switch to a key that this command is about to drop.
+    let timeout = args.lock.lock_timeout;
+    let locked = backend::lock_with(
+        context,
+        backend,
+        key,
+        OPERATION,
+        Access::Read,
+        timeout,
+        Overwrite::IfNewer,
+    )?;
+    let Some(in_use) = locked.public_key() else {
+        context.ui.line("A local state is not signed, so there is nothing to prepare.")?;
+        return Ok(Exit::Success);
+    };
+    let before = KeyFile::required(&locked.location())?;
+    let mut file = before.clone().starting_at(&in_use);
+    let configured = config.settings.recipients();
+    let change = locked.state().recipient_change(&configured).unwrap_or_default();
+    if change.removed.is_empty() {
+        file.next = None;
+    } else if file.next_for(&configured).is_none() {
+        let ring = Keyring::gather(&context.environment, &config.settings, None)?;
+        // Whoever creates a key can keep it.
+        if !ring.can_decrypt() {
+            return Err(prepared_by_outsider().into());
+        }
+        let random = LocalIdentity::from_environment(&context.environment);
+        let (key, _) = SealedKey::generate(&random, |seed| ring.seal(seed))?;
+        file.next = Some(NextKey { key, recipients: configured });
+    }
+    if file == before {
+        context.ui.line(format_args!("{FILE} is up to date."))?;
+        return Ok(Exit::Success);
+    }
+    file.write(FILE)?;
+    let result = match file.next {
+        Some(_) => format!(
+            "Added a new key to {FILE}. Commit it together with the change of recipients. After \
+             that is applied, run this command again to drop the old key."
+        ),
+        None => format!("Dropped the unused key from {FILE}. Commit it."),
+    };
+    context.ui.page().prose(&result)?;
+    Ok(Exit::Success)
 }
 
-fn unreadable_warning(ciphertexts: usize) -> Option<Diagnostic> {
-    if ciphertexts == 0 {
-        return None;
-    }
-    let detail = format!(
-        "The state also contains {} that none of your identities can decrypt, such as an \
-         encrypted file in the configuration or an outdated copy of a key. The recipients of such \
-         a ciphertext do not change.",
-        count(ciphertexts, "age ciphertext")
-    );
-    let help = "To update outdated copies, run \"quorate apply\".";
-    Some(Diagnostic::warning("Some ciphertexts are not re-encrypted", detail).help(help))
+fn prepared_by_outsider() -> Diagnostic {
+    let detail = "Your identity is not one of the recipients in the \"seal\" block, so the new \
+                  signing key must not be created on your machine. Nothing was changed.";
+    let help = "Ask one of the remaining recipients to run this command.";
+    Diagnostic::error("Not a recipient", detail).help(help)
 }
 
 fn print_result(

@@ -124,6 +124,8 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let reporter = &Reporter::begin(context, false)?;
     let session = &Session::open(context, &args.variables)?;
     let state = &mut session.lock_for(context, Command::Restore.name(), &args.work())?;
+    let settings = &session.inputs.config.settings;
+    context.diagnostics.extend_with(crate::recipients::drift_warning(state.state(), settings));
     let Session { inputs, config_graph, .. } = session;
     let cluster =
         &ClusterToRestore::find(inputs, config_graph, state.state(), args.target.as_slice())?;

@@ -257,7 +257,7 @@ fn check_keys_decrypt(state: &State, identity: &dyn Env) -> Result<(), Diagnosti
         );
         let help = "Set QUORATE_IDENTITY to an identity that the state is encrypted for. To use \
                     yours, add it to the \"seal\" block, and have a current recipient run \
-                    `quorate state reseal`.";
+                    `quorate apply`.";
         return Err(Diagnostic::error("Cannot decrypt the keys in the state", detail).help(help));
     }
     Ok(())

@@ -45,7 +45,9 @@ pub enum StateCommand {
     Rm(RemoveArgs),
     /// Re-encrypt all secrets in the state for the current recipients of the "seal" block, and sign
     /// a remote state with a new key.
-    #[command(after_help = "Example:\n  quorate state reseal -from=old-identity.txt")]
+    #[command(
+        after_help = "Example:\n  quorate state reseal -prepare\n  quorate state reseal -from=old-identity.txt"
+    )]
     Reseal(ResealArgs),
     /// Print the state to standard output; secrets stay encrypted.
     #[command(after_help = "Example:\n  quorate state pull > state.json")]

@@ -20,10 +20,12 @@ use crate::args::duration;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
+use crate::review::cluster_name;
 use crate::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::text::rfc3339;
 use crate::view::kubernetes as nodes;
 use crate::view::status::{condition, days_left, write_cluster, write_not_evaluated};
+use crate::{backend, signing};
 
 const SIMULATED: &str = "These hosts are simulated in local directories, so no etcd is running.\n\
                          To see a real cluster in local containers, run ./demo in Quorate's repository.";
@@ -63,7 +65,12 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
             (member_hosts(&state)?, state)
         }
     };
+    let mut old_key = None;
+    if args.host.is_none() {
+        old_key = signing::old_key_warning(&*backend::of_dir(context)?)?;
+    }
     if !args.json && hosts.iter().all(|host| host.is_simulated) {
+        context.diagnostics.extend_with(old_key);
         context.ui.page().prose(SIMULATED)?;
         return Ok(Exit::Success);
     }
@@ -75,7 +82,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let certificates = state.values_of("pki_certificate", &registry());
     let former_members = state.former_members(&registry());
     let request = Request {
-        hosts,
+        hosts: hosts.clone(),
         recorded,
         certificates,
         control_planes,
@@ -86,8 +93,9 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         hashkv: args.hashkv,
         now,
     };
-    let Report { clusters, kubernetes, failed, findings, recommendations } =
+    let Report { clusters, kubernetes, failed, mut findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
+    findings.extend(old_key.map(|warning| Finding::warning("old_signing_key", warning)));
     for error in &failed {
         context.diagnostics.error(error.diagnostic());
     }
@@ -95,7 +103,11 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         context.diagnostics.push(finding.diagnostic.clone());
     }
     if args.json {
-        let document = document(&clusters, &kubernetes, &findings, &recommendations, now);
+        let mut document =
+            document(&clusters, &kubernetes, &hosts, &findings, &recommendations, now);
+        if args.host.is_none() {
+            document["directory"] = json!(super::plan_file::directory());
+        }
         context.ui.line(format_args!("{document:#}"))?;
     } else {
         for cluster in &clusters {
@@ -173,17 +185,20 @@ pub fn ssh_host(name: &str) -> Host {
 fn document(
     clusters: &[ClusterStatus],
     kubernetes: &[Kubernetes],
+    hosts: &[MemberHost],
     findings: &[Finding],
     recommendations: &[Finding],
     now: i64,
 ) -> Json {
-    let clusters: Vec<Json> = clusters.iter().map(|cluster| cluster_json(cluster, now)).collect();
+    let clusters: Vec<Json> =
+        clusters.iter().map(|cluster| cluster_json(cluster, hosts, now)).collect();
     let kubernetes: Vec<Json> =
         kubernetes.iter().map(|cluster| nodes::to_json(cluster, now)).collect();
     let findings: Vec<Json> = findings.iter().map(finding_json).collect();
     let recommendations: Vec<Json> = recommendations.iter().map(finding_json).collect();
     json!({
         "format_version": "1.0",
+        "directory": null,
         "clusters": clusters,
         "kubernetes": kubernetes,
         "findings": findings,
@@ -195,7 +210,7 @@ fn finding_json(Finding { name, member, diagnostic, .. }: &Finding) -> Json {
     json!({ "name": name, "member": member, "detail": diagnostic.detail, "help": diagnostic.help })
 }
 
-fn cluster_json(cluster: &ClusterStatus, now: i64) -> Json {
+fn cluster_json(cluster: &ClusterStatus, hosts: &[MemberHost], now: i64) -> Json {
     let members = cluster.members.iter().map(|member| {
         let certificates = member.certificates.iter().map(|certificate| {
             json!({ "path": certificate.path, "days_left": days_left(certificate.not_after, now) })
@@ -217,6 +232,7 @@ fn cluster_json(cluster: &ClusterStatus, now: i64) -> Json {
         })
     });
     json!({
+        "name": cluster.module(hosts).map(cluster_name),
         "cluster_id": cluster.id,
         "seen_from": cluster.seen_from,
         "may_fail": cluster.fault_tolerance(),

@@ -1,5 +1,5 @@
-//! Collects all available identities for `state reseal`, because the state may not be encrypted for
-//! the configured recipients yet.
+//! Collects all available identities for a change of recipients, because the state is not encrypted
+//! for the configured recipients yet.
 
 use std::path::Path;
 
@@ -88,7 +88,10 @@ impl Keyring {
             format!("None of your identities can decrypt it ({}).", places.join(", "))
         };
         let detail = format!("A secret is encrypted for an age identity. {reason}");
-        let help = format!("Provide the state's current identity with -from=FILE or {VARIABLE}.");
+        let help = format!(
+            "Provide the state's current identity with {VARIABLE}, or with -from=FILE for \"state \
+             reseal\"."
+        );
         Box::new(Diagnostic::error("Cannot decrypt secret", detail).help(help))
     }
 }

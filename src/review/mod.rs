@@ -16,6 +16,7 @@ mod object_diff;
 mod offline;
 mod pem;
 mod pieces;
+mod recipients;
 pub mod rollout;
 mod row;
 mod schemas;
@@ -35,7 +36,7 @@ pub use row::{Kind, Mark, Row};
 pub use schemas::is_member;
 pub use sealed_keys::SealedKeys;
 pub use sections::{Place, Section, host_of, sections};
-pub use summary::{Field, Summary, kubernetes_changes};
+pub use summary::{Field, Summary, cluster_name, kubernetes_changes};
 pub use unreached::{held_back, unreached};
 pub use value::attribute_rows;
 

@@ -6,6 +6,7 @@ use quorate_engine::addr::ModuleInstance;
 use quorate_engine::checks::{ControlPlaneCondition, EarlierData};
 use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, Rollout};
+use quorate_engine::state::RecipientChange;
 use quorate_engine::value::Value;
 use serde::Serialize;
 
@@ -15,7 +16,7 @@ use super::rollout::{self, Turn};
 use super::schemas::is_member;
 use super::{
     SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, held_back, kubernetes,
-    new_quorate,
+    new_quorate, recipients,
 };
 use crate::text::{count, some_of};
 
@@ -37,6 +38,7 @@ pub struct Summary {
     forgotten_keys: Vec<SealedKeys>,
     #[serde(skip_serializing_if = "Option::is_none")]
     offline: Option<Offline>,
+    recipients: RecipientChange,
 }
 
 fn control_planes_json<S: serde::Serializer>(
@@ -80,11 +82,12 @@ impl Summary {
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
             offline: plan.offline.as_ref().map(Offline::of),
+            recipients: plan.recipients.clone().unwrap_or_default(),
         }
     }
 
-    /// Returns the fields to show, the most important last. There are none if a real plan affects no
-    /// cluster, deletes no data and reaches all hosts.
+    /// Returns the fields to show, the most important last. There are none if a real plan affects
+    /// no cluster or recipient, deletes no data and reaches all hosts.
     pub fn fields(&self) -> Vec<Field> {
         let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
         fields.extend(self.clusters.iter().flat_map(ClusterSummary::fields));
@@ -117,6 +120,7 @@ impl Summary {
         }
         fields.extend([
             ("Held back", self.held_back.clone()),
+            ("Recipients", recipients::lines(&self.recipients)),
             ("Set aside", self.set_aside.clone()),
             ("Old data", old_data),
             ("Data loss", losses),
@@ -168,7 +172,7 @@ impl ClusterSummary {
         } else {
             rollouts.iter().copied().find_map(rollout::downtime)
         };
-        let name = if module.0.is_empty() { "etcd".to_owned() } else { module.to_string() };
+        let name = cluster_name(module);
         let order = rollouts.into_iter().flat_map(rollout::turns).collect();
         let earlier_data = plan.earlier_data.iter().filter(|found| found.member.module == *module);
         let earlier_data = earlier_data.cloned().collect();
@@ -197,6 +201,11 @@ impl ClusterSummary {
             ("Downtime", downtime),
         ]
     }
+}
+
+/// Returns the name of the cluster whose members are in this module.
+pub fn cluster_name(module: &ModuleInstance) -> String {
+    if module.0.is_empty() { "etcd".to_owned() } else { module.to_string() }
 }
 
 /// Returns true if a rollout changes a member of this module.

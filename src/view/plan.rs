@@ -34,6 +34,9 @@ fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
         write_objects(page, plan)?;
         page.line_after_gap(format!("{} {}.", page.paint(Tone::Bold, "Plan:"), plan_counts(plan)))?;
     }
+    if plan.keeps_objects_and_outputs() {
+        page.line_after_gap("Only the recipients of the state change.")?;
+    }
     write_outputs(page, plan)?;
     Ok(())
 }

@@ -14,6 +14,7 @@ mod concurrency;
 mod http;
 mod offline;
 mod proxy;
+mod recipients;
 mod s3;
 mod signing;
 mod tls;

@@ -68,24 +68,58 @@ fn pushing_an_earlier_state_erases_no_record() {
     assert!(succeeds(&workspace, "quorate cert list").contains("backdoor"));
 }
 
-#[test]
-fn changed_recipients_are_drift_until_the_state_is_resealed() {
-    let workspace = applied(OUTPUT);
+/// Returns the recipient of the workspace's identity.
+fn own_recipient(workspace: &Workspace) -> String {
     let identity =
-        fs::read_to_string(path(&workspace, "../home/.config/quorate/identity.txt")).unwrap();
-    let own = identity.split_whitespace().find(|word| word.starts_with("age1")).unwrap();
-    let other = "age1vsgldk2snl6hwcxqfwuaf6l4vyt87wzt89ntu73smc04ztm0nf0s0k37te";
-    for (recipients, sign) in [(&[own, other][..], "+"), (&[own], "-")] {
-        let seal = format!("quorate {{\nseal {{ recipients = {recipients:?} }}\n}}");
-        fs::write(path(&workspace, "seal.hcl"), seal).unwrap();
-        let applied = succeeds(&workspace, &format!("{APPLY} -var=v={sign}"));
-        assert!(applied.contains("Recipients have changed"), "{applied}");
-        let plan = format!("quorate plan -detailed-exitcode -var=v={sign}");
-        let why = refused(&workspace, &plan, 2);
-        assert!(why.contains(&format!("{sign} {other}")), "{why}");
-        succeeds(&workspace, "quorate state reseal");
-        succeeds(&workspace, &plan);
+        fs::read_to_string(path(workspace, "../home/.config/quorate/identity.txt")).unwrap();
+    identity.split_whitespace().find(|word| word.starts_with("age1")).unwrap().to_owned()
+}
+
+const OTHER: &str = "age1vsgldk2snl6hwcxqfwuaf6l4vyt87wzt89ntu73smc04ztm0nf0s0k37te";
+
+fn set_recipients(workspace: &Workspace, recipients: &[&str]) {
+    let seal = format!("quorate {{\nseal {{ recipients = {recipients:?} }}\n}}");
+    fs::write(path(workspace, "seal.hcl"), seal).unwrap();
+}
+
+#[test]
+fn changed_recipients_are_planned_until_the_state_is_resealed() {
+    let workspace = applied(OUTPUT);
+    let own = &*own_recipient(&workspace);
+    let plan = "quorate plan -detailed-exitcode";
+    for command in [APPLY, "quorate state reseal"] {
+        for (recipients, verb) in [(&[own, OTHER][..], "Add:"), (&[own], "Remove:")] {
+            set_recipients(&workspace, recipients);
+            let renewed = succeeds(&workspace, &format!("{APPLY} -renew-only"));
+            assert!(renewed.contains("Recipients have changed"), "{renewed}");
+            refused(&workspace, plan, 2);
+            let summary = succeeds(&workspace, "quorate plan");
+            assert!(summary.contains(verb) && summary.contains(OTHER), "{summary}");
+            succeeds(&workspace, command);
+            succeeds(&workspace, plan);
+        }
     }
     succeeds(&workspace, "quorate state push -force quorate.state.json.backup");
-    assert!(succeeds(&workspace, "quorate plan").contains("Recipients have changed"));
+    refused(&workspace, plan, 2);
+}
+
+#[test]
+fn apply_does_not_lock_out_its_user() {
+    let workspace = applied(OUTPUT);
+    set_recipients(&workspace, &[OTHER]);
+    let why = refused(&workspace, APPLY, 1);
+    assert!(why.contains("You would lose access"), "{why}");
+    set_recipients(&workspace, &[OTHER, &own_recipient(&workspace)]);
+    succeeds(&workspace, APPLY);
+}
+
+#[test]
+fn saved_change_of_recipients_is_applied_only_once() {
+    // Without a secret, the apply changes no object or output that would make the plan stale.
+    let workspace = applied("output \"v\" {\nvalue = 1\n}\n");
+    set_recipients(&workspace, &[OTHER, &own_recipient(&workspace)]);
+    succeeds(&workspace, "quorate plan -out=saved");
+    succeeds(&workspace, "quorate apply saved");
+    let why = refused(&workspace, "quorate apply saved", 1);
+    assert!(why.contains("its recipients have changed"), "{why}");
 }

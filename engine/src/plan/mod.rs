@@ -35,7 +35,7 @@ use crate::diag::Diagnostic;
 use crate::offline::Assumptions;
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::resource::{Planned, Registry, Rollback};
-use crate::state::{Machine, QuorateVersion};
+use crate::state::{Machine, QuorateVersion, RecipientChange};
 use crate::value::{Text, Value};
 use crate::world::{Host, Step, WorldError};
 
@@ -395,6 +395,8 @@ pub struct Plan {
     pub causes: BTreeMap<InstanceAddr, Causes>,
     /// The older version of Quorate that last applied the configuration, if this one has not.
     pub upgraded_from: Option<QuorateVersion>,
+    /// The change of the state's recipients. The caller of `apply` makes it, after the last job.
+    pub recipients: Option<RecipientChange>,
     /// All known machines, with their connections.
     #[serde(skip)]
     pub machines: Vec<Machine>,
@@ -476,6 +478,11 @@ impl Plan {
 
     /// True if applying the plan would do nothing at all.
     pub fn is_no_op(&self) -> bool {
+        self.keeps_objects_and_outputs() && self.recipients.is_none()
+    }
+
+    /// True if the plan changes no object and no output.
+    pub fn keeps_objects_and_outputs(&self) -> bool {
         let same = |output: &OutputChange| output.before == output.after;
         self.objects.iter().all(PlannedObject::is_unchanged) && self.outputs.values().all(same)
     }

@@ -72,6 +72,12 @@ impl PlanOptions {
         self.restore.iter().any(|target| target.contains(addr))
     }
 
+    /// Returns true if the plan brings the state's recipients in line with the configuration. A
+    /// renewal runs without review, and the other plans are about something else.
+    pub fn changes_recipients(&self) -> bool {
+        self.goal == Goal::Converge && self.extent == Extent::All
+    }
+
     /// Returns an instance's import ID. Only a normal plan imports.
     pub(crate) fn import_id<'i>(&self, instance: &InstanceAt<'i>) -> Option<&'i Text> {
         if self.goal == Goal::Converge { instance.import_id } else { None }

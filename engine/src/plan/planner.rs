@@ -192,6 +192,10 @@ fn attempt(
         let mut planner =
             Planner::new(inputs, config_graph, &state, &lost_hosts, observed, options, &targeting);
         planner.plan.machines = known(&prior.state, &machines);
+        if options.changes_recipients() {
+            let configured = inputs.config.settings.recipients();
+            planner.plan.recipients = recorded.recipient_change(&configured);
+        }
         planner
     };
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{State, Stored};
+use super::{Recipients, State, Stored};
 use crate::addr::InstanceAddr;
 use crate::quorum::ClusterId;
 
@@ -30,8 +30,11 @@ pub struct RunRecord {
     pub commit: Option<String>,
     /// The SHA-256 of the plan file, or of the plan if it was not saved.
     pub plan: Option<String>,
-    /// The recipients in the `seal` block, if the command may have encrypted a secret.
-    pub recipients: Option<BTreeSet<String>>,
+    /// The recipients that the command has used, if it may have encrypted a secret.
+    pub recipients: Option<Recipients>,
+    /// True if the command has re-encrypted all secrets for its `recipients`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_resealed: bool,
     /// The exit status. `None` if the command is running or was killed.
     pub exit_status: Option<u8>,
     /// What `snapshot verify latest` found. It is not an attribute of the cluster's object, because

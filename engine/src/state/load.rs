@@ -11,6 +11,8 @@ const MAX_READS: usize = 10;
 pub(super) struct Loaded {
     pub state: State,
     pub seen: Seen,
+    /// The key with which the state is written again.
+    pub key: Signing,
     /// The journal entries of an interrupted run that are not in the state yet.
     pub unapplied: Option<Vec<Entry>>,
     pub has_journal: bool,
@@ -25,7 +27,10 @@ impl Loaded {
         lineage: impl FnOnce() -> String,
     ) -> Result<Loaded, StoreError> {
         let snapshot = backend.read()?;
-        snapshot.iter().try_for_each(|found| signing.verify(&found.text, &backend.location()))?;
+        let key = match &snapshot {
+            Some(found) => signing.verify(&found.text, &backend.location())?.clone(),
+            None => signing.clone(),
+        };
         let location = backend.journal();
         let path = location.path();
         let text = backend.files().read_if_exists(path)?;
@@ -58,7 +63,7 @@ impl Loaded {
             .map_err(|reason| StoreError::ForeignJournal { path: path.clone(), reason })?;
         // A local backend makes its own backup, so only a remote state's text is needed later.
         let text = if is_local { None } else { text };
-        Ok(Loaded { state, seen, unapplied, has_journal, text })
+        Ok(Loaded { state, seen, key, unapplied, has_journal, text })
     }
 
     /// Fails if the state is older than its signed backup.
@@ -110,7 +115,7 @@ fn backup(backend: &dyn Backend) -> Option<Backup> {
 pub(super) fn signed_backup(backend: &dyn Backend, key: &Signing) -> Option<State> {
     key.public_key()?;
     let text = backend.files().read_if_exists(&backend.journal().backup()).ok()??;
-    key.verify(&text, &backend.location()).and_then(|()| parse(&text, "")).ok()
+    key.verify(&text, &backend.location()).and_then(|_| parse(&text, "")).ok()
 }
 
 /// Reads a state and its journal without a lock, and writes nothing.

@@ -133,7 +133,7 @@ impl LockedState {
     ) -> Result<LockedState, StoreError> {
         let found = read_consistent(&*backend, &key, &lineage)?;
         found.check_serial(&*backend, &key)?;
-        let mut locked = LockedState::unread(backend, key, holder.clone(), None);
+        let mut locked = LockedState::unread(backend, found.key.clone(), holder.clone(), None);
         locked.seen = found.seen.clone();
         locked.state = found.replayed();
         Ok(locked)
@@ -179,6 +179,8 @@ impl LockedState {
     fn load(&mut self, lineage: impl FnOnce() -> String) -> Result<(), StoreError> {
         let mut found = Loaded::read(&*self.backend, &self.key, lineage)?;
         found.check_serial(&*self.backend, &self.key)?;
+        // Chosen under the lock, because a run that held it may have switched to the new key.
+        self.key = found.key.clone();
         self.seen = found.seen.clone();
         self.before = found.text.take();
         // The journal is left to the version that wrote it.
@@ -191,8 +193,7 @@ impl LockedState {
             self.resumed = Some(Resumed { entries: entries.len(), run });
             self.state = found.replayed();
             // A run that cannot sign leaves it to the next writer to close the interrupted run.
-            let is_read_only = matches!(self.key, Signing::Verify(_));
-            return if is_read_only { Ok(()) } else { self.checkpoint() };
+            return if self.can_sign() { self.checkpoint() } else { Ok(()) };
         }
         self.state = found.state;
         if found.has_journal {
@@ -221,6 +222,16 @@ impl LockedState {
     /// Fails with [`StoreError::NewerQuorate`].
     pub fn check_writable(&self) -> Result<(), StoreError> {
         self.state.written_by.check_not_newer(&self.location())
+    }
+
+    /// Returns the public key that signs the state, or `None` if it is not signed.
+    pub fn public_key(&self) -> Option<String> {
+        self.key.public_key()
+    }
+
+    /// Returns false if the state is signed, and this run lacks the private key.
+    pub fn can_sign(&self) -> bool {
+        self.key.can_sign()
     }
 
     /// Returns the identity of this run, which is also used for host locks.
@@ -391,6 +402,10 @@ impl LockedState {
     pub fn push(&mut self, mut next: State, overwrite: Overwrite) -> Result<(), StoreError> {
         next.written_by.check_not_newer("to be pushed")?;
         next.inherit_history(&self.state);
+        // The key stays, so an earlier version must not take it from a recipient who was added.
+        if self.state.sealed_signing_key.is_some() {
+            next.sealed_signing_key.clone_from(&self.state.sealed_signing_key);
+        }
         let has_stored_state = self.seen != Seen::Nothing;
         if self.corrupt_copy.is_none() {
             next.runs = self.state.runs.clone();
@@ -409,11 +424,17 @@ impl LockedState {
         self.write(next)
     }
 
-    /// Replaces the state's contents with `next`, and signs it with another key.
+    /// Replaces the state's contents with a re-encrypted copy, and signs it with `key`. The same
+    /// write records the reseal, so the history is right wherever the run is interrupted.
     ///
     /// # Errors
     /// Fails if the state cannot be replaced.
-    pub fn replace_key(&mut self, next: State, key: Signing) -> Result<(), StoreError> {
+    pub fn save_resealed(&mut self, next: State, key: Signing) -> Result<(), StoreError> {
+        if let Some(run) = &mut self.run {
+            run.has_resealed = true;
+            // The backup stays the state from before this run.
+            self.keeps_backup = self.state.history.last().is_some_and(|last| last.id == run.id);
+        }
         self.state = State { serial: self.state.serial, ..next };
         self.key = key;
         self.save(&[])

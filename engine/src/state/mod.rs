@@ -22,6 +22,7 @@ mod locked;
 mod lost_hosts;
 mod machines;
 mod quorate_version;
+mod recipients;
 mod record;
 mod recovery;
 mod replay;
@@ -49,6 +50,7 @@ pub use lost_hosts::LostHost;
 pub(crate) use machines::reconnected;
 pub use machines::{Machine, known};
 pub use quorate_version::QuorateVersion;
+pub use recipients::{RecipientChange, Recipients};
 pub use record::{Open, OpenError, Record, RecordError};
 pub use reseal::{Reseal, Resealed, reseal, sealed_attributes, sealed_texts};
 pub use signing::Signing;
@@ -109,6 +111,10 @@ pub struct State {
     /// Every certificate that was issued or imported.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub certificates: BTreeSet<IssuedCertificate>,
+    /// The private key that signs the state, encrypted for the recipients. The key file has it only
+    /// for those who were recipients when it was committed, and a pipeline cannot update that file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sealed_signing_key: Option<String>,
 }
 
 /// The run that is modifying a remote state.

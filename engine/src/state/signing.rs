@@ -27,6 +27,14 @@ pub enum Signing {
     Verify(String),
     /// The state is verified and signed with this key.
     Sign(Arc<Ed25519KeyPair>),
+    /// The key is being replaced. A stored state may have either key, and keeps the one that it
+    /// has. Any other state gets the new one.
+    Either {
+        /// The key that is being replaced.
+        old: Box<Signing>,
+        /// Its successor.
+        new: Box<Signing>,
+    },
 }
 
 impl Signing {
@@ -35,12 +43,27 @@ impl Signing {
         Some(Signing::Sign(Arc::new(Ed25519KeyPair::from_seed_unchecked(seed).ok()?)))
     }
 
-    /// Returns the public key in Base64.
+    /// Returns [`Signing::Either`].
+    pub fn either(old: Signing, new: Signing) -> Signing {
+        Signing::Either { old: Box::new(old), new: Box::new(new) }
+    }
+
+    /// Returns true if a state can be written.
+    pub(super) fn can_sign(&self) -> bool {
+        match self {
+            Signing::Off | Signing::Sign(_) => true,
+            Signing::Verify(_) => false,
+            Signing::Either { new, .. } => new.can_sign(),
+        }
+    }
+
+    /// Returns the public key in Base64. Of two keys, that is the new one.
     pub fn public_key(&self) -> Option<String> {
         match self {
             Signing::Off => None,
             Signing::Verify(public) => Some(public.clone()),
             Signing::Sign(pair) => Some(BASE64.encode(pair.public_key())),
+            Signing::Either { new, .. } => new.public_key(),
         }
     }
 
@@ -48,6 +71,7 @@ impl Signing {
     pub(super) fn sign(&self, text: Vec<u8>, place: &str) -> Result<Vec<u8>, StoreError> {
         match (self, text.strip_prefix(b"{")) {
             (Signing::Off, _) => Ok(text),
+            (Signing::Either { new, .. }, _) => new.sign(text, place),
             (Signing::Sign(pair), Some(body)) => {
                 let signature = BASE64.encode(pair.sign(&message(place, body)));
                 Ok([format!("{PREFIX}{signature}\",").as_bytes(), body].concat())
@@ -56,8 +80,11 @@ impl Signing {
         }
     }
 
-    /// Checks the signature of a stored state.
-    pub(super) fn verify(&self, text: &[u8], place: &str) -> Result<(), StoreError> {
+    /// Checks the signature of a stored state, and returns the key that made it.
+    pub(super) fn verify(&self, text: &[u8], place: &str) -> Result<&Signing, StoreError> {
+        if let Signing::Either { old, new } = self {
+            return new.verify(text, place).or_else(|_| old.verify(text, place));
+        }
         let is_valid = |public: &str, signed: &[u8]| {
             let (signature, rest) = signed.split_at_checked(LENGTH)?;
             let public = UnparsedPublicKey::new(&ED25519, BASE64.decode(public).ok()?);
@@ -69,7 +96,7 @@ impl Signing {
             (Some(public), Some(signed)) if is_valid(&public, signed).is_none() => {
                 "was modified, or was signed with another key or for another location"
             }
-            _ => return Ok(()),
+            _ => return Ok(self),
         };
         Err(StoreError::Unverified { place: place.to_owned(), reason })
     }
@@ -111,6 +138,14 @@ mod tests {
             assert!(key.verify(&text[..offset], "prod").is_err(), "{offset}");
         }
         assert!(key.verify(&[&text[..], b" "].concat(), "prod").is_err());
+    }
+
+    #[test]
+    fn either_key_is_accepted_and_identified() {
+        for keys in [Signing::either(key(1), key(2)), Signing::either(key(2), key(1))] {
+            assert_eq!(keys.verify(&signed(), "prod").unwrap().public_key(), key(1).public_key());
+        }
+        assert!(Signing::either(key(2), key(3)).verify(&signed(), "prod").is_err());
     }
 
     #[test]

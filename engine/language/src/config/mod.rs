@@ -9,7 +9,7 @@ mod required_version;
 mod tests;
 mod variables;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use files::{DiskFiles, MAX_FILE_SIZE, MemoryFiles, Source};
@@ -118,6 +118,12 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns the recipients in the `seal` block.
+    pub fn recipients(&self) -> BTreeSet<String> {
+        let listed = self.seal.iter().flat_map(|seal| &seal.recipients);
+        listed.map(|(recipient, _)| recipient.clone()).collect()
+    }
+
     /// Checks `required_version`, for a command that ignores other errors in the configuration.
     ///
     /// # Errors

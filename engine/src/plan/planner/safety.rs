@@ -48,7 +48,7 @@ impl Scope<'_> {
         let Scope { inputs, config_graph, recorded, state, visited, targeting } = self;
         let registry = &inputs.registry;
         let Some((verifier, safeguarder)) = registry.verifier else { return Default::default() };
-        if planning.plan.is_no_op() {
+        if planning.plan.keeps_objects_and_outputs() {
             return Default::default();
         }
         let mut skipped: Vec<(&InstanceAddr, Value)> = Vec::new();

@@ -25,7 +25,7 @@ use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
 use crate::plan::{Plan, PlanOptions};
-use crate::state::{QuorateVersion, State, version};
+use crate::state::{QuorateVersion, RecipientChange, State, version};
 use crate::value::{Text, Value, with_plaintext_secrets, with_secrets};
 use file::Kind;
 pub use file::PlanFileError;
@@ -229,6 +229,11 @@ fn part<'d, T: Deserialize<'d>>(json: &'d Json, name: &'static str) -> Result<T,
 }
 
 impl Saved {
+    /// Returns the change of recipients that was reviewed.
+    pub fn recipients(&self) -> Result<Option<RecipientChange>, PlanFileError> {
+        part(&self.plan["recipients"], "recipients")
+    }
+
     /// Compares a state with the one that the plan is based on.
     pub fn state_change(&self, state: &State) -> Option<StateChange> {
         let saved = &self.state;

@@ -39,6 +39,13 @@ pub struct Finding {
     pub(super) witness: Option<InstanceAddr>,
 }
 
+impl Finding {
+    /// Returns a warning about something that is not on the hosts.
+    pub fn warning(name: &'static str, diagnostic: Diagnostic) -> Finding {
+        Finding { name, severity: Severity::Warning, member: None, diagnostic, witness: None }
+    }
+}
+
 /// A function from the view of the clusters to findings.
 pub struct Check {
     /// The name in `status -json`.

@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::addr::ModuleInstance;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::quorum::{
@@ -137,6 +138,13 @@ impl ClusterStatus {
         let Some(id) = &self.id else { return false };
         let mut members = hosts.iter().filter(|host| has_member(object, host));
         members.any(|member| member.standing(id) == Standing::Current)
+    }
+
+    /// Returns the module of the cluster's members, if one of them is in the state.
+    pub fn module<'h>(&self, hosts: &'h [MemberHost]) -> Option<&'h ModuleInstance> {
+        let host =
+            hosts.iter().find(|host| self.members.iter().any(|member| host.is_of(member)))?;
+        Some(&host.addr.as_ref()?.module)
     }
 
     /// Returns the host from which the members were queried.

@@ -1,0 +1,192 @@
+//! People are added and removed through Git, and nobody else loses access on the way.
+
+use std::fs;
+
+use super::http::Gitlab;
+use super::{IDENTITY, Machine, SIGNING_KEY};
+
+const APPLY: &str = "apply -auto-approve";
+const PREPARE: &str = "state reseal -prepare";
+const IS_CONVERGED: &str = "plan -detailed-exitcode";
+
+/// A simulated host, and both kinds of secret.
+const CA: &str = r#"
+data "host" "a" { root = "hosts/a" }
+resource "pki_ca" "ca" { common_name = "ca" }
+output "password" {
+  value     = "hunter2"
+  sensitive = true
+}
+"#;
+
+/// A person or a pipeline, with an identity and a checkout.
+struct Person {
+    machine: Machine,
+    recipient: String,
+}
+
+impl Person {
+    fn new(gitlab: &Gitlab) -> Person {
+        let machine = gitlab.machine_without_keys(1);
+        machine.succeeds("init -input=false");
+        fs::write(machine.file("ca.hcl"), CA).unwrap();
+        let identity = fs::read_to_string(machine.file(IDENTITY)).unwrap();
+        let recipient = identity.split_whitespace().find(|word| word.starts_with("age1"));
+        Person { machine, recipient: recipient.unwrap().to_owned() }
+    }
+
+    fn lists(&self, people: &[&Person]) {
+        let recipients: Vec<&str> = people.iter().map(|person| &*person.recipient).collect();
+        let seal = format!("quorate {{\nseal {{ recipients = {recipients:?} }}\n}}");
+        fs::write(self.machine.file("recipients.hcl"), seal).unwrap();
+    }
+
+    /// Copies the committed files to other checkouts.
+    fn merges(&self, people: &[&Person]) {
+        for person in people {
+            for name in ["recipients.hcl", SIGNING_KEY] {
+                fs::copy(self.machine.file(name), person.machine.file(name)).unwrap();
+            }
+        }
+    }
+
+    /// Returns true if the person can decrypt a secret, and checks that they can write just then.
+    fn has_access(&self) -> bool {
+        let can_decrypt = self.machine.run("output -raw password").status.success();
+        let moved = self.machine.run("state mv terraform_data.x[0] terraform_data.x[9]");
+        assert_eq!(moved.status.success(), can_decrypt, "{}", super::text(&moved));
+        if can_decrypt {
+            self.machine.succeeds("state mv terraform_data.x[9] terraform_data.x[0]");
+        }
+        can_decrypt
+    }
+
+    fn key_file(&self) -> String {
+        fs::read_to_string(self.machine.file(SIGNING_KEY)).unwrap()
+    }
+}
+
+/// Returns three people, of whom the first `listed` are the recipients of an applied state.
+fn team(gitlab: &Gitlab, listed: usize) -> [Person; 3] {
+    let [ada, bob, eve] = [(); 3].map(|()| Person::new(gitlab));
+    ada.lists(&[&ada, &bob, &eve][..listed]);
+    ada.machine.succeeds("init");
+    ada.machine.succeeds(APPLY);
+    ada.merges(&[&bob, &eve]);
+    [ada, bob, eve]
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn added_person_gets_access_from_the_apply_without_a_new_key() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = team(&gitlab, 2);
+    let key_file = ada.key_file();
+    fs::write(ada.machine.file("earlier.json"), gitlab.stored("state")).unwrap();
+    eve.lists(&[&ada, &bob, &eve]);
+    eve.merges(&[&ada]);
+    ada.machine.succeeds("apply -auto-approve -renew-only");
+    assert!(!eve.has_access());
+
+    ada.machine.succeeds(APPLY);
+    assert_eq!(ada.key_file(), key_file);
+    // Bob has not even updated his checkout.
+    assert!(ada.has_access() && bob.has_access() && eve.has_access());
+    eve.machine.succeeds(IS_CONVERGED);
+
+    ada.machine.succeeds("state push -force earlier.json");
+    eve.machine.succeeds("state rm terraform_data.x[0]");
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn removal_locks_out_only_the_removed_person() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = team(&gitlab, 3);
+    for person in [&ada, &eve] {
+        person.lists(&[&ada, &bob]);
+        for command in ["plan", "plan -offline", APPLY] {
+            assert!(person.machine.fails(command).contains("New signing key required"));
+        }
+    }
+    assert!(eve.machine.fails(PREPARE).contains("Not a recipient"));
+    let before = gitlab.stored("state");
+    ada.machine.succeeds(PREPARE);
+    assert!(ada.machine.succeeds(PREPARE).contains("is up to date"));
+    assert_eq!(gitlab.stored("state"), before);
+
+    // Until the apply, every writer keeps the old key, which Bob's checkout needs.
+    ada.machine.succeeds("apply -auto-approve -renew-only");
+    assert!(ada.has_access() && bob.has_access());
+    ada.merges(&[&bob, &eve]);
+    assert!(bob.machine.succeeds("plan -offline").contains("Remove:"));
+    let plan = bob.machine.succeeds("plan -out=saved");
+    assert!(plan.contains("Remove:") && plan.contains(&eve.recipient), "{plan}");
+    assert!(plan.contains("keeps the CA key until you rotate the CA"), "{plan}");
+    let applied = bob.machine.succeeds("apply saved");
+    assert!(applied.contains("Old signing key is still accepted"), "{applied}");
+    assert!(ada.has_access() && bob.has_access() && !eve.has_access());
+    ada.machine.succeeds(IS_CONVERGED);
+
+    assert!(ada.machine.succeeds(PREPARE).contains("Dropped"));
+    assert!(ada.has_access() && bob.has_access());
+    gitlab.store(&before);
+    assert!(ada.machine.fails("plan").contains("Cannot verify the state"));
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn prepared_key_is_not_used_once_one_of_its_recipients_is_removed() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = team(&gitlab, 3);
+    ada.lists(&[&ada, &bob]);
+    ada.machine.succeeds(PREPARE);
+    ada.lists(&[&ada, &eve]);
+    assert!(ada.machine.fails(APPLY).contains("New signing key required"));
+    ada.machine.succeeds(PREPARE);
+    ada.machine.succeeds(APPLY);
+    ada.merges(&[&bob, &eve]);
+    assert!(!bob.has_access() && eve.has_access());
+
+    // The file still has both keys when the next person leaves.
+    ada.lists(&[&ada]);
+    assert!(ada.machine.fails(APPLY).contains("New signing key required"));
+    ada.machine.succeeds(PREPARE);
+    ada.machine.succeeds(APPLY);
+    ada.merges(&[&eve]);
+    assert!(ada.has_access() && !eve.has_access());
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn reverted_removal_leaves_the_key_as_it_was() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = team(&gitlab, 3);
+    let key_file = ada.key_file();
+    ada.lists(&[&ada, &bob]);
+    ada.machine.succeeds(PREPARE);
+    ada.lists(&[&ada, &bob, &eve]);
+    ada.merges(&[&eve]);
+    assert!(eve.has_access());
+    ada.machine.succeeds(PREPARE);
+    assert_eq!(ada.key_file(), key_file);
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn successor_waits_for_the_apply_and_a_failed_step_does_not_prevent_it() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = team(&gitlab, 2);
+    ada.lists(&[&ada, &eve]);
+    ada.machine.succeeds(PREPARE);
+    ada.merges(&[&bob, &eve]);
+    assert!(eve.machine.fails(APPLY).contains("wait until that change has been applied"));
+
+    let file =
+        "resource \"host_file\" \"a\" {\nhost = data.host.a\npath = \"/a\"\ncontent = \"\"\n}";
+    fs::write(ada.machine.file("file.hcl"), file).unwrap();
+    ada.machine.succeeds("plan -out=saved");
+    fs::create_dir_all(ada.machine.file("hosts/a/a")).unwrap();
+    assert!(ada.machine.fails("apply saved").contains("Re-encrypted the state"));
+    assert!(!bob.has_access() && eve.has_access());
+}
