@@ -1,18 +1,13 @@
 quorate {
   backend "s3" {
     bucket = "example-etcd-states"
-    key    = "prod.json"
+    key    = "prod/eu.json"
     region = "eu-central-1"
-  }
-
-  # The age public keys that can decrypt the CA key. Replace with yours and the pipeline's.
-  seal {
-    recipients = ["age1vsgldk2snl6hwcxqfwuaf6l4vyt87wzt89ntu73smc04ztm0nf0s0k37te"]
   }
 }
 
 module "etcd" {
-  source = "../../shared"
+  source = "../../../shared"
 
   members = {
     prod0 = "10.0.0.6"

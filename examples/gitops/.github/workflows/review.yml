@@ -1,0 +1,65 @@
+# Plans a pull request offline, and posts the result as one comment.
+name: review
+
+on:
+  pull_request:
+
+permissions:
+  contents: read
+
+# Otherwise the plan of an earlier push could replace that of a later one.
+concurrency:
+  group: review-${{ github.event.pull_request.number }}
+  cancel-in-progress: true
+
+jobs:
+  # This job runs the pull request's code, so it can read the states and nothing else.
+  review:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - run: .github/install
+      - run: ./pipeline review
+        env:
+          REVIEW_AWS_ACCESS_KEY_ID: ${{ secrets.REVIEW_AWS_ACCESS_KEY_ID }}
+          REVIEW_AWS_SECRET_ACCESS_KEY: ${{ secrets.REVIEW_AWS_SECRET_ACCESS_KEY }}
+      - if: ${{ !cancelled() }}
+        run: |
+          mkdir -p plans
+          [ -s plans/summary.md ] || echo "**The review has failed.** See its log." >plans/summary.md
+          cat plans/summary.md >>"$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        if: ${{ !cancelled() }}
+        with:
+          name: review
+          path: plans/summary.md
+          overwrite: true
+
+  # This job can write, so it checks out nothing. A fork's token cannot comment.
+  comment:
+    needs: review
+    if: ${{ !cancelled() && github.event.pull_request.head.repo.full_name == github.repository }}
+    runs-on: ubuntu-24.04
+    permissions:
+      pull-requests: write
+    steps:
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
+        with:
+          name: review
+      - run: |
+          { echo "<!-- quorate -->"; echo "Planned for $COMMIT:"; echo; head -c 60000 summary.md; } >comment.md
+          [ "$(wc -c <summary.md)" -le 60000 ] || printf '\n\n**Truncated.** See the run.\n' >>comment.md
+          issues=repos/$GITHUB_REPOSITORY/issues
+          id=$(gh api --paginate "$issues/$NUMBER/comments" --jq '.[] |
+            select(.user.login == "github-actions[bot]" and (.body | startswith("<!-- quorate -->"))).id' | tail -n 1)
+          if [ -n "$id" ]; then
+            gh api --silent -X PATCH "$issues/comments/$id" -F body=@comment.md
+          else
+            gh api --silent -X POST "$issues/$NUMBER/comments" -F body=@comment.md
+          fi
+        env:
+          GH_TOKEN: ${{ github.token }}
+          NUMBER: ${{ github.event.pull_request.number }}
+          COMMIT: ${{ github.event.pull_request.head.sha }}

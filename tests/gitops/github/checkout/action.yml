@@ -1,0 +1,8 @@
+# Stands in for actions/checkout.
+inputs:
+  persist-credentials: {}
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: git clone -q "$WORK/desk" . && git checkout -q --detach
