@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_engine::apply::Outcome;
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 use quorate_engine::resource::Env;
 use quorate_engine::world::Op;
 use quorate_providers::etcd::restore::{ClusterToRestore, Request};
@@ -397,6 +397,26 @@ async fn drift_is_named_and_repaired_but_encryption_stays() {
     let other_file = r#"{ encryption-provider-config = "/audit/keys.yaml", audit-policy-file"#;
     let refused = cluster.refusal(&config(&AUDIT.replace("{ audit-policy-file", other_file))).await;
     assert_contains(&refused, "Declare the file that is in use");
+}
+
+#[tokio::test(start_paused = true)]
+async fn manifest_whose_encryption_flag_is_not_understood_is_not_regenerated() {
+    let cluster = Cluster::new().await;
+    add_flag(&cluster.hosts[1], "--encryption_provider_config=/etc/kubernetes/pki/keys.yaml");
+    assert_contains(&cluster.refusal(&config(AUDIT)).await, "=PATH as one word");
+    assert_eq!(cluster.bench.plan(&config("")).await.steps, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rollback_does_not_return_to_expired_certificates() {
+    let mut cluster = Cluster::new().await;
+    cluster.pass(400 * DAY);
+    let etcd = Extent::Only(vec!["module.etcd".parse().unwrap()]);
+    let renewal = PlanOptions { goal: Goal::RenewOnly, extent: etcd, ..PlanOptions::default() };
+    cluster.try_apply(&config(""), renewal).await;
+    let broken = config(&AUDIT.replace("audit-policy-file =", "broken ="));
+    let (_, outcome) = cluster.try_apply(&broken, Goal::Converge).await;
+    assert_contains(&outcome.failed[0].1.detail, "The change was rolled back");
 }
 
 #[tokio::test(start_paused = true)]

@@ -139,8 +139,29 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
+    /// A regenerated manifest keeps only an encryption configuration that was recognized. Without
+    /// it, the stored Secrets would be unreadable.
+    fn check_encryption_is_known(&self) -> Result<(), String> {
+        let Some(pod) = self.reading.documents.pods.get(Component::ApiServer.name()) else {
+            return Ok(());
+        };
+        if pod.is_empty() {
+            return Err("its kube-apiserver.yaml cannot be parsed, so it may name an encryption \
+                        configuration. Correct it, for example by removing a duplicate key"
+                .to_owned());
+        }
+        // The API server also accepts underscores, and the value as a word of its own.
+        let flag = format!("--{}", encryption::FLAG);
+        let is_named = pod.keys().any(|path| path.replace('_', "-") == flag);
+        if is_named && self.reading.encryption.is_none() {
+            return Err(format!("write {flag}=PATH as one word in its kube-apiserver.yaml"));
+        }
+        Ok(())
+    }
+
     /// Another file may lack keys that the stored Secrets need.
     fn check_encryption(&self) -> Result<(), String> {
+        self.check_encryption_is_known()?;
         let Some(in_use) = &self.reading.encryption else { return Ok(()) };
         let Some(declared) = self.declared.wanted.encryption_file() else { return Ok(()) };
         if declared == in_use.path {

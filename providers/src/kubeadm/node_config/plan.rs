@@ -93,7 +93,7 @@ impl Case<'_> {
         if !self.is_renewal_only {
             self.add_changed_settings(&mut work, &mut notes);
             // A misspelled key can have an empty value, which changes no field.
-            if self.recorded != self.wanted {
+            if self.recorded != self.wanted || self.request.prior.is_none() {
                 self.check_accepted()?;
             }
             // The state must not record settings that the node does not get.
@@ -127,6 +127,7 @@ impl Case<'_> {
             wanted: &self.wanted,
             work: &work,
             is_renewal_only: self.is_renewal_only,
+            is_serving: !self.condition.is_unready,
             now: self.request.now,
         };
         let (steps, rollback) = procedure.steps()?;

@@ -94,6 +94,8 @@ pub(super) struct Procedure<'a> {
     pub wanted: &'a Declared,
     pub work: &'a Work,
     pub is_renewal_only: bool,
+    /// True if the node's API server was ready when the plan was made.
+    pub is_serving: bool,
     /// The time of the plan, in Unix seconds.
     pub now: i64,
 }
@@ -116,6 +118,13 @@ impl Procedure<'_> {
         for path in self.files_of_programs().into_iter().chain(self.other_files()) {
             steps.push(Step::on(host, Op::KeepCopy { copy: self.backup(&path), path }));
         }
+        // An interrupted run has turned encryption on, and Secrets may have been encrypted since.
+        // The backup from before that run could not read them.
+        if self.has_begun_to_encrypt() {
+            let manifest = Component::ApiServer.manifest();
+            let backup = self.backup(&manifest);
+            steps.push(node::command(host, &["cp", "--preserve", &manifest, &backup]));
+        }
         let first_change = steps.len();
         steps.extend(self.change_control_plane()?);
         if self.work.downloads_kubelet_config {
@@ -124,6 +133,7 @@ impl Procedure<'_> {
         }
         if self.work.restarts_kubelet {
             steps.extend(self.restart_kubelet(self.wanted));
+            steps.extend(self.until_api_server_has_survived());
         }
         let mut covers = first_change..steps.len();
         // Once it serves, it may encrypt Secrets that it could not read with its previous manifest.
@@ -144,6 +154,28 @@ impl Procedure<'_> {
             return false;
         }
         self.running.encryption_file.is_none() || self.work.is_resumed
+    }
+
+    /// Returns true if the API server serves with an encryption configuration that an interrupted
+    /// run has given it.
+    fn has_begun_to_encrypt(&self) -> bool {
+        if !self.work.is_resumed || !self.work.restarted.contains(&Component::ApiServer) {
+            return false;
+        }
+        self.is_serving
+            && self.running.encryption_file.is_some()
+            && self.recorded.encryption_file().is_none()
+    }
+
+    /// A healthy kubelet can still stop the static pods, as it does with another `staticPodPath`.
+    /// Without this wait, such a setting would go on to stop the API server of every node.
+    fn until_api_server_has_survived(&self) -> Vec<Step> {
+        let is_control_plane = self.node.address.is_some();
+        let should_serve = self.is_serving || self.work.restarted.contains(&Component::ApiServer);
+        if !is_control_plane || !should_serve {
+            return Vec::new();
+        }
+        vec![node::command(self.host(), &["sleep", "5"]), restart::until_ready(self.host())]
     }
 
     fn change_control_plane(&self) -> Result<Vec<Step>, Refusal> {
@@ -196,6 +228,12 @@ impl Procedure<'_> {
         for path in self.other_files() {
             steps.extend(self.put_back(&path));
         }
+        // Nothing could start with the previous certificates.
+        let have_expired = self.running.expire_at.is_some_and(|time| time < self.now);
+        if self.work.renews && have_expired {
+            steps.extend(self.write_config(self.recorded)?);
+            steps.push(self.kubeadm(&["certs", "renew", "all"]));
+        }
         // The kubelet goes first, because it runs the components.
         if self.work.restarts_kubelet {
             steps.extend(self.put_back(KUBELET_CONFIG));
@@ -218,11 +256,17 @@ impl Procedure<'_> {
             // The logs still have the crashes of the failed change.
             steps.push(waits::until_started(self.node, component, &listener, OnCrash::KeepWaiting));
         }
-        // This node or an earlier one may have uploaded the new settings.
+        // This node or an earlier one may have uploaded the new settings. If they turn encryption
+        // on, they stay: an earlier node encrypts by now, and `kubeadm upgrade` would drop its flag.
         if self.work.uploads
             && self.recorded != self.wanted
+            && !self.starts_to_encrypt()
             && let Some(write_config) = self.write_config(self.recorded)?
         {
+            // The kubelet may have to start the API server again.
+            if self.work.restarts_kubelet && self.is_serving {
+                steps.push(restart::until_ready(host));
+            }
             steps.extend([write_config, self.upload()]);
         }
         steps.push(node::remove_backups(host));
