@@ -78,6 +78,10 @@ pub fn check(
     key_file: Option<KeyFile>,
     diagnostics: &mut Diagnostics,
 ) -> Result<(), Diagnostic> {
+    if let Some(file) = &key_file {
+        file.check_not_replayed(state, &settings.recipients())?;
+        file.check_first_recipients(state, &settings.recipients())?;
+    }
     if !plan.options.changes_recipients() {
         diagnostics.extend_with(drift_warning(state, settings));
     }

@@ -16,7 +16,8 @@ use std::{fs, io};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Env;
 use quorate_engine::state::{
-    Backend, LockedState, Overwrite, Recipients, Signing, StoreError, parse, peek, stored_text,
+    Backend, LockedState, Overwrite, Recipients, Signing, State, StoreError, parse, peek,
+    stored_text,
 };
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -49,6 +50,9 @@ pub struct NextKey {
     pub key: SealedKey,
     /// The configured recipients when it was created, who can all decrypt it.
     pub recipients: Recipients,
+    /// The recipients whose removal it is for. The state's history has them too, but they can sign
+    /// that with the old key.
+    pub removed: Recipients,
 }
 
 /// The content of the key file.
@@ -60,6 +64,9 @@ pub struct KeyFile {
     /// The key from `state reseal -prepare`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<NextKey>,
+    /// The recipients that `init` encrypted the key for. Until the first apply, no state has them.
+    #[serde(default, skip_serializing_if = "Recipients::is_empty")]
+    pub first_recipients: Recipients,
 }
 
 impl SealedKey {
@@ -112,7 +119,7 @@ impl SealedKey {
 
 impl From<SealedKey> for KeyFile {
     fn from(current: SealedKey) -> KeyFile {
-        KeyFile { current, next: None }
+        KeyFile { current, next: None, first_recipients: Recipients::new() }
     }
 }
 
@@ -160,6 +167,45 @@ impl KeyFile {
         if next.recipients.is_subset(configured) { Some(&next.key) } else { None }
     }
 
+    /// Fails if a removal was prepared and is still `configured`, and the state claims that it was
+    /// applied, although it has the old key. Only someone who signs with that key can cause this.
+    /// The file must start at the state's key.
+    pub fn check_not_replayed(
+        &self,
+        state: &State,
+        configured: &Recipients,
+    ) -> Result<(), Diagnostic> {
+        let Some(next) = &self.next else { return Ok(()) };
+        let change = state.recipient_change(configured).unwrap_or_default();
+        let mut removed = next.removed.difference(configured);
+        if removed.all(|recipient| change.removed.contains(recipient)) {
+            return Ok(());
+        }
+        let detail = "The state records the removal of a recipient, but is signed with the key that \
+                      this recipient knows. Someone has replaced it. Nothing was changed.";
+        let help = "Take away their access to the backend, and review the state as SECURITY.md \
+                    describes. Then sign it with a new key: quorate state reseal";
+        Err(Diagnostic::error("State has the old signing key", detail).help(help))
+    }
+
+    /// Fails if the recipients have changed between `init` and the first apply. A removed one could
+    /// sign the state, and an added one could not.
+    pub fn check_first_recipients(
+        &self,
+        state: &State,
+        configured: &Recipients,
+    ) -> Result<(), Diagnostic> {
+        let is_unused = state.objects.is_empty() && state.used_recipients().next().is_none();
+        if !is_unused || self.first_recipients.is_empty() || self.first_recipients == *configured {
+            return Ok(());
+        }
+        let detail = format!(
+            "{FILE} was created for other recipients than are configured now. Nothing was changed."
+        );
+        let help = format!("Delete {FILE}, run \"quorate init\", and commit the new file.");
+        Err(Diagnostic::error("New signing key required", detail).help(help))
+    }
+
     /// Keeps the key for [`resume`], in case the run is interrupted before [`KeyFile::save`].
     pub fn save_pending(&self) -> Result<(), Diagnostic> {
         self.write(PENDING)
@@ -203,7 +249,7 @@ fn pinned(backend: &dyn Backend) -> Result<Option<KeyFile>, Diagnostic> {
 
 /// Returns the key for reading a state.
 pub fn verifier(backend: &dyn Backend) -> Result<Signing, Diagnostic> {
-    let Some(KeyFile { current, next }) = pinned(backend)? else { return Ok(Signing::Off) };
+    let Some(KeyFile { current, next, .. }) = pinned(backend)? else { return Ok(Signing::Off) };
     let Some(next) = next else { return Ok(current.verifier()) };
     Ok(Signing::either(current.verifier(), next.key.verifier()))
 }
@@ -222,7 +268,7 @@ pub fn create(
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
     let (key, _) = SealedKey::generate(&*identity, |seed| identity.seal(seed))?;
-    KeyFile::from(key).save(context)
+    KeyFile { first_recipients: settings.recipients(), ..KeyFile::from(key) }.save(context)
 }
 
 /// Returns the key for reading a state that is about to get a new key. First pins the key of an
@@ -248,7 +294,7 @@ pub fn signer(
     backend: &dyn Backend,
     identity: Option<Arc<LocalIdentity>>,
 ) -> Result<Signing, Stop> {
-    let Some(KeyFile { current, next }) = pinned(backend)? else { return Ok(Signing::Off) };
+    let Some(KeyFile { current, next, .. }) = pinned(backend)? else { return Ok(Signing::Off) };
     let settings = backend::settings_of_dir(context);
     let identity = identity.map_or_else(|| context.identity(&settings), Ok)?;
     let open = |key: &SealedKey| {

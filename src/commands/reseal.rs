@@ -125,10 +125,16 @@ fn prepare(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     let before = KeyFile::required(&locked.location())?;
     let mut file = before.clone().starting_at(&in_use);
     let configured = config.settings.recipients();
+    file.check_not_replayed(locked.state(), &configured)?;
+    file.check_first_recipients(locked.state(), &configured)?;
     let change = locked.state().recipient_change(&configured).unwrap_or_default();
     if change.removed.is_empty() {
         file.next = None;
     } else if file.next_for(&configured).is_none() {
+        // An apply may still switch to the pending key, and a file without it locks everyone out.
+        if file.next.is_some() {
+            return Err(removal_is_pending().into());
+        }
         let ring = Keyring::gather(&context.environment, &config.settings, None)?;
         // Whoever creates a key can keep it.
         if !ring.can_decrypt() {
@@ -136,7 +142,7 @@ fn prepare(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
         }
         let random = LocalIdentity::from_environment(&context.environment);
         let (key, _) = SealedKey::generate(&random, |seed| ring.seal(seed))?;
-        file.next = Some(NextKey { key, recipients: configured });
+        file.next = Some(NextKey { key, recipients: configured, removed: change.removed });
     }
     if file == before {
         context.ui.line(format_args!("{FILE} is up to date."))?;
@@ -152,6 +158,15 @@ fn prepare(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     };
     context.ui.page().prose(&result)?;
     Ok(Exit::Success)
+}
+
+fn removal_is_pending() -> Diagnostic {
+    let detail = format!(
+        "{FILE} has a key for an earlier removal that has not been applied. Nothing was changed."
+    );
+    let help = "If that removal is merged, apply it first. Otherwise, restore the file from the main \
+                branch. Then run this command again.";
+    Diagnostic::error("Another removal is pending", detail).help(help)
 }
 
 fn prepared_by_outsider() -> Diagnostic {

@@ -139,10 +139,13 @@ fn removal_locks_out_only_the_removed_person() {
 fn prepared_key_is_not_used_once_one_of_its_recipients_is_removed() {
     let gitlab = Gitlab::start();
     let [ada, bob, eve] = team(&gitlab, 3);
+    let merged = ada.key_file();
     ada.lists(&[&ada, &bob]);
     ada.machine.succeeds(PREPARE);
     ada.lists(&[&ada, &eve]);
     assert!(ada.machine.fails(APPLY).contains("New signing key required"));
+    assert!(ada.machine.fails(PREPARE).contains("Another removal is pending"));
+    fs::write(ada.machine.file(SIGNING_KEY), merged).unwrap();
     ada.machine.succeeds(PREPARE);
     ada.machine.succeeds(APPLY);
     ada.merges(&[&bob, &eve]);
@@ -155,6 +158,42 @@ fn prepared_key_is_not_used_once_one_of_its_recipients_is_removed() {
     ada.machine.succeeds(APPLY);
     ada.merges(&[&eve]);
     assert!(ada.has_access() && !eve.has_access());
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn removed_person_cannot_make_the_old_key_the_only_one() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = team(&gitlab, 3);
+    ada.lists(&[&ada, &bob]);
+    ada.machine.succeeds(PREPARE);
+    ada.machine.succeeds(APPLY);
+    fs::write(eve.machine.file("copy"), ada.machine.succeeds("state pull")).unwrap();
+    eve.machine.succeeds("state push -force copy");
+    for command in [PREPARE, "plan", "plan -offline"] {
+        assert!(ada.machine.fails(command).contains("State has the old signing key"));
+    }
+    ada.machine.succeeds("state reseal");
+    ada.machine.succeeds(IS_CONVERGED);
+    assert!(!eve.has_access());
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn recipients_that_change_before_the_first_apply_need_a_new_key() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = [(); 3].map(|()| Person::new(&gitlab));
+    ada.lists(&[&ada, &eve]);
+    ada.machine.succeeds("init");
+    ada.lists(&[&ada, &bob]);
+    for command in [PREPARE, "plan -offline", APPLY] {
+        assert!(ada.machine.fails(command).contains("New signing key required"));
+    }
+    fs::remove_file(ada.machine.file(SIGNING_KEY)).unwrap();
+    ada.machine.succeeds("init");
+    ada.machine.succeeds(APPLY);
+    ada.merges(&[&bob, &eve]);
+    assert!(bob.has_access() && !eve.has_access());
 }
 
 #[test]
