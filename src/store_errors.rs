@@ -7,6 +7,9 @@ use quorate_engine::state::{Backup, StoreError};
 
 use crate::text::{capitalized, shell_word};
 
+/// The summary of the error for a state whose signature does not match the key file.
+pub const CANNOT_VERIFY: &str = "Cannot verify the state";
+
 /// Converts a state store error to a diagnostic.
 pub fn state_failed(error: &StoreError) -> Diagnostic {
     let mut detail = format!("{}.", capitalized(&error.to_string()));
@@ -32,7 +35,7 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
             Diagnostic::external("Invalid state", detail).help(corrupt_state_help(backup.as_ref()))
         }
         StoreError::Unverified { .. } => {
-            Diagnostic::external("Cannot verify the state", detail).help(UNVERIFIED)
+            Diagnostic::external(CANNOT_VERIFY, detail).help(UNVERIFIED)
         }
         StoreError::Outdated(..) => Diagnostic::external("State is outdated", detail).help(
             "Find out who restored an earlier version, and restore the latest one in the backend. \

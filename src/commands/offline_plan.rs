@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use quorate_engine::config::Missing;
 use quorate_engine::config_graph::build;
+use quorate_engine::diag::{Diagnostic, Fault};
 use quorate_engine::offline;
 use quorate_engine::plan::PlanOptions;
 use quorate_providers::etcd::release::LockedReleaseData;
@@ -19,8 +20,9 @@ use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{offline_inputs, peek_at, warn_about_plan};
 use crate::signing::KeyFile;
+use crate::store_errors::CANNOT_VERIFY;
 use crate::view::notice::notices;
-use crate::{backend, recipients};
+use crate::{backend, recipients, trust};
 
 /// Creates and shows an offline plan.
 pub fn run(
@@ -33,8 +35,9 @@ pub fn run(
     let variables = context.variables(Missing::WithholdSensitive, &config, &args.work.variables)?;
     let config_graph = build(&config, &mut context.diagnostics)?;
     let mut inputs = offline_inputs(context, config, variables)?;
-    let backend = backend::without_init(context, inputs.config.settings.backend.as_ref())?;
-    let state = peek_at(context, &*backend)?;
+    let backend = backend::without_init(context, inputs.config.settings.backend.as_ref())
+        .map_err(as_verdict)?;
+    let state = peek_at(context, &*backend).map_err(as_verdict)?;
     let releases = LockedReleaseData::with_uploads(&state, &inputs.registry);
     inputs.registry.data_source(Arc::new(releases));
 
@@ -54,6 +57,17 @@ pub fn run(
         }
     }
     Ok(exit_status(args, plan))
+}
+
+/// A key file that does not match the state, or a backend without a grant, would fail every job after
+/// the merge. That is a verdict on the change, unlike a backend that cannot be read.
+fn as_verdict(stop: impl Into<Stop>) -> Stop {
+    match stop.into() {
+        Stop::Failed(error) if [CANNOT_VERIFY, trust::UNTRUSTED].contains(&error.summary) => {
+            Stop::Failed(Box::new(Diagnostic { fault: Fault::User, ..*error }))
+        }
+        stop => stop,
+    }
 }
 
 fn print_saved_note(context: &mut Context, path: &Path) -> Result<(), Stop> {

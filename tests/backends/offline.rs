@@ -216,7 +216,7 @@ fn hostile_configuration_reaches_only_its_repository_and_the_backend() {
         let main = fs::read_to_string(checkout.file("main.hcl")).unwrap();
         fs::write(checkout.file("main.hcl"), main.replacen(&from, &to, 1)).unwrap();
         let (status, printed) = assert_harmless(&checkout, &to);
-        assert!(status == 3 && printed.contains("Untrusted setting"), "{printed}");
+        assert!(status == 1 && printed.contains("Untrusted setting"), "{printed}");
     }
     assert_eq!(runner.gitlab.stored("state"), stored);
 
@@ -244,7 +244,7 @@ fn offline_plan_ignores_the_lock_and_trusts_only_a_signed_state() {
 
     let signed = gitlab.stored("state");
     gitlab.store(&signed.replace("terraform_data.x[0]", "terraform_data.x[1]"));
-    assert_eq!(status(&pull_request), Some(3));
+    assert_eq!(status(&pull_request), Some(1));
     assert!(pull_request.fails("plan -offline").contains("Cannot verify the state"));
 
     // A pull request from a fork has no credential.
