@@ -11,7 +11,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Host, Reply};
 use tempfile::NamedTempFile;
 
-use super::snapshot_file::{Digests, Snapshot};
+use super::snapshot_file::{Digests, OpenSnapshot, Snapshot};
 use crate::etcd_api::client::Session;
 use crate::etcd_api::etcdserverpb::SnapshotResponse;
 use crate::etcd_api::{self, Credentials, Denial};
@@ -56,6 +56,27 @@ pub async fn save(
     }
     part.persist_noclobber(path).map_err(|error| write_error(error.error))?;
     Ok(Snapshot { path: path.to_owned(), ..snapshot })
+}
+
+/// Streams a snapshot into a file in `directory` that has no name, and so ends with the process.
+///
+/// # Errors
+/// Fails if the member or the disk fails, or the snapshot is incomplete.
+pub async fn open(
+    hosts: &Hosts,
+    source: &Source,
+    directory: &Path,
+    report: impl FnMut(Activity),
+) -> Result<OpenSnapshot, Box<Diagnostic>> {
+    let mut file =
+        tempfile::tempfile_in(directory).map_err(|error| write_error(directory, &error))?;
+    receive(hosts, source, &mut file, directory, report).await?;
+    let snapshot = OpenSnapshot::of(file, "the running cluster".to_owned());
+    let snapshot = snapshot.map_err(|why| save_error(source, why.detail.trim_end_matches('.')))?;
+    if !snapshot.has_checksum {
+        return Err(save_error(source, "the stream ended before the checksum"));
+    }
+    Ok(snapshot)
 }
 
 /// Creates an owner-only temporary file next to `path`, which is removed unless persisted.

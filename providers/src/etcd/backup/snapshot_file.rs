@@ -2,6 +2,8 @@
 //! data directory is also accepted, although it has no checksum.
 
 mod bolt;
+mod mvcc;
+mod open;
 pub mod remote;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,14 +17,14 @@ use quorate_engine::digest::hex;
 use quorate_engine::world::Host;
 
 use self::bolt::{Database, ReadAt};
+pub use self::mvcc::Revision;
+pub use self::open::OpenSnapshot;
 use crate::kube::encryption::key_name_in;
 
 /// The length of the trailing checksum.
 const CHECKSUM_LEN: u64 = 32;
 /// A database's size is always a multiple of this.
 const SECTOR: u64 = 512;
-/// Covers the key of a Kubernetes object, and the name of its encryption key.
-const RECORD_PREFIX_LEN: usize = 2048;
 /// The read buffer size.
 const CHUNK_SIZE: usize = 64 << 10;
 
@@ -71,9 +73,18 @@ impl Snapshot {
         original: &Path,
         digests: impl FnOnce(File, u64) -> io::Result<Digests>,
     ) -> Result<Snapshot, Box<Diagnostic>> {
+        let file = File::open(path).map_err(|error| read_error(path, &error))?;
+        Snapshot::verify_file(file, path, original, digests)
+    }
+
+    fn verify_file(
+        file: File,
+        path: &Path,
+        original: &Path,
+        digests: impl FnOnce(File, u64) -> io::Result<Digests>,
+    ) -> Result<Snapshot, Box<Diagnostic>> {
         let corrupt = |why: &str| corrupt(original, why);
         let read_error = |error| read_error(path, &error);
-        let file = File::open(path).map_err(read_error)?;
         let metadata = file.metadata().map_err(read_error)?;
         let size = metadata.len();
         let copy = file.try_clone().map_err(read_error)?;
@@ -89,9 +100,7 @@ impl Snapshot {
         if has_checksum && !checksum_matches {
             return Err(corrupt("does not match its checksum"));
         }
-        let revision = revision(&database);
-        let revision = revision
-            .map_err(|error| corrupt(&format!("is not a readable etcd database: {error}")))?;
+        let revision = revision(&database).map_err(|error| unreadable(original, &error))?;
         let version = version(&database).unwrap_or_default();
         let saved = timestamp_in_name(path);
         let path = path.to_owned();
@@ -105,9 +114,8 @@ impl Snapshot {
     /// Fails if the file is unreadable or corrupt.
     pub fn encryption_keys(&self) -> Result<BTreeSet<String>, Diagnostic> {
         let mut latest = BTreeMap::new();
-        let visit = |record: &[u8]| {
-            let (key, value) = key_value(record).unwrap_or_default();
-            match key_name_in(value) {
+        let visit = |Revision { key, value, .. }: Revision<'_>| {
+            match value.and_then(key_name_in) {
                 Some(name) => latest.insert(key.to_vec(), name),
                 None => latest.remove(key),
             };
@@ -115,8 +123,7 @@ impl Snapshot {
         let scan = || {
             let database = Database::open(File::open(&self.path)?)?;
             let database = database.ok_or(io::ErrorKind::InvalidData)?;
-            let bucket = database.bucket("key")?.ok_or(io::ErrorKind::InvalidData)?;
-            database.scan(bucket, RECORD_PREFIX_LEN, visit)
+            mvcc::scan(&database, visit)
         };
         scan().map_err(|error| *read_error(&self.path, &error))?;
         Ok(latest.into_values().collect())
@@ -199,21 +206,6 @@ fn revision(database: &Database<impl ReadAt>) -> io::Result<u64> {
     Ok(revision.map_or(1, |bytes| u64::from_be_bytes(*bytes)))
 }
 
-/// Splits the start of an `mvccpb.KeyValue`: the key, three numbers and the value, which a deletion
-/// lacks.
-fn key_value(mut record: &[u8]) -> Option<(&[u8], &[u8])> {
-    use prost::encoding::{decode_key, decode_varint};
-    let mut key: &[u8] = &[];
-    while !record.is_empty() {
-        match (decode_key(&mut record).ok()?.0, decode_varint(&mut record).ok()?) {
-            (1, length) => (key, record) = record.split_at_checked(length.try_into().ok()?)?,
-            (5, _) => break,
-            _ => {}
-        }
-    }
-    Some((key, record))
-}
-
 fn version(database: &Database<impl ReadAt>) -> io::Result<Option<String>> {
     let Some(bucket) = database.bucket("cluster")? else { return Ok(None) };
     let Some(entry) = database.get(bucket, "clusterVersion")? else { return Ok(None) };
@@ -229,6 +221,10 @@ fn not_a_snapshot(path: &Path) -> Box<Diagnostic> {
     let detail = format!("{} is not an etcd snapshot.", path.display());
     let help = "If the file is encrypted or compressed, decrypt or decompress it first.";
     Box::new(Diagnostic::error("Not a snapshot", detail).help(help))
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> Box<Diagnostic> {
+    corrupt(path, &format!("is not a readable etcd database: {error}"))
 }
 
 fn corrupt(path: &Path, why: &str) -> Box<Diagnostic> {

@@ -1,10 +1,12 @@
 //! A minimal reader for bbolt, etcd's database format. For the layout, see
 //! `internal/common/page.go`, `meta.go` and `bucket.go` in go.etcd.io/bbolt.
 //!
-//! The file is untrusted: every read has a bounded length and fails at the end of the file.
+//! The file is untrusted: every read has a bounded length and fails at the end of the file. The
+//! fuzz target includes this file by its path, so it imports nothing from this crate.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 
 const MAGIC: u32 = 0xED0C_DAED;
 /// The size of a page header, a page element and a bucket header.
@@ -15,6 +17,11 @@ const LEAF: u16 = 2;
 const MAX_KEY_LEN: usize = 64;
 /// The maximum tree depth, which guards against cycles between pages.
 const MAX_DEPTH: usize = 32;
+
+/// How much of a page the first read fetches: all of a page that has no large value.
+const FIRST_READ_LEN: u64 = 4096;
+/// No real page is smaller, so a file has room for only so many.
+const MIN_PAGE_LEN: u64 = 512;
 
 /// The size of the meta record, which ends with a checksum of its other fields.
 const META_LEN: usize = 64;
@@ -55,6 +62,28 @@ pub(super) struct Entry {
     pub key: Vec<u8>,
     value_at: u64,
     value_len: usize,
+}
+
+/// An element of a page. The ranges are relative to the start of the element.
+struct Element {
+    key: Range<u64>,
+    /// Empty in a branch page.
+    value: Range<u64>,
+    /// The number of the child page. `None` in a leaf page.
+    child: Option<u64>,
+}
+
+impl Element {
+    fn parse(bytes: &[u8], kind: u16) -> io::Result<Element> {
+        let field = |start| u64::from(u32_at(bytes, start));
+        let (position, key_len, value_len, child) = match kind {
+            BRANCH => (field(0), field(4), 0, Some(u64_at(bytes, 8))),
+            LEAF => (field(4), field(8), field(12), None),
+            _ => return Err(corrupt()),
+        };
+        let key_end = position + key_len;
+        Ok(Element { key: position..key_end, value: key_end..key_end + value_len, child })
+    }
 }
 
 impl<F: ReadAt> Database<F> {
@@ -121,53 +150,96 @@ impl<F: ReadAt> Database<F> {
         Err(corrupt())
     }
 
-    /// Calls `visit` with the first `limit` bytes of each value, in the order of the keys.
+    /// Calls `visit` with each key and value, in the order of the pages. Returns the size of those
+    /// pages in bytes.
+    ///
+    /// Time and memory are proportional to [`Database::size`], which the caller has compared with
+    /// the length of the file.
     pub fn scan(
         &self,
         bucket: Bucket,
-        limit: usize,
-        mut visit: impl FnMut(&[u8]),
-    ) -> io::Result<()> {
-        let mut pages = vec![bucket.0];
-        let mut value = Vec::new();
-        // Cycles between pages exhaust the number of elements that the file has room for.
-        let mut budget = self.size / HEADER_LEN;
-        while let Some(page) = pages.pop() {
-            let header: [u8; HEADER_LEN as usize] = self.read(page)?;
-            let kind = u16_at(&header, 8);
-            let count = u64::from(u16_at(&header, 10));
-            budget = budget.checked_sub(count).ok_or_else(corrupt)?;
-            let entry = |index| self.entry(page.saturating_add(index * HEADER_LEN), kind);
-            let entries = (1..=count).map(entry).collect::<io::Result<Vec<Entry>>>()?;
-            if kind == BRANCH {
-                pages.extend(entries.iter().rev().map(|child| child.value_at));
-                continue;
-            }
-            for entry in entries {
-                value.resize(entry.value_len.min(limit), 0);
-                self.file.read_exact_at(&mut value, entry.value_at)?;
-                visit(&value);
+        mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<()>,
+    ) -> io::Result<u64> {
+        let mut pending = vec![bucket.0];
+        let mut page = Vec::new();
+        let mut elements = Vec::new();
+        let mut unvisited = self.size;
+        let mut used: u64 = 0;
+        while let Some(offset) = pending.pop() {
+            let length = self.read_page(offset, &mut page, &mut elements)?;
+            // A valid tree has each page once, so cycles and shared pages use up the file's size.
+            unvisited = unvisited.checked_sub(length.max(MIN_PAGE_LEN)).ok_or_else(corrupt)?;
+            let allocated = length.checked_next_multiple_of(self.page_size).ok_or_else(corrupt)?;
+            used = used.saturating_add(allocated);
+            let children = elements.iter().rev().filter_map(|element| element.child);
+            pending.extend(children.map(|child| child.saturating_mul(self.page_size)));
+            for (index, element) in (1..).zip(&elements) {
+                if element.child.is_none() {
+                    let start = index * HEADER_LEN;
+                    visit(part(&page, start, &element.key)?, part(&page, start, &element.value)?)?;
+                }
             }
         }
-        Ok(())
+        Ok(used)
+    }
+
+    /// Reads a page and its elements into the two buffers, and returns the length of its content.
+    /// That length comes from the elements, because an inline bucket does not fill a page.
+    fn read_page(
+        &self,
+        offset: u64,
+        page: &mut Vec<u8>,
+        elements: &mut Vec<Element>,
+    ) -> io::Result<u64> {
+        page.clear();
+        elements.clear();
+        let rest_of_file = self.size.saturating_sub(offset);
+        self.extend(page, offset, rest_of_file.clamp(HEADER_LEN, FIRST_READ_LEN))?;
+        let kind = u16_at(page, 8);
+        if kind != BRANCH && kind != LEAF {
+            return Err(corrupt());
+        }
+        let count = u64::from(u16_at(page, 10));
+        let mut length = (count + 1) * HEADER_LEN;
+        self.extend(page, offset, length)?;
+        for index in 1..=count {
+            let start = index * HEADER_LEN;
+            let element = Element::parse(part(page, start, &(0..HEADER_LEN))?, kind)?;
+            // Elements that overlap could make a small file yield any amount of data.
+            if start + element.key.start < length {
+                return Err(corrupt());
+            }
+            length = start + element.value.end;
+            elements.push(element);
+        }
+        self.extend(page, offset, length)?;
+        Ok(length)
+    }
+
+    /// Reads more of the page at `offset`, until `page` has at least `length` bytes.
+    fn extend(&self, page: &mut Vec<u8>, offset: u64, length: u64) -> io::Result<()> {
+        if offset.saturating_add(length) > self.size {
+            return Err(corrupt());
+        }
+        let known = page.len();
+        let length = usize::try_from(length).map_err(|_| corrupt())?;
+        if length <= known {
+            return Ok(());
+        }
+        page.resize(length, 0);
+        self.file.read_exact_at(&mut page[known..], offset + known as u64)
     }
 
     /// Reads a page element. In a branch page, the value is the child page.
-    fn entry(&self, at: u64, kind: u16) -> io::Result<Entry> {
-        let element: [u8; HEADER_LEN as usize] = self.read(at)?;
-        let part = |start| u32_at(&element, start);
-        let (position, key_len, value_len) = match kind {
-            BRANCH => (part(0), part(4), 0),
-            LEAF => (part(4), part(8), part(12)),
-            _ => return Err(corrupt()),
+    fn entry(&self, offset: u64, kind: u16) -> io::Result<Entry> {
+        let bytes: [u8; HEADER_LEN as usize] = self.read(offset)?;
+        let Element { key, value, child } = Element::parse(&bytes, kind)?;
+        let value_at = match child {
+            Some(child) => child.saturating_mul(self.page_size),
+            None => offset.saturating_add(value.start),
         };
-        let key_at = at.saturating_add(position.into());
-        let value_at = match kind {
-            BRANCH => u64_at(&element, 8).saturating_mul(self.page_size),
-            _ => key_at.saturating_add(key_len.into()),
-        };
-        let key = self.bytes(key_at, key_len as usize)?;
-        Ok(Entry { key, value_at, value_len: value_len as usize })
+        let key = self.bytes(offset.saturating_add(key.start), (key.end - key.start) as usize)?;
+        Ok(Entry { key, value_at, value_len: (value.end - value.start) as usize })
     }
 
     /// Reads the value of an entry, which must be short.
@@ -187,6 +259,11 @@ impl<F: ReadAt> Database<F> {
         self.file.read_exact_at(&mut bytes, at)?;
         Ok(bytes)
     }
+}
+
+/// Returns a range of a page, relative to `start`.
+fn part<'p>(page: &'p [u8], start: u64, range: &Range<u64>) -> io::Result<&'p [u8]> {
+    page.get((start + range.start) as usize..(start + range.end) as usize).ok_or_else(corrupt)
 }
 
 fn corrupt() -> io::Error {

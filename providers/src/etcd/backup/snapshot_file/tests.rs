@@ -104,12 +104,52 @@ fn reader_never_panics_or_loops_on_corrupt_input() {
             file.write_all_at(&[other], at as u64).unwrap();
             if let Ok(Some(database)) = Database::open(File::open(&path).unwrap()) {
                 let _ = version(&database);
+                // Only the numbers in a page's header and first elements, to keep the test short.
+                if at % 4096 < 80 && database.size <= SAVED.len() as u64 {
+                    let _ = mvcc::scan(&database, |_| ());
+                }
                 misread += usize::from(revision(&database).ok() != Some(152));
             }
         }
         file.write_all_at(&[*byte], at as u64).unwrap();
     }
     assert!(misread > 100, "{misread}");
+}
+
+/// Returns the error of reading all keys from a copy of the database that has been changed.
+fn scan_error(change: impl FnOnce(&mut [u8])) -> String {
+    let mut database = SAVED[..SAVED.len() - 32].to_vec();
+    change(&mut database);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, database).unwrap();
+    let error = OpenSnapshot::at(file.path()).unwrap().scan(|_| ()).unwrap_err();
+    assert_eq!(error.summary, "Corrupt snapshot");
+    error.detail
+}
+
+#[test]
+fn pages_that_repeat_or_overlap_are_rejected() {
+    const PAGE: usize = 4096;
+    let branches = || (2..SAVED.len() / PAGE).filter(|page| SAVED[page * PAGE + 8] == 1);
+    let first_child = |page: usize| page * PAGE + 24;
+    let cycle = scan_error(|database| {
+        branches().for_each(|page| database[first_child(page)] = page as u8);
+    });
+    assert!(cycle.ends_with("it contains invalid pages."), "{cycle}");
+
+    let leaves = || branches().map(|page| usize::from(SAVED[first_child(page)]) * PAGE);
+    let first_value_len = 16 + 12;
+    let overlap = scan_error(|database| {
+        leaves().for_each(|leaf| database[leaf + first_value_len] = 200);
+    });
+    assert!(overlap.ends_with("it contains invalid pages."), "{overlap}");
+
+    let reordered = scan_error(|database| {
+        for start in memchr::memmem::find_iter(SAVED, b"\0\0\0\0\0\0\0\x05_") {
+            database[start + 7] = 2;
+        }
+    });
+    assert!(reordered.ends_with("its revisions are out of order."), "{reordered}");
 }
 
 #[tokio::test]

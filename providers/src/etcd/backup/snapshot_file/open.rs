@@ -1,0 +1,66 @@
+//! A verified snapshot that is open for reading its keys.
+
+use std::fs::File;
+use std::io::{ErrorKind, Seek as _};
+use std::path::Path;
+
+use quorate_engine::diag::Diagnostic;
+
+use super::bolt::Database;
+use super::mvcc::{self, Revision};
+use super::{Digests, Snapshot, not_a_snapshot, read_error, unreadable};
+
+/// A snapshot whose checksum was verified, if it has one. It needs no path, so a download can be a
+/// file without a name, which no crash leaves behind.
+pub struct OpenSnapshot {
+    /// What messages call it: its path, its URL, or `the running cluster`.
+    pub name: String,
+    /// The length of the file in bytes.
+    pub size: u64,
+    /// SHA-256 of the whole file, lower-case hex.
+    pub sha256: String,
+    /// The latest revision in the snapshot.
+    pub revision: u64,
+    /// False for a copy of a member's database, in which damage can go unnoticed.
+    pub has_checksum: bool,
+    database: Database,
+}
+
+impl OpenSnapshot {
+    /// Opens and verifies a local file.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, not a snapshot, truncated or corrupt.
+    pub fn at(path: &Path) -> Result<OpenSnapshot, Diagnostic> {
+        let file = File::open(path).map_err(|error| *read_error(path, &error))?;
+        OpenSnapshot::of(file, path.display().to_string())
+    }
+
+    /// Verifies a file from its start.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, not a snapshot, truncated or corrupt.
+    pub fn of(mut file: File, name: String) -> Result<OpenSnapshot, Diagnostic> {
+        let path = Path::new(&name);
+        let read_error = |error| *read_error(path, &error);
+        file.rewind().map_err(read_error)?;
+        let copy = file.try_clone().map_err(read_error)?;
+        let Snapshot { size, sha256, revision, has_checksum, .. } =
+            Snapshot::verify_file(copy, path, path, Digests::of).map_err(|error| *error)?;
+        let database = Database::open(file).map_err(read_error)?;
+        let database = database.ok_or_else(|| *not_a_snapshot(path))?;
+        Ok(OpenSnapshot { name, size, sha256, revision, has_checksum, database })
+    }
+
+    /// Calls `visit` with each revision, oldest first. Returns the size in bytes of their pages.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or corrupt.
+    pub fn scan(&self, visit: impl FnMut(Revision<'_>)) -> Result<u64, Diagnostic> {
+        let path = Path::new(&self.name);
+        mvcc::scan(&self.database, visit).map_err(|error| match error.kind() {
+            ErrorKind::InvalidData | ErrorKind::UnexpectedEof => *unreadable(path, &error),
+            _ => *read_error(path, &error),
+        })
+    }
+}
