@@ -129,7 +129,7 @@ pub enum Command {
     /// Show each member's role, health, version, database size and certificate expiry.
     #[command(after_help = "Example:\n  quorate status root@10.0.0.6")]
     Status(status::StatusArgs),
-    /// Save, list and verify etcd snapshots.
+    /// Save, list, verify, inspect and export etcd snapshots.
     #[command(subcommand, after_help = "Example:\n  quorate snapshot save")]
     Snapshot(snapshot::SnapshotCommand),
     /// Defragment etcd; if the NOSPACE alarm is active, also compact and clear the alarm.

@@ -1,6 +1,10 @@
-//! `quorate snapshot`: saves, lists and verifies etcd snapshots.
+//! `quorate snapshot`: saves, lists, verifies and reads etcd snapshots.
 
 pub mod catalog;
+mod diff;
+mod export;
+mod input;
+mod show;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -67,6 +71,18 @@ pub enum SnapshotCommand {
         #[arg(long)]
         host: Option<String>,
     },
+    /// Show what fills a snapshot or the running cluster. Prints no values.
+    #[command(after_help = "Example:\n  quorate snapshot show /backups/etcd.db")]
+    Show(show::ShowArgs),
+    /// List the keys that were added, changed and deleted since a snapshot. Prints no values.
+    #[command(after_help = "Example:\n  quorate snapshot diff latest")]
+    Diff(diff::DiffArgs),
+    /// Write a Kubernetes namespace or a range of keys from a snapshot to a file. Changes nothing
+    /// in the cluster.
+    #[command(
+        after_help = "Example:\n  quorate snapshot export latest -namespace=shop\n  quorate snapshot export latest -prefix=/app/"
+    )]
+    Export(export::ExportArgs),
 }
 
 /// Runs a subcommand.
@@ -75,6 +91,9 @@ pub fn run(context: &mut Context, command: &SnapshotCommand) -> Result<Exit, Sto
         SnapshotCommand::Save { file, host } => save(context, file.as_deref(), host.as_deref()),
         SnapshotCommand::List => list(context),
         SnapshotCommand::Verify { snapshot, host } => verify(context, snapshot, host.as_deref()),
+        SnapshotCommand::Show(args) => show::run(context, args),
+        SnapshotCommand::Diff(args) => diff::run(context, args),
+        SnapshotCommand::Export(args) => export::run(context, args),
     }
 }
 
@@ -87,16 +106,7 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
     let now = stamp(now());
     let file = file.map_or_else(|| PathBuf::from(format!("etcd-{now}.db")), Path::to_owned);
     let saved = with_hosts(None, async |hosts, interrupts| {
-        let vantages = detect_members(hosts, vantages).await;
-        let (found, failed) = clusters(hosts, vantages.clone()).await;
-        failed.iter().for_each(|error| context.diagnostics.push(error.diagnostic().as_warning()));
-        let responding: Vec<_> = found.iter().filter(|cluster| cluster.id.is_some()).collect();
-        let [cluster] = responding[..] else {
-            return Err(no_single_cluster(responding.len()).into());
-        };
-        let picked = pick_snapshot_source(hosts, &vantages, cluster).await;
-        let (source, warnings) = picked.ok_or_else(no_healthy)?;
-        warnings.into_iter().for_each(|warning| context.diagnostics.push(warning.as_warning()));
+        let source = healthy_source(context, hosts, vantages).await?;
         // Dropping the future removes the partial file.
         interrupts.begin_changes();
         tokio::select! {
@@ -109,13 +119,38 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
     Ok(Exit::Success)
 }
 
+/// Picks the member of the only cluster on these hosts that a snapshot is taken from.
+async fn healthy_source(
+    context: &mut Context,
+    hosts: &Hosts,
+    vantages: Vec<MemberHost>,
+) -> Result<save::Source, Stop> {
+    let vantages = detect_members(hosts, vantages).await;
+    let (found, failed) = clusters(hosts, vantages.clone()).await;
+    failed.iter().for_each(|error| context.diagnostics.push(error.diagnostic().as_warning()));
+    let responding: Vec<_> = found.iter().filter(|cluster| cluster.id.is_some()).collect();
+    let [cluster] = responding[..] else {
+        return Err(no_single_cluster(responding.len()).into());
+    };
+    let picked = pick_snapshot_source(hosts, &vantages, cluster).await;
+    let (source, warnings) = picked.ok_or_else(no_healthy)?;
+    warnings.into_iter().for_each(|warning| context.diagnostics.push(warning.as_warning()));
+    Ok(source)
+}
+
+/// Returns true if `git add` would pick up a file.
+fn is_visible_to_git(path: &Path) -> bool {
+    let Ok(path) = path.canonicalize() else { return false };
+    let Some(directory) = path.parent() else { return false };
+    let mut git = audit::git();
+    let checked = git.current_dir(directory).args(["check-ignore", "--"]).arg(&path).output();
+    // Outside of a work tree, the status is 128.
+    checked.is_ok_and(|output| output.status.code() == Some(1))
+}
+
 /// Warns if `git add` would pick up a snapshot.
 fn not_ignored_by_git(path: &Path) -> Option<Diagnostic> {
-    let path = path.canonicalize().ok()?;
-    let mut git = audit::git();
-    let checked = git.current_dir(path.parent()?).args(["check-ignore", "--"]).arg(&path).output();
-    // Outside of a work tree, the status is 128.
-    if checked.ok()?.status.code() != Some(1) {
+    if !is_visible_to_git(path) {
         return None;
     }
     let detail = format!("{} contains all keys, including any Kubernetes Secrets.", path.display());

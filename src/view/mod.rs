@@ -1,8 +1,10 @@
 //! Output rendering. Views contain no planning logic; each is a function of plain data.
 
 pub mod diagnostic;
+pub mod difference;
 pub mod dot;
 pub mod event;
+pub mod export;
 pub mod html;
 pub mod json;
 pub mod kubernetes;
@@ -15,5 +17,6 @@ pub mod progress;
 pub mod state;
 pub mod status;
 pub mod summary;
+pub mod usage;
 
 pub use page::{Page, ViewOptions};

@@ -20,6 +20,7 @@ mod releases;
 mod saved;
 mod sensitive;
 mod signals;
+mod snapshot_contents;
 mod snapshots;
 mod terraform_json;
 mod unreachable_hosts;

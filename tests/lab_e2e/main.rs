@@ -50,6 +50,7 @@ mod security;
 mod simulation;
 mod slow_hosts;
 mod slow_members;
+mod snapshot_contents;
 mod snapshots;
 mod ssh_connections;
 mod timing;

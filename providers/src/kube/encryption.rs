@@ -73,6 +73,27 @@ impl Encryption {
         Encryption { path: self.path.clone(), config }
     }
 
+    /// Returns a configuration without a path that encrypts nothing, and decrypts every resource
+    /// with those keys of the `sources` that have one of these `names`.
+    pub fn for_reading(sources: &[Encryption], names: &BTreeSet<String>) -> Encryption {
+        let with = |providers: &[Json]| Encryption {
+            path: String::new(),
+            config: json!({
+                "apiVersion": "apiserver.config.k8s.io/v1",
+                "kind": "EncryptionConfiguration",
+                "resources": [{ "resources": ["*.*"], "providers": providers }],
+            }),
+        };
+        let mut providers = vec![json!({ "identity": {} })];
+        for provider in sources.iter().flat_map(Encryption::providers).flat_map(with_one_key) {
+            let is_named = !with(std::slice::from_ref(&provider)).key_names().is_disjoint(names);
+            if is_named && !providers.contains(&provider) {
+                providers.push(provider);
+            }
+        }
+        with(&providers)
+    }
+
     fn resources(&self) -> Vec<String> {
         let names = items(&self.config["resources"]).flat_map(|entry| items(&entry["resources"]));
         names.filter_map(Json::as_str).map(str::to_owned).collect()
@@ -187,6 +208,16 @@ mod tests {
         current.decrypt_with(&earlier);
         let expected = with(&[json!({ "identity": {} }), aescbc(&[("a", "1")])]);
         assert_eq!(current.config["resources"], expected.config["resources"]);
+    }
+
+    #[test]
+    fn reader_gets_only_the_named_keys_of_all_sources() {
+        let kms = json!({ "kms": { "name": "a" } });
+        let node = with(&[kms, aescbc(&[("a", "1"), ("b", "2")])]);
+        let state = with(&[aescbc(&[("a", "1"), ("a", "0")])]);
+        let reader = Encryption::for_reading(&[node, state], &["aescbc:a".to_owned()].into());
+        let expected = [json!({ "identity": {} }), aescbc(&[("a", "1")]), aescbc(&[("a", "0")])];
+        assert_eq!(reader.providers().cloned().collect::<Vec<_>>(), expected);
     }
 
     #[test]

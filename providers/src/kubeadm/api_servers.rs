@@ -48,6 +48,11 @@ impl ApiServer {
         members.iter().any(|(host, url)| text.contains(url) || is_colocated(host))
     }
 
+    /// Returns the text of its manifest.
+    pub(crate) fn manifest(&self) -> String {
+        String::from_utf8_lossy(&self.manifest).into_owned()
+    }
+
     fn moved(&self, from: &str, to: &str) -> Vec<Step> {
         // The copy is written first, so that an interrupted run never loses the manifest.
         let content = Content::Plain(self.manifest.clone());

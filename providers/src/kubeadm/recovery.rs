@@ -18,6 +18,7 @@ use super::declared::Declared;
 use super::keys::encryption_destination;
 use super::node::ADMIN_CONF;
 use super::survey::{NodeReply, ObservedNode, Verdict};
+use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube::yaml;
 use crate::tls::bundle;
@@ -134,6 +135,11 @@ fn no_keys() -> Diagnostic {
     let help = "If a node still runs, capture its keys with `quorate apply`. Otherwise use a newer \
                 copy of the state, or copy a backup of the keys to /etc/kubernetes/pki on one node.";
     Diagnostic::error("Kubernetes keys are missing", detail).help(help)
+}
+
+/// Returns the captured encryption configuration, with all earlier keys, if there is one.
+pub(crate) fn encryption(object: &Value, env: &dyn Env) -> Result<Option<Encryption>, Diagnostic> {
+    Ok(cluster::unseal(object, env)?.and_then(|capture| capture.for_recovery().keys.encryption))
 }
 
 /// Returns the files for a manual recovery, by name.

@@ -11,11 +11,15 @@ use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket, Opened};
 use quorate_providers::etcd::backup::download;
 use quorate_providers::etcd::backup::latest::Candidates;
 use quorate_providers::etcd::backup::list::{SnapshotLocation, confirmed_hash};
-use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote, timestamp_in_name};
+use quorate_providers::etcd::backup::manifest::Manifest;
+use quorate_providers::etcd::backup::snapshot_file::{
+    OpenSnapshot, Snapshot, remote, timestamp_in_name,
+};
 use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, UPLOAD_TIME};
 use quorate_providers::etcd_api::DataHash;
 use quorate_providers::transport::Hosts;
 
+use crate::backend::WORKING_DIR;
 use crate::commands::init;
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
@@ -207,6 +211,38 @@ impl Catalog<'_> {
         Err(not_found(&format!("{source} is not a snapshot in the cluster's bucket.")))
     }
 
+    /// Like [`Catalog::fetch`], for a command that only reads the keys. The download is a file
+    /// without a name, so it needs no lock, and no plaintext remains if the process is killed.
+    pub async fn fetch_unnamed(
+        &mut self,
+        source: &SnapshotSource,
+        identity: &LocalIdentity,
+    ) -> Result<OpenSnapshot, Stop> {
+        let create = || {
+            init::make_dir()?;
+            tempfile::tempfile_in(WORKING_DIR).map_err(|error| download::failed(source, &error))
+        };
+        match source {
+            SnapshotSource::File(path) => Ok(OpenSnapshot::at(path)?),
+            SnapshotSource::Host { host, path } => {
+                let host = self.member_host(host)?;
+                let mut file = create()?;
+                download::from_host(self.hosts, &host, path, &mut file, ticker()).await?;
+                Ok(OpenSnapshot::of(file, source.to_string())?)
+            }
+            _ => {
+                let object = self.open(source).await?;
+                let mut file = create()?;
+                let manifest = self.decrypt_object(source, object, identity, true, &mut file)?;
+                let snapshot = OpenSnapshot::of(file, source.to_string())?;
+                if snapshot.sha256 != manifest.sha256 {
+                    return Err(download::corrupt(source).into());
+                }
+                Ok(snapshot)
+            }
+        }
+    }
+
     async fn download_object(
         &mut self,
         source: &SnapshotSource,
@@ -215,21 +251,34 @@ impl Catalog<'_> {
     ) -> Result<(Snapshot, Option<DataHash>), Stop> {
         let (entry, object) = self.open(source).await?;
         let (mut file, local) = begin(self.context, source, Some(entry.saved))?;
-        let object = download::measured(object, Some(entry.size), ticker());
-        let (manifest, plain) = download::decrypt(source, object, identity.for_snapshots()?)?;
-        for detail in manifest.displacement(&entry).into_iter().chain(entry.misdating()) {
-            let error = Diagnostic::external("Snapshot was moved or replaced", detail).help(MOVED);
-            if !asks {
-                return Err(error.into());
-            }
-            self.context.diagnostics.push(error.as_warning());
-        }
-        download::copy(source, plain, &mut file)?;
+        let manifest = self.decrypt_object(source, (entry, object), identity, asks, &mut file)?;
         let snapshot = Snapshot::read_copy(&local, source.to_string().as_ref())?;
         if snapshot.sha256 != manifest.sha256 {
             return Err(download::corrupt(source).into());
         }
         Ok((snapshot, manifest.hashkv))
+    }
+
+    /// Writes the plaintext of an object to `file`, and returns its manifest.
+    fn decrypt_object(
+        &mut self,
+        source: &SnapshotSource,
+        (entry, object): Opened,
+        identity: &LocalIdentity,
+        accepts_moved: bool,
+        file: &mut File,
+    ) -> Result<Manifest, Stop> {
+        let object = download::measured(object, Some(entry.size), ticker());
+        let (manifest, plain) = download::decrypt(source, object, identity.for_snapshots()?)?;
+        for detail in manifest.displacement(&entry).into_iter().chain(entry.misdating()) {
+            let error = Diagnostic::external("Snapshot was moved or replaced", detail).help(MOVED);
+            if !accepts_moved {
+                return Err(error.into());
+            }
+            self.context.diagnostics.push(error.as_warning());
+        }
+        download::copy(source, plain, file)?;
+        Ok(manifest)
     }
 
     /// Finds a member's host by its name or address.

@@ -8,7 +8,7 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 13] = [
+const COVERED: [&str; 14] = [
     "adopt.md",
     "backup-and-restore.md",
     "certificates.md",
@@ -18,6 +18,7 @@ const COVERED: [&str; 13] = [
     "host-inventories.md",
     "kubernetes.md",
     "quick-start.md",
+    "recover-deleted-data.md",
     "restart-and-reboot.md",
     "scale-and-replace-members.md",
     "upgrade-kubernetes.md",

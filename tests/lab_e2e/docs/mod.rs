@@ -12,6 +12,7 @@ mod adoption;
 mod backups;
 mod configuration;
 mod coverage;
+mod deleted_kubernetes;
 mod everyday;
 mod first_contact;
 mod hosts;

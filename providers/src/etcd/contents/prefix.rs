@@ -1,0 +1,90 @@
+//! Exports the current values under a prefix.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::diag::Diagnostic;
+use zeroize::Zeroizing;
+
+use super::key::{KUBE_SYSTEM, REGISTRY, escaped};
+use super::{OpenSnapshot, Revision};
+
+/// The keys under a prefix.
+pub struct PrefixExport {
+    /// One line for each key: `"KEY" "VALUE"`, both as Go string literals without spaces. That is
+    /// the syntax of `etcdctl txn`, the only command that can write any bytes unless a key exists.
+    pub text: Zeroizing<String>,
+    /// The number of lines.
+    pub keys: usize,
+    /// The number of keys that were left out because they have a lease. Written back, a lock or a
+    /// registration would never expire.
+    pub leased: usize,
+    /// The number of Kubernetes keys that were left out. Written back, they would bypass the API
+    /// server's checks, and could give two Services one cluster IP.
+    pub kubernetes: usize,
+}
+
+/// Collects a [`PrefixExport`] from revisions, oldest first.
+#[derive(Default)]
+pub(super) struct Selection {
+    /// The current values. `None` for a key with a lease.
+    values: BTreeMap<Vec<u8>, Option<Zeroizing<Vec<u8>>>>,
+    is_kubernetes: bool,
+}
+
+impl Selection {
+    pub fn add(&mut self, prefix: &[u8], Revision { key, value, has_lease }: Revision<'_>) {
+        self.is_kubernetes |= key == KUBE_SYSTEM;
+        if !key.starts_with(prefix) {
+            return;
+        }
+        match value {
+            None => self.values.remove(key),
+            Some(_) if has_lease => self.values.insert(key.to_vec(), None),
+            Some(value) => self.values.insert(key.to_vec(), Some(value.to_vec().into())),
+        };
+    }
+
+    pub fn finish(self) -> PrefixExport {
+        let mut export =
+            PrefixExport { text: Zeroizing::default(), keys: 0, leased: 0, kubernetes: 0 };
+        for (key, value) in self.values {
+            if self.is_kubernetes && key.starts_with(REGISTRY.as_bytes()) {
+                export.kubernetes += 1;
+                continue;
+            }
+            let Some(value) = value else {
+                export.leased += 1;
+                continue;
+            };
+            export.text.push_str(&format!("\"{}\" \"{}\"\n", escaped(&key), escaped(&value)));
+            export.keys += 1;
+        }
+        export
+    }
+}
+
+/// Exports the keys that start with `prefix`.
+///
+/// # Errors
+/// Fails if the file is unreadable or corrupt, or if it has no such key that can be written back.
+pub fn export(snapshot: &OpenSnapshot, prefix: &[u8]) -> Result<PrefixExport, Diagnostic> {
+    let mut selection = Selection::default();
+    snapshot.scan(|revision| selection.add(prefix, revision))?;
+    let export = selection.finish();
+    if export.keys > 0 {
+        return Ok(export);
+    }
+    let (why, help) = if export.kubernetes > 0 {
+        (
+            "only Kubernetes objects",
+            "Written back as raw keys, they would bypass the API server's checks. Export them with \
+             -namespace=NAME.",
+        )
+    } else if export.leased > 0 {
+        ("only keys with a lease", "Their clients write them again when they reconnect.")
+    } else {
+        ("no keys", "Run `quorate snapshot show` with this snapshot to see its prefixes.")
+    };
+    let detail = format!("{} has {why} under \"{}\".", snapshot.name, escaped(prefix));
+    Err(Diagnostic::error("Nothing to export", detail).help(help))
+}

@@ -1,0 +1,173 @@
+//! The command `quorate snapshot export`.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args as ClapArgs, ValueHint};
+use quorate_engine::apply::Halt;
+use quorate_engine::apply::Stop::{Abort, Finish};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::LockedState;
+use quorate_providers::etcd::backup::snapshot_file::OpenSnapshot;
+use quorate_providers::etcd::backup::source::SnapshotSource;
+use quorate_providers::etcd::contents::namespace::{
+    NamespaceExport, Sandbox, Selector, StoredNamespace,
+};
+use quorate_providers::etcd::contents::prefix;
+use quorate_providers::transport::Hosts;
+
+use super::input::Inputs;
+use super::is_visible_to_git;
+use crate::commands::maintenance::{begin, printer};
+use crate::context::{Context, Stop};
+use crate::exit::Exit;
+use crate::interrupt::Interrupts;
+use crate::review::Field;
+use crate::session::{lock_state, peek, registry, with_hosts};
+use crate::view::export::{namespace_summary, prefix_summary};
+use crate::view::usage::describe;
+use crate::{atomic_file, audit, backend};
+
+const OPERATION: &str = "snapshot export";
+
+/// Arguments of `snapshot export`.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct ExportArgs {
+    /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest".
+    #[arg(value_hint = ValueHint::FilePath)]
+    snapshot: SnapshotSource,
+    /// Export this Kubernetes namespace as manifests, with its Secrets decrypted.
+    #[arg(long, value_name = "NAME", required_unless_present = "prefix")]
+    namespace: Option<String>,
+    /// Export only one kind or object of the namespace, such as secrets or deploy/web.
+    #[arg(long, value_name = "KIND[/NAME]")]
+    only: Option<Selector>,
+    /// Export the keys that start with this prefix, and their values.
+    #[arg(long, conflicts_with_all = ["namespace", "only"])]
+    prefix: Option<OsString>,
+    /// The file to create, which must not exist (default: NAME.export.yaml or keys.export.txt).
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+/// Writes part of a snapshot to a file.
+pub fn run(context: &mut Context, args: &ExportArgs) -> Result<Exit, Stop> {
+    match &args.namespace {
+        Some(name) => export_namespace(context, args, name),
+        None => export_prefix(context, args, args.prefix.clone().unwrap_or_default().as_bytes()),
+    }
+}
+
+fn export_prefix(context: &mut Context, args: &ExportArgs, prefix: &[u8]) -> Result<Exit, Stop> {
+    let path = &new_path(args, "keys.export.txt")?;
+    let (origin, export) = read(context, args, |snapshot| prefix::export(snapshot, prefix))?;
+    let summary = prefix_summary(&origin, path, &export);
+    // Outside of a cluster's directory there is no history, and a lock would create a state.
+    if peek(context)?.objects.is_empty() {
+        return write(context, path, &export.text, &summary);
+    }
+    let mut locked = lock_state(context, OPERATION, Duration::ZERO)?;
+    // The record comes first, so that no plaintext exists without it.
+    locked.save(&[])?;
+    let outcome = write(context, path, &export.text, &summary);
+    audit::finish(context, &mut locked, outcome)
+}
+
+fn export_namespace(context: &mut Context, args: &ExportArgs, name: &str) -> Result<Exit, Stop> {
+    let path = &new_path(args, &format!("{name}.export.yaml"))?;
+    let (origin, stored) =
+        read(context, args, |snapshot| StoredNamespace::read(snapshot, name, args.only.clone()))?;
+    let mut locked = lock_state(context, OPERATION, Duration::ZERO)?;
+    let settings = backend::settings_of_dir(context);
+    let identity = context.identity(&settings)?;
+    let decoded = with_hosts(locked.lease(), async |hosts, interrupts| {
+        let sandbox = Sandbox::plan(hosts, locked.state(), &registry(), &*identity, stored).await?;
+        decode(context, hosts, interrupts, &mut locked, sandbox).await
+    });
+    let outcome = decoded.and_then(|export| {
+        write(context, path, &export.text, &namespace_summary(&origin, path, &export))?;
+        if export.failures.is_empty() {
+            return Ok(Exit::Success);
+        }
+        let failures = export.failures.join("\n");
+        let detail = format!("{} lacks these resources:\n{failures}", path.display());
+        let help = "The other objects in the file are complete, and can be applied.";
+        Err(Diagnostic::external("Export is incomplete", detail).help(help).into())
+    });
+    audit::finish(context, &mut locked, outcome)
+}
+
+/// Opens the snapshot, and returns its description and the part that `select` reads from it.
+fn read<T>(
+    context: &mut Context,
+    args: &ExportArgs,
+    select: impl FnOnce(&OpenSnapshot) -> Result<T, Diagnostic>,
+) -> Result<(String, T), Stop> {
+    with_hosts(None, async |hosts, _| {
+        let snapshot = Inputs::new(context, hosts).open(Some(&args.snapshot)).await?;
+        Ok((describe(&snapshot), select(&snapshot)?))
+    })
+}
+
+/// Starts the temporary API server, reads the namespace from it, and removes it. The first step
+/// enters this run in the history.
+async fn decode(
+    context: &mut Context,
+    hosts: &Hosts,
+    interrupts: &Interrupts,
+    locked: &mut LockedState,
+    sandbox: Sandbox,
+) -> Result<NamespaceExport, Stop> {
+    let host = sandbox.host.clone();
+    let cleanup = sandbox.stop();
+    context.ui.line(format_args!("Starting a temporary API server on {host}:"))?;
+    let mut runner = begin(hosts, interrupts, locked, &[host]).await?;
+    let decoded = match runner.in_order(&sandbox.start(), Finish, printer(context)).await {
+        Ok(()) => tokio::select! {
+            biased;
+            () = interrupts.stopped() => Err(Stop::Interrupted),
+            decoded = export_from(hosts, sandbox) => decoded,
+        },
+        Err(Halt::World(error)) => Err(sandbox.explain(hosts, error).await.into()),
+        Err(halt) => Err(halt.into()),
+    };
+    runner.in_order(&cleanup, Abort, printer(context)).await?;
+    decoded
+}
+
+async fn export_from(hosts: &Hosts, sandbox: Sandbox) -> Result<NamespaceExport, Stop> {
+    let connected = sandbox.connect(hosts).await?;
+    let finished = tokio::task::spawn_blocking(|| connected.export()).await;
+    Ok(finished.map_err(|error| Diagnostic::bug("The export failed", error.to_string()))??)
+}
+
+/// Returns the file to create. Fails before the slow work if it exists.
+fn new_path(args: &ExportArgs, default: &str) -> Result<PathBuf, Diagnostic> {
+    let path = args.out.clone().unwrap_or_else(|| default.into());
+    if path.symlink_metadata().is_ok() {
+        return Err(not_written(&path, &io::Error::other("it exists")));
+    }
+    Ok(path)
+}
+
+/// Creates the file with mode 0600, and prints the summary.
+fn write(context: &mut Context, path: &Path, text: &str, summary: &[Field]) -> Result<Exit, Stop> {
+    atomic_file::create_new(path, text.as_bytes()).map_err(|error| not_written(path, &error))?;
+    if is_visible_to_git(path) {
+        let detail = format!("{} is not encrypted, and may contain secrets.", path.display());
+        let help = "Move the file out of the repository, or add it to .gitignore.";
+        let warning = Diagnostic::warning("Export is not ignored by Git", detail).help(help);
+        context.diagnostics.push(warning);
+    }
+    context.ui.summarize(summary)?;
+    Ok(Exit::Success)
+}
+
+fn not_written(path: &Path, error: &io::Error) -> Diagnostic {
+    let detail = format!("Creating {} failed: {error}. No file was written.", path.display());
+    let help = "Name a new file with -out=FILE. Existing files are never overwritten.";
+    Diagnostic::error("Cannot write the export", detail).help(help)
+}

@@ -1,0 +1,102 @@
+//! Opens the snapshots that `show`, `diff` and `export` read.
+
+use std::path::Path;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::State;
+use quorate_engine::value::Value;
+use quorate_providers::etcd::backup::bucket::Bucket;
+use quorate_providers::etcd::backup::save;
+use quorate_providers::etcd::backup::snapshot_file::OpenSnapshot;
+use quorate_providers::etcd::backup::source::SnapshotSource;
+use quorate_providers::transport::Hosts;
+
+use super::catalog::Catalog;
+use super::{configured_clusters, healthy_source};
+use crate::backend::{self, WORKING_DIR};
+use crate::commands::init;
+use crate::commands::status::{member_hosts, members, recorded_clusters};
+use crate::context::{Context, Stop};
+use crate::session::peek;
+use crate::view::meter::ticker;
+
+/// Opens snapshots without the state lock. A local file needs no state either.
+pub struct Inputs<'a> {
+    context: &'a mut Context,
+    hosts: &'a Hosts,
+    /// The state, once a snapshot has needed it.
+    state: Option<State>,
+}
+
+impl<'a> Inputs<'a> {
+    pub fn new(context: &'a mut Context, hosts: &'a Hosts) -> Inputs<'a> {
+        Inputs { context, hosts, state: None }
+    }
+
+    /// Opens a snapshot. Without a `source`, takes one of the running cluster.
+    pub async fn open(&mut self, source: Option<&SnapshotSource>) -> Result<OpenSnapshot, Stop> {
+        let snapshot = match source {
+            Some(SnapshotSource::File(path)) => OpenSnapshot::at(path)?,
+            Some(remote) => self.download(remote).await?,
+            None => self.running_cluster().await?,
+        };
+        if !snapshot.has_checksum {
+            let detail = format!(
+                "{} has no checksum, like a copy of a member's database. It may lack the latest \
+                 writes or be damaged.",
+                snapshot.name
+            );
+            self.context.diagnostics.push(Diagnostic::warning("Snapshot is unverified", detail));
+        }
+        Ok(snapshot)
+    }
+
+    fn state(&mut self) -> Result<State, Stop> {
+        let state = match self.state.take() {
+            Some(state) => state,
+            None => peek(self.context)?,
+        };
+        Ok(self.state.insert(state).clone())
+    }
+
+    /// Looks where `restore` does, so that `latest` is the same snapshot for both.
+    async fn download(&mut self, requested: &SnapshotSource) -> Result<OpenSnapshot, Stop> {
+        let state = self.state()?;
+        let configured = configured_clusters(self.context).unwrap_or_default();
+        let mut clusters = recorded_clusters(&state);
+        if clusters.is_empty() {
+            clusters.clone_from(&configured);
+        }
+        let address = |cluster: &Value| Bucket::of(cluster).map(|bucket| bucket.address());
+        let known: Vec<_> = clusters.iter().map(address).collect();
+        let reconfigured =
+            configured.into_iter().find(|cluster| !known.contains(&address(cluster)));
+        let cluster_id = clusters.first().and_then(|cluster| cluster.attr("cluster_id")?.as_str());
+        let record = cluster_id.and_then(|id| state.cluster(&id.into()));
+        let settings = backend::settings_of_dir(self.context);
+        let identity = self.context.identity(&settings)?;
+        let mut catalog = Catalog {
+            context: self.context,
+            hosts: self.hosts,
+            members: members(&state),
+            clusters,
+            reconfigured,
+        };
+        let source = catalog.resolve(requested, record, &identity, false).await?;
+        catalog.fetch_unnamed(&source, &identity).await
+    }
+
+    /// A range request would be lighter for a few keys, but it misses old revisions, and makes the
+    /// member hold all results in memory. A snapshot is the read that backups already do.
+    async fn running_cluster(&mut self) -> Result<OpenSnapshot, Stop> {
+        let Ok(vantages) = member_hosts(&self.state()?) else {
+            let detail = "The state contains no etcd members, so there is no cluster to read.";
+            let help = "Run the command in the cluster's directory, or name a snapshot in place of \
+                        the cluster. To save one, run: quorate snapshot save -host=root@10.0.0.6";
+            return Err(Diagnostic::error("No members found", detail).help(help).into());
+        };
+        let source = healthy_source(self.context, self.hosts, vantages).await?;
+        init::make_dir()?;
+        Ok(save::open(self.hosts, &source, Path::new(WORKING_DIR), ticker()).await?)
+    }
+}

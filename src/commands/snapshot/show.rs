@@ -1,0 +1,37 @@
+//! The command `quorate snapshot show`.
+
+use clap::{Args as ClapArgs, ValueHint};
+use quorate_providers::etcd::backup::source::SnapshotSource;
+use quorate_providers::etcd::contents::usage_of;
+
+use super::input::Inputs;
+use crate::context::{Context, Stop};
+use crate::exit::Exit;
+use crate::session::with_hosts;
+use crate::view::usage;
+
+/// Arguments of `snapshot show`.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct ShowArgs {
+    /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" (default: the running cluster).
+    #[arg(value_hint = ValueHint::FilePath)]
+    snapshot: Option<SnapshotSource>,
+    /// Print JSON, with every group.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints what fills a database.
+pub fn run(context: &mut Context, args: &ShowArgs) -> Result<Exit, Stop> {
+    with_hosts(None, async |hosts, _| {
+        let snapshot = Inputs::new(context, hosts).open(args.snapshot.as_ref()).await?;
+        let found = usage_of(&snapshot)?;
+        if args.json {
+            context.ui.line(usage::json(&snapshot, &found))?;
+            return Ok(Exit::Success);
+        }
+        usage::write_tables(&mut context.ui.page(), &found)?;
+        context.ui.summarize(&usage::summary(&snapshot, &found))?;
+        Ok(Exit::Success)
+    })
+}
