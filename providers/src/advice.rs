@@ -56,7 +56,8 @@ impl fmt::Display for Advice {
             ),
             Advice::FullDatabase => f.write_str(
                 "Run `quorate defrag`, which compacts the history of all keys, defragments one \
-                 member at a time, and disarms the alarm.",
+                 member at a time, and disarms the alarm. To see what fills the database, run \
+                 `quorate snapshot show` first.",
             ),
             Advice::InconsistentData => f.write_str(
                 "Run `quorate status -hashkv` to find the member whose data differs, and rebuild \

@@ -238,7 +238,12 @@ mod slow {
             (0..3).for_each(|_| assert!(put("large", &large)));
         }
         while put("large", &large) {}
-        assert_prints(&workspace.run(&["status"]).expect_exit(3), "`quorate defrag`");
+        let status = workspace.run(&["status"]).expect_exit(3);
+        for words in ["`quorate defrag`", "would free", "`quorate snapshot show`"] {
+            assert_prints(&status, words);
+        }
+        let shown = workspace.run(&["snapshot", "show"]).expect_exit(0);
+        assert_prints(&shown, "Old revisions, led by");
         let done = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {

@@ -16,6 +16,7 @@ use crate::etcd::resource::cluster::{self, ClusterAttrs};
 use crate::etcd::topology::observation::Observation;
 use crate::etcd_api::alarm::Alarm;
 use crate::etcd_api::{Denial, ListedMember, Status};
+use crate::units::size;
 
 const REGAIN_QUORUM: &str = "Bring the hosts back with their data disks mounted, check that they \
     can reach each other, and run `quorate apply` to start their members. If a majority is \
@@ -136,7 +137,21 @@ fn unhealthy_members_of(view: &View<'_>, object: &Value) -> Option<Problem> {
 }
 
 pub(super) fn alarm(view: &View<'_>, alarm: Alarm) -> Vec<Problem> {
-    view.each_cluster(|_, status| status.alarms().contains(&alarm).then(|| alarm.finding().into()))
+    view.each_cluster(|_, status| {
+        if !status.alarms().contains(&alarm) {
+            return None;
+        }
+        let mut finding = alarm.finding();
+        // The sizes are part of every status response, so this adds no load to a full cluster.
+        if alarm == Alarm::NoSpace {
+            finding.detail += &format!(
+                " Without a compaction, a defragmentation would free {} of {}.",
+                size(status.db_size.saturating_sub(status.db_size_in_use)),
+                size(status.db_size)
+            );
+        }
+        Some(finding.into())
+    })
 }
 
 /// Each host may have its own client certificate, and so its own user.

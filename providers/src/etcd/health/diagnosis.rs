@@ -328,7 +328,7 @@ impl ClusterMetrics<'_> {
     }
 
     fn nearly_full(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
-        let MemberStatus { name, db_size, alarms, quota, .. } = member.status;
+        let MemberStatus { name, db_size, db_size_in_use, alarms, quota, .. } = member.status;
         let used = *db_size as f64;
         let quota = (*quota)?;
         if used < NEARLY_FULL * quota as f64 {
@@ -343,13 +343,18 @@ impl ClusterMetrics<'_> {
         });
         let detail = format!(
             "The database of {name} has reached {:.0}% of its {} quota.{when} Once it is full, \
-             etcd rejects all writes.",
+             etcd rejects all writes. A defragmentation would free {}.",
             100.0 * used / quota as f64,
-            size(quota)
+            size(quota),
+            size(db_size.saturating_sub(*db_size_in_use))
         );
-        let help = "Compact the history with `etcdctl compact REVISION` or \
-                    `auto-compaction-retention`, then run `quorate defrag` to free the space. If \
-                    that is not enough, raise `quota-backend-bytes` in `extra_args`, up to 8 GiB.";
+        let help = if (*db_size_in_use as f64) < NEARLY_FULL * quota as f64 {
+            "Run `quorate defrag -threshold=0`. To see what fills the rest, run `quorate snapshot \
+             show`."
+        } else {
+            "That is not enough. To see whether old revisions or live keys fill the database, and \
+             what to do, run `quorate snapshot show`."
+        };
         Some(Problem::new("Database nearly full", detail, help).of(name))
     }
 

@@ -151,6 +151,24 @@ fn each_finding_names_its_member() {
 }
 
 #[test]
+fn defragmentation_is_advised_only_if_it_ends_the_finding() {
+    for (in_use, freed, is_advised) in [(20_000_000, "80 MB", true), (95_000_000, "5.00 MB", false)]
+    {
+        let status =
+            MemberStatus { quota: Some(110_000_000), db_size_in_use: in_use, ..member("a", true) };
+        let measured =
+            MemberMetrics { status: &status, now: metrics(""), before: None, heartbeat: 0.1 };
+        let cluster = &ClusterStatus::default();
+        let examined = ClusterMetrics { cluster, members: Vec::new(), now: NOW, between: None };
+        let finding = examined.nearly_full(&measured).unwrap().diagnostic;
+        assert!(finding.detail.ends_with(&format!("would free {freed}.")), "{}", finding.detail);
+        let help = finding.help.unwrap();
+        assert_eq!(help.contains("quorate defrag"), is_advised, "{help}");
+        assert!(help.contains("`quorate snapshot show`"), "{help}");
+    }
+}
+
+#[test]
 fn clock_far_from_median_is_reported() {
     let clocks = |all: [i64; 3]| {
         let named = all.into_iter().zip(["a", "b", "c"].map(str::to_owned));
