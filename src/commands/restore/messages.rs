@@ -18,7 +18,7 @@ use crate::commands::maintenance::printer;
 use crate::context::Stop;
 use crate::review::rollout::tolerates;
 use crate::review::{Field, grouped, held_back};
-use crate::text::{count, rfc3339, some_of};
+use crate::text::{count, rfc3339, shell_word, some_of};
 
 impl Terminal<'_> {
     /// Prints what the operator is about to approve.
@@ -45,7 +45,7 @@ impl Terminal<'_> {
                     ("Held back", held_back(&preview.plan().unreached)),
                     ("Downtime", vec![format!("{outage} {}", downtime(found))]),
                     ("Caution", cautions),
-                    ("Data loss", vec![loss]),
+                    ("Data loss", [vec![loss], self.diff_command(origin, found)].concat()),
                 ]
             }
             Proposal::Rejoin { record, preview } => {
@@ -137,6 +137,19 @@ impl Terminal<'_> {
         };
         let loss = format!("{loss}{comparison} The current data is renamed, not deleted.");
         ([vec![title], rows].concat(), caution.map(str::to_owned), loss)
+    }
+
+    /// Names the command that lists the lost writes. It needs a cluster to compare with, but not
+    /// the state lock, so it works while the prompt waits.
+    fn diff_command(&self, origin: Origin<'_>, found: &Survey) -> Vec<String> {
+        let (Origin::Snapshot(_), Some(source)) = (origin, &self.source) else { return Vec::new() };
+        if found.members.serving().len() != 1 {
+            return Vec::new();
+        }
+        vec![
+            "To see what would be lost, run:".to_owned(),
+            format!("  quorate snapshot diff {}", shell_word(&source.to_string())),
+        ]
     }
 
     fn caution(&self, snapshot: &Snapshot) -> Option<&'static str> {
