@@ -29,6 +29,7 @@ pub(super) struct Intent {
 }
 
 /// The work on one object.
+#[expect(clippy::large_enum_variant, reason = "there is one for each running job")]
 pub(super) enum Work {
     /// Creates or updates an object.
     Apply { resource: Arc<dyn Resource>, request: RealizeRequest },

@@ -399,7 +399,9 @@ async fn node_encryption(
     host: &Host,
     manifest: &str,
 ) -> Result<Option<Encryption>, Diagnostic> {
-    let Some(path) = encryption::path_in(manifest) else { return Ok(None) };
+    let Some(encryption::Mount { path, .. }) = encryption::mount_in(manifest) else {
+        return Ok(None);
+    };
     let query = Query::File { path: path.clone(), content: WantContent::Always };
     let reply = ask_one(look, host, query).await.map_err(|error| error.diagnostic())?;
     let Reply::File(file) = reply else { return Ok(None) };
