@@ -238,6 +238,8 @@ impl Resource for KubeadmCluster {
         }
     }
 
+    /// Seals the keys and settings that the capture's wait has read, along with the earlier keys,
+    /// which older snapshots may need. Without such replies, the object stays as it is.
     fn seal_results(
         &self,
         after: Value,

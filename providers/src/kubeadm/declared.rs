@@ -132,6 +132,7 @@ impl Declared {
         Ok(())
     }
 
+    /// Returns why `path` cannot be one of the `control_plane_files`, or `None` if it can.
     fn objection_to_file(&self, path: &str) -> Option<&'static str> {
         if let Some(why) = objection_to_path(path) {
             return Some(why);

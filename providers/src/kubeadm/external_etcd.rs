@@ -220,6 +220,9 @@ impl Resource for KubeadmExternalEtcd {
         warnings
     }
 
+    /// Restarts the API servers with outdated etcd endpoints or CAs one at a time, and then updates
+    /// kubeadm's ConfigMap. With missing nodes, it changes those that respond, or holds back the
+    /// whole change if that is not safe.
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let proposed = missing_nodes::as_recorded(request)?;
         let request = &PlanRequest { proposed: &proposed, ..*request };

@@ -175,6 +175,8 @@ impl Resource for KubeadmJoin {
         }
     }
 
+    /// Fills in the files that the plan left unknown: the unsealed keys, and kubeadm's
+    /// configurations with a new bootstrap token. So a saved plan has neither in plaintext.
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
         if steps.is_empty() {

@@ -167,6 +167,7 @@ pub fn export(
     }
     let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
     files.extend(capture.keys.pki.iter().map(|(path, text)| (name(path), text.clone())));
+    // An older snapshot may need keys that have been replaced since. They get a numbered suffix.
     for (age, keys) in (1..).zip(&capture.earlier) {
         for (path, text) in keys.files() {
             if capture.keys.pki.get(&path) != Some(&*text) {

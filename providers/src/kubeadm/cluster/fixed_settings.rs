@@ -57,6 +57,8 @@ fn is_address(path: &str) -> bool {
     path == ENDPOINT || fields::is_in(path, "networking")
 }
 
+/// Names the attribute to revert for a fixed setting at `path`, whose value was `previous`. The
+/// `.disabled` field of an add-on can come from `skip_phases`.
 fn refusal(request: &PlanRequest<'_>, path: &str, previous: Option<&String>) -> Refusal {
     let skip_phases = Names::<DeclaredAttrs>::skip_phases;
     let changed_phases =

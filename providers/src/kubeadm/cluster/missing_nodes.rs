@@ -33,6 +33,7 @@ pub(super) fn rule_against_going_on(
     let captured = Captured::of(prior).summary();
     let runs_kubeadm = is_managed(request.proposed);
     let has_control_plane = responding.values().any(|node| node.is_node);
+    // The plan would run `kubeadm init` on a node that responds.
     if runs_kubeadm && !has_control_plane {
         // A second `kubeadm init` would generate other keys for the same etcd.
         if captured.is_none() && has_begun_on_missing_node(request) {

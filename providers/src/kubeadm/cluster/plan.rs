@@ -43,6 +43,9 @@ struct Case<'a> {
     nodes: BTreeMap<String, ObservedNode>,
 }
 
+/// Runs `kubeadm init` if no responding host is a node, and otherwise keeps the keys in the state
+/// up to date for a later rebuild. Without `control_plane_endpoint`, the operator runs kubeadm, and
+/// the plan only captures keys.
 pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let prior = request.prior.unwrap_or(&Value::NULL);
     let refreshed = request.prior.or(request.found);
@@ -77,6 +80,7 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         planned.steps.extend(case.delete_removed_nodes(&via));
     }
     if case.runs_kubeadm() {
+        // A control plane that is lost still counts, because its data and its workers remain.
         let exists = case.captured.is_some() || case.api_servers().next().is_some();
         if exists {
             let is_rebuild = case.node_to_initialize().is_some();

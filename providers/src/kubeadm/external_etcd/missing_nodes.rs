@@ -44,6 +44,7 @@ pub(super) fn as_recorded(request: &PlanRequest<'_>) -> Result<Value, Refusal> {
 pub(super) fn rule_against_going_on(case: &Case) -> Option<&'static str> {
     let mut missing =
         case.wanted.real_nodes().filter(|(_, node)| case.missing.contains(&node.host));
+    // The rules apply only if a missing node is recorded to have an API server.
     if !missing.any(|(name, _)| case.etcd_servers.contains_key(name)) {
         return None;
     }

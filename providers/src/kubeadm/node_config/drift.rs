@@ -30,6 +30,8 @@ const DETECTED: [&str; 2] = ["cgroupDriver", "resolvConf"];
 pub(super) type Drift = BTreeMap<String, Vec<String>>;
 
 /// Returns the drift that a plan can repair, and the condition of the node.
+/// If the node cannot be compared or safely repaired, the drift is empty and `obstacle` has the
+/// reason. A plan then warns, and refuses new settings for the node.
 pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Condition) {
     let is_control_plane = request.address.is_some();
     let has_api_server = reading.version.is_some();
@@ -175,6 +177,9 @@ impl<'a> Comparison<'a> {
         ))
     }
 
+    /// Describes the changes that undo the drift in a component's manifest, for the plan's notes.
+    /// The list is empty if there is no drift. Fails with the reason, and what to do about it, if a
+    /// subnet has drifted, which leaves all drift on the node unrepaired.
     fn in_manifest(&self, component: Component) -> Result<Vec<String>, String> {
         let Some(found) = self.reading.documents.pods.get(component.name()) else {
             return Ok(vec!["write its missing manifest".to_owned()]);

@@ -30,6 +30,8 @@ struct Case<'a> {
     is_renewal_only: bool,
 }
 
+/// Plans the settings, repairs and renewals of one node. A host that kubeadm has not set up yet
+/// only gets a wait, because `kubeadm init` or `kubeadm join` gives it the settings.
 pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let seen = NodeAttrs::of(request.prior.or(request.found).unwrap_or(&Value::NULL));
     let wanted = Declared::known(request.proposed)?;
@@ -256,6 +258,7 @@ impl Case<'_> {
             planned.warnings.push(error.as_warning());
             return Ok(());
         }
+        // Only the API server's certificate is reissued. That needs the CA key, but no renewal.
         if !is_due && !self.request.renew && !work.renews {
             return Ok(());
         }
@@ -376,6 +379,9 @@ impl Case<'_> {
         Some(Diagnostic::warning("Node is not compared with the configuration", detail))
     }
 
+    /// Warns if a change turns encryption on, because the state cannot rebuild the control plane
+    /// until a later apply captures the keys. Also warns if encryption is no longer declared,
+    /// because that does not turn it off.
     fn encryption_warning(&self, running: &Running) -> Option<Diagnostic> {
         let is_declared = self.wanted.encryption_file().is_some();
         if is_declared && running.encryption_file.is_none() {

@@ -156,6 +156,8 @@ impl ReadingRequest {
         Ok(recorded.map(|recorded| Versions { recorded, wanted }))
     }
 
+    /// Returns what the node's kubeadm generates from `declared`, or the error with which it
+    /// rejects those settings. Returns `None` if kubeadm gave no verdict.
     async fn dry_run(
         &self,
         caller: &Caller,

@@ -178,6 +178,9 @@ impl Procedure<'_> {
         vec![node::command(self.host(), &["sleep", "5"]), restart::until_ready(self.host())]
     }
 
+    /// Returns the steps that change a control plane node, and none for a worker. Files and
+    /// certificates come before the restarts that load them. The ConfigMaps come last, because the
+    /// upload needs the API server, and other nodes must not get settings that fail here.
     fn change_control_plane(&self) -> Result<Vec<Step>, Refusal> {
         let host = self.host();
         let work = self.work;
@@ -222,6 +225,8 @@ impl Procedure<'_> {
         Ok(steps)
     }
 
+    /// Returns the steps that put the backups back after a failed change, and restart the programs
+    /// with them.
     fn rollback(&self) -> Result<Vec<Step>, Refusal> {
         let host = self.host();
         let mut steps = Vec::new();

@@ -25,10 +25,16 @@ const MAX_MESSAGE_LEN: usize = 300;
 
 #[derive(Serialize, Deserialize)]
 enum Awaited {
+    /// The host has the kubelet's kubeconfig. If not, the wait fails at once.
     SetUp,
+    /// An API server that is newer than its manifest runs, and `/readyz` returns 200.
     ApiServerReady,
+    /// A controller manager or scheduler that is newer than its manifest runs, and responds. Any
+    /// status counts, because its TLS port answers the plain HTTP request with 400.
     Listening,
+    /// The kubelet's `/healthz` returns 200.
     KubeletHealthy,
+    /// The host has returned a reading of the node, for the state to record.
     Read,
 }
 
@@ -124,6 +130,7 @@ pub(super) fn until_kubelet_is_healthy(host: &Host, settings: &Fields) -> Option
 /// Evaluates a wait of a node's change.
 pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    // A change also has the waits of the `restart` module, whose conditions are not `Awaited`.
     let Ok(awaited) = Awaited::deserialize(condition) else {
         return restart::awaited(step, replies);
     };
