@@ -127,6 +127,8 @@ impl<'a> Reader<'a> {
         if removes_packages {
             planned.steps.extend(self.verify_after_package_removal());
         } else if restarts_kubelet {
+            // The kubelet's drop-in has `RequiresMountsFor` for etcd's data directory, so that the
+            // pod never starts empty on a bare mount point.
             // The kubelet would not start again without the mount of a new data directory.
             if let Some(configured) = &self.member.configured {
                 planned

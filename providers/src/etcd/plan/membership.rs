@@ -269,6 +269,8 @@ pub(crate) fn join(
         |listed: &&Member| !listed.conflicts_with(name, &peer_url) && !departing.contains(listed);
     let staying: Vec<&Member> = at_turn.running.members.iter().filter(stays).collect();
 
+    // The empty name makes no exception: unlike a removal, a join has no step of its own that
+    // removes one of the departing members.
     let mut before = at_turn.remove_departing(&others, "");
     if let Some(learner) = learner_to_promote(name, &staying, at_turn.observed)? {
         before.push(others.step(Change::promote(learner)));

@@ -300,6 +300,9 @@ impl Effort {
 /// Fails unless the `restored` member can build its data from a snapshot, and all `planned` members
 /// can hold that data. A snapshot above the quota is refused, because the first write would raise
 /// the NOSPACE alarm.
+///
+/// `has_etcdutl` means that the operator passed `-etcdutl=FILE`. That program then builds the data,
+/// so the member's own release need not be able to bump the revision.
 pub(super) fn check_snapshot(
     restored: &KnownMember,
     snapshot: &Snapshot,

@@ -135,6 +135,9 @@ impl<O: Operator> Restoring<'_, O> {
         }
         let foreign: Vec<&KnownMember> = foreign.map(|member| &member.known).collect();
         let mut servers = latest.api_servers.clone();
+        // An API server that has used a foreign member would go on serving its cached data, so it
+        // restarts. With stacked etcd, that is the one on the member's host. The others keep
+        // Kubernetes available, because the recorded cluster keeps running.
         // Those that an earlier run has left stopped are included, so that they start again.
         servers.retain(|server| {
             server.is_stopped || foreign.iter().any(|member| member.host == server.host)
