@@ -244,9 +244,10 @@ struct Planner<'a> {
     references: Vec<Arc<BTreeSet<ConfigAddr>>>,
     /// The objects that are in the plan so far.
     visited: HashSet<InstanceAddr>,
-    /// The configuration of each object that changes.
+    /// The configuration of each object that changes, from which `cause::of` traces why it does.
     configured: HashMap<InstanceAddr, Value>,
-    /// The configuration of each object that the plan does not cover.
+    /// The configuration of each object that the plan does not cover. The cleanup of a returned
+    /// host must not destroy what such an object will take over in a later plan.
     skipped: Vec<(InstanceAddr, Value)>,
     /// The covered objects whose changes have turned out to need a missing host.
     held_back: BTreeMap<InstanceAddr, HeldBack>,

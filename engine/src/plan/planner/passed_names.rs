@@ -69,7 +69,11 @@ impl Planner<'_> {
 
     /// Refuses to move `moved` away from a host while `new` is added on that host, and names the
     /// two applies that reach the same result. If the move has begun, it must be finished first.
+    ///
+    /// The operator may mean to rename the member on that host. But objects are keyed by member
+    /// name, not by machine, so the plan would put a new member on top of the files of `moved`.
     fn error(&self, moved: &Placement<'_>, new: &Placement<'_>) -> Diagnostic {
+        // `new.address` is the host that `moved` leaves, so an object elsewhere has moved already.
         let has_begun = (self.objects_of(moved).iter())
             .any(|(status, address)| status.is_in_flight() || *address != new.address);
         let Placement { name: old_name, address: new_host, .. } = moved;

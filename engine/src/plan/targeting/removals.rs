@@ -59,6 +59,7 @@ impl<'a> Removals<'a> {
             }
         }
         for (addr, host) in waiting {
+            // It is skipped as a whole, so its clients keep the endpoints of the old members.
             if self.registry.spans_hosts(addr) {
                 self.keep_members(addr, host, &mut held_back);
             }

@@ -248,6 +248,9 @@ impl<'a> Selector<'a> {
 
     /// Returns the reason to skip an object because a dependency is skipped. An object can still be
     /// destroyed when its dependency is skipped.
+    ///
+    /// An object that spans hosts goes on without a dependency that belongs to a missing host, and
+    /// is recorded as incomplete. Otherwise one dead node would block the change of its cluster.
     fn dependency_reason(&mut self, instance: NodeRef) -> Option<Reason> {
         if self.options.goal == Goal::Destroy {
             return None;
@@ -435,6 +438,9 @@ impl<'a> Selector<'a> {
     }
 
     /// Keeps the skipped objects in the state, along with their dependencies and dependents.
+    /// That applies to excluded objects. One that waits for a missing host keeps only what
+    /// `keep_waiting` holds back, so that other removals can go on. With `destroy`, both kinds keep
+    /// their dependencies, and neither keeps its dependents.
     fn keep_stored(&mut self) {
         let state = self.state;
         let declared: HashSet<&InstanceAddr> = self.desired.places.values().collect();
