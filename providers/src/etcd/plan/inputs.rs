@@ -124,9 +124,12 @@ impl<'a> Reader<'a> {
             }
             return planned;
         }
+        // One change can both remove a package and upgrade etcd's. Each of the other three belongs
+        // to another resource type, so a change has at most one of them.
         if removes_packages {
             planned.steps.extend(self.verify_after_package_removal());
-        } else if restarts_kubelet {
+        }
+        if restarts_kubelet {
             // The kubelet's drop-in has `RequiresMountsFor` for etcd's data directory, so that the
             // pod never starts empty on a bare mount point.
             // The kubelet would not start again without the mount of a new data directory.
