@@ -81,9 +81,10 @@ fn double_quoted(string: &str) -> String {
     escaped.collect()
 }
 
-/// Returns true for control characters and characters that YAML 1.1 treats as line breaks.
+/// Returns true for characters that YAML forbids, or that YAML 1.1 treats as line breaks.
 fn is_special(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}')
+    character.is_control()
+        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
 /// Returns true if the string can be a plain (unquoted) scalar in block context.

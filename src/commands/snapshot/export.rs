@@ -1,8 +1,10 @@
 //! The command `quorate snapshot export`.
 
 use std::ffi::OsString;
-use std::io;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ use crate::review::Field;
 use crate::session::{lock_state, peek, registry, with_hosts};
 use crate::view::export::{namespace_summary, prefix_summary};
 use crate::view::usage::describe;
-use crate::{atomic_file, audit, backend};
+use crate::{audit, backend};
 
 const OPERATION: &str = "snapshot export";
 
@@ -155,7 +157,7 @@ fn new_path(args: &ExportArgs, default: &str) -> Result<PathBuf, Diagnostic> {
 
 /// Creates the file with mode 0600, and prints the summary.
 fn write(context: &mut Context, path: &Path, text: &str, summary: &[Field]) -> Result<Exit, Stop> {
-    atomic_file::create_new(path, text.as_bytes()).map_err(|error| not_written(path, &error))?;
+    create_private(path, text).map_err(|error| not_written(path, &error))?;
     if is_visible_to_git(path) {
         let detail = format!("{} is not encrypted, and may contain secrets.", path.display());
         let help = "Move the file out of the repository, or add it to .gitignore.";
@@ -164,6 +166,18 @@ fn write(context: &mut Context, path: &Path, text: &str, summary: &[Field]) -> R
     }
     context.ui.summarize(summary)?;
     Ok(Exit::Success)
+}
+
+/// Writes under the final name. After a kill, a temporary file would be plaintext that nobody knows
+/// of, and that `.gitignore` does not match.
+fn create_private(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+    if written.is_err() {
+        // The error of the write is the one to report.
+        let _ = fs::remove_file(path);
+    }
+    written
 }
 
 fn not_written(path: &Path, error: &io::Error) -> Diagnostic {

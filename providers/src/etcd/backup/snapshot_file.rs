@@ -96,6 +96,10 @@ impl Snapshot {
         }
         // etcd uses the same test (`etcdutl/snapshot/v3_snapshot.go`).
         let has_checksum = size % SECTOR == CHECKSUM_LEN;
+        // A member's database has no checksum either, but consists of whole pages.
+        if !has_checksum && !size.is_multiple_of(SECTOR) {
+            return Err(corrupt("is truncated, or has extra bytes"));
+        }
         let (checksum_matches, sha256) = digests(file, size).map_err(read_error)?.finish();
         if has_checksum && !checksum_matches {
             return Err(corrupt("does not match its checksum"));

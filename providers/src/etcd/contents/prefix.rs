@@ -48,7 +48,8 @@ impl Selection {
         let mut export =
             PrefixExport { text: Zeroizing::default(), keys: 0, leased: 0, kubernetes: 0 };
         for (key, value) in self.values {
-            if self.is_kubernetes && key.starts_with(REGISTRY.as_bytes()) {
+            let is_in_registry = self.is_kubernetes && key.starts_with(REGISTRY.as_bytes());
+            if is_in_registry || value.as_ref().is_some_and(|value| is_kubernetes_object(value)) {
                 export.kubernetes += 1;
                 continue;
             }
@@ -61,6 +62,11 @@ impl Selection {
         }
         export
     }
+}
+
+/// Recognizes the protobuf and the encrypted objects of an API server with another `--etcd-prefix`.
+fn is_kubernetes_object(value: &[u8]) -> bool {
+    value.starts_with(b"k8s\0") || value.starts_with(b"k8s:enc:")
 }
 
 /// Exports the keys that start with `prefix`.

@@ -11,6 +11,7 @@ use crate::transport::sh;
 
 /// Keeps a released volume reserved for the claim's name, so that no other claim can take it.
 const RELEASE_PATCH: &str = r#"{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}"#;
+const RETAIN_PATCH: &str = r#"{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}"#;
 
 /// Something that the operator must know or do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -208,6 +209,14 @@ impl Review<'_> {
         let reference = claim.reference();
         let claims = self.collection("persistentvolumeclaims");
         if let Some(live) = api::find(self.live, &claims, claim.name())? {
+            // With the policy `Delete`, this is the last moment at which the data can be saved.
+            if is_terminating(&live) && live["spec"]["volumeName"] == name {
+                let volume = format!("pv/{name}");
+                self.notes.push(Attention {
+                    text: format!("{reference} is being deleted. To keep its data, run now:"),
+                    command: Some(sh::join(["kubectl", "patch", &volume, "-p", RETAIN_PATCH])),
+                });
+            }
             if live["spec"]["volumeName"] != name {
                 self.note(format!(
                     "{reference} exists, but is not bound to its earlier volume {name}. A claim's \

@@ -79,6 +79,14 @@ impl Object {
         if !json["metadata"].is_object() {
             return Err("an object has no metadata.".to_owned());
         }
+        // kubectl takes any document with this field for a list, and would create the objects in it,
+        // of any kind and with the operator's rights.
+        if json.get("items").is_some() {
+            let name = text(&json["metadata"]["name"]);
+            return Err(format!(
+                "{name:?} has the field `items`, so kubectl would apply it as a list."
+            ));
+        }
         // A custom resource that was read as it is stored may have another version.
         let group = text(&json["apiVersion"]).rsplit_once('/').map(|(group, _)| group);
         if group != Some(&resource.group) {

@@ -261,9 +261,11 @@ impl Connected {
         shell.run(CHECK_ISOLATION, &[])?;
         shell.run("command -v kubectl || { echo 'The node has no kubectl.' >&2; exit 1; }", &[])?;
 
+        // A transaction can have a value of etcd's default maximum size beside smaller ones.
         let etcd = format!(
             "{ETCD_MOUNT}/usr/local/bin/etcd --data-dir=etcd --listen-client-urls={ETCD_URL} \
-             --advertise-client-urls={ETCD_URL} --listen-peer-urls={ETCD_PEER_URL}"
+             --advertise-client-urls={ETCD_URL} --listen-peer-urls={ETCD_PEER_URL} \
+             --max-request-bytes=2097152"
         );
         let etcdctl = format!("{ETCD_MOUNT}/usr/local/bin/etcdctl --endpoints={ETCD_URL}");
         shell.run(&start_command("etcd", &etcd, &format!("{etcdctl} endpoint health")), &[])?;
