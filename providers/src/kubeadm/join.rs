@@ -312,6 +312,11 @@ impl Node {
         }
         steps.push(files::remove(via, token_file));
 
+        // A rebuild may have begun on this host, and moved to another when it went off. While this
+        // file exists, the node counts as new.
+        if is_control_plane {
+            steps.push(node::command(host, &["rm", "-rf", node::INIT_CONFIG]));
+        }
         for path in keys {
             steps.push(node::write(host, path, Content::Unknown));
         }

@@ -388,7 +388,8 @@ async fn nodes_join_without_one_host() {
 async fn control_plane_node_leaves_only_when_its_successor_responds() {
     let config = Config::initial().without("cp1").with("cp2");
     let held_back = HeldBack("No control plane node is removed");
-    change(config, [("e0", Converges), ("w0", Converges), ("cp2", held_back)]).await;
+    let cases = [("e0", Converges), ("w0", Converges), ("cp2", held_back), ("cp0", held_back)];
+    change(config, cases).await;
 }
 
 #[tokio::test(start_paused = true)]

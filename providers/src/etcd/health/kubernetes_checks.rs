@@ -78,8 +78,21 @@ fn describe(node: &Node, certificates: &[&NodeCertificate], now: i64) -> String 
     format!("{}: {} ({when}).", node.name, names.join(", "))
 }
 
+/// Returns true if a cluster has other control plane nodes, and none of them could be read.
+fn are_other_api_servers_off(cluster: &Kubernetes, node: &Node) -> bool {
+    let is_other = |other: &&Node| other.is_control_plane && other.name != node.name;
+    let others: Vec<&Node> = cluster.nodes.iter().filter(is_other).collect();
+    !others.is_empty() && others.iter().all(|other| other.report.is_err())
+}
+
 fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate) -> String {
     match certificate.file.renewal {
+        // The last API server that responds is not restarted.
+        Renewal::Kubeadm if cluster.is_managed && are_other_api_servers_off(cluster, node) => {
+            "Bring another control plane node back, or remove the unreachable ones from `nodes`. \
+             Then `quorate apply` renews them."
+                .to_owned()
+        }
         Renewal::Kubeadm if cluster.is_managed => {
             "`quorate apply` renews them, also with -renew-only. Schedule that weekly.".to_owned()
         }

@@ -83,8 +83,16 @@ async fn check(look: &dyn Look, node: NewNode<'_>, objects: &[Proposed<'_>]) -> 
 fn is_prepared_by_plan(host: &Host, objects: &[Proposed<'_>]) -> bool {
     let preparations = objects.iter().filter(|object| {
         matches!(&*object.addr.block.kind, "host_kernel" | "host_package" | "systemd_service")
+            && !is_in_etcd_module(object, objects)
     });
     preparations.flat_map(|object| object.steps).any(|step| step.host.as_ref() == Some(host))
+}
+
+/// An etcd module's package, firewall and snapshot job prepare nothing for kubeadm.
+fn is_in_etcd_module(object: &Proposed<'_>, objects: &[Proposed<'_>]) -> bool {
+    let members = objects.iter().filter(|member| is_member(&member.addr.block.kind));
+    let mut modules = members.map(|member| &member.addr.module.0);
+    modules.any(|module| !module.is_empty() && object.addr.module.0.starts_with(module))
 }
 
 /// Returns the members that serve the `endpoints` of an object.

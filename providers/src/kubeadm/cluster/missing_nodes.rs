@@ -9,7 +9,10 @@ use quorate_engine::resource::PlanRequest;
 use quorate_engine::value::Value;
 
 use super::{Captured, ControlPlaneAttrs, is_managed};
-use crate::kubeadm::survey::{ObservedNode, Verdict};
+use crate::kubeadm::keys::PKI;
+use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
+
+const NO_REMOVAL: &str = "No control plane node is removed until all the others respond.";
 
 /// Returns the names of the configured nodes whose hosts are missing.
 pub(super) fn names<'w>(request: &PlanRequest<'_>, wanted: &'w ControlPlaneAttrs) -> Vec<&'w str> {
@@ -42,25 +45,47 @@ pub(super) fn rule_against_going_on(
                  are not in the state.",
             );
         }
+        // Only configured nodes are read, so a node that leaves may still run the control plane.
+        if rebuild_warning(request, wanted).is_some() && removes_reachable_node(request, wanted) {
+            return Some(NO_REMOVAL);
+        }
         return None;
     }
     // The missing node may be the successor of the one that would leave.
     let stored_nodes = ControlPlaneAttrs::of(prior).nodes().unwrap_or_default();
     if runs_kubeadm && stored_nodes.keys().any(|name| !wanted.nodes.contains_key(name)) {
-        return Some("No control plane node is removed until all the others respond.");
+        return Some(NO_REMOVAL);
     }
     // With one node missing, one compromised node could replace the keys in the state. A first
-    // capture replaces nothing, and an interrupted apply was approved with its capture.
-    let would_replace_keys = captured.is_some()
-        && !request.in_flight
-        && matches!(Verdict::of(responding, captured.as_ref()), Verdict::Pending(..));
-    if would_replace_keys {
+    // capture replaces nothing.
+    let captured = captured?;
+    // An interrupted rebuild has yet to capture its merged encryption configuration.
+    let finishes_rebuild = request.in_flight && have_captured_pki(responding, &captured);
+    let is_pending = matches!(Verdict::of(responding, Some(&captured)), Verdict::Pending(..));
+    if is_pending && !finishes_rebuild {
         return Some(
             "Kubernetes waits, because its keys or settings have changed, and are captured only \
              when all control plane nodes agree.",
         );
     }
     None
+}
+
+/// Returns true if the configuration has dropped a node whose host responds.
+fn removes_reachable_node(request: &PlanRequest<'_>, wanted: &ControlPlaneAttrs) -> bool {
+    let stored = request.prior.and_then(|prior| ControlPlaneAttrs::of(prior).nodes());
+    stored.unwrap_or_default().values().any(|old| {
+        let stays = wanted.nodes.values().any(|node| node.host.is_same_machine(&old.host));
+        !stays && !request.missing.contains(&old.host)
+    })
+}
+
+/// Returns true if every API server has the CAs and the service account key that the state has.
+fn have_captured_pki(nodes: &BTreeMap<String, ObservedNode>, captured: &Summary) -> bool {
+    let has_same_files = |node: &ObservedNode| {
+        PKI.iter().all(|path| node.summary.files.get(*path) == captured.files.get(*path))
+    };
+    nodes.values().filter(|node| node.has_api_server()).all(has_same_files)
 }
 
 /// Returns true if an interrupted apply ran `kubeadm init` on a node that is missing now.
