@@ -94,8 +94,8 @@ fn hcl_edit_limits_are_reported() {
         (nested("false ? 0 : ", ""), "at most 64 nested levels"),
         (format!("0{}", " + 1".repeat(129)), "at most 128 chained binary operators"),
         ("1e400".to_owned(), "value of this number"),
-        ("{ a = 1, a = 2 }".to_owned(), "redefined object key"),
-        ("{ a = 1, \"a\" = 2, \"a\" = 3 }".to_owned(), "redefined object key"),
+        ("{ a = 1, a = 2 }".to_owned(), "already has"),
+        ("{ a = 1, \"a\" = 2, \"a\" = 3 }".to_owned(), "already has"),
         ("<<E\nE: x\nE".to_owned(), "starts with E"),
     ] {
         let problem = parse_expression(&text, SOURCE).unwrap_err();

@@ -131,8 +131,7 @@ impl<'a> Reader<'a> {
         }
         if restarts_kubelet {
             // The kubelet's drop-in has `RequiresMountsFor` for etcd's data directory, so that the
-            // pod never starts empty on a bare mount point.
-            // The kubelet would not start again without the mount of a new data directory.
+            // pod never starts empty. It would not start again without the mount of a new one.
             if let Some(configured) = &self.member.configured {
                 planned
                     .steps

@@ -202,6 +202,8 @@ fn member_that_distrusts_a_new_ca_stops_before_its_certificates_are_written() {
     assert!(is_refused(&[reissued, leaves, restarts]));
 }
 
+const NOT_REVOKED: &str = "Certificates of removed members stay valid";
+
 #[test]
 fn healthy_members_stop_one_at_a_time() {
     let restart = |name| changed(MemberChangeKind::Restart, name);
@@ -214,7 +216,7 @@ fn healthy_members_stop_one_at_a_time() {
 #[test]
 fn last_copy_is_dropped_only_after_a_promotion() {
     let join = changed(MemberChangeKind::Join, "b");
-    assert_eq!(verify(&[join.clone(), leaving("a")], true), [""; 0]);
+    assert_eq!(verify(&[join.clone(), leaving("a")], true), [NOT_REVOKED]);
     assert_eq!(verify(&[leaving("a"), join], true), ["The last copy of the data would be lost"]);
 }
 
@@ -274,7 +276,7 @@ fn clients_keep_a_known_endpoint_or_are_updated() {
     assert_eq!(first(member("b"), &known), Some("Clients need the new endpoints"));
     assert_eq!(first(leaving("b"), &known), Some("Clients would lose access to the cluster"));
     assert_eq!(first(leaving("b"), &[url("z")]), Some("Clients would lose access to the cluster"));
-    assert_eq!(first(leaving("b"), &new), None);
+    assert_eq!(first(leaving("b"), &new), Some(NOT_REVOKED));
 }
 
 /// A member that was adopted under its DNS name starts to advertise its IP address instead.

@@ -50,7 +50,8 @@ fn unknown_top_level_items_are_rejected() {
 5:3: Duplicate declaration
   The local value \"a\" was already declared at main.hcl:2. Names must be unique within a module.
 6:3: Unsupported block type
-  Blocks of type \"b\" are not expected here.",
+  Blocks of type \"b\" are not expected here.
+  To set the argument \"b\", add an equals sign after its name.",
         ),
     ]);
 }
@@ -200,6 +201,7 @@ fn module_calls() {
         "module \"a\" {\n  version = \"1\"\n  providers = {}\n  x {}\n}\nmodule \"b\" {\n  source = [1]\n}\nmodule \"c\" {\n  source = var.x\n}\n",
         "4:3: Unsupported block type
   Blocks of type \"x\" are not expected here.
+  To set the argument \"x\", add an equals sign after its name.
 2:3: Unsupported argument
   An argument named \"version\" is not expected here.
   Modules are not versioned. They are local directories or built into Quorate.
@@ -245,6 +247,7 @@ fn settings() {
   Blocks of type \"backend\" must have 1 label (type).
 5:5: Unsupported block type
   Blocks of type \"x\" are not expected here.
+  To set the argument \"x\", add an equals sign after its name.
 7:3: Duplicate declaration
   A \"backend\" block was already declared at main.hcl:4.
 11:3: Unsupported block type

@@ -207,7 +207,7 @@ fn large_maps_are_accepted() {
 /// The error points at the offending literal, in defaults, variables files and `-var`.
 #[test]
 fn duplicate_keys_are_reported() {
-    let twice = |place: &str| format!("{place}: Invalid syntax\n");
+    let twice = |place: &str| format!("{place}: Duplicate key\n");
     let found = super::load_errors("variable \"m\" {\n  default = { a = 1, a = 2 }\n}\n");
     assert!(found.starts_with(&twice("main.hcl:2:22")), "{found}");
     let own = ("quorate.vars.hcl", "l = { a = 1, a = 2 }\n");
