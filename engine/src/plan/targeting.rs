@@ -125,6 +125,11 @@ impl Targeting {
         in_extent && !is_kept && !self.removed.contains(addr)
     }
 
+    /// Returns true if only a missing host keeps the plan from changing a stored object.
+    pub(crate) fn is_waiting(&self, addr: &InstanceAddr) -> bool {
+        self.waiting.contains(addr) && !is_in(&self.kept, addr) && !self.removed.contains(addr)
+    }
+
     /// Returns the instances of the configuration that the plan does not cover.
     pub(crate) fn skipped(&self) -> impl Iterator<Item = &InstanceAddr> {
         self.skipped.iter()
