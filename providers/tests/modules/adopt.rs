@@ -34,6 +34,9 @@ const IDS: [(&str, &str); 14] = [
     ("etcd_cluster", "cluster_id"),
 ];
 
+/// The types that the tests of all other types do not import. `kubeadm_node` needs no import.
+const NOT_IMPORTED: [&str; 4] = ["pki_ca", "etcd_cluster", "kubeadm_cluster", "kubeadm_node"];
+
 fn objects(bench: &Bench) -> BTreeMap<InstanceAddr, Stored> {
     bench.lock().state().objects.clone()
 }
@@ -93,7 +96,7 @@ async fn every_type_imports_existing_objects() {
     let before = objects(&bench);
     host.world().done.clear();
 
-    let on_host = |kind: &str| !["pki_ca", "etcd_cluster", "kubeadm_cluster"].contains(&kind);
+    let on_host = |kind: &str| !NOT_IMPORTED.contains(&kind);
     forget(&bench, on_host);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, on_host));
     assert_eq!(bench.apply(&with_imports).await.changes, [""; 0]);
@@ -226,7 +229,7 @@ async fn no_certificate_is_issued_without_key_of_trusted_ca() {
     host.world().done.clear();
 
     forget(&bench, |_| true);
-    let on_host = |kind: &str| !["pki_ca", "etcd_cluster", "kubeadm_cluster"].contains(&kind);
+    let on_host = |kind: &str| !NOT_IMPORTED.contains(&kind);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, on_host));
     let refused = bench.attempt(&with_imports, PlanOptions::default(), true).await;
     let Err(refused) = refused else { panic!("the plan issues certificates from another CA") };

@@ -1,5 +1,6 @@
 //! Regression scenarios in which a member's name moves to another host.
 
+use super::super::outages::Outage;
 use super::*;
 
 /// "etcd is already running on the host" would advise stopping the member that is to be renamed.
@@ -73,7 +74,7 @@ async fn imported_certificates_stay_in_the_state_until_their_member_has_moved() 
             adopt_and_edit_host(run).await?;
             let certificate = target("module.etcd.pki_certificate.peer[\"m0\"]");
             assert_refused(run, certificate, "but m0 still runs there").await?;
-            run.hosts[3].fault(8, HostFault::Fail);
+            run.begin_outage(3, Outage::Crashing);
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
             assert_eq!(result.status, ApplyStatus::Partial);
             run.desired.members.insert("m0".to_owned(), placement(0));
