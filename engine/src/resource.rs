@@ -122,7 +122,8 @@ pub struct Planned {
     /// The steps that undo the change, if it can be undone.
     pub rollback: Option<Rollback>,
     /// Set if the change disrupts a replica that is not a cluster member, such as an API server.
-    /// Such changes of one block run one at a time, lowest rank first, and a failure stops the rest.
+    /// Such changes of one block run one at a time, lowest rank first, and a failure stops the
+    /// rest.
     pub rollout_rank: Option<u8>,
     /// The sealed secret that [`Resource::realize`] needs. Apply checks that it can be unsealed
     /// before the first step. Unknown if the same run seals it.
@@ -309,7 +310,8 @@ pub trait Resource: Send + Sync {
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen;
 
     /// Returns what [`Resource::seen`] would find of a stored object, if its hosts were healthy and
-    /// as the last apply left them. An [offline plan](crate::offline) uses it in place of a refresh.
+    /// as the last apply left them. An [offline plan](crate::offline) uses it in place of a
+    /// refresh.
     ///
     /// A type needs this only for volatile attributes that it plans from. The state has those as
     /// they were before the last change, or not at all.

@@ -240,9 +240,9 @@ pub enum Query {
     /// `Absent` if it does not run.
     KubeadmVersion,
     /// What the installed kubeadm generates from a configuration, in a dry run that leaves nothing
-    /// behind. [`Reply::Value`] with YAML documents: the configuration with its defaults, the static
-    /// pods and the `KubeletConfiguration`. [`Reply::Failed`] with kubeadm's error if it rejects the
-    /// configuration, or `Absent` if it does not run.
+    /// behind. [`Reply::Value`] with YAML documents: the configuration with its defaults, the
+    /// static pods and the `KubeletConfiguration`. [`Reply::Failed`] with kubeadm's error if it
+    /// rejects the configuration, or `Absent` if it does not run.
     KubeadmDryRun {
         /// The configuration of `kubeadm init`. It must not contain secrets.
         config: String,

@@ -59,8 +59,8 @@ pub fn run(
     Ok(exit_status(args, plan))
 }
 
-/// A key file that does not match the state, or a backend without a grant, would fail every job after
-/// the merge. That is a verdict on the change, unlike a backend that cannot be read.
+/// A key file that does not match the state, or a backend without a grant, would fail every job
+/// after the merge. That is a verdict on the change, unlike a backend that cannot be read.
 fn as_verdict(stop: impl Into<Stop>) -> Stop {
     match stop.into() {
         Stop::Failed(error) if [CANNOT_VERIFY, trust::UNTRUSTED].contains(&error.summary) => {

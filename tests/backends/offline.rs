@@ -155,7 +155,8 @@ impl Runner {
         let state = format!("backend=http://127.0.0.1:{}/state", self.gitlab.port());
         let trace = tempfile::NamedTempFile::new().unwrap();
         let mut command = Command::new("strace");
-        // With `status`, a call is printed once it has returned, and so is never split in two lines.
+        // With `status`, a call is printed once it has returned, and so is never split in two
+        // lines.
         command.args(["-f", "-qq", "-y", "-e", "status=successful,failed", "-e", "signal=none"]);
         command.args(["-e", "trace=%process,%file,%network", "-o"]).arg(trace.path());
         command.arg(env!("CARGO_BIN_EXE_quorate")).args(line.split_whitespace());

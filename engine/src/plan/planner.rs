@@ -68,8 +68,8 @@ pub struct Planning {
     /// Members that the plan would change but whose cluster has not been probed. If there are any,
     /// the caller must probe them and plan again.
     pub unprobed: BTreeSet<InstanceAddr>,
-    /// Index pairs of an old object and an object that it is in the way of, such as one to be created
-    /// at its path. The old object is destroyed first.
+    /// Index pairs of an old object and an object that it is in the way of, such as one to be
+    /// created at its path. The old object is destroyed first.
     pub removed_before: Vec<(usize, usize)>,
     /// The clusters that have a member on a host that the plan changes.
     pub clusters: Vec<Arc<ObservedCluster>>,

@@ -76,7 +76,8 @@ impl Planner<'_> {
     }
 
     /// Returns true if the plan deletes an object because the configuration no longer has it, or
-    /// would if all hosts responded. Otherwise a missing host would hide the mistake until it returns.
+    /// would if all hosts responded. Otherwise a missing host would hide the mistake until it
+    /// returns.
     fn is_deleted(&self, addr: &InstanceAddr) -> bool {
         let is_declared = self.visited.contains(addr) || !self.targeting.covers(addr);
         !is_declared && (self.targeting.covers_stored(addr) || self.targeting.is_waiting(addr))

@@ -262,7 +262,8 @@ impl Procedure<'_> {
             steps.push(waits::until_started(self.node, component, &listener, OnCrash::KeepWaiting));
         }
         // This node or an earlier one may have uploaded the new settings. If they turn encryption
-        // on, they stay: an earlier node encrypts by now, and `kubeadm upgrade` would drop its flag.
+        // on, they stay: an earlier node encrypts by now, and `kubeadm upgrade` would drop its
+        // flag.
         if self.work.uploads
             && self.recorded != self.wanted
             && !self.starts_to_encrypt()
@@ -322,7 +323,8 @@ impl Procedure<'_> {
         [files::remove(self.host(), path), Step::on(self.host(), restore)]
     }
 
-    /// Writes the configuration for kubeadm's phases. Returns `None` for a worker, which needs none.
+    /// Writes the configuration for kubeadm's phases. Returns `None` for a worker, which needs
+    /// none.
     fn write_config(&self, declared: &Declared) -> Result<Option<Step>, Refusal> {
         let Some(version) = &self.running.version else { return Ok(None) };
         let settings = declared.settings(&Inherited {

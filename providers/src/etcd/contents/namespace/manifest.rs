@@ -79,8 +79,8 @@ impl Object {
         if !json["metadata"].is_object() {
             return Err("an object has no metadata.".to_owned());
         }
-        // kubectl takes any document with this field for a list, and would create the objects in it,
-        // of any kind and with the operator's rights.
+        // kubectl takes any document with this field for a list, and would create the objects in
+        // it, of any kind and with the operator's rights.
         if json.get("items").is_some() {
             let name = text(&json["metadata"]["name"]);
             return Err(format!(
