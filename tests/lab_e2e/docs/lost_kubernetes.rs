@@ -102,6 +102,7 @@ mod slow {
         let output = reader.run_expecting(&procedure.replace("restore latest", restore), 3);
         println!("{output}");
         let (_, last_lines) = output.split_once("Apply incomplete: hosts are unreachable").unwrap();
+        let last_lines = &last_lines.split_whitespace().collect::<Vec<_>>().join(" ");
         assert_contains(last_lines, "remove it from `members` in module.etcd");
         assert_contains(last_lines, "remove it from `nodes` in module.kubernetes");
         assert!(!last_lines.contains("at least three"), "{last_lines}");
