@@ -44,8 +44,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Refuses a `destroy` that cannot reach all members. It would keep every member, because they
-    /// depend on each other, but delete the tools and the snapshot job from the other hosts.
+    /// Refuses a `destroy` that cannot reach all members. Such a destroy would keep every member,
+    /// because they depend on each other, but delete the tools and the snapshot job elsewhere.
     pub(super) fn refuse_partial_destroy(&self, diagnostics: &mut Diagnostics) {
         let is_member = |addr: &InstanceAddr| {
             self.state.objects.contains_key(addr) && self.inputs.registry.membership(addr).is_some()

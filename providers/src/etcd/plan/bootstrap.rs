@@ -119,7 +119,8 @@ impl MemberPlan<'_> {
 
 /// Waits until an initial member has written its WAL, and then writes its final configuration.
 ///
-/// That configuration keeps the member from forming a new cluster after losing its data. Written
+/// That configuration keeps a member that loses its data from forming a new cluster, and a pod also
+/// from rejoining empty under its old ID, to vote without the writes that it acknowledged. Written
 /// earlier, it would prevent this bootstrap too. A systemd member needs no restart, because its
 /// next start reads the new file.
 pub(super) fn end_bootstrap(
@@ -131,7 +132,7 @@ pub(super) fn end_bootstrap(
 ) -> Result<Planned, Refusal> {
     let Planned { after, steps, .. } = &mut planned;
     steps.push(until_log_written(runner, host, after)?);
-    // Only the first startup file has etcd's flags.
+    // Only the first startup file has etcd's flags. It has the ones that this plan has written.
     if let Some(flags_file) = wanted_files(startup_files, contents).first() {
         steps.push(Step::on(host, files::write(flags_file, Expect::Anything)));
     }

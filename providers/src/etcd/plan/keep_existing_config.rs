@@ -99,7 +99,8 @@ pub(super) fn deferred_settings(
     Some(Diagnostic::warning("Settings deferred by keep_existing_config", detail).help(help))
 }
 
-/// Rejects a new member with `keep_existing_config`. Nothing would prepare its host.
+/// Rejects `keep_existing_config` for a member that joins or is restored on a new host. That input
+/// also skips its user, packages, kubelet and certificates, so it could not start.
 pub(super) fn check_not_new(request: &PlanRequest<'_>) -> Result<(), Refusal> {
     if !is_kept(request.proposed) {
         return Ok(());

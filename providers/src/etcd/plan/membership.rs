@@ -264,7 +264,8 @@ pub(crate) fn join(
     };
     let departing: Vec<&Member> = at_turn.departing().collect();
     // etcd refuses to start a joining member unless `--initial-cluster` matches the member list, so
-    // that flag omits the entries that are gone by then.
+    // that flag omits the entries that are gone by then. An entry with this name or URL has been
+    // removed by then, or is this member's own learner that never started.
     let stays =
         |listed: &&Member| !listed.conflicts_with(name, &peer_url) && !departing.contains(listed);
     let staying: Vec<&Member> = at_turn.running.members.iter().filter(stays).collect();

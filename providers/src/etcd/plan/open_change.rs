@@ -151,8 +151,9 @@ impl MemberPlan<'_> {
         abandoned
     }
 
-    /// The error for a third value. It names the `settings` that finish the change, and the other
-    /// exits.
+    /// The error for a value that no member has or is changing to, while this one has an
+    /// interrupted change. Its host is somewhere between the old and the new value, and no steps
+    /// lead from there to a third. The help names the `settings` that finish the change.
     fn unfinished_change(
         &self,
         cluster: &ObservedCluster,

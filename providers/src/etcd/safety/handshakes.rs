@@ -516,6 +516,8 @@ fn rejects_after_restart(
     process: &Affected<'_>,
     issued: &Issued<'_, '_>,
 ) -> bool {
+    // A process can restart at any time, so a written file counts too. `rejects_before_restart`
+    // covers the CAs that it has now.
     let gets_bundle = process.has(Effect::Start) || process.has(Effect::WriteBundle);
     if !gets_bundle {
         return false;

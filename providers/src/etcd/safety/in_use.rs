@@ -345,11 +345,13 @@ fn restacked_member(model: &Model<'_>, server: &Affected<'_>) -> Option<Diagnost
     if recorded.has_stacked_members() {
         return None;
     }
-    // Without the node's address, the endpoints do not show whether a member runs on it.
+    // Without the node's address, the endpoints do not show whether a member runs on it. etcd may
+    // then be stacked already, so nothing is refused.
     let node = recorded.control_planes.get(&server.name)?;
     node.address.as_ref()?;
 
-    // The recorded endpoints can miss a member on a node. If there is one, etcd is still stacked.
+    // The recorded endpoints can miss a member on a node, such as one with a DNS name. If there is
+    // one, etcd is still stacked.
     let mut nodes = model.api_servers().filter_map(|server| server.planned.as_ref());
     let is_stacked_already =
         nodes.any(|node| model.members().any(|member| is_on(member.object.before, &node.host)));

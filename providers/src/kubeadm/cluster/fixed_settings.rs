@@ -14,7 +14,9 @@ use crate::kubeadm::declared::{Declared, DeclaredAttrs, is_reconfigurable};
 
 const ENDPOINT: &str = "controlPlaneEndpoint";
 
-/// Checks the settings of a cluster that exists. `config_map` is `None` if it could not be read.
+/// Refuses to change a setting that kubeadm's phases cannot apply to a running cluster: the control
+/// plane would disagree with its add-ons, kubeconfigs or stored objects. `config_map` is `None` if
+/// it could not be read.
 pub(super) fn check(
     request: &PlanRequest<'_>,
     config_map: Option<&Fields>,
@@ -24,7 +26,7 @@ pub(super) fn check(
     let previous = match (request.prior, config_map) {
         (Some(prior), _) if super::is_managed(prior) => Declared::of(prior)?.cluster_fields(),
         // Without a record, an undeclared field cannot be told from a default, nor a changed one
-        // from another spelling. The nodes show those as drift.
+        // from another spelling. So only the declared endpoint and subnets are compared.
         (_, Some(config_map)) => {
             let mut previous = wanted.clone();
             for (path, value) in config_map {
@@ -44,8 +46,8 @@ pub(super) fn check(
         if is_rebuild && !is_address(path) {
             continue;
         }
-        let is_migrated = config_map.is_some_and(|fields| fields.get(path) == wanted.get(path));
-        if !is_migrated {
+        let is_migrated_by_hand = config_map.is_some_and(|fields| fields.get(path) == wanted.get(path));
+        if !is_migrated_by_hand {
             return Err(refusal(request, path, previous.get(path)));
         }
     }

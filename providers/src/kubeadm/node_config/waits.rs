@@ -41,7 +41,9 @@ enum Awaited {
 /// What a wait does if the component's log shows that it has exited with an error.
 #[derive(PartialEq)]
 pub(super) enum OnCrash {
+    /// For a change, so that its rollback need not wait for the timeout.
     Fail,
+    /// For a rollback, whose logs still have the crashes of the failed change.
     KeepWaiting,
 }
 
