@@ -10,6 +10,9 @@ use super::{MemberView, ProbeResult, ViewedMember};
 
 /// Describes how a member differs from the probe result that a plan was made from. Returns `None`
 /// if the plan's assumptions about the member still hold.
+///
+/// The plan was found safe only for those results: a restart can cost quorum if another member has
+/// failed since. The leader and the revision are ignored, because both change in normal operation.
 pub fn change_since(planned: &ProbeResult, current: Option<&ProbeResult>) -> Option<String> {
     let planned_condition = planned.condition();
     let Some(current) = current else {

@@ -134,6 +134,9 @@ impl Turn {
 }
 
 /// Sorts the changes by rank, drops duplicates, and adds the removal of abandoned members.
+///
+/// The order keeps each change safe at its turn: members that are down start first, because that
+/// may regain quorum, and a member that is up leaves last, after its successor has been promoted.
 fn in_order(before: &Cluster, changes: Vec<(ChangeRef, MemberChange)>) -> Vec<Ranked> {
     let mut ranked = Vec::new();
     for (owner, change) in &changes {

@@ -118,6 +118,9 @@ impl MemberIdentity {
 
 /// Matches the objects of one cluster with the entries of its member list, one to one. Returns the
 /// index of each entry's object.
+///
+/// The ID that a host reports for itself is no evidence, because a compromised host could claim to
+/// be another member, and get that member removed in its place.
 pub fn match_members<'o>(
     objects: impl IntoIterator<Item = &'o MemberIdentity>,
     cluster_id: &ClusterId,
