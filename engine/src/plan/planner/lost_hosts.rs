@@ -15,6 +15,9 @@ impl Planner<'_> {
     ///
     /// Later plans watch a recorded host, so that its former member can be retired if the host
     /// returns. A host that is not recorded gets only the warning, which advises wiping it.
+    ///
+    /// The record has more than the member, because keys, firewall rules and timers would otherwise
+    /// have no owner if the host returns.
     pub(super) fn record_lost_hosts(&mut self) {
         let machines = self.observed.machines(&self.inputs.registry);
         let configured: Vec<Host> = machines.iter().map(Machine::host).collect();

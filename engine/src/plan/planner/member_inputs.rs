@@ -61,6 +61,9 @@ impl Planner<'_> {
     /// new file only after its own restart, which is checked. If it removes a file that the member
     /// still needs afterward, the plan is refused later. Other replacements, as of the kubelet's
     /// configuration, run unprotected.
+    ///
+    /// An input is a certificate, binary or package. It is an object of its own, but a bad one
+    /// takes the member down, and would cost quorum if it reached all members at once.
     pub(super) fn protect_member_inputs(&mut self) {
         let readers = self.readers_by_host();
         let is_replaced = |object: &&PlannedObject| matches!(object.change, Change::Replace { .. });
@@ -155,6 +158,9 @@ impl Planner<'_> {
 
     /// Returns the clusters that have a member on a changed host, and their members' probe results.
     /// A cluster with a split brain is included too, so that its health check fails the apply.
+    ///
+    /// Any change on a host can take its member down, so apply probes these members again before it
+    /// starts, and checks the health of these clusters at the end.
     pub(super) fn affected_clusters(
         &self,
     ) -> (Vec<Arc<ObservedCluster>>, BTreeMap<InstanceAddr, ObservedMember>) {

@@ -45,6 +45,9 @@ impl Planner<'_> {
     }
 
     /// See [`crate::resource::DestroyRequest::spanning`].
+    ///
+    /// The destroy steps need these values because the object's own copy may be outdated: a worker
+    /// could otherwise be drained through a control plane node that is gone.
     pub(super) fn spanning_dependencies(&self, addr: &InstanceAddr) -> Vec<Value> {
         let registry = &self.inputs.registry;
         let Some(dependent) = self.stored.get(addr) else { return Vec::new() };

@@ -86,6 +86,9 @@ impl Planner<'_> {
 
     /// Plans an object with a configuration that comes from the state. The type returns no steps if
     /// nothing is due, and the object then stays out of the plan.
+    ///
+    /// Expired certificates must be renewed before members can change, and after a partial apply,
+    /// no version of the configuration may match the hosts.
     fn update_from_state(
         &mut self,
         addr: &InstanceAddr,

@@ -250,6 +250,9 @@ impl Planner<'_> {
 
     /// Decides what happens to an object of a returned host. What another object owns, or is going
     /// to own, is never destroyed.
+    ///
+    /// The object was recorded when its host was lost, and a new object may have the same path by
+    /// now, whose file the destroy steps would delete.
     fn fate(
         &self,
         object: &LostObject<'_>,
