@@ -13,6 +13,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the steps as one batch, which ends at the first step that fails. Reports the start of each
 /// step and the progress of uploads. Reporting has no effect on the steps.
+///
+/// With a round trip for each step, the host could not stage all files before it places the first.
 pub(super) async fn run(
     world: &dyn Act,
     host: &Host,

@@ -18,6 +18,9 @@ impl Coordinator<'_> {
     ///
     /// The ID is not computed before the first start instead: a bootstrap that is repeated with
     /// other members has another ID, and either attempt may be the one that forms.
+    ///
+    /// Only an import replaces a recorded ID. Otherwise a member that was bootstrapped by hand, or
+    /// an old majority that has returned, would become the cluster whose data counts.
     pub(super) fn record_described_cluster(&mut self, index: usize, object: &Value) {
         let registry = &self.run.inputs.registry;
         let planned = &self.plan.objects[index];

@@ -179,6 +179,9 @@ fn hosts_to_lock(plan: &Plan, state: &State, registry: &Registry) -> Vec<Host> {
 }
 
 /// Probes the members again, and checks that the plan would still be safe for them.
+///
+/// Hours can pass between plan and apply. If another member has failed since, a restart that was
+/// safe could cost quorum.
 async fn check_assumptions(
     run: &Run<'_>,
     planning: &Planning,

@@ -155,6 +155,9 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     ///
     /// An unreachable host fails the wait with `is_refused: false`, because that does not show that
     /// the change is bad, and so must not trigger a rollback.
+    ///
+    /// The limit does not count the total time, because a large database on a slow link can take
+    /// arbitrarily long to transfer.
     async fn until_met(
         &self,
         asks: &[Ask],
