@@ -76,6 +76,10 @@ pub(super) fn expected_keys(stored: &Value) -> BTreeMap<String, String> {
 }
 
 /// Plans the writes of the issuing CA's key.
+///
+/// With stacked etcd, `kubeadm certs renew` and `kubeadm upgrade` sign with the node's
+/// `etcd/ca.key`. After a CA rotation, they fail until it matches the first certificate in
+/// `etcd/ca.crt`.
 pub(super) fn plan(request: &PlanRequest<'_>, wanted: &UsedEtcd) -> Planned {
     let prior = request.prior.unwrap_or(&Value::NULL);
     let held_keys = CaKeys::of(prior).ca_keys().unwrap_or_default();

@@ -513,6 +513,8 @@ impl UsedEtcd {
     }
 
     /// Warns about API servers that miss a membership change because they are not `running`.
+    ///
+    /// Their endpoints are not updated, so they may come back with only those of removed members.
     fn stale_api_servers(
         &self,
         prior: &UsedEtcd,

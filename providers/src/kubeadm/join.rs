@@ -139,6 +139,9 @@ impl Resource for KubeadmJoin {
     }
 
     /// The `kubeadm_cluster` drains and deletes the control plane nodes that it no longer lists.
+    ///
+    /// The steps do not use `kubeadm reset`, because it would also delete the manifest,
+    /// certificates and data of an etcd member on the same host.
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         let Ok(node) = Node::read(request.prior) else { return Vec::new() };
         // Nothing runs on a simulated host.

@@ -120,6 +120,9 @@ pub(super) fn digest_in(reply: &Reply) -> Option<String> {
 }
 
 /// Adds the update of the ConfigMap through the API server of `via`, if one is needed.
+///
+/// `kubeadm upgrade` writes each stacked member's manifest anew from `etcd.local` in that
+/// ConfigMap, and would drop every flag that only the manifest has.
 pub(super) fn plan(request: &PlanRequest<'_>, via: Option<&Host>, planned: &mut Planned) {
     let seen = request.prior.or(request.found).unwrap_or(&Value::NULL);
     let recorded = Stacked::of(seen).kubeadm_member_settings();

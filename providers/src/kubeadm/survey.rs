@@ -213,6 +213,9 @@ pub(super) enum Verdict {
 
 impl Verdict {
     /// Decides whether the keys and settings of `nodes` may replace the `captured` ones.
+    ///
+    /// The captured ones are what a lost control plane is rebuilt from, and what a joining control
+    /// plane node gets.
     pub fn of(nodes: &BTreeMap<String, ObservedNode>, captured: Option<&Summary>) -> Verdict {
         let api_servers = || nodes.iter().filter(|(_, node)| node.has_api_server());
         // The others are compared with a node that returned its settings, if there is one.

@@ -99,6 +99,10 @@ impl<'a> Comparison<'a> {
     }
 
     /// Fails with the reason, and what to do about it, if regenerating the files is not safe.
+    ///
+    /// A repair has kubeadm write the files anew from the declared settings. That could undo a part
+    /// of an unfinished upgrade, or switch to an encryption file that lacks the keys of stored
+    /// Secrets.
     fn drift(&self) -> Result<Drift, String> {
         let mut drift = Drift::new();
         let kubelet = &self.reading.documents.kubelet;
@@ -180,6 +184,9 @@ impl<'a> Comparison<'a> {
     /// Describes the changes that undo the drift in a component's manifest, for the plan's notes.
     /// The list is empty if there is no drift. Fails with the reason, and what to do about it, if a
     /// subnet has drifted, which leaves all drift on the node unrepaired.
+    ///
+    /// A value has drifted if it is neither the recorded nor the configured one, so a change that
+    /// an interrupted run has already made does not count.
     fn in_manifest(&self, component: Component) -> Result<Vec<String>, String> {
         let Some(found) = self.reading.documents.pods.get(component.name()) else {
             return Ok(vec!["write its missing manifest".to_owned()]);

@@ -130,6 +130,9 @@ impl ReadingRequest {
     }
 
     /// Has kubeadm generate the documents for both versions of the settings.
+    ///
+    /// The versions are the recorded and the configured one. A node may match either, so both are
+    /// needed to tell drift from a change of the configuration.
     async fn generate(
         &self,
         caller: &Caller,

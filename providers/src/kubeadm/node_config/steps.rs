@@ -103,6 +103,9 @@ pub(super) struct Procedure<'a> {
 impl Procedure<'_> {
     /// Returns the steps and their rollback.
     ///
+    /// Another API server must be ready before this one restarts, or Kubernetes would be down. The
+    /// backups are deleted last, because they tell the next plan that the change is unfinished.
+    ///
     /// # Errors
     /// Fails if the node's Kubernetes version is not supported.
     pub fn steps(&self) -> Result<(Vec<Step>, Rollback), Refusal> {
