@@ -31,6 +31,9 @@ pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> 
 }
 
 /// Describes the first thing about a member that a plan would repair.
+///
+/// With `keep_existing_config`, the plan repairs nothing, so a broken member would look up to date
+/// without a warning.
 fn defect(runner: &dyn Runner, request: &PlanRequest<'_>, prior: &Value) -> Option<&'static str> {
     let data = Lifecycle::read(prior).ok()?.data;
     if data.is_some_and(|data| data != Data::Present) && !files::is_simulated(prior) {
@@ -70,6 +73,8 @@ fn stop_keeping(name: String) -> NextStep {
 }
 
 /// Warns about configured settings that are not applied because of `keep_existing_config`.
+///
+/// The plan shows no change for them, so the operator would take them to be in effect.
 pub(super) fn deferred_settings(
     runner: &dyn Runner,
     request: &PlanRequest<'_>,

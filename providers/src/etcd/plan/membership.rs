@@ -250,6 +250,9 @@ pub(crate) fn join_change(member: &EtcdMember) -> MemberChange {
 /// Plans a member that joins a running cluster: it is added as a learner, starts, and is promoted
 /// unless it is a permanent learner.
 ///
+/// A learner does not count toward quorum, so a member that fails to start cannot cost the cluster
+/// its quorum.
+///
 /// # Errors
 /// No member is available to add it, or the cluster has a learner that must not be promoted.
 pub(crate) fn join(
@@ -358,6 +361,9 @@ pub(super) fn peers<'r>(request: &PlanRequest<'r>) -> impl Iterator<Item = &'r O
 
 /// Returns the steps to run before a member restarts, including any peer URL update. `preparation`
 /// is what the cluster must do before any member runs the new release.
+///
+/// Members that the rollout removes in this turn go first, because its quorum check for this
+/// restart no longer counts them.
 pub(crate) fn before_restart(
     change: &MemberChange,
     listed: &Member,
@@ -562,6 +568,8 @@ pub(crate) fn endpoints_from(observed: &ObservedCluster, object: &Value) -> Opti
 }
 
 /// Explains why no other member can add a member to the cluster.
+///
+/// A join changes the member list, which takes quorum and another member that accepts the request.
 pub(crate) fn cannot_join(name: &str, running: &Cluster) -> Refusal {
     // Only a cluster on simulated hosts has no ID.
     if running.id.is_empty() {

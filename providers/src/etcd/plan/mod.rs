@@ -63,6 +63,9 @@ const AS_CONFIGURED: [&str; 4] = [
 ///
 /// The engine calls this first without `request.cluster`. That plan only shows whether the members
 /// must be probed, so the checks that need the cluster let it pass.
+///
+/// A member whose data is not mounted is refused before its case is selected, because it would seem
+/// to have lost its data and be rebuilt on the underlying file system.
 pub(super) fn plan(
     runner: &dyn Runner,
     schema: &Schema,
@@ -341,6 +344,9 @@ impl<'r> MemberPlan<'r> {
 
     /// Plans a new member. That includes one that is replaced or moves, one whose host was wiped,
     /// and one whose creation was interrupted, so the member list may still have an entry for it.
+    ///
+    /// etcd cannot start a listed voter without its data, so such an entry is removed before the
+    /// member joins again.
     fn create(self) -> Result<Planned, Refusal> {
         let case = self.facts_of_new().case();
         if case == Case::Restore {
@@ -408,6 +414,9 @@ impl<'r> MemberPlan<'r> {
     }
 
     /// Decides how a member without data enters its cluster.
+    ///
+    /// It is refused while the cluster's status is unknown, because it could bootstrap a second
+    /// cluster beside one that Quorate cannot see.
     fn first_start(&self, case: Case, lost: Option<&Member>) -> Result<FirstStart, Refusal> {
         match (case, self.request.cluster) {
             (Case::Join, Some(observed)) => {
@@ -529,6 +538,9 @@ impl<'r> MemberPlan<'r> {
     /// Resumes the join of a listed learner: one whose join was interrupted, or a permanent learner
     /// that is now configured as a voter. `self` has the flags that the learner has now, and
     /// `configured` those of a new member.
+    ///
+    /// A learner that is not already joining gets its `--initial-cluster` anew, because etcd
+    /// refuses a first start unless that flag matches the member list.
     fn resume_join(
         mut self,
         prior: &Prior<'_>,

@@ -57,6 +57,9 @@ impl MemberPlan<'_> {
     /// Corrects the advice for a member that is too old to join, if another member's change of
     /// version is unfinished. The running version alone may be a third value for that member, for
     /// example from a package, so the advice names the end of that change that lets this one join.
+    ///
+    /// While that change is unfinished, a plan may only finish or revert it, so advice to configure
+    /// any other version would lead to another refusal.
     pub(super) fn advise_end_of_open_change(&self, release: &str, refusal: Refusal) -> Refusal {
         let Some(cluster) = self.request.cluster else { return refusal };
         let peers = membership::peer_versions(self.request);
@@ -128,6 +131,9 @@ impl MemberPlan<'_> {
 
     /// Returns the settings of the `interrupted` change for which the configuration has a third
     /// value: one that no member has or is changing to.
+    ///
+    /// The caller refuses these, because the host is anywhere between the old and the new value,
+    /// and steps exist only to finish or revert the change.
     fn abandoned_settings(
         &self,
         cluster: &ObservedCluster,

@@ -28,6 +28,9 @@ enum Verdict {
 }
 
 /// Classifies a change from one release to another on the same data.
+///
+/// A release may be unable to read data that a newer minor version wrote, and an upgrade that skips
+/// a required release may lose members.
 fn verdict(old: EtcdRelease, new: EtcdRelease) -> Verdict {
     if minor(new) == minor(old) {
         return Verdict::Safe;
@@ -104,6 +107,9 @@ impl PeerVersions {
 /// Checks an image change against etcd's upgrade rules.
 ///
 /// Returns a warning if the change is unsafe for some clusters or cannot be checked.
+///
+/// etcd upgrades one minor version at a time, from a patch release that has prepared the data, and
+/// cannot read a newer minor version's data unless the running cluster migrates it first.
 ///
 /// # Errors
 /// The change may lose members. The error names the release to upgrade to first.
