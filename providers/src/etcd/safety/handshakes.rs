@@ -140,6 +140,9 @@ impl<'m, 'p> Certificates<'m, 'p> {
     }
 
     /// Checks each new certificate against the CAs that each process has loaded and will load.
+    ///
+    /// A process loads its CAs only at startup, but a new certificate is presented at once, so one
+    /// from a CA that is not loaded yet cuts its holder off from that process.
     fn untrusted_issuer(&self) -> Option<Diagnostic> {
         let model = self.model;
         let all_expired = self.all_authorities_expired();
@@ -324,6 +327,8 @@ fn depends_on(certificate: Object<'_>, ca: Object<'_>) -> bool {
 }
 
 /// Returns the existing certificates that a process presents during the plan.
+///
+/// The plan must not revoke these or stop trusting their CA, or the process would be locked out.
 fn presented<'p>(model: &Model<'p>, process: &Affected<'p>) -> Vec<Object<'p>> {
     let is_used = |setup: &Setup<'_>, version: Option<&Value>| {
         version.is_some_and(|certificate| setup.uses(certificate))
@@ -478,6 +483,9 @@ fn rejects_before_restart(
 }
 
 /// Returns whether a process trusts `ca` now. `ca` is `None` if the plan creates it.
+///
+/// etcd and the API server load their CAs only at startup, so a CA that is only in the file does
+/// not keep a running process from rejecting its certificates.
 fn current_trust(
     model: &Model<'_>,
     process: &Affected<'_>,
@@ -511,6 +519,9 @@ fn adds_ca_name(process: &Affected<'_>) -> bool {
 }
 
 /// Returns true if a process would reject a new certificate with the CAs that the plan gives it.
+///
+/// The process would lock the certificate's holder out from its next start, which may come long
+/// after the apply has succeeded.
 fn rejects_after_restart(
     model: &Model<'_>,
     process: &Affected<'_>,

@@ -111,6 +111,9 @@ fn lost_kubelet(
 
 /// After `state rm`, only the `etcd_cluster` knows of a running member. Its files are unknown, so
 /// nothing may be removed from its host.
+///
+/// The member would otherwise lose a certificate or binary that it needs, while the cluster still
+/// counts on it for quorum.
 fn untracked_member(model: &Model<'_>, client: &ScheduledObject<'_>) -> Option<Diagnostic> {
     if client.kind() != CLUSTER {
         return None;
@@ -296,6 +299,9 @@ fn dropped_api_server(model: &Model<'_>, server: &Affected<'_>, host: &Host) -> 
 ///
 /// This also keeps a cluster from being destroyed under API servers that stay: `kubeadm reset`
 /// comes first, unless the same plan removes the control plane.
+///
+/// An API server uses only the endpoints that it was given, so Kubernetes would fail on it even if
+/// etcd stays healthy.
 fn disconnected_api_server(model: &Model<'_>, server: &Affected<'_>) -> Option<Diagnostic> {
     let current = server.current.as_ref()?;
     let planned = server.planned.as_ref()?;

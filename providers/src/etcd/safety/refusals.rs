@@ -130,6 +130,9 @@ pub(super) fn kubelet_in_use(
 }
 
 /// Advises how to keep one endpoint that the clients know.
+///
+/// Clients outside the configuration never discover new endpoints, so they would lose access to a
+/// healthy cluster.
 pub(super) fn all_endpoints_removed(removed: &[String], members_after: usize) -> Diagnostic {
     let detail = format!(
         "This plan removes every endpoint that clients use to reach the cluster: {}. API servers \

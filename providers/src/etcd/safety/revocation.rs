@@ -14,6 +14,8 @@ use crate::pki::{is_own, revoked};
 use crate::tls::Certificate;
 use crate::tls::crl::Serial;
 
+/// Refuses to revoke a certificate that a member or a managed API server presents, or to start a
+/// new one with a revoked certificate. The members would reject its connections and lock it out.
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     let lists_on_host = |setup: &Setup<'_>| {
         model.on(&setup.host).iter().filter(|object| object.kind() == "pki_crl")

@@ -96,6 +96,9 @@ fn has_issuer_in_file(model: &Model<'_>, process: &Process<'_>, issued: &Issued<
 }
 
 /// Explains why a process would reject a new certificate, and picks the advice that helps.
+///
+/// A process loads its CAs only at startup, so every process must restart with both CAs before the
+/// new one issues a certificate.
 pub(super) fn untrusted_issuer(
     model: &Model<'_>,
     certificates: &Certificates<'_, '_>,
@@ -143,6 +146,9 @@ pub(super) fn untrusted_issuer(
 
 /// Advises a list of CAs that starts with those that the API server has loaded, so that one of them
 /// issues the certificates until it has restarted.
+///
+/// An API server loads its CAs only at startup, so it would lose access to etcd if the members
+/// presented certificates from the new CA before then.
 fn api_server_not_restarted(
     model: &Model<'_>,
     server: &Process<'_>,
