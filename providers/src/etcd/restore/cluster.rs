@@ -149,6 +149,9 @@ impl ClusterToRestore {
 
     /// Returns the journal entries that update the ID and the revision that the `etcd_cluster`
     /// objects show.
+    ///
+    /// The checks report a cluster below the recorded revision as data loss, and the next restore
+    /// starts above that revision.
     pub(super) fn describe_restored(
         &self,
         state: &State,

@@ -84,6 +84,9 @@ impl<'a> RestoredData<'a> {
 
     /// Returns the steps that build the data of a cluster with this `token`. They use the member's
     /// own tool, unless there is an `etcdutl` to upload.
+    ///
+    /// The revision is bumped and marked as compacted, so that watchers list again instead of
+    /// keeping a cache of data that the restore has undone.
     pub fn build(
         &self,
         snapshot: &Snapshot,
@@ -176,6 +179,9 @@ impl<'a> RestoredData<'a> {
 
     /// Returns the steps that set the data of the stopped member aside, and move the built data
     /// into its place. They can be repeated until that move has happened.
+    ///
+    /// The previous data is only renamed, so that it can be recovered if the wrong snapshot was
+    /// restored.
     pub fn swap(&self) -> Vec<Step> {
         let KnownMember { host, data_dir, wal_dir, .. } = self.member;
         let from = format!("{}/member", self.built);

@@ -100,6 +100,9 @@ impl<O: Operator> Restoring<'_, O> {
     /// one, the survivors' data is recovered only if no cluster has quorum and no restore is
     /// unfinished.
     ///
+    /// A cluster with quorum is refused without a snapshot, because `apply` repairs its members
+    /// without the downtime of a restore.
+    ///
     /// # Errors
     /// Fails if the restore is unsafe or not approved, or if a step before that apply fails.
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {

@@ -282,6 +282,9 @@ fn written_at(
 
 /// Returns the error for a pending change, with the value to revert to unless that is a secret or
 /// a certificate.
+///
+/// A restore refuses such a change, because it would apply it without the checks and the rollback
+/// of a rolling change.
 fn revert(
     inputs: &Inputs,
     name: &'static str,

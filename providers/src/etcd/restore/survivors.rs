@@ -22,6 +22,10 @@ impl<O: Operator> Restoring<'_, O> {
     ///
     /// The operator approves twice: here, that etcd runs on a copy of each survivor's data to find
     /// its revision, and then the restore itself. Until then, no member or its data is changed.
+    ///
+    /// Every survivor is read, because restoring one that lags would lose committed writes, and
+    /// only from a copy, because `--force-new-cluster` rewrites the member list and drops log
+    /// entries.
     pub(super) async fn recover(
         &mut self,
         preview: &Preview,
@@ -181,6 +185,10 @@ impl<O: Operator> Restoring<'_, O> {
 }
 
 /// Returns the survivor with the highest revision. Those of different clusters do not compare.
+///
+/// Within a cluster, each survivor's data is a prefix of one history, so this one has every write
+/// that any of them has. Across clusters, a higher revision may be the obsolete data, so the
+/// operator must choose.
 fn newest<'s>(
     read: &[(&'s Survivor, Header)],
     record: Option<&ClusterRecord>,
