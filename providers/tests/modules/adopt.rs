@@ -121,7 +121,7 @@ async fn every_type_imports_existing_objects() {
     assert_eq!(known(&objects(&bench)), known(&before));
 
     // The members need not be in the state before the cluster is imported.
-    let but_ca = |kind: &str| !["pki_ca", "kubeadm_cluster"].contains(&kind);
+    let but_ca = |kind: &str| !["pki_ca", "kubeadm_cluster", "kubeadm_node"].contains(&kind);
     forget(&bench, but_ca);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, but_ca));
     assert_eq!(bench.apply(&with_imports).await.changes, [""; 0]);

@@ -46,7 +46,8 @@ pub(super) fn check(
         if is_rebuild && !is_address(path) {
             continue;
         }
-        let is_migrated_by_hand = config_map.is_some_and(|fields| fields.get(path) == wanted.get(path));
+        let is_migrated_by_hand =
+            config_map.is_some_and(|fields| fields.get(path) == wanted.get(path));
         if !is_migrated_by_hand {
             return Err(refusal(request, path, previous.get(path)));
         }

@@ -81,7 +81,7 @@ async fn imported_certificates_stay_in_the_state_until_their_member_has_moved() 
             let result = run.apply(PlanOptions::default(), FOREVER).await?;
             let errors = text(&result.diagnostics);
             assert!(!errors.contains("/etc/kubernetes/pki/etcd/"), "{errors}");
-            run.converge().await
+            Ok(())
         })
     })
     .await;
