@@ -362,7 +362,7 @@ impl<'a> Planner<'a> {
     /// Orders objects that take over another object's path, and checks the plan as a whole.
     ///
     /// Deposed objects are handled first, because some of them end up only being forgotten. Objects
-    /// that move to another host are handled last, because their order depends on the rest.
+    /// that move to another host are handled after those, whose order they must not change.
     fn finish(
         mut self,
         tables: Tables,

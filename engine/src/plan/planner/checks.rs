@@ -114,7 +114,7 @@ impl Planner<'_> {
         }
         let stored: Vec<_> = self.state.all_objects().map(|(addr, _)| addr).collect();
         for target in self.options.targets() {
-            // Accept the old address of a moved object, because the move was already reported.
+            // The old address of a renamed object was refused above, and needs no second error.
             let mut objects = self.visited.iter().chain(&stored).chain(prior.moved_from.values());
             let mut blocks = self.config_graph.nodes.iter().filter_map(Node::block);
             let has_match = blocks.any(|block| target.touches(&block))

@@ -73,7 +73,8 @@ impl Planner<'_> {
     }
 
     /// Returns the steps that destroy an object, omitting those on permanently lost hosts. An
-    /// imported object's files are deleted only if its successor rewrites them.
+    /// imported object's files are deleted only by `destroy` or `-replace`, or if they are in the
+    /// way of its successor.
     ///
     /// # Errors
     /// Fails if a running member would be removed from the state without being stopped.

@@ -67,8 +67,9 @@ impl Planner<'_> {
         self.objects_of(moved).iter().any(|(_, address)| *address == new.address)
     }
 
-    /// Refuses to move `moved` away from a host while `new` is added on that host, and names the
-    /// two applies that reach the same result. If the move has begun, it must be finished first.
+    /// Replaces the errors about existing files that result when `moved` leaves a host while `new`
+    /// is added there. It names the two applies that reach the same result. If the move has begun,
+    /// it must be finished first.
     ///
     /// The operator may mean to rename the member on that host. But objects are keyed by member
     /// name, not by machine, so the plan would put a new member on top of the files of `moved`.
