@@ -25,7 +25,7 @@ use crate::value::Value;
 
 /// How long a cluster may take to become healthy after the last change.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// The time between two progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 

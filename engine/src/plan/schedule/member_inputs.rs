@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use super::Scheduler;
 use crate::addr::InstanceAddr;
+use crate::plan::Change;
 use crate::quorum::{ClusterCondition, ObservedCluster, ProbeResult};
+use crate::resource::Seen;
 use crate::state::State;
 
 /// The jobs that affect one member.
@@ -58,6 +60,11 @@ impl Scheduler<'_> {
                 let member = reader.cluster.members.get(&reader.addr);
                 let probe = member.and_then(|member| member.probe.as_ref());
                 turn.is_down = matches!(probe, Some(ProbeResult::Down(_)));
+                // A new file can do no harm to a member that is not installed, so it needs no turn.
+                let is_new = matches!(object.change, Change::Create { .. });
+                if is_new && matches!(reader.seen, Some(Seen::Absent)) {
+                    continue;
+                }
                 if reader.in_flight && object.change.rollback().is_some() {
                     turn.resumed.push(job);
                 }
