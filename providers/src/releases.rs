@@ -10,9 +10,11 @@ pub(crate) static RELEASES: LazyLock<Releases> =
 
 #[derive(Default, Deserialize)]
 pub(crate) struct Releases {
+    pub updated: i64,
     pub etcd: Vec<Minor>,
     pub advisories: Vec<Advisory>,
     pub kubernetes: BTreeMap<u32, BTreeMap<u32, String>>,
+    pub later_kubernetes: String,
     pub external_etcd: BTreeMap<u32, BTreeMap<u32, String>>,
 }
 

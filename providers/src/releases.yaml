@@ -1,4 +1,7 @@
-# What Quorate knows about the releases of etcd and Kubernetes, as of December 2026.
+# What Quorate knows about the releases of etcd and Kubernetes.
+
+# When this file was last compared with its sources, in Unix time: 2026-12-31.
+updated: 1798675200
 
 # The minor versions of etcd. An upgrade to the next one is refused below the patch release
 # `upgrade_requires`, and gets a warning below `upgrade_recommends`.
@@ -54,6 +57,9 @@ kubernetes:
   35: {0: 3.6.6-0}
   36: {0: 3.6.8-0}
   37: {0: 3.7.0-0}
+
+# The etcd image tag for a later Kubernetes, whose default is unknown. It must have no advisory.
+later_kubernetes: 3.7.4-0
 
 # The oldest external etcd that kubeadm accepts, by Kubernetes minor version and first patch. From
 # `MinExternalEtcdVersion` in the same file. Only confirmed values are listed, so some patch

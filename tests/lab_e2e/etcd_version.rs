@@ -20,7 +20,9 @@ fn recommendations(workspace: &Workspace) -> Vec<String> {
     let status = workspace.run(&["status", "-json", "-detailed-exitcode"]).expect_exit(0);
     let status: serde_json::Value = serde_json::from_str(&status.out).unwrap();
     let all = status["recommendations"].as_array().unwrap().iter();
-    all.map(|entry| entry["name"].as_str().unwrap().to_owned()).collect()
+    let names = all.map(|entry| entry["name"].as_str().unwrap().to_owned());
+    // That one depends on the date.
+    names.filter(|name| name != "outdated_releases").collect()
 }
 
 /// Asserts that each host runs this version as the user etcd, and has no other version.

@@ -14,8 +14,12 @@ pub(crate) const CERTIFICATES_DIR: &str = "/etc/kubernetes/pki";
 pub(crate) const V1BETA4: Since = Since::minor(31);
 
 impl KubernetesVersion {
-    /// The tag of the etcd image that kubeadm deploys by default, or the last known one.
+    /// The tag of the etcd image that kubeadm deploys by default. A kubeadm that is newer than the
+    /// table gets the newest known etcd, because the last entry may have advisories.
     pub(crate) fn default_etcd_tag(self) -> &'static str {
+        if RELEASES.kubernetes.keys().all(|minor| *minor < self.minor()) {
+            return &RELEASES.later_kubernetes;
+        }
         self.entry_in(&RELEASES.kubernetes)
     }
 
@@ -64,7 +68,7 @@ mod tests {
             ("1.34.1", "3.6.4-0"),
             ("1.34", "3.6.5-0"),
             ("1.37.1", "3.7.0-0"),
-            ("1.38.0", "3.7.0-0"),
+            ("1.38.0", "3.7.4-0"),
         ] {
             assert_eq!(at(version).default_etcd_tag(), tag, "{version}");
         }

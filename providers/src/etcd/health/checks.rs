@@ -408,6 +408,14 @@ pub const CHECKS: &[Check] = &[
         run: |view| recommendations::release(view, lint::advisories),
     },
     Check {
+        name: "outdated_releases",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "Quorate's table of releases and advisories is over six months old. Upgrade \
+                  Quorate.",
+        run: |view| recommendations::outdated_releases(view.now).into_iter().collect(),
+    },
+    Check {
         name: "no_backups",
         severity: Recommendation,
         in_plan: false,

@@ -5,6 +5,7 @@
 //! ignored.
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::rfc3339;
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberStatus};
@@ -12,6 +13,10 @@ use super::view::View;
 use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::spec::version::EtcdVersion;
 use crate::lint::Finding;
+use crate::releases::RELEASES;
+
+/// Six months, in seconds. Kubernetes has a new minor version every four.
+const MAX_AGE_OF_RELEASES: i64 = 183 * 24 * 60 * 60;
 
 fn each(view: &View<'_>, check: impl Fn(&ClusterStatus) -> Option<Diagnostic>) -> Vec<Problem> {
     view.clusters.iter().filter_map(check).map(Problem::from).collect()
@@ -22,6 +27,21 @@ pub(super) fn release(view: &View<'_>, lint: fn(&EtcdVersion) -> Option<Finding>
         let mut versions = cluster.members.iter().filter_map(|member| member.version.parse().ok());
         versions.find_map(|version| lint(&version)).as_ref().map(crate::lint::diagnostic)
     })
+}
+
+/// Without this, the absence of advisories would look like good news for ever.
+pub(super) fn outdated_releases(now: i64) -> Option<Problem> {
+    if now.saturating_sub(RELEASES.updated) <= MAX_AGE_OF_RELEASES {
+        return None;
+    }
+    let updated = rfc3339(RELEASES.updated);
+    let date = updated.split('T').next().unwrap_or_default();
+    let detail = format!(
+        "This Quorate knows the releases and advisories of etcd and Kubernetes as of {date}, which \
+         is over six months ago. It cannot report later ones."
+    );
+    let help = "Upgrade Quorate, or check https://github.com/etcd-io/etcd/security/advisories.";
+    Some(Problem::new("Table of releases is outdated", detail, help))
 }
 
 pub(super) fn no_backups(view: &View<'_>) -> Vec<Problem> {
@@ -63,4 +83,17 @@ pub(super) fn no_compaction(view: &View<'_>) -> Vec<Problem> {
                     to `extra_args` and apply.";
         Some(Diagnostic::warning("No compaction", detail).help(help))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_of_releases_is_outdated_after_six_months() {
+        let after_days = |days: i64| outdated_releases(RELEASES.updated + days * 24 * 60 * 60);
+        assert!(after_days(-1).is_none());
+        assert!(after_days(183).is_none());
+        assert!(after_days(184).is_some());
+    }
 }

@@ -133,6 +133,12 @@ mod tests {
     }
 
     #[test]
+    fn kubeadm_that_is_newer_than_the_table_gets_an_etcd_without_advisories() {
+        let default = EtcdImage::default_of("1.99.0".parse().unwrap());
+        assert!(advisories(&default.tag.parse().unwrap()).is_none(), "{default}");
+    }
+
+    #[test]
     fn advisories_name_their_source_and_the_fixed_release() {
         for (tag, fixed, source) in [
             ("3.5.12", "3.5.17", "pull/18799"),
