@@ -224,6 +224,12 @@ pub enum Query {
         /// The absolute path of the directory with the `.wal` files.
         path: String,
     },
+    /// Whether the kubelet may still be terminating a static pod whose manifest was removed.
+    /// [`Reply::Done`] if so, otherwise `Absent`.
+    TerminatingPod {
+        /// The name of the pod, such as `etcd`.
+        pod: String,
+    },
     /// Recent errors of a systemd unit and recent log lines of a static pod. Returns
     /// [`Reply::Log`].
     Log {

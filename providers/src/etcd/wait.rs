@@ -39,6 +39,9 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for a process to exit. The kubelet's grace period is 30 s.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a new manifest is held back for the removal of the previous pod. The kubelet itself
+/// would delay the new pod by at least as much.
+const POD_REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a member's first start, which may include an image pull.
 const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -58,6 +61,8 @@ enum Condition {
     PortsOpen,
     /// The member has written the first entries of its log.
     LogWritten,
+    /// The kubelet has terminated the member's pod, or is taking too long to wait for.
+    PodRemoved,
     /// The member runs with `--initial-cluster-state=existing`, so it cannot bootstrap again.
     Guarded,
     /// New TLS connections succeed, or the step queries the backup of a file that has none.
@@ -112,6 +117,7 @@ impl fmt::Display for Condition {
             Condition::Formed => f.write_str("all voting members have a leader"),
             Condition::PortsOpen => f.write_str("no firewall blocks the peer ports"),
             Condition::LogWritten => f.write_str("etcd has written its log"),
+            Condition::PodRemoved => f.write_str("the kubelet has removed the pod"),
             Condition::Guarded => f.write_str("etcd runs with --initial-cluster-state=existing"),
             Condition::Accepted { member } => write!(f, "{member} accepts new connections"),
             Condition::SameMembers { member } => {
@@ -363,6 +369,12 @@ pub(super) fn until_formed(host: &Host, asks: Vec<Ask>) -> Step {
     Condition::Formed.step(host, asks, FIRST_START_TIMEOUT)
 }
 
+/// Gives the kubelet time to terminate a pod whose manifest was removed. It never fails.
+pub(super) fn until_pod_is_removed(host: &Host, pod: String) -> Step {
+    let ask = Ask { host: host.clone(), query: Query::TerminatingPod { pod } };
+    Condition::PodRemoved.step(host, vec![ask], POD_REMOVAL_TIMEOUT)
+}
+
 /// Waits until the kubelet has restarted an initial member with `--initial-cluster-state=existing`.
 pub(super) fn until_guarded(host: &Host, process: Query, log: Query) -> Step {
     let asks = [process, log].map(|query| Ask { host: host.clone(), query });
@@ -444,6 +456,10 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
         Condition::Idle { .. } => match activity::of(replies) {
             Some(activity) => WaitStatus::Busy(activity.what),
             None => WaitStatus::Met,
+        },
+        Condition::PodRemoved => match replies {
+            [Reply::Absent] => WaitStatus::Met,
+            _ => WaitStatus::Busy("the pod is still terminating".to_owned()),
         },
         Condition::Exited { .. } => met_or_pending(has_exited(poll)),
         Condition::ClusterVersion { minor } => check_cluster_version(&minor, poll),

@@ -126,6 +126,7 @@ impl Directory {
             | Query::Disk { .. }
             | Query::OtherOwner { .. }
             | Query::RaftLog { .. }
+            | Query::TerminatingPod { .. }
             | Query::Usage { .. }
             | Query::Http { .. }
             | Query::Api { .. } => Ok(Reply::Absent),

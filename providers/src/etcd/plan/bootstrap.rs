@@ -65,7 +65,12 @@ impl MemberPlan<'_> {
             return Ok(());
         }
         planned.steps.push(self.probe(None)?.until_responding());
+        let unguarded = self.member.flags();
         self.member.guard();
+        // An interrupted run may have added the guard already.
+        if self.member.flags() != unguarded {
+            planned.steps.extend(remove_first_pod(self.host, self.wanted, self.startup_files));
+        }
         let texts = self.runner.render(&self.member, self.wanted)?;
         let manifest =
             self.startup_files.iter().zip(&texts).map(|(file, text)| (file.attr, (&**text).into()));
@@ -132,18 +137,34 @@ pub(super) fn end_bootstrap(
 ) -> Result<Planned, Refusal> {
     let Planned { after, steps, .. } = &mut planned;
     steps.push(until_log_written(runner, host, after)?);
+    if let RunnerKind::Kubelet = runner.kind() {
+        steps.extend(remove_first_pod(host, after, startup_files));
+    }
     // Only the first startup file has etcd's flags. It has the ones that this plan has written.
     if let Some(flags_file) = wanted_files(startup_files, contents).first() {
         steps.push(Step::on(host, files::write(flags_file, Expect::Anything)));
     }
     if let RunnerKind::Kubelet = runner.kind() {
-        // The kubelet restarts the pod, because its manifest has changed.
         let data_dir = format!("--data-dir={}", member::data_dir(after)?);
         let arguments = vec![data_dir, "--initial-cluster-state=existing".to_owned()];
         let process = Query::Process { arguments, since: None };
         steps.push(wait::until_guarded(host, process, runner.log(after)?));
     }
     Ok(planned)
+}
+
+/// Removes the pod of a member's first start, before its guarded manifest is written.
+///
+/// Overwriting the manifest would take 10 to 15 s longer. The kubelet cannot start a static pod
+/// while another one has its name, and tries again only after that time (`allowPodStart` in
+/// pkg/kubelet/pod_workers.go). Other restarts accept that delay, because an interruption between
+/// the two steps leaves the member stopped until the next apply. Here that costs nothing: the
+/// member is a learner, or its cluster has no clients yet.
+fn remove_first_pod(host: &Host, object: &Value, startup_files: &[StartupFile]) -> Vec<Step> {
+    let mut steps: Vec<Step> =
+        startup_files.iter().map(|manifest| files::remove(host, &manifest.path)).collect();
+    steps.push(wait::until_pod_is_removed(host, member::pod_name(object)));
+    steps
 }
 
 fn until_log_written(runner: &dyn Runner, host: &Host, object: &Value) -> Result<Step, Refusal> {

@@ -75,6 +75,9 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 commands.push(format!("other_owner {index} {} {}", word(path), sh::quote(user)));
             }
             Query::RaftLog { path } => commands.push(format!("raft_log {index} {}", word(path))),
+            Query::TerminatingPod { pod } => {
+                commands.push(format!("terminating_pod {index} {}", sh::quote(pod)));
+            }
             Query::Locked { path } => commands.push(format!("holders {index} {}", word(path))),
             Query::Usage { path, open } => {
                 commands.push(format!("usage {index} {} {}", word(path), sh::quote(open)));
@@ -418,7 +421,7 @@ impl<'a> ScriptOutput<'a> {
             Query::KubeadmDryRun { .. } => {
                 Ok(self.values.get(&index).and_then(|text| dry_run(text)).unwrap_or(Reply::Absent))
             }
-            Query::RaftLog { .. } | Query::PackageHold { .. } => {
+            Query::RaftLog { .. } | Query::TerminatingPod { .. } | Query::PackageHold { .. } => {
                 Ok(self.values.get(&index).map_or(Reply::Absent, |_| Reply::Done))
             }
             Query::Usage { .. } => Ok(self

@@ -317,6 +317,20 @@ raft_log() {
         fi
     done
 }
+# Reports whether kubelet may still be terminating static pod $2. Its last step removes the pod's
+# cgroup. But kubelet's housekeeping may do that up to a second earlier, and then also removes the
+# pod's directory. The name of the pod's log directory ends with its UID.
+terminating_pod() {
+    a=
+    for f in /var/log/pods/kube-system_"$2-$(uname -n | tr A-Z a-z)"_*; do
+        for p in /sys/fs/cgroup/kubepods*/*burstable*/*"pod${f##*_}"* \
+            /sys/fs/cgroup/*/kubepods*/*burstable*/*"pod${f##*_}"*; do
+            if [ -d "$p" ]; then a=$p; fi
+        done
+    done
+    a=${a:-$(find /var/lib/kubelet/pods -maxdepth 0 -newermt '1.3 seconds ago' 2>/dev/null)}
+    [ -z "$a" ] || printf 'v %s =\n' "$1"
+}
 # Runs a test, which sets $why if a requirement is not met.
 unmet() {
     query=$1 why=

@@ -142,6 +142,8 @@ fn manifest_matches_kubeadm() {
             "create directory /var/lib/etcd (0700)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until etcd has written its log (at most 300 s)",
+            "remove /etc/kubernetes/manifests/etcd.yaml",
+            "wait until the kubelet has removed the pod (at most 10 s)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until etcd runs with --initial-cluster-state=existing (at most 120 s)",
         ]
@@ -287,6 +289,8 @@ fn new_member_joins_the_running_cluster() {
             "create directory /var/lib/etcd (0700)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until infra3 responds (at most 120 s without progress)",
+            "remove /etc/kubernetes/manifests/etcd.yaml",
+            "wait until the kubelet has removed the pod (at most 10 s)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until infra3 responds (at most 120 s without progress)",
             "promote infra3 once it has caught up",

@@ -498,3 +498,50 @@ async fn advice_ends_a_failed_downgrade_beside_a_reinstalled_host() {
         assert_eq!(run.converge().await, Ok(()), "{}", trace.lock().unwrap().text);
     }
 }
+
+/// A new static pod has no manifest between its first start and the start with its guard.
+#[tokio::test(start_paused = true)]
+async fn new_pod_is_started_again_after_a_kill_without_its_manifest() {
+    for (before, after) in [(0, 1), (0, 3), (1, 2)] {
+        let host = after - 1;
+        let mut rehearsal = growing_pods(before, after).await;
+        let removed_after = time_until_manifest_is_removed(&mut rehearsal, host).await;
+
+        let mut run = growing_pods(before, after).await;
+        let plan = run.plan(PlanOptions::default()).await.unwrap();
+        run.apply_plan(plan, removed_after).await.unwrap();
+        assert!(run.hosts[host].world().text(MANIFEST).is_none(), "{before} to {after}");
+        assert_eq!(run.converge().await, Ok(()), "{before} to {after}");
+        let manifest = run.hosts[host].world().text(MANIFEST).unwrap().to_owned();
+        assert!(manifest.contains("bootstrap-guard"), "{manifest}");
+    }
+}
+
+/// Returns a run in which `before` static pods exist, and `after` are configured.
+async fn growing_pods(before: usize, after: usize) -> Run {
+    let mut run = Run::new(before.max(1), false, 0, SharedTrace::default());
+    if before > 0 {
+        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    }
+    run.desired.members = (0..after).map(|host| (format!("m{host}"), placement(host))).collect();
+    run
+}
+
+/// Applies the configuration, and measures when the first manifest on a host is removed.
+async fn time_until_manifest_is_removed(run: &mut Run, host: usize) -> Duration {
+    let host = run.hosts[host].clone();
+    let plan = run.plan(PlanOptions::default()).await.unwrap();
+    let begun = tokio::time::Instant::now();
+    let removal = async {
+        for is_present in [true, false] {
+            while host.world().text(MANIFEST).is_some() != is_present {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        }
+        begun.elapsed()
+    };
+    tokio::select! {
+        elapsed = removal => elapsed,
+        _ = run.apply_plan(plan, FOREVER) => panic!("the manifest was never removed"),
+    }
+}
