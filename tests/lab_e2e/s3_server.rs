@@ -31,7 +31,13 @@ impl S3Server {
         fs::write(dir.path().join("s3.json"), users.to_string()).unwrap();
         let flags = "server -dir=. -ip=10.77.0.1 -s3 -s3.config=s3.json -volume.max=100 \
                      -master.telemetry=false -master.volumeSizeLimitMB=64";
-        let mut command = lab::operator(String::from_utf8(weed.stdout).unwrap().trim());
+        // The parts of the server reach each other through sockets in /tmp that are named after
+        // their ports. Those are the same in every lab, so each server needs a /tmp of its own.
+        // The binary is opened first, because the cache may be in /tmp too.
+        let private_tmp = r#"exec 3<"$0" && mount --bind . /tmp && cd /tmp && exec /dev/fd/3 "$@""#;
+        let mut command = lab::operator("unshare");
+        command.args(["--mount", "--propagation=slave", "sh", "-c", private_tmp]);
+        command.arg(String::from_utf8(weed.stdout).unwrap().trim());
         command.args(flags.split_whitespace()).current_dir(&dir).env_clear();
         command.env("PATH", lab::env("PATH")).stdout(Stdio::null()).stderr(Stdio::null());
         let credentials = format!("{access_key}:{secret_key}");
