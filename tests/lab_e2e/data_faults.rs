@@ -66,6 +66,18 @@ impl Damage {
     }
 }
 
+/// Returns the offset of the header of each leaf page that has a copy of `text`. A leaf with long
+/// values continues in pages that have no header.
+fn leaf_pages_with(db: &[u8], text: &str) -> Vec<usize> {
+    const LEAF: [u8; 2] = [2, 0];
+    let is_leaf = |number: &usize| {
+        let header = &db[number * PAGE..];
+        header[..8] == (*number as u64).to_le_bytes() && header[8..10] == LEAF
+    };
+    let copies = (0..db.len()).filter(|start| db[*start..].starts_with(text.as_bytes()));
+    copies.map(|start| (0..=start / PAGE).rfind(is_leaf).unwrap() * PAGE).collect()
+}
+
 fn on_host(host: &str, path: &str) -> PathBuf {
     format!("{}/hosts/{host}/root{path}", lab::env("LAB_DIR")).into()
 }
@@ -211,9 +223,17 @@ fn check_damaged_objects(backup: &Backup, whole: &[u8]) {
         damage.writes(&db).iter().for_each(|(at, new)| db[*at..][..new.len()].copy_from_slice(new));
         backup.assert_unproven(&format!("{damage:?}"), &object(&db), "Its keys differ");
     }
-    let (mut zeroed, page) = (db.clone(), Damage::Zero("value-00", 0).writes(&db)[0].0);
-    zeroed[page..][..PAGE].fill(0);
-    backup.assert_unproven("a zeroed page header", &object(&zeroed), "does not restore");
+    // Quorate's own reader checks the type of a page. Only etcd also checks its number.
+    let unreadable = format!("{url} is not a readable etcd database");
+    for (fault, length, words) in
+        [("a zeroed page", PAGE, &*unreadable), ("a zeroed page number", 8, "does not restore")]
+    {
+        let mut zeroed = db.clone();
+        for start in leaf_pages_with(&db, "value-00") {
+            zeroed[start..][..length].fill(0);
+        }
+        backup.assert_unproven(fault, &object(&zeroed), words);
+    }
     let stale = fs::read(on_host("h1", "/srv/stale.db")).unwrap();
     backup.assert_unproven("a stale disk", &object(&stale[..stale.len() - 32]), "Its keys differ");
     assert_prints(

@@ -140,6 +140,7 @@ impl Bench {
         let (path, sha256) = (self.dir.path().join("snapshot.db"), format!("{revision:064}"));
         std::fs::write(&path, revision.to_string()).unwrap();
         Snapshot {
+            name: "etcd.db".to_owned(),
             path,
             host: None,
             size: 1,

@@ -55,7 +55,7 @@ pub async fn save(
         return Err(save_error(source, "the stream ended before the checksum"));
     }
     part.persist_noclobber(path).map_err(|error| write_error(error.error))?;
-    Ok(Snapshot { path: path.to_owned(), ..snapshot })
+    Ok(Snapshot { name: path.display().to_string(), path: path.to_owned(), ..snapshot })
 }
 
 /// Streams a snapshot into a file in `directory` that has no name, and so ends with the process.

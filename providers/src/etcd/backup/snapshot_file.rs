@@ -31,6 +31,8 @@ const CHUNK_SIZE: usize = 64 << 10;
 /// A complete snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
+    /// What messages call it: its path, or the origin of a temporary copy.
+    pub name: String,
     /// The file.
     pub path: PathBuf,
     /// The host that has the file, or `None` if it is local.
@@ -107,8 +109,17 @@ impl Snapshot {
         let revision = revision(&database).map_err(|error| unreadable(original, &error))?;
         let version = version(&database).unwrap_or_default();
         let saved = timestamp_in_name(path);
-        let path = path.to_owned();
-        Ok(Snapshot { path, host: None, size, sha256, revision, saved, version, has_checksum })
+        Ok(Snapshot {
+            name: original.display().to_string(),
+            path: path.to_owned(),
+            host: None,
+            size,
+            sha256,
+            revision,
+            saved,
+            version,
+            has_checksum,
+        })
     }
 
     /// Returns the keys with which Kubernetes has encrypted the current values of a local snapshot,
@@ -129,7 +140,7 @@ impl Snapshot {
             let database = database.ok_or(io::ErrorKind::InvalidData)?;
             mvcc::scan(&database, visit)
         };
-        scan().map_err(|error| *read_error(&self.path, &error))?;
+        scan().map_err(|error| scan_failure(&self.name, &error))?;
         Ok(latest.into_values().collect())
     }
 
@@ -219,6 +230,15 @@ fn version(database: &Database<impl ReadAt>) -> io::Result<Option<String>> {
 fn read_error(path: &Path, error: &io::Error) -> Box<Diagnostic> {
     let detail = format!("Reading {} failed: {error}.", path.display());
     Box::new(Diagnostic::error("Cannot read snapshot", detail))
+}
+
+/// Tells damage in the file from a failure of the disk that has it.
+fn scan_failure(name: &str, error: &io::Error) -> Diagnostic {
+    let path = Path::new(name);
+    match error.kind() {
+        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => *unreadable(path, error),
+        _ => *read_error(path, error),
+    }
 }
 
 fn not_a_snapshot(path: &Path) -> Box<Diagnostic> {

@@ -1,14 +1,14 @@
 //! A verified snapshot that is open for reading its keys.
 
 use std::fs::File;
-use std::io::{ErrorKind, Seek as _};
+use std::io::Seek as _;
 use std::path::Path;
 
 use quorate_engine::diag::Diagnostic;
 
 use super::bolt::Database;
 use super::mvcc::{self, Revision};
-use super::{Digests, Snapshot, not_a_snapshot, read_error, unreadable};
+use super::{Digests, Snapshot, not_a_snapshot, read_error, scan_failure};
 
 /// A snapshot whose checksum was verified, if it has one. It needs no path, so a download can be a
 /// file without a name, which no crash leaves behind.
@@ -57,10 +57,6 @@ impl OpenSnapshot {
     /// # Errors
     /// Fails if the file is unreadable or corrupt.
     pub fn scan(&self, visit: impl FnMut(Revision<'_>)) -> Result<u64, Diagnostic> {
-        let path = Path::new(&self.name);
-        mvcc::scan(&self.database, visit).map_err(|error| match error.kind() {
-            ErrorKind::InvalidData | ErrorKind::UnexpectedEof => *unreadable(path, &error),
-            _ => *read_error(path, &error),
-        })
+        mvcc::scan(&self.database, visit).map_err(|error| scan_failure(&self.name, &error))
     }
 }

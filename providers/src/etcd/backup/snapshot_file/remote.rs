@@ -50,6 +50,7 @@ pub async fn inspect(hosts: &Hosts, host: &Host, path: &str) -> Option<Snapshot>
     let size = words.next()?.parse().ok().filter(|size| *size >= used)?;
     let sha256 = words.next().filter(|word| word.bytes().all(|byte| byte.is_ascii_hexdigit()));
     Some(Snapshot {
+        name: format!("{host}:{path}"),
         path: path.into(),
         host: Some(host.clone()),
         size,

@@ -124,6 +124,11 @@ fn scan_error(change: impl FnOnce(&mut [u8])) -> String {
     std::fs::write(&file, database).unwrap();
     let error = OpenSnapshot::at(file.path()).unwrap().scan(|_| ()).unwrap_err();
     assert_eq!(error.summary, "Corrupt snapshot");
+    // The errors about a download name its origin.
+    let download = Snapshot::read_copy(file.path(), "s3://b/k".as_ref()).unwrap();
+    let found = download.encryption_keys().unwrap_err();
+    assert_eq!((found.summary, &found.help), (error.summary, &error.help));
+    assert!(found.detail.starts_with("s3://b/k is not a readable"), "{}", found.detail);
     error.detail
 }
 
@@ -166,7 +171,8 @@ async fn snapshots_are_inspected_on_a_host() {
     let host = Host { name: "h".into(), connection };
     assert_eq!(remote::revisions(&hosts, &host, &paths).await, [None, None, None, Some(152)]);
     let local = Snapshot::read(paths[3].as_ref()).unwrap();
-    let expected = Snapshot { host: Some(host.clone()), ..local };
+    let expected =
+        Snapshot { name: format!("{host}:{}", paths[3]), host: Some(host.clone()), ..local };
     assert_eq!(remote::inspect(&hosts, &host, &paths[3]).await, Some(expected));
     assert_eq!(remote::inspect(&hosts, &host, &paths[1]).await, None);
     std::fs::write(&paths[3], &SAVED[..SAVED.len() - 32]).unwrap();
