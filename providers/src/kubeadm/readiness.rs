@@ -121,13 +121,24 @@ impl<'a> NewNode<'a> {
     fn cgroup_v1(&self, facts: &Facts) -> Option<String> {
         let kubelet: KubernetesVersion = facts.kubelet_version.known.clone()??.parse().ok()?;
         let is_unsupported = facts.cgroup_version == Some(1) && kubelet.has(&NO_CGROUP_V1);
-        if !is_unsupported || self.kubelet_may_tolerate("failCgroupV1") {
+        if !is_unsupported {
             return None;
         }
-        Some(format!(
-            "the host uses cgroup v1, so kubelet {kubelet} will not start: boot with \
-             systemd.unified_cgroup_hierarchy=1"
-        ))
+        if !self.kubelet_may_tolerate("failCgroupV1") {
+            return Some(format!(
+                "the host uses cgroup v1, so kubelet {kubelet} will not start: boot with \
+                 systemd.unified_cgroup_hierarchy=1"
+            ));
+        }
+        // kubeadm does not read that setting (k8s.io/system-validators: `CgroupsValidator`).
+        if !self.ignores("SystemVerification") {
+            return Some(
+                "the host uses cgroup v1, which kubeadm refuses even with `failCgroupV1 = false`: \
+                 add \"SystemVerification\" to `ignore_preflight_errors`"
+                    .to_owned(),
+            );
+        }
+        None
     }
 
     fn no_forwarding(&self, found: &NodeFacts) -> Option<String> {

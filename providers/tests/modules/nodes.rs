@@ -131,6 +131,20 @@ async fn plan_names_everything_that_new_nodes_lack() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn cgroup_v1_must_be_tolerated_by_both_kubelet_and_kubeadm() {
+    let (bench, hosts, _) = running(1).await;
+    set_fact(&hosts[3], "cgroup_version", 1_i64.into());
+    set_fact(&hosts[3], "kubelet_version", "1.35.0".into());
+    let kubelet = "kubelet_configuration = { failCgroupV1 = false }";
+    let kubeadm = r#"ignore_preflight_errors = ["SystemVerification"]"#;
+    let refused = refusal(&bench, &config(kubeadm)).await;
+    assert!(refused.contains("kubelet 1.35.0 will not start"), "{refused}");
+    let refused = refusal(&bench, &config(kubelet)).await;
+    assert!(refused.contains("add \"SystemVerification\""), "{refused}");
+    bench.plan(&config(&format!("{kubelet}\n{kubeadm}"))).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn node_that_the_plan_prepares_is_not_refused() {
     let (bench, hosts, _) = running(1).await;
     hosts[1].put(IP_FORWARD, 0o644, b"0\n");
