@@ -88,3 +88,21 @@ c_library() { # FROM TO
     cp -L "$1/$f" "$2/${f#./usr/}"
   done
 }
+
+# The newest modules need Go 1.26. Go 1.21 and later can download it, unless GOTOOLCHAIN=local.
+has_go() {
+  case $(go version 2>/dev/null) in
+    *' go1.2'[6-9]*|*' go1.'[3-9][0-9]*) ;;
+    *' go1.2'[1-5]*) [ "$(go env GOTOOLCHAIN)" != local ] ;;
+    *) false ;;
+  esac
+}
+
+# Builds static binaries from the requirements of the module in the current directory. Debug
+# information would only be stripped again.
+go_build() { CGO_ENABLED=0 go build -mod=mod -trimpath -buildvcs=false -gcflags=all=-dwarf=false "$@"; }
+
+minor() { echo "$1" | cut -d. -f2; }
+
+# True for a Kubernetes release that conda-forge lacks. The lab builds it, and runs it on containerd 2.
+is_from_source() { [ "$(minor "$1")" -ge 35 ]; }

@@ -181,9 +181,10 @@ module "kubernetes" {
 "#;
 const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 
-/// Upgrades a control plane node to 1.34.3. `command` is `apply v1.34.3 --yes` or `node`.
+/// Upgrades a control plane node to the lab's version. `command` is `apply VERSION --yes` or
+/// `node`.
 pub fn upgrade(host: &str, command: &str) {
-    lab::lab(&["kubernetes", host, "1.34.3"]);
+    lab::lab(&["kubernetes", host]);
     // The images of kubeadm's add-ons and of its health check job are not available in the lab.
     let options = "--skip-phases=addon --ignore-preflight-errors=all";
     lab::on(host, &format!("kubeadm upgrade {command} {options}"));

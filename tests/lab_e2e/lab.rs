@@ -16,6 +16,20 @@ pub fn env(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set: use tests/run-lab"))
 }
 
+/// True if the lab runs Kubernetes 1.35 or later, as in `./check kubernetes`. That lab has
+/// kube-proxy, and its kubelets must be told to tolerate cgroup v1.
+pub fn has_new_kubernetes() -> bool {
+    let version = env("LAB_KUBERNETES");
+    let minor: u32 = version.split('.').nth(1).unwrap().parse().unwrap();
+    minor >= 35
+}
+
+/// Returns the version from which `kubeadm upgrade` leads to the lab's. The lab builds only one new
+/// release, so that one is upgraded to itself.
+pub fn kubernetes_before_upgrade() -> String {
+    if has_new_kubernetes() { env("LAB_KUBERNETES") } else { "1.33.4".to_owned() }
+}
+
 /// Runs a lab command and asserts that it succeeds.
 pub fn lab(args: &[&str]) -> String {
     let output = try_lab(args);

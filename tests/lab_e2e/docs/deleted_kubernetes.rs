@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value as Json;
 
-use super::kubernetes::{WITHOUT_REGISTRY, install_kubectl, wait_for_nodes};
+use super::kubernetes::{install_kubectl, lab_inputs, wait_for_nodes};
 use super::reader::{Hosts, Reader, assert_contains};
 use crate::kubernetes::until;
 use crate::lab;
@@ -81,6 +81,7 @@ fn create_cluster() -> Reader {
     reader.run(&format!(
         "mkdir prod; cd prod; quorate init -etcd-mirror={mirror} infra0=ops@10.77.0.11"
     ));
+    let lab_inputs = lab_inputs();
     let module = format!(
         r#"module "kubernetes" {{
           source                 = "builtin:control-plane"
@@ -93,7 +94,7 @@ fn create_cluster() -> Reader {
               extraArgs = [{{ name = "encryption-provider-config", value = "{ENCRYPTION_FILE}" }}]
             }}
           }}
-          {WITHOUT_REGISTRY}
+          {lab_inputs}
         }}"#
     );
     reader.configure("kubernetes", &module);

@@ -2,7 +2,7 @@
 
 mod slow {
     use crate::docs::everyday::THREE;
-    use crate::docs::kubernetes::{WITHOUT_REGISTRY, install_kubectl, wait_for_nodes};
+    use crate::docs::kubernetes::{install_kubectl, lab_inputs, wait_for_nodes};
     use crate::docs::reader::{Hosts, MEMBERS, Reader, assert_contains};
     use crate::external_etcd::Balancer;
     use crate::lab;
@@ -44,7 +44,7 @@ mod slow {
         reader.run("mkdir prod; cd prod");
         std::fs::write(reader.terminal.dir().join("main.hcl"), example).unwrap();
         reader.configure("etcd", &format!("etcd_mirror = {:?}", lab::mirror()));
-        reader.configure("kubernetes", WITHOUT_REGISTRY);
+        reader.configure("kubernetes", lab_inputs());
         install_kubectl(&reader);
         reader.run(
             "quorate init; quorate apply; quorate etcdctl put first written

@@ -2,6 +2,7 @@
 
 use super::everyday::{THREE, on_each};
 use super::reader::{Hosts, MEMBERS, Reader, assert_contains};
+use crate::kubernetes::until;
 use crate::lab::{self, lab};
 
 const RESTORE: &str = "quorate etcdctl put first written; quorate snapshot save ~/etcd.db
@@ -85,8 +86,51 @@ fn check_session_limits_and_login_scripts(reader: &Reader) {
     on_each("timeout 10 sh -c 'while pgrep -x cat; do sleep 0.1; done'");
 }
 
+/// Checks that firewalld is named, and opens the ports on each host as documented.
+fn open_ports_in_firewalld(reader: &Reader) {
+    on_each("timeout 120 sh -c 'until firewall-cmd --state; do sleep 1; done'");
+    assert_refused(reader, &["port 2380 of 10.77.0.1", "firewall"]);
+    on_each(&format!("set -e\n{}", reader.code_of("requirements.md#network-ports")));
+}
+
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn static_pods_survive_a_power_loss_on_hosts_like_rhel() {
+        let reader = Reader::new(Hosts::LikeRhel, &MEMBERS[..3]);
+        on_each("test -n \"$BASH\" && ! systemctl is-enabled kubelet");
+        reader.run(
+            "mkdir prod; cd prod
+             quorate init infra0=ops@10.77.0.11 infra1=ops@10.77.0.12 infra2=ops@10.77.0.13
+             grep etcd-static-pod main.hcl",
+        );
+        open_ports_in_firewalld(&reader);
+        reader.run(&format!("quorate apply; {RESTORE}"));
+        lab::power_cycle(&["h1", "h2", "h3"]);
+        until("the members are back", || {
+            let (status, _) = reader.terminal.run("sleep 2; quorate status");
+            status == Some(0)
+        });
+        reader.assert_converged(&THREE);
+    }
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn release_and_its_firewall_work_on_hosts_like_rhel() {
+        let reader = Reader::new(Hosts::LikeRhel, &MEMBERS[..4]);
+        init(&reader, 3);
+        open_ports_in_firewalld(&reader);
+        reader.run("quorate apply");
+        let connect = "timeout 5 bash -c ': </dev/tcp/10.77.0.11/2379'";
+        assert!(lab::succeeds_on("h4", connect));
+        reader.configure("etcd", "clients = [\"10.77.0.1\"]");
+        reader.run(&format!("quorate apply; {RESTORE}; quorate snapshot verify latest"));
+        on_each("firewall-cmd --reload");
+        assert!(!lab::succeeds_on("h4", connect));
+        reader.assert_converged(&THREE);
+    }
 
     #[test]
     #[ignore = "needs the lab"]

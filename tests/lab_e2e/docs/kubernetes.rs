@@ -5,12 +5,55 @@ use std::path::Path;
 use super::everyday::THREE;
 use super::reader::{Hosts, Reader, assert_contains, script};
 use crate::external_etcd::{Balancer, RESTRICT_KUBELET_CLIENT, Writer};
-use crate::kubernetes::until;
+use crate::kubernetes::{until, upgrade};
 use crate::lab;
 
-/// The lab has no registry, and so no images for kube-proxy and CoreDNS.
-pub(super) const WITHOUT_REGISTRY: &str =
-    "ignore_preflight_errors = [\"ImagePull\"]\nskip_phases = [\"addon\"]";
+/// Returns the inputs that the `control-plane` module needs in the lab, which has no registry and no
+/// image of CoreDNS.
+pub(super) fn lab_inputs() -> &'static str {
+    if lab::has_new_kubernetes() {
+        return r#"ignore_preflight_errors = ["ImagePull", "SystemVerification"]
+            skip_phases = ["addon/coredns"]
+            kubelet_configuration = { failCgroupV1 = false }"#;
+    }
+    "ignore_preflight_errors = [\"ImagePull\"]\nskip_phases = [\"addon\"]"
+}
+
+/// Returns the flag that kubeadm needs in the lab, when a test runs it.
+fn ignore_preflight_errors() -> &'static str {
+    if lab::has_new_kubernetes() {
+        return "--ignore-preflight-errors=ImagePull,SystemVerification";
+    }
+    "--ignore-preflight-errors=ImagePull"
+}
+
+/// Lets the kubelets of static pod members start in the lab.
+fn tolerate_cgroup_v1(reader: &Reader) {
+    if lab::has_new_kubernetes() {
+        reader.configure("etcd", "tolerate_cgroup_v1 = true");
+    }
+}
+
+/// If the lab has kube-proxy, waits until it forwards the `kubernetes` Service from the worker to
+/// exactly these API servers.
+pub(super) fn wait_for_kube_proxy(api_servers: &[&str]) {
+    if !lab::has_new_kubernetes() {
+        return;
+    }
+    until(&format!("kube-proxy forwards to {api_servers:?}"), || {
+        let rules = lab::on("h6", "sleep 1; iptables-save -t nat");
+        let has_rule = |host: &&str| rules.contains(&format!("10.77.0.1{}:6443", &host[1..]));
+        api_servers.iter().all(has_rule)
+            && rules.matches("--to-destination").count() == api_servers.len()
+            && lab::succeeds_on("h6", "timeout 5 bash -c ': </dev/tcp/10.96.0.1/443'")
+    });
+}
+
+/// Runs `kubeadm upgrade` on both control plane nodes.
+pub(super) fn upgrade_control_plane() {
+    upgrade("h4", &format!("apply v{} --yes", lab::env("LAB_KUBERNETES")));
+    upgrade("h5", "node");
+}
 
 pub(super) fn install_kubectl(reader: &Reader) {
     let directory = script("kubernetes", &["control-plane", &lab::env("LAB_KUBERNETES")]);
@@ -40,13 +83,15 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     install_kubectl(&reader);
     let balancer = Balancer::before(&["h4", "h5"]);
     reader.step("kubernetes.md#create-a-cluster-with-external-etcd");
-    reader.configure("kubernetes", &format!("{WITHOUT_REGISTRY}\n{inputs}"));
+    reader.configure("kubernetes", &format!("{}\n{inputs}", lab_inputs()));
+    tolerate_cgroup_v1(&reader);
     let created = reader.follow("kubernetes.md#create-a-cluster-with-external-etcd");
     assert_contains(&created, "a CA key and the Kubernetes keys");
     assert_contains(&created, "To use kubectl, run: quorate kubernetes kubeconfig");
     assert_contains(&created, &format!("Kubernetes: v{version}, 2 of 2 API servers ready"));
     reader.run("quorate etcdctl put first written");
     wait_for_nodes(&reader, 3);
+    wait_for_kube_proxy(&["h4", "h5"]);
     reader.assert_converged(&THREE);
     (reader, balancer)
 }
@@ -79,6 +124,7 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     println!("{}", reader.run("quorate apply"));
     lab::on("h7", "systemctl is-enabled kubelet");
     wait_for_nodes(&reader, 3);
+    wait_for_kube_proxy(&["h5", "h7"]);
     reader.assert_converged(&THREE);
     let secret = reader.run("kubectl --server=https://10.77.0.17:6443 describe secret app-etcd");
     assert_contains(&secret, "tls.key");
@@ -131,7 +177,8 @@ mod slow {
         reader.run(&format!(
             "mkdir prod; cd prod; quorate init -etcd-mirror={} {members}
              printf '%s\\n' 'apiVersion: kubelet.config.k8s.io/v1beta1' 'kind: KubeletConfiguration' \\
-               'cgroupDriver: {}' --- 'apiVersion: kubeadm.k8s.io/v1beta4' \\
+               'cgroupDriver: {}' 'failCgroupV1: false' --- \\
+               'apiVersion: kubeadm.k8s.io/v1beta4' \\
                'kind: ClusterConfiguration' 'kubernetesVersion: v{}' > kubeadm.yaml",
             lab::mirror(),
             lab::env("LAB_CGROUP_DRIVER"),
@@ -139,8 +186,8 @@ mod slow {
         ));
         let init = |config: &str| {
             lab::lab(&["kubernetes", "h4"]);
-            let flags = "--skip-phases=addon --ignore-preflight-errors=ImagePull";
-            lab::on("h4", &format!("kubeadm init {flags} --config {config}"));
+            let ignore = ignore_preflight_errors();
+            lab::on("h4", &format!("kubeadm init --skip-phases=addon {ignore} --config {config}"));
         };
         reader.follow("kubernetes.md#run-kubeadm-yourself");
         reader.run("ssh ops@10.77.0.14 sudo tee /root/kubeadm.yaml < kubeadm.yaml");
@@ -178,6 +225,7 @@ mod slow {
         reader.continue_in_fresh_clone();
         let writer = Writer::begin("h6");
         reader.follow("kubernetes.md#2-add-the-new-members");
+        tolerate_cgroup_v1(&reader);
         lab::on("h1", "mv /etc/kubernetes/admin.conf /root");
         assert_contains(&reader.run_expecting("quorate plan", 3), "admin.conf");
         lab::on("h1", "mv /root/admin.conf /etc/kubernetes");
@@ -198,7 +246,7 @@ mod slow {
         let printed = reader.step(section);
         let join = printed.lines().find(|line| line.starts_with("kubeadm join")).unwrap();
         let key = printed.lines().skip_while(|line| !line.contains("certificate key")).nth(1);
-        let flags = "--ignore-preflight-errors=ImagePull --control-plane --certificate-key";
+        let flags = format!("{} --control-plane --certificate-key", ignore_preflight_errors());
         lab::on("h6", &format!("{join} {flags} {}", key.unwrap()));
         reader.follow_and_apply(section);
         reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);

@@ -3,10 +3,12 @@
 use std::time::Instant;
 
 use super::everyday::THREE;
-use super::kubernetes::{create, install_kubectl, wait_for_nodes};
+use super::kubernetes::{
+    create, install_kubectl, upgrade_control_plane, wait_for_kube_proxy, wait_for_nodes,
+};
 use super::reader::{Reader, assert_contains};
 use crate::external_etcd::Balancer;
-use crate::kubernetes::{until, upgrade};
+use crate::kubernetes::until;
 use crate::lab;
 use crate::s3_server::S3Server;
 
@@ -46,7 +48,8 @@ fn assert_recovered(reader: &Reader, token: &str) {
     for address in ["10.77.0.14", "10.77.0.15"] {
         let kubectl = format!("kubectl --server=https://{address}:6443");
         assert_contains(&reader.run(&format!("{kubectl} get secret app -o yaml")), "aGlkZGVu");
-        assert_contains(&reader.run(&format!("{kubectl} version")), "Server Version: v1.34.3");
+        let version = format!("Server Version: v{}", lab::env("LAB_KUBERNETES"));
+        assert_contains(&reader.run(&format!("{kubectl} version")), &version);
         let as_account = "--kubeconfig=/dev/null --insecure-skip-tls-verify auth whoami --token";
         assert_contains(&reader.run(&format!("{kubectl} {as_account} {token}")), "default:default");
     }
@@ -120,6 +123,7 @@ mod slow {
         println!("{}", reader.follow("disaster-recovery.md#if-a-new-host-does-not-boot"));
         reader.assert_converged(&THREE);
         wait_for_nodes(&reader, 3);
+        wait_for_kube_proxy(&["h3", "h9"]);
         lab::on("h5", "systemctl is-active etcd-snapshot.timer");
         for host in ["h3", "h9"] {
             lab::on(host, "grep -F 10.77.0.15:2379 /etc/kubernetes/manifests/kube-apiserver.yaml");
@@ -130,9 +134,8 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn kubernetes_is_rebuilt_after_an_upgrade_and_a_key_rotation() {
-        let (mut reader, _balancer) = create(6, "1.33.4", FAST_RESTARTS);
-        upgrade("h4", "apply v1.34.3 --yes");
-        upgrade("h5", "node");
+        let (mut reader, _balancer) = create(6, &lab::kubernetes_before_upgrade(), FAST_RESTARTS);
+        upgrade_control_plane();
         reader.run("quorate apply");
         let old_state = reader.terminal.dir().join("quorate.state.json");
         let old_state = std::fs::read(old_state).unwrap();
@@ -146,7 +149,8 @@ mod slow {
         reader.reinstall(&["h4"]);
         lab::lab(&["kubernetes", "h4"]);
         reader.run("quorate apply");
-        lab::on("h4", "grep :v1.34.3 /etc/kubernetes/manifests/kube-apiserver.yaml");
+        let version = lab::env("LAB_KUBERNETES");
+        lab::on("h4", &format!("grep :v{version} /etc/kubernetes/manifests/kube-apiserver.yaml"));
         reader.run("kubectl --server=https://10.77.0.14:6443 get secret app");
         reader.assert_converged(&THREE);
         let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");

@@ -29,6 +29,8 @@ pub enum Hosts {
     Bare,
     /// Also containerd, kubelet and kubeadm.
     WithKubelet,
+    /// Also firewalld, bash as `/bin/sh`, no apt, and a kubelet that is not enabled.
+    LikeRhel,
 }
 
 /// A user who follows the documentation. Dropping it fails the test if a section is unfinished.
@@ -50,6 +52,7 @@ impl Reader {
         match hosts {
             Hosts::Bare => lab::lab(&["up", "--bare", &count]),
             Hosts::WithKubelet => lab::lab(&["up", &count]),
+            Hosts::LikeRhel => lab::lab(&["up", "--rhel", &count]),
         };
         let (terminal, addresses) = (Terminal::new(), addresses.to_vec());
         lab::explain_failures(terminal.home());
@@ -138,7 +141,7 @@ impl Reader {
                 return String::new();
             }
             Action::Edit { module } => {
-                configuration::edit(&dir, module, &text);
+                configuration::edit(&dir, module, &keep_cgroup_v1(&text));
                 self.mirror_releases();
             }
             Action::Patch => configuration::patch(&dir, &text),
@@ -176,7 +179,7 @@ impl Reader {
                 let mirrored = format!("quorate init -etcd-mirror={} $1", lab::mirror());
                 init.replace_all(&text, mirrored).into_owned()
             }
-            Hosts::WithKubelet => text.into_owned(),
+            Hosts::WithKubelet | Hosts::LikeRhel => text.into_owned(),
         }
     }
 
@@ -229,6 +232,15 @@ impl Drop for Reader {
         let skipped: Vec<&String> = skipped.collect();
         assert!(skipped.is_empty() || std::thread::panicking(), "not executed: {skipped:?}");
     }
+}
+
+/// Keeps the lab's own kubelet setting in a fragment that replaces all of them.
+fn keep_cgroup_v1(fragment: &str) -> String {
+    const SETTINGS: &str = "kubelet_configuration = {";
+    if !lab::has_new_kubernetes() {
+        return fragment.to_owned();
+    }
+    fragment.replace(SETTINGS, &format!("{SETTINGS} failCgroupV1 = false,"))
 }
 
 fn blocks_of(section: &str) -> VecDeque<Block> {

@@ -3,10 +3,10 @@
 use std::process::Child;
 
 use super::everyday::THREE;
-use super::kubernetes::{create, wait_for_nodes};
+use super::kubernetes::{create, upgrade_control_plane, wait_for_nodes};
 use super::reader::{Reader, assert_contains};
 use crate::external_etcd::Balancer;
-use crate::kubernetes::{upgrade, wait_for_api_server};
+use crate::kubernetes::wait_for_api_server;
 use crate::lab;
 use crate::offline::assert_same_review;
 
@@ -136,7 +136,8 @@ fn renew_after_expiry(reader: &Reader) {
         lab::on(
             host,
             "printf '%s\\n' 'apiVersion: kubeadm.k8s.io/v1beta4' 'kind: ClusterConfiguration' \\
-               'kubernetesVersion: v1.34.3' 'certificateValidityPeriod: 1s' > /root/short.yaml
+               \"kubernetesVersion: $(kubeadm version -o short)\" \\
+               'certificateValidityPeriod: 1s' > /root/short.yaml
              for name in admin.conf apiserver controller-manager.conf scheduler.conf; do
                kubeadm certs renew $name --config /root/short.yaml
              done",
@@ -155,15 +156,14 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn settings_are_applied_without_failures_and_survive_an_upgrade_and_all_losses() {
-        let (mut reader, balancer) = create(7, "1.33.4", "");
+        let (mut reader, balancer) = create(7, &lab::kubernetes_before_upgrade(), "");
         let client = Client::begin();
         roll_back_a_bad_flag(&reader);
         reconfigure_despite_kills(&mut reader);
         renew_despite_a_kill(&mut reader);
         client.assert_no_failure();
 
-        upgrade("h4", "apply v1.34.3 --yes");
-        upgrade("h5", "node");
+        upgrade_control_plane();
         let output = reader.run("quorate apply");
         assert!(!output.contains("restart"), "{output}");
         assert_reconfigured(&reader, &NODES);
