@@ -1,4 +1,4 @@
-# Installs CRI-O and kubelet on three hosts, then runs etcd on them as static pods.
+# Installs containerd and kubelet on three Debian hosts, then runs etcd on them as static pods.
 
 locals {
   members = { etcd01 = "10.107.88.15", etcd02 = "10.107.88.16", etcd03 = "10.107.88.17" }
@@ -16,13 +16,24 @@ data "host" "etcd" {
 module "prepared" {
   source           = "builtin:host-preparation"
   hosts            = data.host.etcd
-  packages         = ["iproute-tc", "cri-o", "kubelet", "kubeadm", "kubectl"]
-  package_versions = { kubelet = "${local.version}*", kubeadm = "${local.version}*", kubectl = "${local.version}*" }
+  packages         = ["containerd", "kubelet", "kubeadm"]
+  package_versions = { kubelet = "${local.version}*", kubeadm = "${local.version}*" }
 
   runtime = {
-    service = "crio.service"
-    file    = "/etc/crio/crio.conf.d/10-cgroup.conf"
-    content = "[crio.runtime]\ncgroup_manager = \"systemd\"\n"
+    service = "containerd.service"
+    file    = "/etc/containerd/config.toml"
+    content = <<-EOT
+      version = 2
+
+      [plugins."io.containerd.grpc.v1.cri"]
+        sandbox_image = "registry.k8s.io/pause:3.10.1"
+
+      [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+        runtime_type = "io.containerd.runc.v2"
+
+      [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
+        SystemdCgroup = true
+    EOT
   }
 }
 

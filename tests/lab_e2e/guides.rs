@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use crate::kubernetes::until;
 use crate::lab;
 use crate::workspace::Workspace;
 
@@ -81,6 +82,33 @@ mod slow {
             ["ca", "kubernetes", "kubernetes-key"].map(|name| format!("/etc/etcd/{name}.pem"));
         let setting = ("\"etcd-cluster-0\" }", "\"etcd-cluster-0\", snapshot-count = 20000 }");
         run_guide(&workspace, &hosts, files_of.each_ref().map(String::as_str), setting);
+    }
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn hosts_are_prepared_with_containerd() {
+        let hosts = ["h1", "h2", "h3"];
+        lab::reset();
+        for host in hosts {
+            lab::lab(&["unprepare", host]);
+        }
+        let changes = [
+            ("10.107.88.15", "10.77.0.11"),
+            ("10.107.88.16", "10.77.0.12"),
+            ("10.107.88.17", "10.77.0.13"),
+            ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
+            // A lab host cannot set negative OOM scores.
+            ("sandbox_image =", "restrict_oom_score_adj = true\n        sandbox_image ="),
+        ];
+        let workspace = example("prepare-hosts", 0, &changes);
+        workspace.run(&["apply", "-auto-approve", "-target=module.prepared"]).expect_exit(0);
+        workspace.run(&APPLY).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
+
+        lab::power_cycle(&hosts);
+        until("the members are back", || workspace.run(&["status"]).code == Some(0));
+        lab::on("h1", "grep kubepods.slice /proc/$(pidof etcd)/cgroup");
+        workspace.run(&PLAN).expect_exit(0);
     }
 
     /// Omits the firewall, which `firewall.rs` tests.
