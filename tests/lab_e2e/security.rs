@@ -62,8 +62,11 @@ fn assert_temporary_etcd_is_private(workspace: &Workspace, args: &[&str], unit: 
     for line in lab::on("h1", &format!("ss -Hltnp | {own}")).lines() {
         let address = line.split_whitespace().nth(3).unwrap();
         let tls = format!("OPENSSL:{address},verify=0");
-        assert!(serves(&format!("{tls},{MEMBER}"), "/metrics"), "{line}");
-        for address in [tls, format!("TCP:{address}")] {
+        let key_pair = format!("/run/{unit}.tls/client.pem");
+        assert!(serves(&format!("{tls},cert={key_pair}"), "/metrics"), "{line}");
+        lab::on("h1", &format!("! {AS_ETCD} test -r {key_pair}"));
+        // No certificate of the cluster is accepted, so neither is one that has been revoked.
+        for address in [format!("{tls},{MEMBER}"), tls, format!("TCP:{address}")] {
             assert!(!serves(&address, "/metrics") && !serves(&address, "/version"), "{line}");
         }
     }
@@ -273,8 +276,40 @@ fn local_user_cannot_forge_the_log_of_a_stopped_member() {
     assert!(genuine.contains("crc mismatch"), "{genuine}");
 }
 
+/// Stands in for code that a snapshot runs in `etcdutl`. Prints what it can do to the member.
+const EXPLOIT: &str = r#"
+    cat /etc/etcd/member.key >/dev/null && echo reads the key
+    ls /var/lib/etcd/member >/dev/null && echo reads the data
+    for process in $(grep -lx etcd /proc/[0-9]*/comm); do
+        touch "${process%comm}root/var/lib/etcd/planted" && echo writes the data
+    done
+    echo finished"#;
+
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn snapshot_that_runs_code_in_its_verification_cannot_reach_the_member() {
+        let workspace = systemd_cluster(1, "");
+        workspace.run(&APPLY).expect_exit(0);
+        let snapshot = save_snapshot(&workspace);
+        lab::on(
+            "h1",
+            &format!(
+                "umask 022; mkdir /run/systemd/system/quorate-snapshot.service.d
+                 printf '[Service]\nExecStartPre=/bin/sh /srv/exploit\nSyslogIdentifier=exploit\n' \
+                     >/run/systemd/system/quorate-snapshot.service.d/exploit.conf
+                 cat >/srv/exploit <<'END'\nexec 2>/dev/null{EXPLOIT}\nEND"
+            ),
+        );
+        let unconfined = lab::on("h1", &format!("{AS_ETCD} sh /srv/exploit"));
+        assert!(unconfined.starts_with("reads the key\nreads the data\n"), "{unconfined}");
+        workspace.run(&["snapshot", "verify", &snapshot]).expect_exit(0);
+        let log = lab::on("h1", "journalctl --sync; journalctl -t exploit -o cat");
+        assert!(log.starts_with("finished\n"), "{log}");
+        assert_eq!(lab::on("h1", "find /run /var/lib -maxdepth 2 -name 'quorate-snapshot*'"), "");
+    }
 
     #[test]
     #[ignore = "needs the lab"]
@@ -285,9 +320,9 @@ mod slow {
         let verify = ["snapshot", "verify", &snapshot];
         assert_temporary_etcd_is_private(&workspace, &verify, "quorate-snapshot.service");
         let process = "cd /proc/$(systemctl show --value -p MainPID quorate-snapshot.service)";
-        let sandbox = "echo $(stat -c %U .; grep -E 'CapBnd|NoNewPrivs' status)";
+        let sandbox = "echo $(grep -E 'CapBnd|NoNewPrivs' status)";
         let found = lab::on("h1", &format!("{process}; {sandbox}"));
-        assert_eq!(found, "etcd CapBnd: 0000000000000000 NoNewPrivs: 1\n");
+        assert_eq!(found, "CapBnd: 0000000000000000 NoNewPrivs: 1\n");
         workspace.run(&verify).expect_exit(0);
 
         for host in ["h2", "h3"] {

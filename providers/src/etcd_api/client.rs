@@ -112,11 +112,7 @@ impl Session<'_> {
         match call.rpc() {
             Ok(rpc) => self.call(endpoint, &rpc, call.timeout()).await,
             Err(path) => {
-                let (url, server_name) =
-                    endpoint.split_at(endpoint.find('#').unwrap_or(endpoint.len()));
-                self.caller
-                    .get(&format!("{url}{path}{server_name}"), &self.credentials.files())
-                    .await
+                self.caller.get(&format!("{endpoint}{path}"), &self.credentials.files()).await
             }
         }
     }

@@ -29,7 +29,8 @@ pub struct Credentials {
     pub cert_file: String,
     /// The client's private key.
     pub key_file: String,
-    /// True if any local user could have chosen `ca_file`. The server then gets no password.
+    /// True if `ca_file` may vouch for a server that is not a member, as when any local user could
+    /// have chosen it. The server then gets no password.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_untrusted_ca: bool,
 }

@@ -35,8 +35,6 @@ pub struct Endpoint {
     pub port: u16,
     /// The rest of the URL: a path that begins with a slash.
     pub path: String,
-    /// The name that the server's certificate must have: the URL's fragment, or else `host`.
-    pub server_name: String,
 }
 
 impl Endpoint {
@@ -51,8 +49,7 @@ impl Endpoint {
         let host = uri.host()?.trim_start_matches('[').trim_end_matches(']').to_owned();
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        let server_name = url.split_once('#').map_or(&*host, |(_, name)| name).to_owned();
-        Some(Endpoint { tls, host, port, path, server_name })
+        Some(Endpoint { tls, host, port, path })
     }
 
     pub(super) fn authority(&self) -> String {
@@ -145,7 +142,7 @@ impl Connection {
 /// Performs the TLS handshake.
 pub(super) async fn secure(
     stream: Box<dyn Stream>,
-    Endpoint { server_name: host, .. }: &Endpoint,
+    Endpoint { host, .. }: &Endpoint,
     client: Arc<ClientConfig>,
 ) -> Result<TlsStream<Box<dyn Stream>>, HttpError> {
     let name = ServerName::try_from(host.clone());

@@ -1,9 +1,12 @@
 //! Proves that a snapshot restores: checks its pages, restores it on a member's host, starts a
 //! temporary etcd from the result, and compares its keys with the hash from the time of the backup.
-//! The file is untrusted, so all of that runs as the member's user, in the member's sandbox.
+//!
+//! The file is untrusted, so all of that runs in a sandbox, as a dynamic user. The member's user
+//! would not do: it can read the member's key, and reach the data through `/proc/PID/root`.
 //!
 //! The checksum and `snapshot status` alone would accept a value that was wrong before it was
-//! saved, so the hash is the one that a majority of the members reported.
+//! saved, so the hash is the one that a majority of the members reported. It is stored with the
+//! snapshot, so it shows nothing about one that is forged.
 
 use std::time::{Duration, Instant};
 
@@ -21,20 +24,24 @@ use crate::attrs;
 use crate::etcd::plan::upgrade;
 use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::runner::temporary::{self, PEER_URL};
-use crate::etcd::runner::{self, Binaries, sandbox, systemd};
-use crate::etcd::spec::flags::host_of;
+use crate::etcd::runner::throwaway_ca::ThrowawayCa;
+use crate::etcd::runner::{self, Binaries, sandbox};
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
-use crate::etcd::topology::probe;
 use crate::etcd_api::view::metric;
-use crate::etcd_api::{self, Call, Credentials, DataHash};
+use crate::etcd_api::{Call, DataHash};
 use crate::host::files::{self, WantedFile, private_dir};
 use crate::host::{steps, unit};
 use crate::transport::error;
 use crate::units::size;
 
-/// The temporary directory, which only root can create. It is removed afterward.
-const DIRECTORY: &str = "/var/lib/quorate-snapshot";
-const FILE: &str = "/var/lib/quorate-snapshot/snapshot.db";
+/// The parent of the state directories of all dynamic users. systemd requires mode 0700.
+const PRIVATE: &str = "/var/lib/private";
+/// The unit's `StateDirectory`. systemd gives it, and all files in it, to the dynamic user.
+const DIRECTORY: &str = "/var/lib/private/quorate-snapshot";
+/// The symbolic link to that directory, which systemd creates.
+const LINK: &str = "/var/lib/quorate-snapshot";
+const FILE: &str = "/var/lib/private/quorate-snapshot/snapshot.db";
+const SERVER_FILE: &str = "/var/lib/private/quorate-snapshot/server.pem";
 const UNIT: &str = "quorate-snapshot.service";
 const UNIT_FILE: &str = "/run/systemd/system/quorate-snapshot.service";
 const CLIENT_URL: &str = "https://127.0.0.1:23791";
@@ -52,10 +59,7 @@ pub struct Verification {
     /// The path of `etcdutl`, or of `etcdctl` up to etcd 3.5.
     tool: String,
     etcd: Vec<String>,
-    user: String,
-    /// The URL to query. The certificate is verified as the member's, since it may lack 127.0.0.1.
-    endpoint: String,
-    credentials: Credentials,
+    ca: ThrowawayCa,
 }
 
 /// A snapshot from which etcd has started.
@@ -97,46 +101,41 @@ impl Verification {
         let binaries = runner.binaries(member, &host)?;
         let minor = attrs::text(member, runner.version_attr()).and_then(upgrade::minor_of);
         let tool = if minor.is_some_and(|minor| minor < (3, 6)) { "etcdctl" } else { "etcdutl" };
-        let flags =
-            ["listen", "advertise"].map(|verb| format!("--{verb}-client-urls={CLIENT_URL}"));
+        let ca = ThrowawayCa::generate(UNIT)?;
+        let urls = ["listen", "advertise"].map(|verb| format!("--{verb}-client-urls={CLIENT_URL}"));
+        let flags = [&urls[..], &ca.flags(SERVER_FILE)[..]].concat();
         Ok(Verification {
             tool: format!("{}/{tool}", binaries.directory),
-            etcd: temporary::arguments(member, &binaries, &flags),
-            user: systemd::running_user(member),
-            endpoint: format!(
-                "{CLIENT_URL}#{}",
-                host_of(&probe::client_url(member).unwrap_or_default())
-            ),
-            credentials: probe::credentials(member),
+            etcd: temporary::arguments(&binaries, &flags),
+            ca,
             host,
             binaries,
         })
     }
 
     /// etcd maps its database, so only the key index must fit in the limit that protects the
-    /// member. The keys of an adopted member that runs as root may belong to another user.
+    /// member.
     fn unit(&self) -> String {
         let quote = |word: &String| format!("{word:?}").replace('%', "%%").replace('$', "$$");
         let tool = quote(&self.tool);
         let etcd = self.etcd.iter().map(quote).collect::<Vec<_>>().join(" ");
-        let user = self.user.escape_default();
         let seconds = scaled(TIMEOUT).as_secs();
         let lifetime = 2 * seconds;
         let common = sandbox::COMMON;
-        let capabilities = if self.user == "root" { "CAP_DAC_READ_SEARCH" } else { "" };
         let own = format!(
             "--data-dir={DIRECTORY}/data --initial-cluster=default={PEER_URL} \
              --initial-advertise-peer-urls={PEER_URL}"
         );
         format!(
-            "[Unit]\nCollectMode=inactive-or-failed\n\n[Service]\nUser={user}\n\
+            "[Unit]\nCollectMode=inactive-or-failed\n\n[Service]\nDynamicUser=yes\n\
              ExecStartPre={tool} snapshot status {FILE}\n\
              ExecStartPre={tool} snapshot restore {FILE} --skip-hash-check {own}\n\
              ExecStart={etcd} {own} --log-level=warn\n\
              TimeoutStartSec={seconds}\nRuntimeMaxSec={lifetime}\nMemoryMax=25%\nOOMScoreAdjust=1000\n\
              RuntimeDirectory={UNIT}\nRuntimeDirectoryMode=0700\nWorkingDirectory=/run/{UNIT}\n\
-             IPAddressDeny=any\nIPAddressAllow=localhost\nReadWritePaths={DIRECTORY}\n\
-             CapabilityBoundingSet={capabilities}\n{common}\n"
+             IPAddressDeny=any\nIPAddressAllow=localhost\n\
+             StateDirectory=quorate-snapshot\nStateDirectoryMode=0700\n\
+             CapabilityBoundingSet=\n{common}\n"
         )
     }
 
@@ -179,9 +178,9 @@ impl Verification {
         let ops = [
             validate(format!("{}/etcd", self.binaries.directory), "--version"),
             validate(self.tool.clone(), "version"),
+            private_dir(&self.host, PRIVATE).op,
             private_dir(&self.host, DIRECTORY).op,
             write(FILE, 0o600, Content::File(LocalFile { path, size, sha256 })),
-            Op::Chown { paths: vec![DIRECTORY.to_owned()], owner: self.user.clone(), from: None },
             write(UNIT_FILE, 0o644, Content::Plain(self.unit().as_bytes().into())),
         ];
         // A failure is explained from the unit's log.
@@ -189,20 +188,24 @@ impl Verification {
         let first = self.clean().into_iter().chain(self.binaries.before.iter().cloned());
         first
             .chain(ops.map(|op| Step::on(&self.host, op)))
+            .chain(self.ca.install(&self.host, SERVER_FILE, "root"))
             .chain([steps::run(&self.host, &start, 2 * TIMEOUT)])
             .collect()
     }
 
     /// Returns the steps that stop etcd, remove its temporary files and unmount its image.
     pub fn stop(&self) -> Vec<Step> {
-        let unit = Op::RemoveFile { path: UNIT_FILE.to_owned(), expect: Expect::Anything };
-        [&self.clean()[..], &[Step::on(&self.host, unit)], &self.binaries.after].concat()
+        let removals = [
+            self.ca.remove(&self.host),
+            files::remove(&self.host, LINK),
+            files::remove(&self.host, UNIT_FILE),
+        ];
+        [&self.clean()[..], &removals, &self.binaries.after].concat()
     }
 
     fn clean(&self) -> [Step; 2] {
-        let (path, what) =
-            (DIRECTORY.to_owned(), "temporary data for snapshot verification".to_owned());
-        let remove = Step::on(&self.host, Op::RemoveTree { path, what });
+        let what = "temporary data for snapshot verification".to_owned();
+        let remove = Step::on(&self.host, Op::RemoveTree { path: DIRECTORY.to_owned(), what });
         [unit::unit(&self.host, UNIT, UnitVerb::Stop), remove]
     }
 
@@ -223,7 +226,7 @@ impl Verification {
             return Ok(Restored { revision, keys, unconfirmed: Some(why.to_owned()) });
         };
         let call = Call::HashKv { revision: expected.request() };
-        let query = self.credentials.ask(&self.host, call, &self.endpoint).query;
+        let query = self.ca.credentials().ask(&self.host, call, CLIENT_URL).query;
         let found = expected.counterpart(&ask_one(hosts, &self.host, query).await?);
         if found.as_ref().is_ok_and(|hash| *hash != Some(expected.hash)) {
             let detail = format!(
@@ -237,7 +240,7 @@ impl Verification {
     }
 
     async fn count(&self, hosts: &dyn Look, started: Instant) -> Result<(u64, u64), WorldError> {
-        let metrics = self.credentials.ask(&self.host, Call::Metrics, &self.endpoint).query;
+        let metrics = self.ca.credentials().ask(&self.host, Call::Metrics, CLIENT_URL).query;
         let unit = Query::Unit { name: UNIT.to_owned() };
         let deadline = Instant::now() + scaled(TIMEOUT);
         while Instant::now() < deadline {
@@ -247,24 +250,18 @@ impl Verification {
             let (metrics, unit) = both.await?;
             let count = |name| metric(Some(&metrics), name).map(|count| count as u64);
             let revision = count("etcd_debugging_mvcc_current_revision");
-            match (revision.zip(count("etcd_debugging_mvcc_keys_total")), &metrics, unit) {
-                (Some(counted), ..) => return Ok(counted),
-                (_, Reply::Failed(why), _) if etcd_api::is_certificate_error(why) => {
-                    return Err(self.not_queried(why));
-                }
-                (.., Reply::Unit(unit)) if unit.active.starts_with("activ") => {}
-                _ => break,
+            if let Some(revision) = revision
+                && let Some(keys) = count("etcd_debugging_mvcc_keys_total")
+            {
+                return Ok((revision, keys));
+            }
+            let is_running = matches!(unit, Reply::Unit(unit) if unit.active.starts_with("activ"));
+            if !is_running {
+                break;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(self.not_started(hosts, started.elapsed()).await)
-    }
-
-    fn not_queried(&self, why: &str) -> WorldError {
-        let detail = format!("{}: {why}. The snapshot was not verified.", self.host);
-        let help = "The temporary etcd uses the member's certificates. Renew them with `quorate \
-                    apply`, or choose another member's host with -host.";
-        error::world("Cannot query the temporary etcd", detail, help)
     }
 
     async fn not_started(&self, hosts: &dyn Look, within: Duration) -> WorldError {
@@ -276,7 +273,8 @@ impl Verification {
         };
         let detail = format!("{}: the snapshot does not restore.\n{log_lines}", self.host);
         let help = "If etcd was killed for using over 25% of the host's memory, choose a larger \
-                    host with -host. Otherwise, do not rely on this snapshot.";
+                    host with -host. If it could not be executed, let all users execute the etcd \
+                    binaries. Otherwise, do not rely on this snapshot.";
         error::world("Unusable snapshot", detail.trim_end(), help)
     }
 }

@@ -18,10 +18,10 @@ use super::KnownMember;
 use super::preflight::WAL_BYTES;
 use super::restored_data::restore_dir;
 use crate::etcd::runner::temporary::{self, PEER_URL};
+use crate::etcd::runner::throwaway_ca::ThrowawayCa;
 use crate::etcd::runner::{self, Binaries, systemd};
-use crate::etcd::spec::flags::host_of;
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
-use crate::etcd_api::{self, Call, Credentials, Denial, Header};
+use crate::etcd_api::{self, Call, Header};
 use crate::host::{steps, unit};
 use crate::kubelet::failure_log;
 use crate::transport::error;
@@ -41,10 +41,8 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The timeout for etcd to load its data.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const PASSWORD_HELP: &str = "Roles cannot be granted without quorum, so set QUORATE_ETCD_USER and \
-                             QUORATE_ETCD_PASSWORD to a user that has the role root.";
-const RENEW_HELP: &str = "If the certificates have expired, run `quorate apply -renew-only`, which \
-                          renews them even without quorum.";
+/// The name of the file with the certificate and the key of the temporary etcd.
+const SERVER_FILE: &str = "server.pem";
 
 /// A member that still has data, and how to run etcd on a copy of it.
 #[derive(Debug)]
@@ -53,9 +51,7 @@ pub struct Survivor {
     pub name: String,
     /// The member's host.
     pub host: Host,
-    credentials: Credentials,
-    /// The URL to query. The certificate is verified as the member's, since it may lack 127.0.0.1.
-    endpoint: String,
+    ca: ThrowawayCa,
     dir: String,
     /// The data owner. The copy and etcd run as this user, so that root follows no planted symlink.
     user: String,
@@ -76,7 +72,7 @@ impl Survivor {
     /// # Errors
     /// The object lacks required attributes.
     pub fn of(known: &KnownMember) -> Result<Survivor, Refusal> {
-        let KnownMember { host, credentials, data_dir, client_url, .. } = known.clone();
+        let KnownMember { host, data_dir, .. } = known.clone();
         let object = &known.object;
         let name = known.name.to_string();
         let runner = runner::of(object);
@@ -90,7 +86,7 @@ impl Survivor {
         {
             copies.push(DirectoryCopy { from: wal_dir, to: format!("{dir}/member/wal") });
         }
-        let flags = [
+        let mut flags = vec![
             "--force-new-cluster".to_owned(),
             format!("--name={name}"),
             format!("--data-dir={dir}"),
@@ -99,11 +95,12 @@ impl Survivor {
             format!("--listen-client-urls={CLIENT_URL}"),
             format!("--advertise-client-urls={CLIENT_URL}"),
         ];
+        let ca = ThrowawayCa::generate(UNIT)?;
+        flags.extend(ca.flags(&ca.path(SERVER_FILE)));
         let user = systemd::running_user(object);
         let etcd = temporary::Etcd { unit: UNIT, user: &user, lifetime: LIFETIME };
-        let command = etcd.command(object, &binaries, &flags);
-        let endpoint = format!("{CLIENT_URL}#{}", host_of(&client_url));
-        Ok(Survivor { name, host, credentials, endpoint, dir, user, command, copies, binaries })
+        let command = etcd.command(&binaries, &flags);
+        Ok(Survivor { name, host, ca, dir, user, command, copies, binaries })
     }
 
     /// Returns the steps that copy the data and start etcd on the copy.
@@ -119,6 +116,7 @@ impl Survivor {
         let mut steps = [vec![stop], self.remove(), vec![directory]].concat();
         steps.extend(self.copies.iter().map(copy));
         steps.extend(self.binaries.before.iter().cloned());
+        steps.extend(self.ca.install(&self.host, &self.ca.path(SERVER_FILE), &self.user));
         steps.push(steps::run(&self.host, &self.command, START_TIMEOUT));
         steps
     }
@@ -126,7 +124,7 @@ impl Survivor {
     /// Returns the steps that stop the temporary etcd, which commits its database as it exits.
     pub fn stop(&self) -> Vec<Step> {
         let stop = unit::unit(&self.host, UNIT, UnitVerb::Stop);
-        [stop].into_iter().chain(self.binaries.after.clone()).collect()
+        [stop, self.ca.remove(&self.host)].into_iter().chain(self.binaries.after.clone()).collect()
     }
 
     /// Returns the steps that delete the copy.
@@ -165,7 +163,7 @@ impl Survivor {
     /// Waits until the temporary etcd responds, and returns its status.
     ///
     /// # Errors
-    /// etcd exits, denies access or does not respond in time, or the host is unreachable.
+    /// etcd exits or does not respond in time, or the host is unreachable.
     pub async fn wait_for_status(&self, run: &Run<'_>) -> Result<Header, Halt> {
         let mut stop = run.stop.clone();
         tokio::select! {
@@ -178,23 +176,19 @@ impl Survivor {
     /// Polls until the temporary etcd has elected itself. Gives up early if waiting cannot help,
     /// because the cluster is down meanwhile.
     async fn poll(&self, look: &dyn Look) -> Result<Header, WorldError> {
-        let query = |call| self.credentials.ask(&self.host, call, &self.endpoint).query;
+        let query = self.ca.credentials().ask(&self.host, Call::Status, CLIENT_URL).query;
         let deadline = Instant::now() + scaled(START_TIMEOUT);
         let mut why = String::new();
-        while Instant::now() < deadline && !etcd_api::is_certificate_error(&why) {
+        while Instant::now() < deadline {
             let read = in_one_round_trip(look, &self.host, |ask| {
                 let unit = ask(Query::Unit { name: UNIT.to_owned() });
-                (unit, ask(query(Call::Status)), ask(query(Call::Permissions)))
+                (unit, ask(query.clone()))
             });
-            let (unit, status, permissions) = read.await?;
+            let (unit, status) = read.await?;
             // systemd forgets a transient unit as soon as it has exited.
             if unit == Reply::Absent {
                 why = self.exit_reason(look).await?;
                 break;
-            }
-            if let Some(denial) = Denial::of(&status).or(Denial::of(&permissions)) {
-                let detail = format!("The data of {} is protected, and {denial}.", self.name);
-                return Err(error::world("Cannot read the member's data", detail, PASSWORD_HELP));
             }
             match etcd_api::status(Some(&status)) {
                 Ok(status) if status.leader.is_some() => return Ok(status.header),
@@ -207,11 +201,7 @@ impl Survivor {
             "etcd was started on a copy of the data of {} on {}, but {why}.",
             self.name, self.host
         );
-        let help = if etcd_api::is_certificate_error(&why) {
-            RENEW_HELP.to_owned()
-        } else {
-            format!("Check `journalctl --unit={UNIT}` on the host.")
-        };
+        let help = format!("Check `journalctl --unit={UNIT}` on the host.");
         Err(error::world("Cannot read the member's data", detail, &help))
     }
 

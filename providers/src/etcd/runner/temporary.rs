@@ -1,12 +1,12 @@
 //! Runs a temporary etcd next to a member, for a restore or a snapshot verification.
 //!
 //! It holds all data of the cluster, so it has no unauthenticated listener: TCP ports require a
-//! client certificate, and Unix sockets are in a directory that only its user can open.
+//! certificate of a [throwaway CA](super::throwaway_ca), and Unix sockets are in a directory that
+//! only its user can open.
 
 use std::time::Duration;
 
 use quorate_engine::timeout::scaled;
-use quorate_engine::value::Value;
 
 use super::Binaries;
 
@@ -22,8 +22,8 @@ pub(crate) struct Etcd<'a> {
 }
 
 impl Etcd<'_> {
-    /// Returns the command that starts etcd with `flags` and the TLS files of `member`.
-    pub fn command(&self, member: &Value, binaries: &Binaries, flags: &[String]) -> Vec<String> {
+    /// Returns the command that starts etcd with `flags`.
+    pub fn command(&self, binaries: &Binaries, flags: &[String]) -> Vec<String> {
         let Etcd { unit, user, lifetime } = self;
         let start = [
             "systemd-run".to_owned(),
@@ -36,16 +36,12 @@ impl Etcd<'_> {
             "--property=RuntimeDirectoryMode=0700".to_owned(),
             format!("--property=WorkingDirectory=/run/{unit}"),
         ];
-        start.into_iter().chain(arguments(member, binaries, flags)).collect()
+        start.into_iter().chain(arguments(binaries, flags)).collect()
     }
 }
 
-/// Returns the command line of etcd, with `flags` and the TLS files of `member`.
-pub(crate) fn arguments(member: &Value, binaries: &Binaries, flags: &[String]) -> Vec<String> {
-    let etcd = format!("{}/etcd", binaries.directory);
-    let member_flags = super::flags_of(member);
-    let start = [etcd, format!("--listen-peer-urls={PEER_URL}"), "--client-cert-auth".to_owned()];
-    let tls = ["cert-file", "key-file", "trusted-ca-file"].into_iter();
-    let tls = tls.filter_map(|flag| Some(format!("--{flag}={}", member_flags.get(flag)?)));
-    start.into_iter().chain(tls).chain(flags.iter().cloned()).collect()
+/// Returns the command line of etcd, with `flags`.
+pub(crate) fn arguments(binaries: &Binaries, flags: &[String]) -> Vec<String> {
+    let start = [format!("{}/etcd", binaries.directory), format!("--listen-peer-urls={PEER_URL}")];
+    [&start[..], flags].concat()
 }
