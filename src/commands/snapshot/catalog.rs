@@ -199,13 +199,17 @@ impl Catalog<'_> {
         // The longest prefix comes first. Buckets at different endpoints may have the same URL.
         buckets.sort_by_key(|(.., name)| name.len());
         for (cluster, bucket, name) in buckets {
-            // Only the response to a listing says why access fails.
-            self.in_bucket(cluster).await?;
-            let key = access_key(&self.context.environment, &bucket)?;
-            match bucket.open(&key, name).await {
+            let environment = &self.context.environment;
+            trust::check(environment, "bucket", [&*bucket.address()])?;
+            let error = match bucket.open(&access_key(environment, &bucket)?, name).await {
                 Ok(opened) => return Ok(opened),
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                Err(error) => return Err(download::failed(source, &error).into()),
+                Err(error) => error,
+            };
+            // Only the response to a listing says why access fails. It comes second, because a
+            // writer of the bucket can make it endless.
+            self.in_bucket(cluster).await?;
+            if error.kind() != std::io::ErrorKind::NotFound {
+                return Err(download::failed(source, &error).into());
             }
         }
         Err(not_found(&format!("{source} is not a snapshot in the cluster's bucket.")))

@@ -117,6 +117,7 @@ mod client {
     use object_store::path::Path;
     use object_store::{ClientOptions, GetOptions, ObjectStore as _, RetryConfig};
 
+    use super::super::listing_filter::ListingFilter;
     use super::{AccessKey, Bucket, CatalogEntry, Opened, Read, S3, io};
 
     /// The timeout of one request, in which a link of 100 kB/s transfers a full read buffer.
@@ -124,7 +125,7 @@ mod client {
 
     impl Bucket {
         /// Ignores the `AWS_*` settings in the environment, which may be those of the backend.
-        fn store(&self, key: &AccessKey) -> io::Result<AmazonS3> {
+        fn builder(&self, key: &AccessKey) -> AmazonS3Builder {
             let S3 { bucket, region, endpoint, .. } = &self.0;
             let mut builder = AmazonS3Builder::new()
                 .with_client_options(
@@ -141,12 +142,12 @@ mod client {
             if let Some(token) = &key.token {
                 builder = builder.with_token(token.as_str());
             }
-            builder.build().map_err(io::Error::other)
+            builder
         }
 
         pub(super) async fn objects(&self, key: &AccessKey) -> io::Result<Vec<CatalogEntry>> {
-            let listed =
-                self.store(key)?.list_with_delimiter(Some(&Path::from(&*self.0.prefix))).await;
+            let store = self.builder(key).with_http_connector(ListingFilter).build()?;
+            let listed = store.list_with_delimiter(Some(&Path::from(&*self.0.prefix))).await;
             let objects = listed.map_err(io::Error::other)?.objects.into_iter();
             Ok(objects
                 .filter_map(|object| {
@@ -164,7 +165,7 @@ mod client {
         pub async fn open(&self, key: &AccessKey, name: &str) -> io::Result<Opened> {
             let (file, version) = name.split_once("?versionId=").unzip();
             let path = Path::from(format!("{}/{}", self.0.prefix, file.unwrap_or(name)));
-            let store = self.store(key)?;
+            let store = self.builder(key).build()?;
             let options = GetOptions::new().with_version(version);
             let meta = store.get_opts(&path, options.clone().with_head(true)).await?.meta;
             let entry = self.entry(name, meta.size, meta.last_modified.timestamp());

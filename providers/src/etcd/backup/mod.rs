@@ -4,6 +4,8 @@ pub mod bucket;
 pub mod download;
 pub mod latest;
 pub mod list;
+#[cfg(feature = "remote-state")]
+mod listing_filter;
 pub mod manifest;
 pub mod save;
 pub mod snapshot_file;
