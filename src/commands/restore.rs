@@ -17,6 +17,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, LocalFile};
 use quorate_providers::etcd::KnownMember;
 use quorate_providers::etcd::backup::bucket::Bucket;
+use quorate_providers::etcd::backup::dating::Dating;
 use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
 use quorate_providers::etcd::backup::source::SnapshotSource;
@@ -27,7 +28,7 @@ use quorate_providers::transport::local::local_file;
 
 use super::apply::{Work, finish};
 use super::reporter::Reporter;
-use super::snapshot::catalog::{self, Catalog};
+use super::snapshot::catalog::{self, Catalog, Fetched};
 use super::{condition, new_keys, resume_hint};
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::audit;
@@ -109,6 +110,8 @@ struct Terminal<'a> {
     args: &'a RestoreArgs,
     /// The given snapshot, with `latest` resolved.
     source: Option<SnapshotSource>,
+    /// Since when the state knows that snapshot.
+    dating: Dating,
     context: &'a mut Context,
     cluster: &'a ClusterToRestore,
     work: &'a Work<'a>,
@@ -138,7 +141,8 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         downloads::remove_own();
         runtime.block_on(work.close());
     });
-    let (source, snapshot) = fetched?.unzip();
+    let (source, fetched) = fetched?.unzip();
+    let (snapshot, dating) = fetched.unzip();
     let [powered_off, excluded_survivors] =
         [&args.powered_off, &args.exclude_survivor].map(|names| names.iter().cloned().collect());
     let mut restoring = Restoring {
@@ -155,6 +159,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         operator: Terminal {
             args,
             source,
+            dating: dating.unwrap_or(Dating::Unknown),
             context,
             cluster,
             work,
@@ -218,7 +223,7 @@ async fn fetch(
     state: &State,
     cluster: &ClusterToRestore,
     given: &SnapshotSource,
-) -> Result<(SnapshotSource, Snapshot), Stop> {
+) -> Result<(SnapshotSource, (Snapshot, Dating)), Stop> {
     let stored = state.objects.iter().filter_map(|(addr, stored)| {
         Some((addr.clone(), stored.value(addr, &session.inputs.registry)?))
     });
@@ -232,21 +237,29 @@ async fn fetch(
     let reconfigured = described.find(|object| address(object) != recorded_address);
     let members = cluster.members.iter().map(|member| member.object.clone()).collect();
     let earlier = context.diagnostics.len();
-    let mut catalog = Catalog { context, hosts: &session.hosts, members, clusters, reconfigured };
+    let mut catalog = Catalog {
+        context,
+        hosts: &session.hosts,
+        members,
+        clusters,
+        reconfigured,
+        known: &state.known_backups,
+    };
     let record = cluster.record(state, &session.inputs.registry);
     let source = catalog.resolve(given, record, &session.identity, false).await?;
     // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
     let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;
     ui.report(&diagnostics.split_off(earlier), sources);
     if let Some(snapshot) = catalog.inspect(&source).await? {
-        return Ok((source, snapshot));
+        return Ok((source, (snapshot, Dating::Unknown)));
     }
-    let (snapshot, hash) = catalog.fetch(&source, &session.identity, source == *given).await?;
+    let Fetched { snapshot, hash, dating, .. } =
+        catalog.fetch(&source, &session.identity, source == *given).await?;
     if matches!(source, SnapshotSource::Bucket(_)) && hash.is_none() {
         let detail = format!("No majority of the members has confirmed the data in {source}.");
         context.diagnostics.push(Diagnostic::warning("Snapshot is unconfirmed", detail));
     }
-    Ok((source, snapshot))
+    Ok((source, (snapshot, dating)))
 }
 
 impl Operator for Terminal<'_> {

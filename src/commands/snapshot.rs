@@ -15,9 +15,10 @@ use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::configured_values;
 use quorate_engine::resource::Env;
-use quorate_engine::state::{LockedState, RestoreProof, State, sealed_attributes};
+use quorate_engine::state::{Entry, LockedState, RestoreProof, State, sealed_attributes};
 use quorate_engine::value::Value;
 use quorate_providers::etcd::backup::bucket::Bucket;
+use quorate_providers::etcd::backup::dating::Dating;
 use quorate_providers::etcd::backup::list::SnapshotLocation;
 use quorate_providers::etcd::backup::save;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
@@ -31,7 +32,7 @@ use quorate_providers::kubeadm::{CLUSTER, recovery::check_kept};
 use quorate_providers::transport::Hosts;
 use quorate_providers::units::size;
 
-use self::catalog::Catalog;
+use self::catalog::{Catalog, Fetched};
 use super::maintenance::{begin, printer};
 use super::status::{member_hosts, members, recorded_clusters, ssh_host};
 use crate::audit;
@@ -195,8 +196,14 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
     }
     with_hosts(None, async |hosts, _| {
-        let mut catalog =
-            Catalog { context, hosts, members: members(state), clusters, reconfigured: None };
+        let mut catalog = Catalog {
+            context,
+            hosts,
+            members: members(state),
+            clusters,
+            reconfigured: None,
+            known: &state.known_backups,
+        };
         for cluster in &catalog.clusters.clone() {
             let mut entries = catalog.on_hosts(cluster).await;
             match catalog.in_bucket(cluster).await {
@@ -204,7 +211,7 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
                 Err(error) => drop(catalog.context.diagnostics.error(error)),
             }
             entries.sort_by_key(|entry| entry.saved);
-            print_entries(catalog.context, &entries)?;
+            print_entries(&mut catalog, &entries).await?;
         }
         Ok(catalog.context.diagnostics.reported().map(|()| Exit::Success)?)
     })
@@ -219,23 +226,35 @@ fn configured_clusters(context: &Context) -> Option<Vec<Value>> {
     Some(clusters.map(|(_, attributes)| attributes).collect())
 }
 
-fn print_entries(context: &mut Context, entries: &[CatalogEntry]) -> std::io::Result<()> {
-    let mut row = |[time, age, revision, size, source]: [&str; 5]| {
-        context.ui.line(format_args!("{time:20}  {age:>11}  {revision:>11}  {size:>8}  {source}"))
+async fn print_entries(catalog: &mut Catalog<'_>, entries: &[CatalogEntry]) -> std::io::Result<()> {
+    let row = |[time, age, revision, size, source]: [&str; 5]| {
+        format!("{time:20}  {age:>11}  {revision:>11}  {size:>8}  {source}")
     };
-    row(["TIME", "AGE", "REVISION", "SIZE", "SNAPSHOT"])?;
-    entries.iter().try_for_each(|entry| {
+    catalog.context.ui.line(row(["TIME", "AGE", "REVISION", "SIZE", "SNAPSHOT"]))?;
+    for entry in entries {
+        let dating = catalog.date(entry).await.unwrap_or_else(|error| {
+            catalog.context.diagnostics.push(error.as_warning());
+            Dating::Unknown
+        });
         let revision = entry.revision.map_or_else(|| "unknown".into(), |known| known.to_string());
-        let mark = match entry {
-            CatalogEntry { is_truncated: true, .. } => "  damaged: truncated",
-            CatalogEntry { is_unconfirmed: true, .. } => "  unconfirmed",
-            _ if entry.misdating().is_some() => "  suspicious: stored at another time",
-            _ => "",
-        };
-        let source = format!("{}{mark}", clean(&entry.source.to_string()));
+        let source = format!("{}{}", clean(&entry.source.to_string()), mark(entry, dating));
         let age = age(now().saturating_sub(entry.saved));
-        row([&rfc3339(entry.saved), &age, &revision, &size(entry.size), &source])
-    })
+        let line = row([&rfc3339(entry.saved), &age, &revision, &size(entry.size), &source]);
+        catalog.context.ui.line(line)?;
+    }
+    Ok(())
+}
+
+/// Returns the text that follows a snapshot in the list.
+fn mark(entry: &CatalogEntry, dating: Dating) -> String {
+    match dating {
+        Dating::KnownSince(time) => format!("  known since {}", rfc3339(time)),
+        Dating::ReplacedAfter(time) => format!("  suspicious: replaced after {}", rfc3339(time)),
+        Dating::Unknown if entry.is_truncated => "  damaged: truncated".to_owned(),
+        Dating::Unknown if entry.is_unconfirmed => "  unconfirmed".to_owned(),
+        Dating::Unknown if entry.is_postdated(now()) => "  suspicious: in the future".to_owned(),
+        Dating::Unknown => String::new(),
+    }
 }
 
 fn verify(
@@ -252,10 +271,17 @@ fn verify(
         let clusters = recorded_clusters(state);
         let cluster_id = clusters.first().and_then(|cluster| cluster.attr("cluster_id")?.as_str());
         let cluster_record = cluster_id.and_then(|id| state.cluster(&id.into()));
-        let mut catalog =
-            Catalog { context, hosts, members: members(state), clusters, reconfigured: None };
+        let mut catalog = Catalog {
+            context,
+            hosts,
+            members: members(state),
+            clusters,
+            reconfigured: None,
+            known: &state.known_backups,
+        };
         let source = catalog.resolve(requested, cluster_record, &identity, true).await?;
-        let (snapshot, hash) = catalog.fetch(&source, &identity, false).await?;
+        let Fetched { snapshot, hash, dating, record: backup } =
+            catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
         check_keys_decrypt(state, &*identity)?;
         let control_planes = state.values_of(CLUSTER, &registry());
@@ -267,7 +293,14 @@ fn verify(
             kept => kept?,
         }
         let trial = verification(hosts, &locked, host, &snapshot).await?;
-        load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await
+        let restored =
+            load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await?;
+        // An object that does not restore is not recorded, so that a good copy can take its place.
+        if let Some(backup) = backup {
+            print_dating(context, dating)?;
+            locked.save(&[Entry::BackupKnown(backup)])?;
+        }
+        Ok(restored)
     });
     downloads::remove_all();
     // An interrupted or unconfirmed test shows neither that the backups work nor that they fail.
@@ -298,12 +331,26 @@ fn check_keys_decrypt(state: &State, identity: &dyn Env) -> Result<(), Diagnosti
     Ok(())
 }
 
+fn print_dating(context: &mut Context, dating: Dating) -> std::io::Result<()> {
+    match dating {
+        Dating::KnownSince(time) => {
+            context.ui.line(format_args!("This object is known since {}.", rfc3339(time)))
+        }
+        Dating::ReplacedAfter(_) | Dating::Unknown => context.ui.line(
+            "This object is known only from now on. The time in its name is the uploader's claim.",
+        ),
+    }
+}
+
 fn print_verdict(context: &mut Context, restored: Restored) -> Result<Exit, Stop> {
     let Restored { revision, keys, unconfirmed } = restored;
     context.ui.line(format_args!("The snapshot restores: revision {revision}, {keys} keys."))?;
     match unconfirmed {
         None => {
-            context.ui.line("Proven: its keys match those that a majority of the members had.")?
+            context.ui.line("Proven undamaged: its keys match the hash that was saved with it.")?;
+            context
+                .ui
+                .line("That does not show who wrote it: a forger would choose the hash too.")?;
         }
         Some(why) => {
             let detail = format!("{why} A changed value would go unnoticed, so this is no proof.");

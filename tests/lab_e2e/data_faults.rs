@@ -264,9 +264,7 @@ fn check_planted_objects(backup: &Backup, whole: &[u8]) {
     let run = backup.verify("latest").expect_exit(0);
     backup.workspace.run(&["apply", "pending.plan"]).expect_exit(0);
     let genuine = format!("Read {PREFIX}{}", backup.name);
-    for words in
-        [&genuine, "was uploaded as", "claims to be from 2020", "claims to be from 2099", "Proven"]
-    {
+    for words in [&genuine, "was uploaded as", "claims to be from 2099", "Proven"] {
         assert_prints(&run, words);
     }
     assert_prints(
@@ -301,6 +299,48 @@ fn check_planted_objects(backup: &Backup, whole: &[u8]) {
     assert_eq!(backup.server.names().len(), before + 1, "an object has suppressed the upload");
 }
 
+/// The writer of the bucket controls every date but the one in the state. Quorate does not read the
+/// server's, so it makes no difference that SeaweedFS, unlike MinIO, lets no client set it.
+fn check_known_objects(backup: &Backup, whole: &[u8]) {
+    let workspace = &backup.workspace;
+    let genuine = format!("{PREFIX}{}", backup.name);
+    let backdated = format!("{PREFIX}etcd-2020{}", &backup.name[9..]);
+    println!("FAULT in the bucket: names that are no paths\nFAULT in the bucket: flooded");
+    // SeaweedFS lists a line break as it is, and MinIO any control character.
+    for name in ["x%01", "etcd-%0A", "x%0A/y"] {
+        backup.server.put(name, b"");
+    }
+    backup.server.put(&format!("etcd-20190101T0000[10-59]Z{}", &backup.name[21..]), b"");
+    let listed = workspace.run(&["snapshot", "list"]).expect_exit(0).out;
+    assert_eq!(listed.matches("etcd-2019").count(), 50, "{listed}");
+    assert_eq!(listed.matches("known since").count(), 1, "{listed}");
+    assert!(listed.contains(&format!("{genuine}  known since")), "{listed}");
+    assert_prints(&workspace.run(&["restore", &genuine]).expect_exit(1), "Known since");
+    assert_prints(&workspace.run(&["restore", &backdated]).expect_exit(1), "is not known");
+
+    let verified = backup.verify(&backdated).expect_exit(0);
+    assert_prints(&verified, "known only from now on");
+    assert_prints(&verified, "does not show who wrote it");
+    let state = fs::read(workspace.work().join("quorate.state.json")).unwrap();
+    let known = quorate_engine::state::parse(&state, "state").unwrap().known_backups;
+    let urls: Vec<&String> = known.iter().map(|known| &known.url).collect();
+    assert_eq!(urls, [&genuine, &backdated], "each run records one object, with the current time");
+
+    println!("FAULT in the bucket: a known object is overwritten");
+    let mut forged = backup.database();
+    for (offset, bytes) in SILENT[0].writes(&forged) {
+        forged[offset..][..bytes.len()].copy_from_slice(&bytes);
+    }
+    backup.server.put(&backup.name, &backup.object(&forged, &genuine, &backup.recipient));
+    let listed = workspace.run(&["snapshot", "list"]).expect_exit(0);
+    assert_prints(&listed, &format!("{genuine} suspicious: replaced after"));
+    assert_prints(&backup.verify(&genuine).expect_exit(3), "had other content at");
+    let asked = workspace.run(&["restore", &genuine]).expect_exit(1);
+    assert_prints(&asked, "had other content at");
+    assert_prints(&asked, "is not known");
+    backup.server.put(&backup.name, whole);
+}
+
 fn check_earlier_version(backup: &Backup, whole: &[u8]) {
     let enable = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     let flags = ["-X", "PUT", "-H", "Content-Type: application/xml", "-d", enable];
@@ -310,7 +350,9 @@ fn check_earlier_version(backup: &Backup, whole: &[u8]) {
     let id = backup.server.request(&flags, &format!("backups/etcd/prod/{}", backup.name)).unwrap();
     backup.server.put(&backup.name, b"overwritten");
     let url = format!("{PREFIX}{}?versionId={}", backup.name, String::from_utf8(id).unwrap());
-    assert_prints(&backup.verify(&url).expect_exit(0), "Proven");
+    let verified = backup.verify(&url).expect_exit(0);
+    assert_prints(&verified, "Proven");
+    assert_prints(&verified, "This object is known since");
 }
 
 #[test]
@@ -320,6 +362,7 @@ fn damaged_moved_or_misdated_backup_is_not_proven() {
     let whole = backup.server.request(&[], &format!("backups/etcd/prod/{}", backup.name)).unwrap();
     check_damaged_objects(&backup, &whole);
     check_planted_objects(&backup, &whole);
+    check_known_objects(&backup, &whole);
     check_earlier_version(&backup, &whole);
 }
 

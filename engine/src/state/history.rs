@@ -96,6 +96,7 @@ impl State {
         let inherited: BTreeSet<_> = previous.history.iter().map(|run| &run.id).collect();
         self.history.retain(|run| !inherited.contains(&run.id));
         self.history.splice(0..0, previous.history.iter().cloned());
+        self.inherit_known_backups(previous);
         self.certificates.extend(previous.certificates.iter().cloned());
     }
 }

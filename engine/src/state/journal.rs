@@ -15,7 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::atomic_file::Files;
 use super::disk::DiskFile;
 use super::file_format::VERSION;
-use super::{IssuedCertificate, LostHost, Machine, RunRecord, StepProgress, Stored, StoredOutput};
+use super::{
+    IssuedCertificate, KnownBackup, LostHost, Machine, RunRecord, StepProgress, Stored,
+    StoredOutput,
+};
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::digest::hex;
 use crate::quorum::ClusterId;
@@ -102,6 +105,9 @@ pub enum Entry {
         /// The steps and their progress, or `None` once all are done.
         work: Option<StepProgress>,
     },
+    /// `snapshot verify` has restored an object in a bucket.
+    #[serde(rename = "backup_known")]
+    BackupKnown(KnownBackup),
     /// A cluster was bootstrapped or imported, or a restore of it begins or ends.
     Cluster(Box<ClusterRecord>),
     /// A cluster that has only an unfinished restore is destroyed, or that restore is abandoned.

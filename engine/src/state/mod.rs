@@ -17,6 +17,7 @@ mod file_format;
 mod history;
 mod in_progress;
 mod journal;
+mod known_backups;
 mod load;
 mod locked;
 mod lost_hosts;
@@ -44,6 +45,7 @@ pub use file_format::{parse, render};
 pub use history::{BackupTest, IssuedCertificate, RestoreProof, RunRecord};
 pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
+pub use known_backups::{KnownBackup, MAX_KNOWN_BACKUPS};
 pub use load::{peek, stored_text};
 pub use locked::{LockRequest, LockedState, Overwrite, Resumed};
 pub use lost_hosts::LostHost;
@@ -111,6 +113,10 @@ pub struct State {
     /// Every certificate that was issued or imported.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub certificates: BTreeSet<IssuedCertificate>,
+    /// The objects in a bucket that `snapshot verify` has restored, oldest first. Like the history,
+    /// they are no part of any object, so that no saved plan becomes stale.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub known_backups: Vec<KnownBackup>,
     /// The private key that signs the state, encrypted for the recipients. The key file has it only
     /// for those who were recipients when it was committed, and a pipeline cannot update that file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -415,6 +421,7 @@ impl State {
                 self.maintenance.remove(operation);
                 self.maintenance.extend(work.clone().map(|work| (operation.clone(), work)));
             }
+            Entry::BackupKnown(backup) => self.add_known_backup(backup),
             Entry::Cluster(record) => self.set_cluster(record),
             Entry::ClusterGone { id } => self.clusters.retain(|record| !record.knows(id)),
         }

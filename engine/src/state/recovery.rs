@@ -58,6 +58,7 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::Outputs { .. }
             | Entry::Machines { .. }
             | Entry::Maintenance { .. }
+            | Entry::BackupKnown(_)
             | Entry::Cluster(_)
             | Entry::ClusterGone { .. } => {}
         }
@@ -131,6 +132,7 @@ fn affected_names(entries: &[Entry]) -> String {
         Entry::ClusterGone { id } => Some(format!("cluster {id}")),
         Entry::Maintenance { operation, .. } => Some(format!("quorate {operation}")),
         Entry::Converged
+        | Entry::BackupKnown(_)
         | Entry::Outputs { .. }
         | Entry::Machines { .. }
         | Entry::Run(_)

@@ -1,7 +1,9 @@
 //! Tests that commands which only observe leave a saved plan valid.
 
 use quorate_engine::plan::PlanOptions;
-use quorate_engine::state::{Entry, IssuedCertificate, RestoreProof, RunRecord};
+use quorate_engine::state::{
+    Entry, IssuedCertificate, KnownBackup, MAX_KNOWN_BACKUPS, Overwrite, RestoreProof, RunRecord,
+};
 use quorate_engine::value::Value;
 use quorate_providers::etcd::backup::verify;
 use quorate_providers::etcd::health::report::{Request, report};
@@ -12,6 +14,11 @@ use crate::members::{ALL, hcl, running};
 use crate::{Bench, NOW};
 
 const PROOF: RestoreProof = RestoreProof { time: NOW, seconds: 41 };
+
+fn known_backup(name: usize, content: &str, since: i64) -> KnownBackup {
+    let url = format!("s3://b/p/{name}");
+    KnownBackup { url, sha256: content.to_owned(), head_sha256: content.to_owned(), since }
+}
 
 fn record_backup_test(bench: &Bench, run: &str, proof: Option<RestoreProof>) {
     let mut locked = bench.lock();
@@ -52,13 +59,35 @@ async fn saved_plan_survives_observations_and_keeps_them() {
     let (name, not_after, serial) = Default::default();
     let issued = IssuedCertificate { name, not_after, serial };
     bench.lock().save(&[Entry::Issued(issued.clone())]).unwrap();
+    let backup = known_backup(0, "genuine", NOW);
+    bench.lock().save(&[Entry::BackupKnown(backup.clone())]).unwrap();
     bench.apply(&hcl(&ALL[..1], "")).await;
 
     let (_, outcome) = bench.apply_plan(bench.load_plan(&saved).unwrap()).await.unwrap();
     assert!(outcome.is_complete(), "{outcome:?}");
     assert!(bench.lock().state().certificates.contains(&issued));
+    assert_eq!(bench.lock().state().known_backups, [backup]);
     assert_eq!(backup_status(&bench).await, (Some((NOW, 41)), true));
     record_backup_test(&bench, "third", Some(PROOF));
     assert_eq!(backup_status(&bench).await, (Some((NOW, 41)), false));
     assert!(bench.load_plan(&saved).is_err(), "the apply has changed objects");
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_of_known_backups_is_bounded_and_keeps_the_first_content_of_a_name() {
+    let (bench, ..) = running(1).await;
+    let mut locked = bench.lock();
+    let earlier = locked.state().clone();
+    let first = known_backup(0, "genuine", NOW);
+    let again = [known_backup(0, "genuine", NOW + 1), known_backup(0, "forged", NOW + 2)];
+    locked.save(&[Entry::BackupKnown(first.clone())]).unwrap();
+    locked.save(&again.map(Entry::BackupKnown)).unwrap();
+    locked.push(earlier, Overwrite::Forced).unwrap();
+    assert_eq!(locked.state().known_backups, [first]);
+
+    let later: Vec<_> =
+        (1..=MAX_KNOWN_BACKUPS).map(|name| known_backup(name, "genuine", NOW + 3)).collect();
+    let entries: Vec<_> = later.iter().cloned().map(Entry::BackupKnown).collect();
+    locked.save(&entries).unwrap();
+    assert_eq!(locked.state().known_backups, later);
 }

@@ -8,6 +8,7 @@ use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::quorum::majority;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::KnownMember;
+use quorate_providers::etcd::backup::dating::Dating;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::backup::source::SnapshotSource;
 use quorate_providers::etcd::restore::{Origin, Preview, Proposal, Survey};
@@ -99,10 +100,13 @@ impl Terminal<'_> {
             Origin::Snapshot(snapshot) => {
                 let from = self.source.as_ref().map(ToString::to_string).unwrap_or_default();
                 let saved = snapshot.saved.map_or_else(|| "unknown".to_owned(), rfc3339);
-                let rows = vec![
+                let mut rows = vec![
                     format!("Revision {}, saved {saved}", snapshot.revision),
                     format!("SHA-256 {}", snapshot.sha256),
                 ];
+                if let Dating::KnownSince(time) = self.dating {
+                    rows.push(format!("Known since {}", rfc3339(time)));
+                }
                 let loss = "All current data is replaced: every write that is not in the snapshot is lost.";
                 (format!("Restore {name} from {from}"), rows, self.caution(snapshot), loss)
             }
@@ -154,9 +158,15 @@ impl Terminal<'_> {
 
     fn caution(&self, snapshot: &Snapshot) -> Option<&'static str> {
         match self.source {
+            Some(SnapshotSource::Bucket(_)) if matches!(self.dating, Dating::KnownSince(_)) => {
+                Some(
+                    "Anyone who could write to the bucket before this snapshot became known could have \
+                 created it.",
+                )
+            }
             Some(SnapshotSource::Bucket(_)) => Some(
-                "Anyone who can write to the bucket could have created this snapshot. Check that \
-                 its time and revision are what you expect.",
+                "This snapshot is not known. Anyone who can write to the bucket could have created \
+                 it just now. After an attack, choose one that was known before.",
             ),
             _ if !snapshot.has_checksum => Some(
                 "This file has no checksum because it was copied from a member's data directory. \

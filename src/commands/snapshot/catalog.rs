@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::lineage::ClusterRecord;
+use quorate_engine::state::KnownBackup;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket, Opened};
+use quorate_providers::etcd::backup::dating::Dating;
 use quorate_providers::etcd::backup::download;
 use quorate_providers::etcd::backup::latest::Candidates;
 use quorate_providers::etcd::backup::list::{SnapshotLocation, confirmed_hash};
@@ -15,7 +17,7 @@ use quorate_providers::etcd::backup::manifest::Manifest;
 use quorate_providers::etcd::backup::snapshot_file::{
     OpenSnapshot, Snapshot, remote, timestamp_in_name,
 };
-use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource, UPLOAD_TIME};
+use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource};
 use quorate_providers::etcd_api::DataHash;
 use quorate_providers::transport::Hosts;
 
@@ -23,13 +25,27 @@ use crate::backend::WORKING_DIR;
 use crate::commands::init;
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
-use crate::identity::LocalIdentity;
+use crate::identity::{LocalIdentity, now};
 use crate::text::rfc3339;
 use crate::view::meter::ticker;
 use crate::{downloads, trust};
 
 const MOVED: &str = "It may be forged, or hold another cluster's secrets. Restore it by name only if \
     you know who copied it. If the bucket has versioning, add ?versionId=ID for an earlier version.";
+
+/// How long saving and uploading a snapshot may take, in seconds.
+const UPLOAD_TIME: i64 = 7200;
+
+/// A snapshot in a verified local file.
+pub struct Fetched {
+    pub snapshot: Snapshot,
+    /// The hash that was saved with it, which says that a majority had its data.
+    pub hash: Option<DataHash>,
+    /// Since when the state knows it.
+    pub dating: Dating,
+    /// For an object, what the state would record about it now.
+    pub record: Option<KnownBackup>,
+}
 
 /// The scheduled snapshots of some clusters.
 pub struct Catalog<'a> {
@@ -42,6 +58,8 @@ pub struct Catalog<'a> {
     /// The `etcd_cluster` as it is configured, if that names another bucket or prefix than the
     /// state does. The state may be an old copy, so the newest snapshots may be there.
     pub reconfigured: Option<Value>,
+    /// The objects that the state knows.
+    pub known: &'a [KnownBackup],
 }
 
 impl Catalog<'_> {
@@ -61,6 +79,32 @@ impl Catalog<'_> {
         bucket.list(&access_key(environment, &bucket)?).await
     }
 
+    /// Dates an entry of the listing. The start of a known object is read, because its name and all
+    /// else in a listing can stay the same when it is overwritten.
+    pub async fn date(&self, entry: &CatalogEntry) -> Result<Dating, Diagnostic> {
+        let Some(known) = self.record_of(&entry.source) else { return Ok(Dating::Unknown) };
+        Ok(Dating::by_head(known, &self.open(&entry.source).await?.head_sha256))
+    }
+
+    fn record_of(&self, source: &SnapshotSource) -> Option<&KnownBackup> {
+        let url = source.object_url()?;
+        self.known.iter().find(|known| known.url == url)
+    }
+
+    /// Returns the reason why an object is not what a host has uploaded under its name, if any.
+    fn tampering(&self, entry: &CatalogEntry, manifest: &Manifest) -> Option<String> {
+        if let Some(why) = manifest.displacement(entry) {
+            return Some(why);
+        }
+        let source = &entry.source;
+        match Dating::by_content(self.record_of(source), &manifest.sha256) {
+            Dating::ReplacedAfter(time) => {
+                Some(format!("{source} had other content at {}.", rfc3339(time)))
+            }
+            Dating::KnownSince(_) | Dating::Unknown => postdating(entry),
+        }
+    }
+
     /// Replaces `latest` with the snapshot that it stands for. `record` is the state's record of
     /// the cluster. With `is_off_host`, the hosts count only if the cluster has no bucket.
     pub async fn resolve(
@@ -74,7 +118,7 @@ impl Catalog<'_> {
             return Ok(source.clone());
         }
         let [cluster] = &self.clusters.clone()[..] else {
-            return Err(not_found("`latest` requires exactly one cluster."));
+            return Err(not_found("`latest` requires exactly one cluster.").into());
         };
         // Without the bucket, an older snapshot could pass for the latest.
         let mut entries = self.in_bucket(cluster).await?;
@@ -85,8 +129,8 @@ impl Catalog<'_> {
         if !is_off_host || Bucket::of(cluster).is_none() {
             entries.extend(self.on_hosts(cluster).await);
         }
-        let mut skipped: Vec<String> = entries.iter().filter_map(CatalogEntry::misdating).collect();
-        entries.retain(|entry| entry.misdating().is_none() && !entry.is_truncated);
+        let mut skipped: Vec<String> = entries.iter().filter_map(postdating).collect();
+        entries.retain(|entry| !entry.is_postdated(now()) && !entry.is_truncated);
         // Only the newest is checked each time, because the check has to open the object.
         while let Some(entry) = (Candidates { entries: &entries, record }).newest().cloned()
             && let Some(why) = self.reason_to_skip(&entry, &entries, identity).await?
@@ -128,7 +172,7 @@ impl Catalog<'_> {
             .help("Check who can write to the bucket, and its lifecycle rules."))
     }
 
-    /// Rules out a moved object, and the snapshot of a member that was cut off from the others.
+    /// Rules out a moved or replaced object, and the snapshot of a member that was cut off from the others.
     async fn reason_to_skip(
         &self,
         entry: &CatalogEntry,
@@ -138,9 +182,9 @@ impl Catalog<'_> {
         let source = &entry.source;
         let mut is_unconfirmed = entry.is_unconfirmed;
         if entry.upload.is_some() {
-            let (_, object) = self.open(source).await?;
+            let object = self.open(source).await?.content;
             let (manifest, _) = download::decrypt(source, object, identity.for_snapshots()?)?;
-            if let Some(why) = manifest.displacement(entry) {
+            if let Some(why) = self.tampering(entry, &manifest) {
                 return Ok(Some(why));
             }
             is_unconfirmed = manifest.hashkv.is_none();
@@ -155,25 +199,26 @@ impl Catalog<'_> {
         Ok(is_behind.then(|| format!("{source} is unconfirmed, and behind an older snapshot.")))
     }
 
-    /// Verifies a resolved snapshot, which is downloaded first unless it is a local file. Also
-    /// returns the hash that a majority has confirmed. An object with another location or time than
-    /// it claims is an error, or a warning if the command `asks` before it uses the file. The
-    /// caller holds the state lock, and ends with [`downloads::remove_all`].
+    /// Verifies a resolved snapshot, which is downloaded first unless it is a local file. An object
+    /// that was moved, replaced or postdated is an error, or a warning if the command `asks` before
+    /// it uses the file. The caller holds the state lock, and ends with [`downloads::remove_all`].
     pub async fn fetch(
         &mut self,
         source: &SnapshotSource,
         identity: &LocalIdentity,
         asks: bool,
-    ) -> Result<(Snapshot, Option<DataHash>), Stop> {
+    ) -> Result<Fetched, Stop> {
         if !matches!(source, SnapshotSource::File(_)) {
             downloads::remove_all();
         }
+        let undated =
+            |snapshot, hash| Fetched { snapshot, hash, dating: Dating::Unknown, record: None };
         match source {
-            SnapshotSource::File(path) => Ok((read_file(path)?, None)),
+            SnapshotSource::File(path) => Ok(undated(read_file(path)?, None)),
             SnapshotSource::Host { host, path } => {
                 let host = self.member_host(host)?;
                 let snapshot = download_from_host(self.context, self.hosts, &host, path).await?;
-                Ok((snapshot, confirmed_hash(self.hosts, &host, path).await))
+                Ok(undated(snapshot, confirmed_hash(self.hosts, &host, path).await))
             }
             _ => self.download_object(source, identity, asks).await,
         }
@@ -186,7 +231,7 @@ impl Catalog<'_> {
         Ok(found.filter(|snapshot| snapshot.has_checksum))
     }
 
-    async fn open(&self, source: &SnapshotSource) -> Result<Opened, Stop> {
+    async fn open(&self, source: &SnapshotSource) -> Result<Opened, Diagnostic> {
         let url = source.to_string();
         let mut buckets = Vec::new();
         for cluster in self.clusters.iter().chain(&self.reconfigured) {
@@ -209,7 +254,7 @@ impl Catalog<'_> {
             // writer of the bucket can make it endless.
             self.in_bucket(cluster).await?;
             if error.kind() != std::io::ErrorKind::NotFound {
-                return Err(download::failed(source, &error).into());
+                return Err(download::failed(source, &error));
             }
         }
         Err(not_found(&format!("{source} is not a snapshot in the cluster's bucket.")))
@@ -252,29 +297,37 @@ impl Catalog<'_> {
         source: &SnapshotSource,
         identity: &LocalIdentity,
         asks: bool,
-    ) -> Result<(Snapshot, Option<DataHash>), Stop> {
-        let (entry, object) = self.open(source).await?;
-        let (mut file, local) = begin(self.context, source, Some(entry.saved))?;
-        let manifest = self.decrypt_object(source, (entry, object), identity, asks, &mut file)?;
+    ) -> Result<Fetched, Stop> {
+        let object = self.open(source).await?;
+        let head_sha256 = object.head_sha256.clone();
+        let (mut file, local) = begin(self.context, source, Some(object.entry.saved))?;
+        let manifest = self.decrypt_object(source, object, identity, asks, &mut file)?;
         let snapshot = Snapshot::read_copy(&local, source.to_string().as_ref())?;
         if snapshot.sha256 != manifest.sha256 {
             return Err(download::corrupt(source).into());
         }
-        Ok((snapshot, manifest.hashkv))
+        let dating = Dating::by_content(self.record_of(source), &snapshot.sha256);
+        let record = source.object_url().map(|url| KnownBackup {
+            url: url.to_owned(),
+            sha256: snapshot.sha256.clone(),
+            head_sha256,
+            since: now(),
+        });
+        Ok(Fetched { snapshot, hash: manifest.hashkv, dating, record })
     }
 
     /// Writes the plaintext of an object to `file`, and returns its manifest.
     fn decrypt_object(
         &mut self,
         source: &SnapshotSource,
-        (entry, object): Opened,
+        Opened { entry, content, .. }: Opened,
         identity: &LocalIdentity,
         accepts_moved: bool,
         file: &mut File,
     ) -> Result<Manifest, Stop> {
-        let object = download::measured(object, Some(entry.size), ticker());
+        let object = download::measured(content, Some(entry.size), ticker());
         let (manifest, plain) = download::decrypt(source, object, identity.for_snapshots()?)?;
-        for detail in manifest.displacement(&entry).into_iter().chain(entry.misdating()) {
+        if let Some(detail) = self.tampering(&entry, &manifest) {
             let error = Diagnostic::external("Snapshot was moved or replaced", detail).help(MOVED);
             if !accepts_moved {
                 return Err(error.into());
@@ -296,7 +349,7 @@ impl Catalog<'_> {
                 return Ok(host);
             }
         }
-        Err(not_found(&format!("The cluster has no member on a host named {name}.")))
+        Err(not_found(&format!("The cluster has no member on a host named {name}.")).into())
     }
 }
 
@@ -366,6 +419,17 @@ fn with_advice_to_name_a_snapshot(error: Diagnostic) -> Diagnostic {
     error.help(help.trim_start())
 }
 
+fn postdating(entry: &CatalogEntry) -> Option<String> {
+    if !entry.is_postdated(now()) {
+        return None;
+    }
+    Some(format!(
+        "{} claims to be from {}, which is in the future by this machine's clock.",
+        entry.source,
+        rfc3339(entry.saved)
+    ))
+}
+
 fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {
     const MAX_LISTED: usize = 5;
     if reasons.is_empty() {
@@ -379,7 +443,7 @@ fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {
     Some(Diagnostic::warning("Snapshots skipped", lines.join("\n")).help(help))
 }
 
-fn not_found(detail: &str) -> Stop {
+fn not_found(detail: &str) -> Diagnostic {
     let help = "Pass a snapshot that `quorate snapshot list` shows, or a local file.";
-    Diagnostic::error("Snapshot not found", detail).help(help).into()
+    Diagnostic::error("Snapshot not found", detail).help(help)
 }

@@ -81,6 +81,7 @@ impl<'a> Inputs<'a> {
             members: members(&state),
             clusters,
             reconfigured,
+            known: &state.known_backups,
         };
         let source = catalog.resolve(requested, record, &identity, false).await?;
         catalog.fetch_unnamed(&source, &identity).await

@@ -25,8 +25,15 @@ pub struct AccessKey {
     pub token: Option<Zeroizing<String>>,
 }
 
-/// An object, and its ciphertext.
-pub type Opened = (CatalogEntry, Box<dyn Read>);
+/// An object whose download has begun.
+pub struct Opened {
+    /// What its name says.
+    pub entry: CatalogEntry,
+    /// The SHA-256 of the first 64 KiB of the ciphertext, in hex.
+    pub head_sha256: String,
+    /// The whole ciphertext.
+    pub content: Box<dyn Read>,
+}
 
 /// The prefix in a bucket that holds a cluster's snapshots.
 pub struct Bucket(S3);
@@ -73,7 +80,7 @@ impl Bucket {
 
     /// Parses a name of the form `etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
     #[cfg_attr(not(feature = "remote-state"), allow(dead_code))]
-    fn entry(&self, name: &str, size: u64, stored: i64) -> Option<CatalogEntry> {
+    fn entry(&self, name: &str, size: u64) -> Option<CatalogEntry> {
         let parts = name.split('?').next()?.strip_prefix("etcd-")?.strip_suffix(".db.gz.age")?;
         let [time, cluster_id, revision] = parts.split('-').collect::<Vec<_>>().try_into().ok()?;
         u64::from_str_radix(cluster_id, 16).ok()?;
@@ -87,7 +94,6 @@ impl Bucket {
             upload: Some(Upload {
                 endpoint: self.0.endpoint.clone(),
                 cluster_id: cluster_id.into(),
-                stored,
             }),
         })
     }
@@ -116,12 +122,16 @@ mod client {
     use object_store::aws::{AmazonS3, AmazonS3Builder};
     use object_store::path::Path;
     use object_store::{ClientOptions, GetOptions, ObjectStore as _, RetryConfig};
+    use quorate_engine::digest::sha256_hex;
 
     use super::super::listing_filter::ListingFilter;
     use super::{AccessKey, Bucket, CatalogEntry, Opened, Read, S3, io};
 
     /// The timeout of one request, in which a link of 100 kB/s transfers a full read buffer.
     const TIMEOUT: Duration = Duration::from_secs(60);
+    /// The bytes that identify an object. They cover age's header for hundreds of recipients. States
+    /// record their digest, so this cannot change.
+    const HEAD_SIZE: u64 = 64 << 10;
 
     impl Bucket {
         /// Ignores the `AWS_*` settings in the environment, which may be those of the backend.
@@ -152,7 +162,7 @@ mod client {
             Ok(objects
                 .filter_map(|object| {
                     let name = object.location.filename()?;
-                    self.entry(name, object.size, object.last_modified.timestamp())
+                    self.entry(name, object.size)
                 })
                 .collect())
         }
@@ -168,15 +178,15 @@ mod client {
             let store = self.builder(key).build()?;
             let options = GetOptions::new().with_version(version);
             let meta = store.get_opts(&path, options.clone().with_head(true)).await?.meta;
-            let entry = self.entry(name, meta.size, meta.last_modified.timestamp());
-            // The content must be that to which the server's time belongs.
+            let entry = self.entry(name, meta.size).ok_or(io::ErrorKind::NotFound)?;
+            // An object that is overwritten during its download must not pass for a corrupt one.
             let e_tag = if version.is_none() { meta.e_tag } else { None };
             let options = options.with_if_match(e_tag);
-            let unread = 0..meta.size;
-            Ok((
-                entry.ok_or(io::ErrorKind::NotFound)?,
-                Box::new(Object { store, path, options, unread }),
-            ))
+            let mut rest = Object { store, path, options, unread: 0..meta.size };
+            let mut head = vec![0; meta.size.min(HEAD_SIZE) as usize];
+            rest.read_exact(&mut head)?;
+            let head_sha256 = sha256_hex(&head);
+            Ok(Opened { entry, head_sha256, content: Box::new(io::Cursor::new(head).chain(rest)) })
         }
     }
 
@@ -231,11 +241,11 @@ mod tests {
         });
         assert_eq!(bucket.address(), "https://s3.eu-west-1.amazonaws.com/b/p/q");
         let name = "etcd-19700101T000100Z-cdf8-r152.db.gz.age";
-        let entry = bucket.entry(name, 7, 0).unwrap();
+        let entry = bucket.entry(name, 7).unwrap();
         assert_eq!(entry.source.to_string(), format!("s3://b/p/q/{name}"));
         assert_eq!((entry.saved, entry.revision, entry.size), (60, Some(152), 7));
         for (from, to) in [(".age", ""), ("cdf8", "prod"), ("r152", "r1-r2"), ("0101T", "1301T")] {
-            assert_eq!(bucket.entry(&name.replace(from, to), 7, 0), None, "{to}");
+            assert_eq!(bucket.entry(&name.replace(from, to), 7), None, "{to}");
         }
     }
 }

@@ -174,7 +174,7 @@ mod tests {
     fn object(cluster_id: &str, saved: i64, revision: u64) -> CatalogEntry {
         CatalogEntry {
             source: SnapshotSource::Bucket(format!("s3://b/p/{saved}-{cluster_id}.age")),
-            upload: Some(Upload { endpoint: None, cluster_id: cluster_id.into(), stored: saved }),
+            upload: Some(Upload { endpoint: None, cluster_id: cluster_id.into() }),
             ..file(saved, revision)
         }
     }

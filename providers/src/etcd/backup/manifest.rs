@@ -22,9 +22,8 @@ pub struct Manifest {
 impl Manifest {
     /// Shows both locations, unless the object is where it was uploaded.
     pub fn displacement(&self, entry: &CatalogEntry) -> Option<String> {
-        let Upload { endpoint, cluster_id, .. } = entry.upload.as_ref()?;
-        let source = entry.source.to_string();
-        let found = (endpoint, source.split('?').next()?, cluster_id, entry.revision?);
+        let Upload { endpoint, cluster_id } = entry.upload.as_ref()?;
+        let found = (endpoint, entry.source.object_url()?, cluster_id, entry.revision?);
         let bound = (&self.endpoint, &*self.url, &self.cluster_id, self.revision);
         let [here, there] = [found, bound].map(|(endpoint, url, cluster_id, revision)| {
             let endpoint = endpoint.as_deref().unwrap_or("AWS");

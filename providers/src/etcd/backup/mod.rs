@@ -1,6 +1,7 @@
 //! Saves, lists, downloads and verifies etcd snapshots.
 
 pub mod bucket;
+pub mod dating;
 pub mod download;
 pub mod latest;
 pub mod list;

@@ -4,12 +4,8 @@ use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
 
-use quorate_engine::state::rfc3339;
-
-/// How far a host's clock may be ahead of the bucket's, in seconds.
+/// How far a host's clock may be ahead of the operator's, in seconds.
 const CLOCK_SKEW: i64 = 900;
-/// How long saving and uploading a snapshot may take, in seconds.
-pub const UPLOAD_TIME: i64 = 7200;
 
 /// The snapshot that a command is given.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +30,7 @@ pub enum SnapshotSource {
 pub struct CatalogEntry {
     /// Where the snapshot is stored.
     pub source: SnapshotSource,
-    /// The Unix time at which it was saved.
+    /// The Unix time at which it was saved, according to its name.
     pub saved: i64,
     /// The stored size in bytes, which in a bucket is the compressed size.
     pub size: u64,
@@ -55,8 +51,6 @@ pub struct Upload {
     pub endpoint: Option<String>,
     /// The cluster ID in the name.
     pub cluster_id: String,
-    /// The Unix time at which the server stored the object.
-    pub stored: i64,
 }
 
 impl CatalogEntry {
@@ -65,16 +59,18 @@ impl CatalogEntry {
         Some(&self.upload.as_ref()?.cluster_id)
     }
 
-    /// Shows both times, if the server's is far from the one in the object's name.
-    pub fn misdating(&self) -> Option<String> {
-        let stored = self.upload.as_ref()?.stored;
-        let allowed = -CLOCK_SKEW..=UPLOAD_TIME;
-        if allowed.contains(&(stored - self.saved)) {
-            return None;
-        }
-        let claimed = rfc3339(self.saved);
-        let actual = rfc3339(stored);
-        Some(format!("{} claims to be from {claimed}, but was stored at {actual}.", self.source))
+    /// Returns true for an object whose name has a time after the Unix time `now`. It would stay
+    /// the newest until then.
+    pub fn is_postdated(&self, now: i64) -> bool {
+        self.upload.is_some() && self.saved > now + CLOCK_SKEW
+    }
+}
+
+impl SnapshotSource {
+    /// Returns the URL of an object without its version, or `None` for any other snapshot.
+    pub fn object_url(&self) -> Option<&str> {
+        let SnapshotSource::Bucket(url) = self else { return None };
+        url.split('?').next()
     }
 }
 
@@ -130,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn object_is_misdated_if_it_was_stored_long_before_or_after_its_time() {
+    fn object_is_postdated_only_beyond_the_clock_skew() {
         let object = |saved| CatalogEntry {
             source: parse("s3://b/1"),
             saved,
@@ -138,9 +134,9 @@ mod tests {
             revision: None,
             is_truncated: false,
             is_unconfirmed: false,
-            upload: Some(Upload { endpoint: None, cluster_id: "1".into(), stored: 0 }),
+            upload: Some(Upload { endpoint: None, cluster_id: "1".into() }),
         };
-        let is_misdated = |saved| object(saved).misdating().is_some();
-        assert_eq!([-7201, -7200, 900, 901].map(is_misdated), [true, false, false, true]);
+        let is_postdated = |saved| object(saved).is_postdated(0);
+        assert_eq!([-7201, 900, 901].map(is_postdated), [false, false, true]);
     }
 }
