@@ -1,14 +1,23 @@
-//! Describes this run for the state's history.
+//! Describes this run for the state's history, and for the journals of the hosts.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use quorate_engine::config::Settings;
-use quorate_engine::state::{Holder, LockedState, Overwrite, RunRecord, State};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::{Holder, LockedState, Overwrite, RunRecord, State, peek};
+use quorate_engine::world::Host;
+use quorate_providers::transport::Hosts;
 
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
+use crate::session::lock_state;
 use crate::store_errors::state_failed;
 use crate::text::shell_word;
+use crate::{backend, signing};
+
+/// How long a read waits for the lock, which another read holds only for a single write.
+const READ_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes the first change of a state record this run. A command that may encrypt passes `settings`.
 pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
@@ -49,6 +58,60 @@ pub fn finish(
         context.diagnostics.push(state_failed(&error).as_warning().help(help));
     }
     Ok(exit)
+}
+
+/// Records that this run has read a secret. The lock is held only for that write.
+pub fn record_read(context: &mut Context, operation: &str) -> Result<(), Stop> {
+    Ok(lock_state(context, operation, READ_LOCK_TIMEOUT)?.save_read()?)
+}
+
+/// Like [`record_read`], but a failure is a warning. During an incident, a stale lock or a backend
+/// that is down must not keep an operator from a backup or from the cluster. Refusing would stop
+/// no attacker either, who has the SSH key or the identity without Quorate.
+pub fn record_read_or_warn(context: &mut Context, operation: &str) {
+    let earlier = context.diagnostics.len();
+    let Err(stop) = record_read_if_idle(context, operation) else { return };
+    let reported = context.diagnostics.split_off(earlier);
+    let why = match &stop {
+        Stop::Failed(error) => error.detail.as_str(),
+        _ => reported.iter().next().map_or("", |error| error.detail.as_str()),
+    };
+    let detail = format!("This command has read a secret, but cannot record that. {why}");
+    let help = "Nothing else is affected. If you keep an audit trail, add this run to it yourself.";
+    let warning = Diagnostic::warning("Not recorded in the history", detail.trim_end());
+    context.diagnostics.push(warning.help(help));
+}
+
+fn record_read_if_idle(context: &mut Context, operation: &str) -> Result<(), Stop> {
+    let backend = backend::of_dir(context)?;
+    let state = peek(&*backend, &signing::verifier(&*backend)?)?;
+    // Outside of a cluster's directory there is no history, and a lock would create a state.
+    if state.objects.is_empty() && state.outputs.is_empty() {
+        return Ok(());
+    }
+    // If the backend has no lock, a write would break a run that is still going on.
+    if let Some(Holder { who, operation, .. }) = &state.runs.open {
+        let detail = format!("\"quorate {operation}\" of {who} has not finished.");
+        return Err(Diagnostic::error("Changes are being applied", detail).into());
+    }
+    record_read(context, operation)
+}
+
+/// Returns the shell command that logs an operation in the journal of a host.
+pub fn journal_command(who: &str, operation: &str) -> String {
+    let message = shell_word(&format!("{who} runs \"quorate {operation}\""));
+    format!("logger -t quorate -- {message} 2>/dev/null\n")
+}
+
+/// Logs an operation on the host that it reads a secret from. As for a run that changes the host, a
+/// journal that does not work stops nothing.
+pub async fn log_on_host(hosts: &Hosts, host: &Host, who: &str, operation: &str) {
+    let script = journal_command(who, operation);
+    if let Ok((mut child, _output)) =
+        hosts.spawn(host, &script, [Stdio::null(), Stdio::null()]).await
+    {
+        let _ = child.wait();
+    }
 }
 
 /// Returns the arguments of this process without the values of `-var`, which may be secret.

@@ -16,10 +16,10 @@ use quorate_providers::transport::Hosts;
 use zeroize::Zeroizing;
 
 use super::snapshot;
+use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{peek, registry, with_hosts};
-use crate::text::shell_word;
 
 /// Arguments of `etcdctl`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -68,8 +68,7 @@ pub fn run(context: &mut Context, args: &EtcdctlArgs) -> Result<Exit, Stop> {
 /// Returns the command that logs this run on the host. Flags and later arguments may be secret.
 fn journal_command(who: &str, args: &[String]) -> String {
     let command = args.first().filter(|arg| !arg.starts_with('-')).map_or("", String::as_str);
-    let message = shell_word(&format!("{who} runs \"quorate etcdctl {command}\""));
-    format!("logger -t quorate -- {message} 2>/dev/null\n")
+    audit::journal_command(who, &format!("etcdctl {command}"))
 }
 
 /// Returns a pipe that delivers `line` and then the standard input.

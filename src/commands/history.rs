@@ -17,7 +17,7 @@ pub struct HistoryArgs {
     json: bool,
 }
 
-/// Prints the commands that changed the state, oldest first.
+/// Prints the commands that changed the state or read a secret, oldest first.
 pub fn run(context: &mut Context, args: &HistoryArgs) -> Result<Exit, Stop> {
     let history = peek(context)?.history;
     if args.json {

@@ -9,11 +9,11 @@ use quorate_engine::value::Value;
 use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 
-use crate::atomic_file;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
 use crate::session::{registry, with_hosts};
+use crate::{atomic_file, audit};
 
 /// The subcommands of `kubernetes`.
 #[derive(Clone, Debug, Subcommand)]
@@ -43,15 +43,22 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
     let path = &to.path;
     let mut validity = String::new();
     let written = if let KubernetesCommand::Kubeconfig(_) = command {
-        let recovery::Kubeconfig { text, not_after } = with_hosts(None, async |hosts, _| {
-            Ok(recovery::kubeconfig(hosts, object, now()).await?)
+        const OPERATION: &str = "kubernetes kubeconfig";
+        let recovery::Kubeconfig { text, not_after, .. } = with_hosts(None, async |hosts, _| {
+            let kubeconfig = recovery::kubeconfig(hosts, object, now()).await?;
+            audit::log_on_host(hosts, &kubeconfig.host, &context.environment.who(), OPERATION)
+                .await;
+            Ok(kubeconfig)
         })?;
+        audit::record_read_or_warn(context, OPERATION);
         validity = format!(", which expires in {}", age(not_after - now()));
         let parent = std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")));
         parent.and_then(|()| atomic_file::create_new(path, text.as_bytes()))
     } else {
         let settings = context.config()?.settings;
         let files = recovery::export(object, &*context.identity(&settings)?)?;
+        // No host takes part, and these keys cannot be revoked, so they never leave unrecorded.
+        audit::record_read(context, "kubernetes export-keys")?;
         let files = files.iter().map(|(name, text)| (name.as_str(), text.as_str()));
         let files: Vec<_> = files.chain([(".gitignore", "*\n")]).collect();
         atomic_file::create_dir(path, &files)

@@ -14,6 +14,7 @@ use quorate_engine::value::{Text, Type, Value};
 use serde_json::{Map, Value as Json, json};
 
 use super::state::outputs;
+use crate::audit;
 use crate::backend::{setting_text, settings_of_dir};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
@@ -101,7 +102,11 @@ fn decrypted<'s>(
             output.record.opened(&Type::Any, &open).map_err(|error| decrypt_failed(name, error))?;
         Ok((name.clone(), value.revealed()))
     };
-    outputs.map(decrypt).collect()
+    let decrypted = outputs.map(decrypt).collect::<Result<_, Stop>>()?;
+    if sealed {
+        audit::record_read_or_warn(context, "output");
+    }
+    Ok(decrypted)
 }
 
 fn decrypt_failed(name: &str, error: OpenError) -> Diagnostic {

@@ -100,6 +100,7 @@ pub fn run(context: &mut Context, command: &SnapshotCommand) -> Result<Exit, Sto
 
 /// Saves a snapshot of a healthy member.
 pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> Result<Exit, Stop> {
+    const OPERATION: &str = "snapshot save";
     let vantages = match host {
         Some(name) => vec![MemberHost::unknown(ssh_host(name))],
         None => member_hosts(&peek(context)?)?,
@@ -108,6 +109,7 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
     let file = file.map_or_else(|| PathBuf::from(format!("etcd-{now}.db")), Path::to_owned);
     let saved = with_hosts(None, async |hosts, interrupts| {
         let source = healthy_source(context, hosts, vantages).await?;
+        audit::log_on_host(hosts, &source.host, &context.environment.who(), OPERATION).await;
         // Dropping the future removes the partial file.
         interrupts.begin_changes();
         tokio::select! {
@@ -115,6 +117,7 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
             () = interrupts.stopped() => Err(Stop::Interrupted),
         }
     })?;
+    audit::record_read_or_warn(context, OPERATION);
     print_snapshot(context, &format!("Saved {}", saved.path.display()), &saved)?;
     context.diagnostics.extend_with(not_ignored_by_git(&saved.path));
     Ok(Exit::Success)

@@ -35,7 +35,9 @@ fn keys_and_history_in_a_state_of_0_1_0_are_read() {
     fs::copy(fixture("identity.txt"), path(&workspace, "identity.txt")).unwrap();
     succeeds(&workspace, "QUORATE_IDENTITY=identity.txt quorate kubernetes export-keys keys");
     assert!(fs::read_to_string(path(&workspace, "keys/sa.key")).unwrap().contains("PRIVATE KEY"));
-    assert_eq!(succeeds(&workspace, "quorate history").matches("succeeded").count(), 2);
+    let history = succeeds(&workspace, "quorate history");
+    assert_eq!(history.matches("succeeded").count(), 3);
+    assert!(history.contains("succeeded    kubernetes export-keys keys"), "{history}");
 }
 
 #[test]

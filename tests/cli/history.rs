@@ -55,6 +55,30 @@ fn change_records_operator_commit_plan_and_result() {
 }
 
 #[test]
+fn reading_a_sensitive_output_is_recorded_and_changes_nothing_else() {
+    let workspace = applied(OUTPUT);
+    succeeds(&workspace, &format!("{APPLY} -var=v=hunter2"));
+    succeeds(&workspace, "quorate plan -var=v=next -out=saved");
+    let backup = || fs::read(path(&workspace, "quorate.state.json.backup")).unwrap();
+    let before = backup();
+    succeeds(&workspace, "quorate output");
+    assert_eq!(history(&workspace).len(), 2, "the list of outputs masks the value");
+    assert!(succeeds(&workspace, "quorate output -raw v").contains("hunter2"));
+    let runs = history(&workspace);
+    assert_eq!(runs[2]["command"], "output -raw v");
+    assert_eq!(runs[2]["exit_status"], 0);
+    assert_eq!(backup(), before);
+    succeeds(&workspace, "quorate apply saved");
+
+    let lock = fs::File::create(path(&workspace, "quorate.state.json.lock")).unwrap();
+    lock.lock().unwrap();
+    let locked_out = workspace.run("quorate output -raw v");
+    assert!(locked_out.status.success());
+    assert_eq!(locked_out.stdout, b"next");
+    assert!(String::from_utf8_lossy(&locked_out.stderr).contains("Not recorded in the history"));
+}
+
+#[test]
 fn pushing_an_earlier_state_erases_no_record() {
     let workspace = applied(SYSTEMD);
     fs::copy(path(&workspace, "quorate.state.json"), path(&workspace, "earlier")).unwrap();

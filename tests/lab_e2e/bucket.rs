@@ -118,7 +118,7 @@ fn check_catalog(workspace: &Workspace, newest: &str) {
     assert_prints(&asked, "Restore module.etcd from infra2:/var/backups/etcd/etcd-");
     assert_prints(&asked, "is unconfirmed, and behind an older snapshot");
     let asked = workspace.run(&["restore", &format!("{PREFIX}{newest}")]).expect_exit(1);
-    assert_prints(&asked, "Anyone who can write to the bucket");
+    assert_prints(&asked, "Anyone who could write to the bucket before");
     assert!(downloads(workspace).is_empty());
     workspace.run_until(&["restore", &format!("{PREFIX}{newest}")], Some("Downloading"), |pid| {
         let has_download = |_| {

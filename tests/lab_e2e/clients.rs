@@ -76,6 +76,9 @@ fn etcdctl_and_issued_certificate_work_behind_a_bastion() {
 
     workspace.run(&["etcdctl", "snapshot", "save", "etcd.db"]).expect_exit(0);
     assert!(workspace.work().join("etcd.db").metadata().unwrap().len() > 1 << 20);
+    lab::on("h1", "journalctl -t quorate _UID=0 | grep '@.* runs .quorate snapshot save.$'");
+    let history = workspace.run(&["history"]).expect_exit(0).out;
+    assert!(history.ends_with("etcdctl snapshot save etcd.db\n"), "{history}");
 
     workspace.run(&["cert", "issue", "app"]).expect_exit(0);
     assert!(accepts_client(&workspace, "https://10.77.0.11:2379/version"));

@@ -274,6 +274,14 @@ fn local_user_cannot_forge_the_log_of_a_stopped_member() {
     // systemd reports a failed exec in this way, after it has changed to the unit's user.
     let genuine = status_after_logging(AS_ETCD);
     assert!(genuine.contains("crc mismatch"), "{genuine}");
+
+    // The command that the response to a compromise compares with the history.
+    let documented = "journalctl -t quorate _UID=0";
+    assert!(include_str!("../../SECURITY.md").contains(documented));
+    lab::on("h1", &format!("{AS_LOCAL_USER} logger -t quorate forged; journalctl --sync"));
+    assert!(lab::on("h1", "journalctl -t quorate").contains("forged"));
+    let runs = lab::on("h1", documented);
+    assert!(runs.contains("quorate apply") && !runs.contains("forged"), "{runs}");
 }
 
 /// Stands in for code that a snapshot runs in `etcdutl`. Prints what it can do to the member.

@@ -8,7 +8,7 @@ use super::{Recipients, State, Stored};
 use crate::addr::InstanceAddr;
 use crate::quorum::ClusterId;
 
-/// One command that changed the state.
+/// One command that changed the state, or read a secret.
 ///
 /// A run enters the history with its first write, so a killed run leaves a record and a run without
 /// changes does not. Observations belong here and not in objects: a saved plan compares only

@@ -291,6 +291,18 @@ impl LockedState {
         self.save(&[])
     }
 
+    /// Saves this run as a finished one that has only read a secret. The backup stays the state
+    /// before the last change.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be replaced.
+    pub fn save_read(&mut self) -> Result<(), StoreError> {
+        self.set_exit_status(0)?;
+        self.keeps_backup = true;
+        self.before = None;
+        self.save(&[])
+    }
+
     /// Returns the entry for this run, unless the state has it.
     fn unrecorded_run(&self) -> Option<Entry> {
         let run = self.run.as_ref().filter(|run| self.state.history.last() != Some(run))?;

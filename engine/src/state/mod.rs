@@ -107,7 +107,7 @@ pub struct State {
     /// The machines that were unreachable when their members were removed, by [`Host::address`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_hosts: BTreeMap<Text, LostHost>,
-    /// The commands that changed the state, oldest first.
+    /// The commands that changed the state or read a secret, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<RunRecord>,
     /// Every certificate that was issued or imported.

@@ -180,6 +180,8 @@ pub fn export(
 
 /// The administrator's kubeconfig of one node.
 pub struct Kubeconfig {
+    /// The node.
+    pub host: Host,
     /// The content of the file, including the private key.
     pub text: Zeroizing<String>,
     /// When its certificate expires, as Unix time.
@@ -201,7 +203,7 @@ pub async fn kubeconfig(
     let mut has_expired = false;
     for (name, node) in real_nodes(object) {
         let found = match look.ask(&node.host, vec![query.clone()]).await {
-            Ok(replies) => replies.first().and_then(kubeconfig_in),
+            Ok(replies) => replies.first().and_then(|reply| kubeconfig_in(reply, &node.host)),
             Err(error) => {
                 problems.push(error.detail);
                 continue;
@@ -228,12 +230,12 @@ pub async fn kubeconfig(
     Err(Diagnostic::external("Cannot read the kubeconfig", detail).help(help))
 }
 
-fn kubeconfig_in(reply: &Reply) -> Option<Kubeconfig> {
+fn kubeconfig_in(reply: &Reply, host: &Host) -> Option<Kubeconfig> {
     let Reply::File(file) = reply else { return None };
     let config = only_credentials(file.content.as_deref()?)?;
     let encoded = config["users"][0]["user"]["client-certificate-data"].as_str()?;
     let not_after = bundle::expiry(str::from_utf8(&BASE64_STANDARD.decode(encoded).ok()?).ok()?)?;
-    Some(Kubeconfig { text: yaml::document(&config).into(), not_after })
+    Some(Kubeconfig { host: host.clone(), text: yaml::document(&config).into(), not_after })
 }
 
 /// Drops everything that could make kubectl run a command or read a local file.
