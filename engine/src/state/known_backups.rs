@@ -22,8 +22,8 @@ pub struct KnownBackup {
     pub url: String,
     /// The SHA-256 of the decrypted snapshot, in hex.
     pub sha256: String,
-    /// The SHA-256 of the start of the ciphertext, in hex. It shows that the object was overwritten,
-    /// without a whole download or an identity.
+    /// The SHA-256 of the start of the ciphertext, in hex. It shows that the object was
+    /// overwritten, without a whole download or an identity.
     pub head_sha256: String,
     /// The Unix time at which it was downloaded, by the clock of the machine that ran Quorate.
     pub since: i64,

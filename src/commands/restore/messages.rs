@@ -160,8 +160,8 @@ impl Terminal<'_> {
         match self.source {
             Some(SnapshotSource::Bucket(_)) if matches!(self.dating, Dating::KnownSince(_)) => {
                 Some(
-                    "Anyone who could write to the bucket before this snapshot became known could have \
-                 created it.",
+                    "Anyone who could write to the bucket before this snapshot became known could \
+                     have created it.",
                 )
             }
             Some(SnapshotSource::Bucket(_)) => Some(

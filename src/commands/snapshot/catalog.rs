@@ -172,7 +172,7 @@ impl Catalog<'_> {
             .help("Check who can write to the bucket, and its lifecycle rules."))
     }
 
-    /// Rules out a moved or replaced object, and the snapshot of a member that was cut off from the others.
+    /// Rules out a moved or replaced object, and the snapshot of a member that was cut off.
     async fn reason_to_skip(
         &self,
         entry: &CatalogEntry,

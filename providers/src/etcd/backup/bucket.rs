@@ -129,8 +129,8 @@ mod client {
 
     /// The timeout of one request, in which a link of 100 kB/s transfers a full read buffer.
     const TIMEOUT: Duration = Duration::from_secs(60);
-    /// The bytes that identify an object. They cover age's header for hundreds of recipients. States
-    /// record their digest, so this cannot change.
+    /// The bytes that identify an object. They cover age's header for hundreds of recipients.
+    /// States record their digest, so this cannot change.
     const HEAD_SIZE: u64 = 64 << 10;
 
     impl Bucket {
