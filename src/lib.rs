@@ -22,6 +22,7 @@ mod reference;
 mod releases;
 pub mod review;
 mod session;
+mod signers;
 mod signing;
 mod store_errors;
 mod terminal;

@@ -27,7 +27,7 @@ use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::etcd::restore;
 use quorate_providers::modules::builtin_modules;
-use quorate_providers::pki::{dropped_serials, unknown_serials};
+use quorate_providers::pki::{PkiCertificate, Signers, dropped_serials, unknown_serials};
 use quorate_providers::service_clients::ServiceClients;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::login::Login;
@@ -41,7 +41,7 @@ use crate::identity::LocalIdentity;
 use crate::interrupt::{Interrupts, runtime};
 use crate::log::Logged;
 use crate::signing::KeyFile;
-use crate::{audit, recipients, releases, signing, trust, versions};
+use crate::{audit, recipients, releases, signers, signing, trust, versions};
 
 /// The inputs and connections of one run.
 pub struct Session {
@@ -57,6 +57,8 @@ pub struct Session {
     pub hosts: Arc<Hosts>,
     /// The etcd releases on this machine.
     pub releases: Arc<ReleaseStore>,
+    /// The sign commands of the working directory.
+    signers: Arc<Signers>,
 }
 
 /// What a run does with the state.
@@ -276,7 +278,9 @@ impl Session {
     pub fn reopen(context: &mut Context, materials: &SavedInputs) -> Result<Session, Stop> {
         let Context { sources, diagnostics, .. } = context;
         // The plan also contains the sources of the built-in modules.
-        let config = load(".", &materials.config, &Builtins::new(), sources, diagnostics)?;
+        let mut config = load(".", &materials.config, &Builtins::new(), sources, diagnostics)?;
+        // A plan file must not be able to run a command on this machine.
+        config.settings.sign_commands = backend::settings_of_dir(context).sign_commands;
         let files = Arc::new(materials.files.clone());
         let mut session = Session::of(context, config, materials.variables.clone(), files)?;
         session.inputs.now = materials.now;
@@ -306,21 +310,31 @@ impl Session {
         let releases = Arc::new(store);
         let mut registry = registry();
         registry.data_source(Arc::new(EtcdReleaseData(releases.clone())));
+        let signers = signers::declared_in(&config.settings, &context.environment);
+        registry.resource(Arc::new(PkiCertificate { signers: signers.clone() }));
         let inputs = Inputs { config, variables, registry, files, now };
         let hosts = Arc::new(hosts());
-        Ok(Session { inputs, config_graph, identity, disk: Arc::default(), hosts, releases })
+        let disk = Arc::default();
+        Ok(Session { inputs, config_graph, identity, disk, hosts, releases, signers })
     }
 
-    /// Checks before the first step that the run can encrypt and decrypt its secrets.
+    /// Checks before the first step that the run can encrypt and decrypt its secrets, and runs the
+    /// sign commands for its certificates. The plan must be approved.
     pub fn prepare_secrets(&self, plan: &Plan) -> Result<(), Stop> {
         self.try_secrets(plan).map_err(|error| {
             let detail = format!("{} Nothing was changed.", error.detail);
-            Diagnostic { detail, ..*error }.into()
+            Diagnostic { detail, ..*error }
+        })?;
+        self.signers.sign_ahead(plan, &*self.identity).map_err(|error| {
+            // The detail can end with the output of the command.
+            let detail = format!("{}\nNothing was changed.", error.detail);
+            Diagnostic { detail, ..error }.into()
         })
     }
 
-    /// Checks that the user has the keys to apply a plan.
+    /// Checks that the user has the keys and the sign commands to apply a plan. Runs no command.
     pub fn try_secrets(&self, plan: &Plan) -> Result<(), Box<Diagnostic>> {
+        self.signers.check(plan)?;
         self.identity.try_secrets(&plan.secrets(&self.inputs.registry))
     }
 

@@ -68,6 +68,13 @@ pub fn check_seal(environment: &Environment, seal: &UnsealMethods) -> Result<(),
     seal.identity.iter().try_for_each(|text| check_path(environment, text, &environment.path(text)))
 }
 
+/// Checks a `sign_command`. The grant has its text, because the configuration chooses the name.
+pub fn check_sign_command(environment: &Environment, command: &str) -> Result<(), Diagnostic> {
+    // Commas separate the grants, and the shell would drop a final line break from the variable.
+    let encoded = command.replace('%', "%25").replace(',', "%2C").replace('\n', "%0A");
+    check(environment, "sign_command", [&*encoded])
+}
+
 /// Reports all missing grants at once, in the form that `QUORATE_ALLOW` takes.
 fn require<'v>(
     environment: &Environment,

@@ -129,6 +129,10 @@ pub struct Planned {
     /// before the first step. Unknown if the same run seals it.
     #[serde(skip)]
     pub unseals: Option<Value>,
+    /// The CA whose sign command [`Resource::realize`] needs. The command runs before the first
+    /// step of the plan.
+    #[serde(skip)]
+    pub signed_by: Option<Value>,
     /// Warnings.
     #[serde(skip)]
     pub warnings: Vec<Diagnostic>,
@@ -149,6 +153,7 @@ impl Planned {
             rollback: None,
             rollout_rank: None,
             unseals: None,
+            signed_by: None,
             warnings: Vec::new(),
             held_back: None,
         }

@@ -356,7 +356,7 @@ variable "adopted_ca" {
 
   validation {
     condition     = var.ca_certificate_pem == null || contains(var.certificate_authorities, var.adopted_ca)
-    error_message = "ca_certificate_pem has no effect, because certificate_authorities does not list adopted_ca. Set adopted_ca to the name of your CA. If that CA was rotated out, remove ca_certificate_pem and ca_private_key_pem."
+    error_message = "ca_certificate_pem has no effect, because certificate_authorities does not list adopted_ca. Set adopted_ca to the name of your CA. If that CA was rotated out, remove ca_certificate_pem, and ca_private_key_pem or ca_sign_command."
   }
 }
 
@@ -382,4 +382,15 @@ variable "ca_private_key_pem" {
   default     = null
   sensitive   = true
   description = "The private key of an existing CA, or of the first certificate in ca_chain_pem. It is stored encrypted in the state and never copied to a host."
+}
+
+variable "ca_sign_command" {
+  type        = string
+  default     = null
+  description = "In place of ca_private_key_pem, the name of a sign_command block, which signs the certificates with a CA whose key stays outside Quorate."
+
+  validation {
+    condition     = var.ca_sign_command == null || var.ca_certificate_pem != null
+    error_message = "ca_sign_command requires the certificate of its CA in ca_certificate_pem."
+  }
 }

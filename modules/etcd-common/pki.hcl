@@ -12,6 +12,7 @@ resource "pki_ca" "this" {
   certificate_pem = each.key == var.adopted_ca ? var.ca_certificate_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.certificate_pem : null
   chain_pem       = each.key == var.adopted_ca ? var.ca_chain_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.chain_pem : null
   private_key_pem = each.key == var.adopted_ca ? var.ca_private_key_pem : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.private_key_pem : null
+  sign_command    = each.key == var.adopted_ca ? var.ca_sign_command : each.key == local.adopted_peer_ca.name ? local.adopted_peer_ca.sign_command : null
   labels          = local.restricts_new_clusters && var.restrict_peers != false && length(var.keep_existing_config) == 0 ? { restrict_peers = "true" } : null
 
   # A CA keeps its key. A new algorithm takes effect at the next CA rotation.

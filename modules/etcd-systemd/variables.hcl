@@ -216,6 +216,17 @@ variable "peer_ca_private_key_pem" {
   description = "Like ca_private_key_pem, for the peer CA."
 }
 
+variable "peer_ca_sign_command" {
+  type        = string
+  default     = null
+  description = "Like ca_sign_command, for the peer CA."
+
+  validation {
+    condition     = var.peer_ca_sign_command == null || var.peer_ca_certificate_pem != null
+    error_message = "peer_ca_sign_command requires peer_ca_certificate_pem."
+  }
+}
+
 ## Kubernetes
 
 variable "control_planes" {

@@ -26,7 +26,7 @@ pub fn registry() -> Registry {
         .resource(Arc::new(host::system_user::HostSystemUser))
         .resource(Arc::new(host::unit::SystemdService))
         .resource(Arc::new(PkiCa))
-        .resource(Arc::new(PkiCertificate))
+        .resource(Arc::new(PkiCertificate::default()))
         .resource(Arc::new(PkiCrl))
         .resource(Arc::new(KubeletDropin))
         .resource(Arc::new(EtcdStaticPod::default()))

@@ -20,6 +20,7 @@ use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
 use crate::session::{lock_state, peek, registry, with_hosts};
+use crate::signers;
 use crate::text::{clean, rfc3339};
 use crate::view::kubernetes::write_certificates;
 
@@ -126,7 +127,9 @@ fn hand_out(
     let cluster = find_cluster(state, &registry, args.target.as_slice())?;
     let settings = context.config()?.settings;
     let identity = context.identity(&settings)?;
-    let issued = issue((state, &registry), &cluster, &args.name, args.valid_for, &*identity);
+    let signers = signers::declared_in(&settings, &context.environment);
+    let issued =
+        issue((state, &registry), &cluster, &args.name, args.valid_for, &signers, &*identity);
     let issued = issued.map_err(|refusal| refusal.diagnostic)?;
     locked.record(&[Entry::Issued(issued.record.clone())])?;
     let ca = &*issued.ca_bundle;

@@ -19,6 +19,7 @@ mod offline;
 mod releases;
 mod saved;
 mod sensitive;
+mod sign_command;
 mod signals;
 mod snapshot_contents;
 mod snapshots;

@@ -1,5 +1,6 @@
 //! `pki_ca`: a generated or adopted CA. Its key is sealed in the state. It is written to a host
-//! only to replace the copy that kubeadm keeps on a control plane node with stacked etcd.
+//! only to replace the copy that kubeadm keeps on a control plane node with stacked etcd. The key
+//! of a CA with a `sign_command` is neither in the state nor on a host.
 //!
 //! ```hcl
 //! resource "pki_ca" "etcd" {
@@ -55,13 +56,17 @@ attributes! {
         /// Metadata that is stored only in the state. With `ignore_changes`, it records the
         /// defaults that applied when the CA was created.
         optional labels: Option<BTreeMap<String, String>> [bookkeeping()] = None,
-        /// The PEM certificate. To use an existing CA, set this together with `private_key_pem`.
+        /// The PEM certificate. To use an existing CA, set this together with `private_key_pem` or
+        /// `sign_command`.
         defaulted certificate_pem: Given<Option<String>>,
         /// For an intermediate CA, the certificates below `certificate_pem`, starting with the one
         /// that the key belongs to. They are appended to each certificate that the CA issues.
         defaulted chain_pem: Option<String>,
         /// The private key of an existing CA. It is stored sealed in the state.
         optional private_key_pem: Given<Option<String>> [write_only().may_be_sensitive()] = None,
+        /// The name of a `sign_command` block in the `quorate` block, which signs the certificates
+        /// of an existing CA in place of its key.
+        defaulted sign_command: Option<String>,
         /// The key, sealed with age.
         computed sealed_key: Given<Option<String>> [sealed()],
     }
@@ -73,7 +78,8 @@ pub struct PkiCa;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let attrs = [Ca::schema(), Description::schema()].concat();
-    Schema::new("pki_ca", 1, "A certificate authority whose key is sealed in the state.", attrs)
+    let doc = "A certificate authority whose key is sealed in the state, or kept by a signer.";
+    Schema::new("pki_ca", 1, doc, attrs)
 });
 
 impl Resource for PkiCa {
@@ -88,6 +94,7 @@ impl Resource for PkiCa {
             algorithm(config).err(),
             if is_unknown { None } else { lifetime(config).err() },
             check_chain(config).err(),
+            check_sign_command(config).err(),
         ];
         results.into_iter().flatten().chain(key_without_certificate(config)).collect()
     }
@@ -107,7 +114,8 @@ impl Resource for PkiCa {
         }
         let described = described(&pem)?;
         let chain = Ca::chain_pem(Ca::of(config).chain_pem());
-        let parts = [chain, Ca::private_key_pem(None), Ca::sealed_key(None)];
+        let command = Ca::sign_command(Ca::of(config).sign_command());
+        let parts = [chain, command, Ca::private_key_pem(None), Ca::sealed_key(None)];
         Ok(attrs::with(config, parts.into_iter().chain(described)))
     }
 
@@ -123,21 +131,28 @@ impl Resource for PkiCa {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        if attrs::any_unknown(request.config, &[Names::<Ca>::chain_pem]) {
-            return Err(String::refusal(Names::<Ca>::chain_pem));
+        for name in [Names::<Ca>::chain_pem, Names::<Ca>::sign_command] {
+            if attrs::any_unknown(request.config, &[name]) {
+                return Err(String::refusal(name));
+            }
         }
-        // Like the certificate, the chain stays when the configuration no longer supplies the CA.
+        check_sign_command(request.config)?;
+        // Like the certificate, the chain and the command stay when the configuration no longer
+        // supplies the CA. A module supplies only one, and the other may still issue.
         let source = match request.prior {
             Some(prior) if !is_adopted(request.config) => prior,
             _ => request.config,
         };
         let chain = Ca::chain_pem(Ca::of(source).chain_pem());
-        let proposed = attrs::with(request.proposed, [Ca::private_key_pem(None), chain]);
-        match request.prior {
-            Some(prior) => keep(prior, &proposed, request),
-            None if is_adopted(request.config) => adopt(request, &proposed),
-            None => create(&proposed),
-        }
+        let command = Ca::sign_command(Ca::of(source).sign_command());
+        let proposed = attrs::with(request.proposed, [Ca::private_key_pem(None), chain, command]);
+        let mut planned = match request.prior {
+            Some(prior) => keep(prior, &proposed, request)?,
+            None if is_adopted(request.config) => adopt(request, &proposed)?,
+            None => create(&proposed)?,
+        };
+        planned.warnings.extend(dedication_warning(request.prior, &planned.after));
+        Ok(planned)
     }
 
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
@@ -145,6 +160,10 @@ impl Resource for PkiCa {
     }
 
     fn check_replace(&self, prior: &Value) -> Result<Vec<Diagnostic>, Refusal> {
+        // Without a key in the state, none is lost.
+        if Ca::of(prior).sign_command().is_some() {
+            return Ok(Vec::new());
+        }
         let name = Ca::of(prior).common_name().unwrap_or_default();
         let detail = format!(
             "The CA {name} will be recreated. Its old key exists only in the state and will be \
@@ -227,6 +246,9 @@ fn keep(prior: &Value, proposed: &Value, request: &PlanRequest<'_>) -> Result<Pl
     check_same_ca(prior, proposed)?;
     let pem = Names::<Ca>::certificate_pem;
     let key = Names::<Ca>::sealed_key;
+    if Ca::of(proposed).sign_command().is_some() && !attrs::is_empty(prior, key) {
+        return Err(command_with_sealed_key());
+    }
     let needs_key = attrs::is_empty(prior, key) || chain(prior) != chain(proposed);
     let gets_key = needs_key && has_key(request.config);
     if gets_key && !attrs::any_unknown(request.config, &[pem, Names::<Ca>::private_key_pem]) {
@@ -253,6 +275,51 @@ fn chain_without_key() -> Refusal {
     let help = "For this apply, set the CA's private key to that of the chain's first certificate.";
     let diagnostic = Diagnostic::error("Missing key of the intermediate CA", detail);
     Refusal::of(Names::<Ca>::chain_pem, diagnostic.help(help))
+}
+
+/// Keeping the key would defeat the purpose of the command, and deleting it could lose the only
+/// copy. Earlier copies of the state would have it in either case.
+fn command_with_sealed_key() -> Refusal {
+    let detail = "The key of this CA is in the state, so a sign command cannot take its place. \
+                  Nothing was changed.";
+    let help = "Rotate to a new CA whose key only the signer has: see docs/external-ca.md.";
+    let diagnostic = Diagnostic::error("Cannot change a CA in place", detail);
+    Refusal::of(Names::<Ca>::sign_command, diagnostic.help(help))
+}
+
+fn check_sign_command(config: &Value) -> Result<(), Refusal> {
+    if Ca::of(config).sign_command().is_none() {
+        return Ok(());
+    }
+    let name = Names::<Ca>::sign_command;
+    if !is_adopted(config) {
+        return Err(attrs::invalid(name, format!("`{name}` is set without `certificate_pem`.")));
+    }
+    if Ca::of(config).private_key_pem().is_some() {
+        return Err(attrs::invalid(name, format!("Set `{name}` or `private_key_pem`, not both.")));
+    }
+    Ok(())
+}
+
+/// Warns when a CA gets a sign command. A signer often serves other systems too.
+fn dedication_warning(prior: Option<&Value>, after: &Value) -> Option<Diagnostic> {
+    let command = Ca::of(after).sign_command()?;
+    if prior.is_some_and(|prior| Ca::of(prior).sign_command().is_some()) {
+        return None;
+    }
+    let detail = format!(
+        "etcd accepts every certificate below the CA certificate of {}, including those that the \
+         signer behind {command:?} issues to others.",
+        Ca::of(after).common_name().unwrap_or_default()
+    );
+    let help = "Dedicate this CA to this cluster. If its root also serves other systems, pass only \
+                the dedicated intermediate CA, as the CA certificate.";
+    Some(Diagnostic::warning("Every certificate of this CA can use etcd", detail).help(help))
+}
+
+/// True if a stored `pki_ca` can issue certificates, with its key or with a sign command.
+pub(crate) fn can_sign(ca: &Value) -> bool {
+    Ca::of(ca).sealed_key().is_some() || Ca::of(ca).sign_command().is_some()
 }
 
 fn check_chain(config: &Value) -> Result<(), Refusal> {
@@ -382,8 +449,8 @@ fn expiry_warnings(object: &Value, now: i64) -> Vec<Diagnostic> {
         let info = certificate.info().ok()?;
         let validity = Validity::of(&Value::object(Description::attrs(&info)), now)?;
         let detail = format!("{}: {}.", info.subject, validity.describe());
-        let help = "Set the module's ca_chain_pem and ca_private_key_pem to a new intermediate CA \
-                    of the same root, and apply. No member restarts.";
+        let help = "Set the module's ca_chain_pem to a new intermediate CA of the same root, with \
+                    its ca_private_key_pem or ca_sign_command, and apply. No member restarts.";
         let warning = Diagnostic::warning("An intermediate CA is due for renewal", detail);
         validity.is_due(None).then(|| warning.help(help))
     });

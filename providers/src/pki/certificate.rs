@@ -29,6 +29,7 @@ use zeroize::Zeroizing;
 
 use super::ca::{self, Ca};
 use super::profile::{self, Identity, Made, Place, Signed};
+use super::signer::{Order, Signers};
 use super::validity::{self, Lifetime, check_clock, check_window, lifetime};
 use super::{
     CERT_MODE, Description, KEY_MODE, algorithm, cannot_sign, check_issuer, failed, import, later,
@@ -39,14 +40,20 @@ use crate::host::files::{self, WantedFile, plan_files};
 use crate::host::keep_existing::{self, KeepExistingConfig};
 use crate::tls::bundle;
 use crate::tls::{
-    Authority, Certificate, CertificateInfo, ExtendedUse, LeafRequest, PrivateKey, Profile,
-    Subject, Template, random_serial,
+    Authority, Certificate, CertificateInfo, ExtendedUse, KeyAlgorithm, LeafRequest, PrivateKey,
+    Profile, Subject, Template, random_serial,
 };
 use crate::{attrs, import_id};
 
 /// The resource type `pki_certificate`.
-#[derive(Debug)]
-pub struct PkiCertificate;
+#[derive(Default)]
+pub struct PkiCertificate {
+    /// The commands of the CAs that have one. By default, there are none.
+    pub signers: Arc<Signers>,
+}
+
+/// A restore has a sign command renew only the certificates that could expire before it ends.
+const RESTORE_WINDOW_HOURS: Option<i64> = Some(1);
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let inputs =
@@ -149,7 +156,9 @@ impl Resource for PkiCertificate {
             let planned = issue(&first, &host, &wanted)?;
             return Ok(Planned { replace: Some(reason), ..planned });
         }
-        let is_due = validity::outdated(&as_seen(prior), &wanted, request.now).is_some();
+        let seen = as_seen(prior);
+        let window = with_renewal_window(request, &seen, &wanted);
+        let is_due = validity::outdated(&seen, &window, request.now).is_some();
         if !is_due
             && !request.renew
             && let Some(kept) = keep_existing::keep(request, &[])
@@ -217,7 +226,7 @@ impl Resource for PkiCertificate {
         if !steps.iter().any(is_pending) {
             return Ok(Realized { after, steps });
         }
-        let (certificate, key) = sign(&request.config, &after, env)?;
+        let (certificate, key) = sign(&request.config, &after, &self.signers, env)?;
         let key = Content::Secret(Arc::new(Zeroizing::new(key.to_pem().as_bytes().to_vec())));
         let pem = certificate.to_pem() + &ca::chain(ca_of(&request.config));
         let files = key_and_certificate(&after, key, Content::Plain(pem.as_bytes().into()));
@@ -241,7 +250,10 @@ fn reissue_or_keep(
 ) -> Result<Planned, Refusal> {
     let asked = || request.renew.then(|| "renewed: on request".to_owned());
     let other_chain = || renewal::other_chain(prior, ca_of(request.config));
-    match renewal::reason(prior, &wanted, request.now).or_else(other_chain).or_else(asked) {
+    let due =
+        || validity::outdated(prior, &with_renewal_window(request, prior, &wanted), request.now);
+    let reason = renewal::reason(prior, &wanted, request.now).or_else(due);
+    match reason.or_else(other_chain).or_else(asked) {
         // Keep the certificate: members still trust it, and renewal needs the CA key.
         Some(reason)
             if has_no_key(request.config)
@@ -266,6 +278,24 @@ fn reissue_or_keep(
     }
 }
 
+/// Returns `wanted` with the `renew_before_hours` that decide if `prior` is due.
+fn with_renewal_window(request: &PlanRequest<'_>, prior: &Value, wanted: &Value) -> Value {
+    if Ca::of(ca_of(request.config)).sign_command().is_none() {
+        return wanted.clone();
+    }
+    // The signer may be down during an incident, and a certificate that still works can wait for
+    // the next apply.
+    if request.is_part_of_restore {
+        return attrs::with(wanted, [Lifetime::renew_before_hours(RESTORE_WINDOW_HOURS)]);
+    }
+    // A window that was chosen for the configured lifetime could cover all of the real one, and
+    // every apply would then renew the certificate.
+    if validity::is_too_short_for_window(prior, wanted) {
+        return attrs::with(wanted, [Lifetime::renew_before_hours(None)]);
+    }
+    wanted.clone()
+}
+
 /// Returns the object with the dates of the certificate on the host, which kubeadm may renew.
 fn as_seen(prior: &Value) -> Value {
     let pem = Made::of(prior).certificate_pem();
@@ -278,9 +308,10 @@ fn ca_of(config: &Value) -> &Value {
     config.attr(Names::<Signed>::ca).unwrap_or(&Value::NULL)
 }
 
-/// True if the CA is known to have been adopted without its key.
+/// True if the CA is known to have been adopted without its key, and without a sign command.
 fn has_no_key(config: &Value) -> bool {
-    ca_of(config).attr(Names::<Ca>::sealed_key).is_some_and(Value::is_null)
+    let ca = ca_of(config);
+    ca.attr(Names::<Ca>::sealed_key).is_some_and(Value::is_null) && !ca::can_sign(ca)
 }
 
 /// The remediation for a CA without a key.
@@ -331,7 +362,12 @@ fn issue(request: &PlanRequest<'_>, host: &Host, wanted: &Value) -> Result<Plann
         Names::<Made>::public_key_fingerprint,
     ];
     let after = attrs::with(wanted, later(made).into_iter().chain(later(Description::NAMES)));
-    let sign = format!("sign {}", profile::describe(wanted));
+    let mut sign = format!("sign {}", profile::describe(wanted));
+    let mut signed_by = None;
+    if let Some(command) = Ca::of(ca).sign_command() {
+        sign.push_str(&format!(" with the sign command {command:?}"));
+        signed_by = Some(ca.clone());
+    }
     let steps = [format!("generate {algorithm} key"), sign];
     let mut steps = steps.map(|what| Step::local(Op::Compute { what })).to_vec();
     let written = plan_files(
@@ -346,7 +382,7 @@ fn issue(request: &PlanRequest<'_>, host: &Host, wanted: &Value) -> Result<Plann
     } else {
         ca.attr(Names::<Ca>::sealed_key).cloned()
     };
-    Ok(Planned { unseals, ..Planned::new(after, steps) })
+    Ok(Planned { unseals, signed_by, ..Planned::new(after, steps) })
 }
 
 /// Keeps the certificate, and rewrites its file if necessary.
@@ -381,17 +417,29 @@ fn place(object: &Value) -> Option<(Host, [String; 2])> {
 fn sign(
     config: &Value,
     object: &Value,
+    signers: &Signers,
+    env: &dyn Env,
+) -> Result<(Certificate, PrivateKey), Refusal> {
+    if let Some(order) = Order::of_object(ca_of(config), object)? {
+        return signers.take_or_sign(object, &order, env);
+    }
+    let profile = profile::profile(object)?;
+    sign_with_key(ca_of(config), profile, lifetime(object)?, algorithm(object)?, env)
+}
+
+/// Generates a key, and signs its certificate with the sealed key of a `pki_ca`.
+fn sign_with_key(
+    ca: &Value,
+    profile: Profile,
+    lifetime: time::Duration,
+    algorithm: KeyAlgorithm,
     env: &dyn Env,
 ) -> Result<(Certificate, PrivateKey), Refusal> {
     let now = moment(env.now());
-    let authority = authority(ca_of(config), env)?;
-    let key = PrivateKey::generate(algorithm(object)?).map_err(|error| failed(&error))?;
-    let request = LeafRequest {
-        profile: profile::profile(object)?,
-        serial: random_serial().map_err(|error| failed(&error))?,
-        now,
-        lifetime: lifetime(object)?,
-    };
+    let authority = authority(ca, env)?;
+    let key = PrivateKey::generate(algorithm).map_err(|error| failed(&error))?;
+    let serial = random_serial().map_err(|error| failed(&error))?;
+    let request = LeafRequest { profile, serial, now, lifetime };
     let certificate = authority.issue(&request, &key).map_err(|error| failed(&error))?;
     Ok((certificate, key))
 }
@@ -402,22 +450,21 @@ pub(crate) fn sign_client(
     ca: &Value,
     name: &str,
     lifetime: std::time::Duration,
+    signers: &Signers,
     env: &dyn Env,
 ) -> Result<(String, Zeroizing<String>, CertificateInfo), Refusal> {
-    if Ca::of(ca).sealed_key().is_none() {
+    if !ca::can_sign(ca) {
         let detail = "Signing a client certificate requires the CA key.";
         return Err(Diagnostic::error("The CA has no key", detail).help(WITHOUT_KEY).into());
     }
     let subject = Subject::common_name(name).map_err(|error| failed(&error))?;
     let template = Template { subject, alt_names: Vec::new(), uses: vec![ExtendedUse::ClientAuth] };
-    let request = LeafRequest {
-        profile: Profile::Custom(template),
-        serial: random_serial().map_err(|error| failed(&error))?,
-        now: moment(env.now()),
-        lifetime: lifetime.try_into().map_err(|error| failed(&error))?,
+    let lifetime = lifetime.try_into().map_err(|error| failed(&error))?;
+    let algorithm = algorithm(ca)?;
+    let (certificate, key) = match Order::new(ca, template.clone(), lifetime, algorithm)? {
+        Some(order) => signers.sign(&order, env)?,
+        None => sign_with_key(ca, Profile::Custom(template), lifetime, algorithm, env)?,
     };
-    let key = PrivateKey::generate(algorithm(ca)?).map_err(|error| failed(&error))?;
-    let certificate = authority(ca, env)?.issue(&request, &key).map_err(|error| failed(&error))?;
     let pem = certificate.to_pem() + &ca::chain(ca);
     Ok((pem, key.to_pem(), certificate.info().map_err(|error| failed(&error))?))
 }

@@ -1,5 +1,5 @@
-//! Certificate resources: a CA whose key is sealed in the state, and leaf certificates whose keys
-//! exist only on their hosts.
+//! Certificate resources: a CA whose key is sealed in the state or kept by a signer, and leaf
+//! certificates whose keys exist only on their hosts.
 
 mod ca;
 mod certificate;
@@ -8,10 +8,11 @@ mod import;
 mod preview;
 mod profile;
 mod renewal;
+mod signer;
 mod validity;
 
 pub use ca::PkiCa;
-pub(crate) use ca::has_issued;
+pub(crate) use ca::{can_sign, has_issued};
 pub use certificate::PkiCertificate;
 pub(crate) use certificate::{authority, sign_client};
 pub(crate) use crl::revoked;
@@ -19,6 +20,7 @@ pub use crl::{PkiCrl, dropped_serials, unknown_serials};
 pub(crate) use import::is_own;
 pub use preview::{CertificatePreview, preview};
 pub(crate) use renewal::key_problem;
+pub use signer::{CommandFailure, FailureCause, SignCommand, Signers};
 pub(crate) use validity::RENEW_BELOW_PERCENT;
 
 use quorate_engine::diag::Diagnostic;
@@ -103,7 +105,12 @@ fn check_issuer(ca: &Value, leaf: &Value, now: i64, is_in_use: bool) -> Result<(
             let begins = path.iter().filter_map(|issuer| Some(issuer.info().ok()?.not_before));
             checked_at = begins.fold(checked_at, Ord::max);
         }
-        tls::check_issuer(&path, checked_at)?;
+        if Ca::of(ca).sign_command().is_some() {
+            // The limits of Quorate's own signing code do not apply.
+            constraints::check_path(&path, checked_at)?;
+        } else {
+            tls::check_issuer(&path, checked_at)?;
+        }
         template.iter().try_for_each(|template| constraints::check_leaf(&path, template))
     });
     checks.reduce(Result::or).unwrap_or(Ok(())).map_err(|error| cannot_sign(&error))

@@ -7,7 +7,7 @@ use quorate_engine::value::Value;
 
 use super::ca::{self, Ca};
 use super::profile::{Identity, Made, Place, Signed, alt_names, owner};
-use super::{Description, KEY_MODE, validity};
+use super::{Description, KEY_MODE};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::host::files;
@@ -51,13 +51,12 @@ pub(super) fn with_previous_address(prior: &Value, wanted: &Value) -> Value {
     )
 }
 
-/// Returns the reason to reissue the certificate, if any.
+/// Returns the reason to reissue the certificate before it is due, if any.
 pub(super) fn reason(prior: &Value, wanted: &Value, now: i64) -> Option<String> {
     unusable_replacement(prior, now)
         .or_else(|| key_problem(prior))
         .or_else(|| certificate_problem(prior))
         .or_else(|| changed(prior, wanted))
-        .or_else(|| validity::outdated(prior, wanted, now))
 }
 
 /// Explains why peers reject a certificate that was put on the host outside of Quorate.

@@ -97,6 +97,15 @@ pub(super) fn outdated(prior: &Value, wanted: &Value, now: i64) -> Option<String
     Some(format!("renewed: {}{rule}", validity.describe()))
 }
 
+/// True if a certificate is shorter than configured, and `renew_before_hours` covers more than half
+/// of it.
+pub(super) fn is_too_short_for_window(prior: &Value, wanted: &Value) -> bool {
+    let Some(Validity { total, .. }) = Validity::of(prior, 0) else { return false };
+    let Some(window) = Lifetime::of(wanted).renew_before_hours() else { return false };
+    let is_shortened = lifetime(wanted).is_ok_and(|configured| total < configured);
+    is_shortened && window > total.whole_hours() / 2
+}
+
 /// Returns a note on when a changed lifetime takes effect. The current certificate is kept.
 pub(super) fn lifetime_note(prior: &Value, wanted: &Value) -> Option<String> {
     let hours = Lifetime::of(wanted).validity_hours()?;

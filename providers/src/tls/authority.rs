@@ -308,14 +308,11 @@ pub(crate) fn check_issuer(
     path: &[Certificate],
     now: OffsetDateTime,
 ) -> Result<(), AuthorityError> {
-    for (below, ca) in path.iter().enumerate() {
-        constraints::check_ca(ca, below, now)?;
-        let is_signer = below == 0;
-        if let Some(part) = repeated_part(&ca.parse()?)
-            && is_signer
-        {
-            return Err(AuthorityError::RepeatedPart { name: ca.info()?.subject, part });
-        }
+    constraints::check_path(path, now)?;
+    if let Some(signer) = path.first()
+        && let Some(part) = repeated_part(&signer.parse()?)
+    {
+        return Err(AuthorityError::RepeatedPart { name: signer.info()?.subject, part });
     }
     Ok(())
 }
@@ -349,7 +346,11 @@ fn params(
     Ok(params)
 }
 
-fn describe(params: &mut CertificateParams, template: &Template) -> Result<(), IssueError> {
+/// Sets the subject, names and usages of a certificate or a signing request.
+pub(super) fn describe(
+    params: &mut CertificateParams,
+    template: &Template,
+) -> Result<(), IssueError> {
     if template.subject.is_empty() && template.alt_names.is_empty() {
         return Err(IssueError::Nameless);
     }

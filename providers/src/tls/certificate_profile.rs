@@ -84,6 +84,13 @@ impl Subject {
         self.organizations.is_empty() && self.common_name.is_none()
     }
 
+    /// Returns the attributes in order, such as `O=system:masters` and `CN=infra0`.
+    pub(super) fn attributes(&self) -> Vec<String> {
+        let organizations = self.organizations.iter().map(|name| format!("O={name}"));
+        let common_name = self.common_name.iter().map(|name| format!("CN={name}"));
+        organizations.chain(common_name).collect()
+    }
+
     /// Converts the subject to rcgen's type.
     ///
     /// rcgen keeps one value per attribute type, so a second organization is added under the raw
@@ -112,9 +119,7 @@ impl fmt::Display for Subject {
     /// Formats as `O=system:masters, CN=kube-etcd-healthcheck-client`, like
     /// [`super::CertificateInfo`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let organizations = self.organizations.iter().map(|name| format!("O={name}"));
-        let common_name = self.common_name.iter().map(|name| format!("CN={name}"));
-        f.write_str(&organizations.chain(common_name).collect::<Vec<_>>().join(", "))
+        f.write_str(&self.attributes().join(", "))
     }
 }
 

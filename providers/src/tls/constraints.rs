@@ -23,12 +23,16 @@ pub(crate) fn path(chain: &[Certificate], root: &Certificate) -> Option<Vec<Cert
     is_linked.then(|| below.into_iter().chain([root]).cloned().collect())
 }
 
+/// Checks that each CA in a [`path`] may sign at `now`.
+///
+/// # Errors
+/// Returns the first check that fails.
+pub(crate) fn check_path(path: &[Certificate], now: OffsetDateTime) -> Result<(), AuthorityError> {
+    path.iter().enumerate().try_for_each(|(below, ca)| check_ca(ca, below, now))
+}
+
 /// Checks the CA flag, key usage, path length and dates of a CA with `below` intermediates.
-pub(super) fn check_ca(
-    ca: &Certificate,
-    below: usize,
-    now: OffsetDateTime,
-) -> Result<(), AuthorityError> {
+fn check_ca(ca: &Certificate, below: usize, now: OffsetDateTime) -> Result<(), AuthorityError> {
     let parsed = ca.parse()?;
     let info = ca.info()?;
     // RFC 5280, section 4.2.1.3: without the extension, every use is allowed.

@@ -40,6 +40,7 @@ mod certificate_profile;
 pub(crate) mod constraints;
 pub(crate) mod crl;
 mod key;
+mod signing_request;
 
 pub use alt_name::{AltName, AltNameError};
 pub use authority::{Authority, AuthorityError, CaRequest, IssueError, LeafRequest};
@@ -50,3 +51,4 @@ pub use certificate_profile::{
     CA_LIFETIME, ExtendedUse, LEAF_LIFETIME, MemberNames, Profile, Subject, SubjectError, Template,
 };
 pub use key::{KeyAlgorithm, KeyError, PrivateKey};
+pub use signing_request::{ResponseError, SigningRequest};

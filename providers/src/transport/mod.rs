@@ -57,7 +57,7 @@ pub type ScriptOutput = BufReader<Frame<ChildStdout>>;
 pub type Permit = dyn Fn(&Connection) -> Result<(), WorldError> + Send + Sync;
 
 /// Returns a command without Quorate's environment variables, which may hold keys and passwords.
-fn child_process(executable: &str) -> std::process::Command {
+pub(crate) fn child_process(executable: &str) -> std::process::Command {
     let mut command = std::process::Command::new(executable);
     for (name, _) in std::env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"QUORATE_") {

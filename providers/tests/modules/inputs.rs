@@ -55,6 +55,8 @@ async fn inputs_without_effect_are_refused() {
         (SYSTEMD, "peer_certificate_authorities = [\"a\"]", "requires peer_ca_file"),
         (SYSTEMD, "peer_ca_certificate_pem = \"\"", "requires peer_ca_file"),
         (SYSTEMD, "peer_ca_chain_pem = \"\"", "require peer_ca_certificate_pem"),
+        (POD, "ca_sign_command = \"vault\"", "requires the certificate of its CA"),
+        (SYSTEMD, "peer_ca_sign_command = \"vault\"", "requires peer_ca_certificate_pem"),
         (POD, "ca_chain_pem = \"\"", "requires the root certificate"),
         (SYSTEMD, "hosts = { b = null }", "Only in hosts: b"),
         (SYSTEMD, "hosts = { a = null }", "no effect when hosts lists every host"),

@@ -10,5 +10,6 @@ mod openssl;
 mod read;
 mod refuse;
 mod samples;
+mod signer;
 mod tamper;
 mod verify;

@@ -233,9 +233,11 @@ impl<'a> Loader<'a> {
 
     fn warn_ignored_settings(&mut self, settings: &Settings) {
         let backend = settings.backend.iter().map(|block| block.span);
-        for span in backend.chain(settings.seal.iter().map(|seal| seal.span)) {
-            let detail = "This block has no effect, because backend and seal settings are read \
-                          only from the root module.";
+        let seal = settings.seal.iter().map(|seal| seal.span);
+        let sign_commands = settings.sign_commands.values().map(|block| block.span);
+        for span in backend.chain(seal).chain(sign_commands) {
+            let detail = "This block has no effect, because backend, seal and sign_command blocks \
+                          are read only from the root module.";
             self.diags.push(Diagnostic::warning("Settings are ignored", detail).at(span));
         }
     }

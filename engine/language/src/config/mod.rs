@@ -115,6 +115,8 @@ pub struct Settings {
     pub backend: Option<SettingsBlock>,
     /// `seal { ... }`.
     pub seal: Option<Seal>,
+    /// The `sign_command "name" { ... }` blocks by name.
+    pub sign_commands: BTreeMap<Text, SignCommandBlock>,
 }
 
 impl Settings {
@@ -140,6 +142,15 @@ pub struct Seal {
     pub recipients: Vec<(String, Span)>,
     /// How to decrypt the secrets on this machine.
     pub unseal: UnsealMethods,
+    /// The block's header.
+    pub span: Span,
+}
+
+/// A `sign_command` block, which gets certificates from a CA whose key is elsewhere.
+#[derive(Clone, Debug)]
+pub struct SignCommandBlock {
+    /// `command`: a shell command that reads a CSR and prints a certificate chain.
+    pub command: String,
     /// The block's header.
     pub span: Span,
 }

@@ -17,6 +17,7 @@ use crate::etcd::runner::{self, systemd::Certificates};
 use crate::etcd::safety::PEER_NAME;
 use crate::etcd::topology::probe;
 use crate::etcd::{KnownMember, ManagedCluster};
+use crate::pki::Signers;
 use crate::tls::bundle;
 use crate::tls::crl::Serial;
 use crate::{attrs, pki};
@@ -47,6 +48,7 @@ pub fn issue(
     cluster: &ManagedCluster,
     name: &str,
     lifetime: Duration,
+    signers: &Signers,
     env: &dyn Env,
 ) -> Result<ClientCertificate, Refusal> {
     let mut warnings: Vec<Diagnostic> = check_peer_port(cluster, name)?.into_iter().collect();
@@ -77,7 +79,7 @@ pub fn issue(
                     see docs/certificates.md.";
         warnings.push(Diagnostic::warning("CA rotation in progress", detail).help(help));
     }
-    let (certificate, key, info) = pki::sign_client(ca, name, lifetime, env)?;
+    let (certificate, key, info) = pki::sign_client(ca, name, lifetime, signers, env)?;
     let not_after = info.not_after.unix_timestamp();
     if bundle::latest_expiry(pem(ca)).is_some_and(|end| end < not_after) {
         let end = attrs::text(ca, "not_after").unwrap_or_default();

@@ -187,6 +187,9 @@ pub(super) struct Pki {
 impl Pki {
     /// While the cluster `is_serving`, a CA without its key counts too: it can be rotated, and new
     /// certificates would cut a member off before the switch.
+    ///
+    /// A CA with a sign command is one without its key, because the signer may have been lost with
+    /// the cluster. The restore must then be able to go on with a new CA.
     pub fn of(inputs: &Inputs, state: &State, is_serving: bool) -> Pki {
         let mut usable = Vec::new();
         let mut names = BTreeSet::new();

@@ -312,8 +312,8 @@ impl<'m, 'p> Certificates<'m, 'p> {
         }
         let current_issuer = issuer_digest(certificate.before);
         let recorded_cas = self.model.authorities().iter().filter_map(|ca| ca.before);
-        let mut cas_with_key = recorded_cas.filter(|ca| attrs::text(ca, "sealed_key").is_some());
-        cas_with_key.any(|ca| pem(Some(ca)).and_then(bundle::digest) == current_issuer)
+        let mut signing_cas = recorded_cas.filter(|ca| pki::can_sign(ca));
+        signing_cas.any(|ca| pem(Some(ca)).and_then(bundle::digest) == current_issuer)
     }
 }
 

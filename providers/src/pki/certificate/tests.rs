@@ -4,7 +4,9 @@ use quorate_engine::world::Expect;
 
 use super::*;
 use crate::pki::PkiCa;
-use crate::testing::{NOW, but, file_reply, host_value, lines, make, plan, plan_at};
+use crate::testing::{
+    NOW, PlanCase, but, file_reply, host_value, lines, make, plan, plan_at, propose,
+};
 use crate::tls::PrivateKey;
 
 const DAY: i64 = 86_400;
@@ -36,7 +38,7 @@ struct Made {
 
 fn made() -> Made {
     let config = config();
-    let realized = make(&PkiCertificate, &config, None);
+    let realized = make(&PkiCertificate::default(), &config, None);
     let content = |wanted: &str| {
         let found = realized.steps.iter().find_map(|step| match &step.op {
             Op::WriteFile { path, content, .. } if path == wanted => content.bytes(),
@@ -53,7 +55,7 @@ impl Made {
             Some((content, mode)) => file_reply(content, mode),
             None => Reply::Absent,
         };
-        PkiCertificate.seen(&self.object, &[reply(crt), reply(key)])
+        PkiCertificate::default().seen(&self.object, &[reply(crt), reply(key)])
     }
 
     /// Returns the notes and the number of steps that are planned for the given files.
@@ -63,7 +65,7 @@ impl Made {
         key: Option<(&[u8], u32)>,
     ) -> (Vec<String>, usize) {
         let Seen::Present(prior) = self.seen(crt, key) else { panic!("absent") };
-        let planned = plan(&PkiCertificate, &self.config, Some(&prior)).unwrap();
+        let planned = plan(&PkiCertificate::default(), &self.config, Some(&prior)).unwrap();
         let steps = planned.steps.len();
         (reasons(planned), steps)
     }
@@ -84,7 +86,7 @@ fn reasons(planned: Planned) -> Vec<String> {
 
 #[test]
 fn certificate_is_issued_with_its_key() {
-    let planned = plan(&PkiCertificate, &config(), None).unwrap();
+    let planned = plan(&PkiCertificate::default(), &config(), None).unwrap();
     assert_eq!(
         lines(&planned.steps),
         [
@@ -110,7 +112,7 @@ fn certificate_is_issued_with_its_key() {
 #[test]
 fn key_is_never_shown_or_stored() {
     let config = config();
-    let realized = make(&PkiCertificate, &config, None);
+    let realized = make(&PkiCertificate::default(), &config, None);
     let shown = format!("{realized:?}");
     assert!(!shown.contains("PRIVATE KEY"), "{shown}");
     assert!(shown.contains("secret"));
@@ -122,7 +124,7 @@ fn replaced_certificate_is_reported_with_its_wrong_address_or_expiry() {
     let made = made();
     let reason = |address: &str, now: i64| {
         let config = attrs::with(&made.config, [("address", address.into())]);
-        let other = make(&PkiCertificate, &config, None).after;
+        let other = make(&PkiCertificate::default(), &config, None).after;
         let pem = attrs::text(&other, "certificate_pem").unwrap();
         let seen = made.seen(Some((pem.as_bytes(), 0o644)), Some((b"its key", 0o600)));
         let Seen::Present(prior) = seen else { panic!("absent") };
@@ -165,7 +167,7 @@ fn drift_triggers_reissue_or_rewrite() {
 #[test]
 fn configuration_changes_reissue_only_when_needed() {
     let Made { config, object, .. } = made();
-    let resource = PkiCertificate;
+    let resource = PkiCertificate::default();
     let notes = |change: [(&'static str, Value); 1]| {
         reasons(plan(&resource, &but(&config, change), Some(&object)).unwrap())
     };
@@ -191,7 +193,7 @@ fn configuration_changes_reissue_only_when_needed() {
 #[test]
 fn equivalent_names_cause_no_change() {
     let texts = |names: &[&str]| Value::tuple(names.iter().map(|name| (*name).into()));
-    let resource = PkiCertificate;
+    let resource = PkiCertificate::default();
     let config = but(&config(), [("sans", texts(&["b.example.org", "10.0.0.9", "fd00::9"]))]);
     let object = make(&resource, &config, None).after;
     for (name, value) in [
@@ -221,17 +223,17 @@ fn certificate_has_both_addresses_during_address_change() {
         Certificate::from_pem(pem).unwrap().info().unwrap().alt_names
     };
     let [old, new] = ["IP:10.0.0.6", "IP:10.0.0.7"].map(str::to_owned);
-    let both = make(&PkiCertificate, &moved, Some(&made().object)).after;
+    let both = make(&PkiCertificate::default(), &moved, Some(&made().object)).after;
     assert!([&old, &new].iter().all(|name| names(&both).contains(name)), "{:?}", names(&both));
-    assert!(plan(&PkiCertificate, &moved, Some(&both)).unwrap().steps.is_empty());
+    assert!(plan(&PkiCertificate::default(), &moved, Some(&both)).unwrap().steps.is_empty());
     let renamed = but(&moved, [("sans", crate::testing::list(["a"]))]);
-    let next = make(&PkiCertificate, &renamed, Some(&both)).after;
+    let next = make(&PkiCertificate::default(), &renamed, Some(&both)).after;
     assert!(!names(&next).contains(&old), "{:?}", names(&next));
 }
 
 #[test]
 fn a_window_as_long_as_the_lifetime_is_refused() {
-    let resource = PkiCertificate;
+    let resource = PkiCertificate::default();
     for (window, lifetime, accepted) in
         [(8_759, None, true), (8_760, None, false), (24, Some(24), false), (0, Some(24), true)]
     {
@@ -248,8 +250,9 @@ fn a_window_as_long_as_the_lifetime_is_refused() {
 #[test]
 fn not_yet_valid_certificate_is_reissued() {
     let Made { config, object, .. } = made();
-    let early =
-        |seconds: i64| plan_at(&PkiCertificate, &config, Some(&object), NOW - seconds).map(reasons);
+    let early = |seconds: i64| {
+        plan_at(&PkiCertificate::default(), &config, Some(&object), NOW - seconds).map(reasons)
+    };
     // Certificates are backdated by five minutes, and as much clock skew is tolerated.
     assert_eq!(early(600).unwrap(), [""; 0]);
     // The CA is not yet valid either, so nothing can be signed.
@@ -258,12 +261,12 @@ fn not_yet_valid_certificate_is_reissued() {
     assert!(refusal.diagnostic.detail.contains("not valid before"), "{refusal:?}");
 
     // A CA that is created in this run is newer than the plan.
-    assert!(plan_at(&PkiCertificate, &config, None, NOW - 86_400).is_ok());
+    assert!(plan_at(&PkiCertificate::default(), &config, None, NOW - 86_400).is_ok());
 
     let later = NOW + 30 * DAY;
     let begin = attrs::with(&object, [("not_before", "2030-01-01T00:00:00Z".into())]);
     let end = attrs::with(&begin, [("not_after", "2031-01-01T00:00:00Z".into())]);
-    let planned = plan_at(&PkiCertificate, &config, Some(&end), later).unwrap();
+    let planned = plan_at(&PkiCertificate::default(), &config, Some(&end), later).unwrap();
     assert_eq!(reasons(planned), ["reissued: not valid before 2030-01-01T00:00:00Z"]);
 }
 
@@ -275,7 +278,7 @@ fn issuing_is_refused_if_clock_skew_invalidates_certificate() {
         let facts = [("clock_offset_ms", (offset * 1000).into())];
         let host = attrs::with(&host_value("infra0"), facts);
         let config = attrs::with(&config, [("host", host)]);
-        plan_at(&PkiCertificate, &config, Some(&object), NOW + 345 * DAY)
+        plan_at(&PkiCertificate::default(), &config, Some(&object), NOW + 345 * DAY)
     };
     for offset in [-300, 0, 86_400] {
         assert!(with(offset).is_ok(), "{offset}");
@@ -289,7 +292,7 @@ fn issuing_is_refused_if_clock_skew_invalidates_certificate() {
 #[test]
 fn a_certificate_is_renewed_in_time() {
     let Made { config, object, .. } = made();
-    let resource = PkiCertificate;
+    let resource = PkiCertificate::default();
     let at = |days: i64| plan_at(&resource, &config, Some(&object), NOW + days * DAY).unwrap();
     assert_eq!(reasons(at(250)), [""; 0]);
     assert_eq!(reasons(at(345)), ["renewed: expires in 20 days, less than 30% of its lifetime"]);
@@ -309,19 +312,20 @@ fn a_certificate_is_renewed_in_time() {
 fn lifetime_change_applies_to_next_certificate() {
     let Made { config, object, .. } = made();
     let month = but(&config, [("validity_hours", 720.into())]);
-    let planned = plan_at(&PkiCertificate, &month, Some(&object), NOW + DAY).unwrap();
+    let planned = plan_at(&PkiCertificate::default(), &month, Some(&object), NOW + DAY).unwrap();
     assert_eq!((planned.steps.len(), planned.notes.len()), (0, 1));
     // Renewal starts when 30 % of its one-year lifetime is left.
     let expected = "the next certificate will be valid for 720 hours: this one is due for renewal \
                     on 2026-09-13";
     assert!(planned.notes[0].starts_with(expected), "{:?}", planned.notes);
-    let again = plan_at(&PkiCertificate, &month, Some(&planned.after), NOW + DAY).unwrap();
+    let again =
+        plan_at(&PkiCertificate::default(), &month, Some(&planned.after), NOW + DAY).unwrap();
     assert_eq!(again.notes, [""; 0]);
 }
 
 #[test]
 fn profiles_have_default_paths_and_required_attributes() {
-    let resource = PkiCertificate;
+    let resource = PkiCertificate::default();
     for (profile, crt) in [
         ("peer", "/etc/kubernetes/pki/etcd/peer.crt"),
         ("healthcheck-client", "/etc/kubernetes/pki/etcd/healthcheck-client.crt"),
@@ -343,19 +347,19 @@ fn profiles_have_default_paths_and_required_attributes() {
 #[test]
 fn a_ca_without_its_key_cannot_sign() {
     let config = config();
-    let planned = plan(&PkiCertificate, &config, None).unwrap();
+    let planned = plan(&PkiCertificate::default(), &config, None).unwrap();
     let ca = but(config.attr("ca").unwrap(), [("sealed_key", Value::NULL)]);
     let config = but(&config, [("ca", ca)]);
     let request = RealizeRequest { config, prior: None, planned };
     let env = crate::testing::TestEnv::shared();
-    let refusal = PkiCertificate.realize(request, env).unwrap_err();
+    let refusal = PkiCertificate::default().realize(request, env).unwrap_err();
     assert_eq!(refusal.diagnostic.summary, "The CA cannot sign");
 }
 
 #[test]
 fn destroy_removes_both_files() {
     let Made { object, .. } = made();
-    let steps = PkiCertificate.destroy(&DestroyRequest::of(&object));
+    let steps = PkiCertificate::default().destroy(&DestroyRequest::of(&object));
     let [crt, key] = [CRT, KEY].map(|path| format!("remove {path}"));
     let dir = "remove directory /etc/kubernetes/pki/etcd if empty".to_owned();
     assert_eq!(lines(&steps), [crt, key, dir]);
@@ -368,7 +372,7 @@ fn externally_renewed_certificate_is_kept() {
     let config = but(&config, [("keep_existing_config", true.into())]);
     let dates = [("not_before", "2020-01-01T00:00:00Z"), ("not_after", "2021-01-01T00:00:00Z")];
     let prior = but(&object, dates.map(|(name, date)| (name, date.into())));
-    let planned = plan(&PkiCertificate, &config, Some(&prior)).unwrap();
+    let planned = plan(&PkiCertificate::default(), &config, Some(&prior)).unwrap();
     assert_eq!(lines(&planned.steps), [""; 0]);
 }
 
@@ -376,23 +380,25 @@ fn externally_renewed_certificate_is_kept() {
 fn imported_certificate_keeps_its_subject_until_the_configured_one_changes() {
     let made = made();
     let subject_after = |config: &Value, prior: &Value| {
-        let after = make(&PkiCertificate, config, Some(prior)).after;
+        let after = make(&PkiCertificate::default(), config, Some(prior)).after;
         let pem = attrs::text(&after, "certificate_pem").unwrap();
         Certificate::from_pem(pem).unwrap().info().unwrap().subject
     };
     let import = |config: &Value| {
-        let unread =
-            PkiCertificate.import(CRT, &plan(&PkiCertificate, config, None).unwrap().after);
+        let unread = PkiCertificate::default()
+            .import(CRT, &plan(&PkiCertificate::default(), config, None).unwrap().after);
         let replies = [file_reply(&made.crt, 0o644), file_reply(&made.key, 0o600)];
-        let Seen::Present(seen) = PkiCertificate.seen(&unread.unwrap(), &replies) else { panic!() };
-        PkiCertificate.complete_import(seen).unwrap()
+        let Seen::Present(seen) = PkiCertificate::default().seen(&unread.unwrap(), &replies) else {
+            panic!()
+        };
+        PkiCertificate::default().complete_import(seen).unwrap()
     };
     let config = but(&made.config, [("name", "other".into())]);
     let imported = import(&config);
     assert_eq!(subject_after(&config, &imported), "CN=infra0");
     assert_eq!(subject_after(&but(&config, [("name", "third".into())]), &imported), "CN=third");
 
-    let steps = lines(&plan(&PkiCertificate, &config, Some(&imported)).unwrap().steps);
+    let steps = lines(&plan(&PkiCertificate::default(), &config, Some(&imported)).unwrap().steps);
     assert!(steps[1].ends_with("with the subject CN=infra0 from the state"), "{steps:?}");
 
     // The configured CA did not sign that subject.
@@ -405,7 +411,8 @@ fn certificate_that_kubeadm_renewed_is_accepted() {
     let made = made();
     let steps_after_renewal = |change: (&'static str, Value), has_key: bool| {
         let longer = ("validity_hours", Value::from(9000));
-        let renewed = make(&PkiCertificate, &but(&made.config, [longer, change]), None).steps;
+        let renewed =
+            make(&PkiCertificate::default(), &but(&made.config, [longer, change]), None).steps;
         let files = renewed.iter().filter_map(|step| match &step.op {
             Op::WriteFile { content, .. } => content.bytes(),
             _ => None,
@@ -427,7 +434,7 @@ fn certificate_that_kubeadm_renewed_is_accepted() {
 fn names_are_copied_only_from_a_certificate_whose_key_the_host_had() {
     let made = made();
     let other = but(&made.config, [("sans", crate::testing::list(["other.example"]))]);
-    let steps = make(&PkiCertificate, &other, None).steps;
+    let steps = make(&PkiCertificate::default(), &other, None).steps;
     let files = steps.iter().filter_map(|step| match &step.op {
         Op::WriteFile { content, .. } => content.bytes(),
         _ => None,
@@ -436,10 +443,11 @@ fn names_are_copied_only_from_a_certificate_whose_key_the_host_had() {
     let subject = [("common_name", "infra0".into()), ("organizations", Value::tuple([]))];
     let imported = but(&made.object, [("imported_subject", Value::object(subject))]);
     let reissue = |recorded: &Value, key: Reply| {
-        let seen = PkiCertificate.seen(recorded, &[file_reply(crt, 0o644), key]);
+        let seen = PkiCertificate::default().seen(recorded, &[file_reply(crt, 0o644), key]);
         let Seen::Present(prior) = seen else { panic!("absent") };
-        let warnings = plan(&PkiCertificate, &made.config, Some(&prior)).unwrap().warnings;
-        let after = make(&PkiCertificate, &made.config, Some(&prior)).after;
+        let warnings =
+            plan(&PkiCertificate::default(), &made.config, Some(&prior)).unwrap().warnings;
+        let after = make(&PkiCertificate::default(), &made.config, Some(&prior)).after;
         let new = Certificate::from_pem(attrs::text(&after, "certificate_pem").unwrap()).unwrap();
         let is_reported =
             warnings.iter().any(|warning| warning.detail.ends_with("DNS:other.example."));
@@ -456,5 +464,42 @@ fn names_are_copied_only_from_a_certificate_whose_key_the_host_had() {
     {
         let recorded = but(&imported, [(recorded.0, recorded.1.into())]);
         assert_eq!(reissue(&recorded, Reply::Absent), (true, false));
+    }
+}
+
+/// Returns the configuration of [`made`], with a sign command in place of the CA's key.
+fn with_sign_command(config: &Value) -> Value {
+    let command = [("sealed_key", Value::NULL), ("sign_command", "vault".into())];
+    but(config, [("ca", but(config.attr("ca").unwrap(), command))])
+}
+
+#[test]
+fn restore_needs_a_sign_command_only_for_a_certificate_that_is_about_to_expire() {
+    let Made { config, object, .. } = made();
+    let config = with_sign_command(&config);
+    let resource = PkiCertificate::default();
+    let proposed = propose(resource.schema(), &config, Some(&object));
+    for (is_part_of_restore, seconds_left, needs_command) in
+        [(false, 20 * DAY, true), (true, 20 * DAY, false), (true, 600, true), (true, -DAY, true)]
+    {
+        let now = NOW + 365 * DAY - seconds_left;
+        let case = PlanCase::of(&config).proposed(&proposed).prior(&object).at(now);
+        let planned = resource.plan(&PlanRequest { is_part_of_restore, ..case.request() }).unwrap();
+        assert_eq!(planned.signed_by.is_some(), needs_command, "{seconds_left}");
+        assert_eq!(planned.steps.is_empty(), !needs_command, "{seconds_left}");
+    }
+}
+
+#[test]
+fn shortened_certificate_is_renewed_by_its_real_lifetime() {
+    let Made { config, object, .. } = made();
+    let resource = PkiCertificate::default();
+    for (window_days, age_days, is_due) in
+        [(900, 1, false), (900, 250, false), (900, 260, true), (150, 210, false), (150, 220, true)]
+    {
+        let window = ("renew_before_hours", Value::from(window_days * 24_i64));
+        let config = but(&with_sign_command(&config), [("validity_hours", 87_600.into()), window]);
+        let planned = plan_at(&resource, &config, Some(&object), NOW + age_days * DAY).unwrap();
+        assert_eq!(planned.signed_by.is_some(), is_due, "{window_days}, {age_days}");
     }
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use super::Decoder;
 use super::contents::{Argument, BlockBody};
-use crate::config::{RequiredVersion, Seal, SettingsBlock, UnsealMethods};
+use crate::config::{RequiredVersion, Seal, SettingsBlock, SignCommandBlock, UnsealMethods};
 use crate::source::Span;
 use crate::syntax::Expr;
 use crate::value::Value;
 
 impl Decoder<'_> {
     pub(super) fn quorate(&mut self, block: BlockBody) {
-        let (_, mut contents) =
-            self.contents(block, [], &["required_version"], &["backend", "seal"]);
+        let blocks = ["backend", "seal", "sign_command"];
+        let (_, mut contents) = self.contents(block, [], &["required_version"], &blocks);
         if let Some(expr) = contents.take("required_version") {
             let span = expr.span();
             if let Some(constraints) = self.string(Some(expr)) {
@@ -31,6 +31,27 @@ impl Decoder<'_> {
             if self.check_unique_setting(&seal, first) {
                 self.settings.seal = Some(self.seal(seal));
             }
+        }
+        for sign_command in contents.take_blocks("sign_command") {
+            self.sign_command(sign_command);
+        }
+    }
+
+    fn sign_command(&mut self, block: BlockBody) {
+        let (labels, mut contents) = self.contents(block, ["name"], &["command"], &[]);
+        let span = contents.span;
+        let Some(expr) = contents.required("command", self) else { return };
+        let Some(value) = self.constant(&expr) else { return };
+        let Some(command) = value.as_str().filter(|command| !command.trim().is_empty()) else {
+            let detail = "This argument must be a shell command, as one string.";
+            self.error("Unsuitable value", detail, expr.span());
+            return;
+        };
+        let Some([name]) = labels else { return };
+        let first = self.settings.sign_commands.get(&name).map(|first| first.span);
+        if self.check_unique("sign command", &name, first, span) {
+            let declared = SignCommandBlock { command: command.to_owned(), span };
+            self.settings.sign_commands.insert(name, declared);
         }
     }
 

@@ -1,0 +1,268 @@
+//! A CA with a `sign_command`, on simulated clusters. OpenSSL is the signer.
+
+use std::fs;
+use std::process::Command;
+
+use super::Workspace;
+use super::client_certificates::SYSTEMD;
+use super::saved::{path, refused, succeeds};
+use super::unreachable_hosts::applied;
+
+/// Logs each request. The file `limit` has the number of requests after which it refuses.
+const SIGNER: &str = r#"cd "$HOME" || exit
+echo "$QUORATE_VALIDITY_SECONDS${QUORATE_ACTOR:-}" >> requests
+if [ -e limit ] && [ "$(wc -l < requests)" -gt "$(cat limit)" ]; then
+  echo "the signer is sealed" >&2
+  exit 2
+fi
+openssl x509 -req -CA ca.crt -CAkey ca.key -days 30 $(cat options)
+cat ca.crt
+"#;
+
+const DECLARED: &str = r#"quorate {
+  sign_command "signer" {
+    command = "sh ~/sign"
+  }
+}
+"#;
+
+const EXTERNAL: &str = r#"adopted_ca = "external"
+  ca_certificate_pem = file("external.crt")
+  ca_sign_command = "signer"
+"#;
+
+const APPLY: &str = "quorate apply -auto-approve";
+const MEMBER_KEY: &str = "hosts/infra0/etc/etcd/member.key";
+
+fn write(workspace: &Workspace, file: &str, text: &str) {
+    fs::write(path(workspace, file), text).unwrap();
+}
+
+fn read(workspace: &Workspace, file: &str) -> String {
+    fs::read_to_string(path(workspace, file)).unwrap()
+}
+
+/// Runs a script in the working directory, and returns its output.
+fn shell(workspace: &Workspace, script: &str) -> String {
+    let mut command = Command::new("sh");
+    let output = command.args(["-ec", script]).current_dir(path(workspace, "")).output().unwrap();
+    assert!(output.status.success(), "{script}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn add_signer(workspace: &Workspace) {
+    write(workspace, "../home/sign", SIGNER);
+    write(workspace, "signer.hcl", DECLARED);
+    shell(
+        workspace,
+        "cd ../home; echo -copy_extensions copy > options; : > requests
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 \
+           -subj /DC=org/DC=example/CN=external -keyout ca.key -out ca.crt
+         cp ca.crt ../work/external.crt",
+    );
+}
+
+fn configure(workspace: &Workspace, cas: &[&str], inputs: &str) {
+    let inputs = format!("certificate_authorities = {cas:?}\n{inputs}");
+    write(workspace, "main.hcl", &SYSTEMD.replace("# more", &inputs));
+}
+
+/// Returns a new cluster of two members whose certificates are from the signer.
+fn with_signer() -> Workspace {
+    let workspace = applied("");
+    add_signer(&workspace);
+    configure(&workspace, &["external"], EXTERNAL);
+    succeeds(&workspace, APPLY);
+    workspace
+}
+
+fn request_count(workspace: &Workspace) -> usize {
+    read(workspace, "../home/requests").lines().count()
+}
+
+/// Lets the signer sign this many more certificates.
+fn limit_signer(workspace: &Workspace, more: usize) {
+    write(workspace, "../home/limit", &(request_count(workspace) + more).to_string());
+}
+
+fn host_files(workspace: &Workspace) -> String {
+    shell(workspace, "find hosts -type f -exec cksum {} + | sort")
+}
+
+fn field(workspace: &Workspace, name: &str, file: &str) -> String {
+    let line = shell(workspace, &format!("openssl x509 -noout -{name} -in {file}"));
+    line.trim().split_once('=').unwrap().1.to_lowercase()
+}
+
+#[test]
+fn rotation_moves_a_cluster_to_a_signer_and_back() {
+    let workspace = applied(SYSTEMD);
+    let issuer = || field(&workspace, "issuer", "hosts/infra1/etc/etcd/member.crt");
+    let has_key = || read(&workspace, "quorate.state.json").contains("BEGIN AGE");
+    add_signer(&workspace);
+    configure(&workspace, &["etcd-ca", "external"], EXTERNAL);
+    assert!(succeeds(&workspace, APPLY).contains("Every certificate of this CA can use etcd"));
+    configure(&workspace, &["external", "etcd-ca"], EXTERNAL);
+    assert!(succeeds(&workspace, "quorate plan -verbose").contains("sign command \"signer\""));
+    succeeds(&workspace, "quorate plan -offline");
+    refused(&workspace, "quorate apply -input=false", 1);
+    assert_eq!(request_count(&workspace), 0);
+
+    succeeds(&workspace, &format!("QUORATE_ACTOR=hidden {APPLY}"));
+    assert_eq!(read(&workspace, "../home/requests"), "31536000\n31536000\n");
+    assert!(issuer().ends_with("external"));
+    configure(&workspace, &["external"], EXTERNAL);
+    succeeds(&workspace, APPLY);
+    assert!(!has_key());
+    succeeds(&workspace, "quorate plan -detailed-exitcode");
+
+    // The CA keeps its command although the module no longer supplies it.
+    configure(&workspace, &["external", "own"], "");
+    fs::remove_file(path(&workspace, MEMBER_KEY)).unwrap();
+    succeeds(&workspace, APPLY);
+    assert_eq!(request_count(&workspace), 3);
+    limit_signer(&workspace, 0);
+    for cas in [&["own", "external"][..], &["own"]] {
+        configure(&workspace, cas, "");
+        succeeds(&workspace, APPLY);
+    }
+    assert!(issuer().ends_with("own") && has_key());
+}
+
+#[test]
+fn signer_that_fails_for_any_certificate_changes_nothing() {
+    let workspace = with_signer();
+    let before = host_files(&workspace);
+    let inputs = format!(
+        "{EXTERNAL}sans = [\"etcd.example.org\"]\nextra_args = {{ log-level = \"debug\" }}"
+    );
+    configure(&workspace, &["external"], &inputs);
+    for working_requests in [0, 1] {
+        limit_signer(&workspace, working_requests);
+        let why = refused(&workspace, APPLY, 3);
+        assert!(
+            why.contains("the signer is sealed") && why.contains("Nothing was changed"),
+            "{why}"
+        );
+        assert_eq!(host_files(&workspace), before);
+    }
+    limit_signer(&workspace, 4);
+    write(&workspace, "../home/names", "subjectAltName=DNS:other");
+    write(&workspace, "../home/options", "-extfile names");
+    let why = refused(&workspace, APPLY, 3);
+    assert!(why.contains("has the alternative names [DNS:other]"), "{why}");
+    assert_eq!(host_files(&workspace), before);
+
+    // The way out of a lost signer: the CA then issues nothing, and can be rotated.
+    limit_signer(&workspace, 0);
+    let inputs = inputs.replace("ca_sign_command = \"signer\"", "");
+    configure(&workspace, &["external", "own"], &inputs);
+    assert!(succeeds(&workspace, APPLY).contains("Cannot issue certificate"));
+    for cas in [&["own", "external"][..], &["own"]] {
+        configure(&workspace, cas, "");
+        succeeds(&workspace, APPLY);
+    }
+}
+
+#[test]
+fn renewal_finds_the_command_and_follows_the_shortened_lifetime() {
+    let workspace = with_signer();
+    configure(&workspace, &["external"], &format!("{EXTERNAL}renew_before_hours = 2000"));
+    succeeds(&workspace, APPLY);
+    succeeds(&workspace, "quorate apply -renew-only -auto-approve");
+    assert_eq!(request_count(&workspace), 2);
+
+    fs::remove_file(path(&workspace, MEMBER_KEY)).unwrap();
+    write(&workspace, "main.hcl", "");
+    succeeds(&workspace, "quorate apply -renew-only -auto-approve");
+    assert_eq!(request_count(&workspace), 3);
+    assert!(path(&workspace, MEMBER_KEY).exists());
+}
+
+#[test]
+fn neither_the_state_nor_a_saved_plan_supplies_a_command() {
+    let workspace = with_signer();
+    assert!(!read(&workspace, "quorate.state.json").contains("~/sign"));
+    fs::remove_file(path(&workspace, MEMBER_KEY)).unwrap();
+    succeeds(&workspace, "quorate plan -out=plan.bin");
+    shell(&workspace, "mv signer.hcl ..");
+    assert!(succeeds(&workspace, "quorate plan").contains("Sign command not declared"));
+    for line in ["quorate apply -renew-only -auto-approve", "quorate cert issue app"] {
+        assert!(refused(&workspace, line, 1).contains("Sign command not declared"));
+    }
+    shell(&workspace, "mv main.hcl ..");
+    assert!(refused(&workspace, "quorate apply plan.bin", 1).contains("Sign command not declared"));
+    assert_eq!(request_count(&workspace), 2);
+
+    shell(&workspace, "mv ../*.hcl .");
+    succeeds(&workspace, "quorate apply plan.bin");
+    assert_eq!(request_count(&workspace), 3);
+}
+
+#[test]
+fn confined_configuration_needs_consent_to_run_a_sign_command() {
+    let workspace = with_signer();
+    write(&workspace, "signer.hcl", &DECLARED.replace("sh ~/sign", "~/a,b"));
+    shell(&workspace, "cp ../home/sign ../home/a,b; chmod +x ../home/a,b");
+    fs::remove_file(path(&workspace, MEMBER_KEY)).unwrap();
+    let confined = "QUORATE_CONFINE=. QUORATE_ALLOW=root_dir=hosts,sign_command=";
+    for line in [APPLY, "quorate cert issue app"] {
+        let before = request_count(&workspace);
+        let why = refused(&workspace, &format!("{confined}signer {line}"), 3);
+        assert!(why.contains("sign_command=~/a%2Cb"), "{why}");
+        assert_eq!(request_count(&workspace), before);
+        succeeds(&workspace, &format!("{confined}~/a%2Cb {line}"));
+    }
+}
+
+#[test]
+fn certificates_of_clients_and_api_servers_are_signed_recorded_and_revoked() {
+    let workspace = with_signer();
+    let inputs = format!("{EXTERNAL}control_planes = {{ cp = \"10.0.1.9\" }}\n");
+    configure(&workspace, &["external"], &inputs);
+    succeeds(&workspace, APPLY);
+    succeeds(&workspace, "quorate cert issue app");
+    assert!(
+        refused(&workspace, "quorate cert issue short -valid-for=1d", 3).contains("later than")
+    );
+    assert!(!path(&workspace, "short").exists());
+    let listed = succeeds(&workspace, "quorate cert list");
+    for file in ["app/tls.crt", "hosts/cp/etc/kubernetes/pki/apiserver-etcd-client.crt"] {
+        shell(&workspace, &format!("openssl verify -purpose sslclient -CAfile app/ca.crt {file}"));
+        assert!(listed.contains(&field(&workspace, "serial", file)), "{listed}");
+    }
+
+    limit_signer(&workspace, 0);
+    let serial = field(&workspace, "serial", "app/tls.crt");
+    configure(&workspace, &["external"], &format!("{inputs}revoked_serials = [{serial:?}]"));
+    succeeds(&workspace, APPLY);
+    let list = "openssl crl -inform DER -noout -text -in hosts/infra0/etc/etcd/revoked.crl";
+    assert!(shell(&workspace, list).to_lowercase().contains(&serial));
+}
+
+#[test]
+fn mistakes_in_the_configuration_are_refused() {
+    let workspace = applied(SYSTEMD);
+    add_signer(&workspace);
+    let own_ca = "ca_certificate_pem = file(\"hosts/infra0/etc/etcd/ca.crt\")";
+    configure(&workspace, &["etcd-ca"], &format!("{own_ca}\nca_sign_command = \"signer\""));
+    assert!(refused(&workspace, APPLY, 1).contains("The key of this CA is in the state"));
+    for (inputs, expected) in [
+        (format!("{EXTERNAL}ca_private_key_pem = \"key\""), "not both"),
+        (EXTERNAL.replace("signer", "singer"), "Sign command not declared"),
+    ] {
+        configure(&workspace, &["etcd-ca", "external"], &inputs);
+        let why = refused(&workspace, APPLY, 1);
+        assert!(why.contains(expected), "{why}");
+    }
+    for (settings, expected) in [
+        (DECLARED.repeat(2), "was already declared"),
+        (DECLARED.replace("\"sh ~/sign\"", "[\"sh\"]"), "as one string"),
+        (DECLARED.replace("command = \"sh ~/sign\"", ""), "\"command\" is required"),
+        (DECLARED.replace("\"signer\"", ""), "Missing block label"),
+    ] {
+        write(&workspace, "signer.hcl", &settings);
+        let why = refused(&workspace, "quorate validate", 1);
+        assert!(why.contains(expected), "{why}");
+    }
+}
