@@ -14,7 +14,7 @@ use crate::lab::{self, HOSTS};
 pub struct Client(tempfile::TempDir);
 
 impl Client {
-    /// Fetches the certificate over ssh, as an operator would.
+    /// Fetches the certificate from the first host.
     pub fn new() -> Client {
         Client::of(HOSTS[0].0)
     }
@@ -34,7 +34,7 @@ impl Client {
         let dir = tempfile::tempdir().unwrap();
         let names = ["ca.crt", "healthcheck-client.crt", "healthcheck-client.key"];
         for (name, path) in names.into_iter().zip(&paths) {
-            fs::write(dir.path().join(name), lab::lab(&["ssh", host, "cat", path])).unwrap();
+            fs::write(dir.path().join(name), lab::on(host, &format!("cat {path}"))).unwrap();
         }
         Client(dir)
     }

@@ -8,13 +8,14 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 14] = [
+const COVERED: [&str; 15] = [
     "adopt.md",
     "backup-and-restore.md",
     "certificates.md",
     "connect-clients.md",
     "disaster-recovery.md",
     "etcd-releases.md",
+    "external-ca.md",
     "host-inventories.md",
     "kubernetes.md",
     "quick-start.md",

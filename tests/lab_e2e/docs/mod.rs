@@ -14,6 +14,7 @@ mod configuration;
 mod coverage;
 mod deleted_kubernetes;
 mod everyday;
+mod external_ca;
 mod first_contact;
 mod hosts;
 mod kubernetes;
