@@ -164,6 +164,7 @@ pub async fn apply(
         intent_sender,
         intents,
         flush_waiters: Vec::new(),
+        certificate_waiters: Vec::new(),
         outcome,
         run,
         state,
@@ -224,6 +225,8 @@ struct Coordinator<'a> {
     intents: mpsc::UnboundedReceiver<Intent>,
     /// Wakes the tasks that are waiting for their intents to be flushed.
     flush_waiters: Vec<oneshot::Sender<()>>,
+    /// Wakes the tasks that are waiting for their certificates to be in the state.
+    certificate_waiters: Vec<oneshot::Sender<()>>,
     outcome: Outcome,
 }
 

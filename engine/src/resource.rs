@@ -25,6 +25,7 @@ use crate::quorum::{
     ClusterId, Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn,
 };
 use crate::schema::Schema;
+use crate::state::IssuedCertificate;
 use crate::value::Value;
 use crate::verify::{Safeguarder, Verifier};
 use crate::world::{Ask, Host, Reply, Step};
@@ -420,6 +421,15 @@ pub trait Resource: Send + Sync {
     /// steps.
     fn realize(&self, request: RealizeRequest, _env: &dyn Env) -> Result<Realized, Refusal> {
         Ok(Realized { after: request.planned.after, steps: request.planned.steps })
+    }
+
+    /// Returns the leaf certificates that the object at `addr` holds.
+    ///
+    /// The engine records those of an imported, a realized and a finished object. No step runs
+    /// until those from [`Resource::realize`] are durable, so a type that signs a certificate, or
+    /// has one signed, must put it into [`Realized::after`] and return it here.
+    fn certificates(&self, _addr: &InstanceAddr, _object: &Value) -> Vec<IssuedCertificate> {
+        Vec::new()
     }
 
     /// Interprets the replies to one group of a wait's `progress` queries. Returns `None` if the

@@ -87,7 +87,7 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         context.ui.line(clean(&format!("{name:width$}  {serial:16}  {expiry:10.10}  {status}")))
     };
     row(["NAME", "SERIAL", "EXPIRES", "STATUS"])?;
-    for IssuedCertificate { name, serial, not_after } in unexpired {
+    for IssuedCertificate { name, serial, not_after, .. } in unexpired {
         row([name, serial, not_after, &status(serial)])?;
     }
     list_nodes(context, Kubernetes::all(&state, &registry()))?;

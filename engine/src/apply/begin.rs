@@ -91,6 +91,7 @@ impl Coordinator<'_> {
         let addr = object.addr.clone();
         if let Some(found) = object.change.before().cloned() {
             self.record_described_cluster(index, &found);
+            self.queue_found_certificates(&addr, &found);
         }
         let object = Box::new(stored);
         self.entries.push(Entry::Became { addr: addr.clone(), object });

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use super::Coordinator;
 use super::replacement::Previous;
 use super::task::{Intent, Task};
+use crate::addr::InstanceAddr;
 use crate::refactor::in_order;
 use crate::state::{Entry, LostHost};
-use crate::value::Text;
+use crate::value::{Text, Value};
 
 impl Coordinator<'_> {
     /// Records the new addresses of moved objects before any change starts.
@@ -34,7 +35,8 @@ impl Coordinator<'_> {
     /// Writes pending entries to the journal and wakes the tasks waiting for them. Returns false if
     /// this or an earlier flush failed, in which case no job may start.
     pub(super) fn flush(&mut self) -> bool {
-        let waiters = std::mem::take(&mut self.flush_waiters);
+        let mut waiters = std::mem::take(&mut self.flush_waiters);
+        let certificate_waiters = std::mem::take(&mut self.certificate_waiters);
         if self.outcome.store_error.is_none() {
             match self.state.record(&self.entries) {
                 Ok(()) => self.entries.clear(),
@@ -42,6 +44,10 @@ impl Coordinator<'_> {
             }
         }
         let is_durable = self.outcome.store_error.is_none();
+        // A certificate needs the remote state too: the journal of a CI runner is lost with it.
+        if is_durable {
+            waiters.extend(certificate_waiters);
+        }
         // A change in progress continues while a remote backend is briefly unreachable, because the
         // remote state already marks the object as changing. Otherwise the waiters are dropped,
         // which stops each task before its next step.
@@ -58,14 +64,34 @@ impl Coordinator<'_> {
         is_durable
     }
 
-    /// Queues a task's next steps for the next journal flush.
+    /// Queues what a task is about to do for the next journal flush.
     pub(super) fn queue_intent(&mut self, intent: Intent) {
-        let Intent { index, begun, done, durable } = intent;
-        if let Some(change) = self.in_flight.get(&index) {
-            let addr = self.job_addr(change.job, index);
-            self.entries.push(Entry::Step { addr, begun, done });
+        match intent {
+            Intent::Steps { index, begun, done, durable } => {
+                if let Some(change) = self.in_flight.get(&index) {
+                    let addr = self.job_addr(change.job, index);
+                    self.entries.push(Entry::Step { addr, begun, done });
+                }
+                self.flush_waiters.push(durable);
+            }
+            Intent::Install { certificates, durable } => {
+                self.entries.extend(certificates.into_iter().map(Entry::Issued));
+                self.certificate_waiters.push(durable);
+            }
         }
-        self.flush_waiters.push(durable);
+    }
+
+    /// Queues the certificates of an object that the state does not record yet. These were not
+    /// issued by this run: they are imported, or another tool has renewed them.
+    pub(super) fn queue_found_certificates(&mut self, addr: &InstanceAddr, object: &Value) {
+        let Some(resource) = self.run.inputs.registry.find_resource(&addr.block.kind) else {
+            return;
+        };
+        for certificate in resource.certificates(addr, object) {
+            if !self.state.state().certificates.contains(&certificate) {
+                self.entries.push(Entry::Issued(certificate));
+            }
+        }
     }
 
     /// Takes back a task whose intent could not be journaled, so that it is reported as skipped.

@@ -52,6 +52,7 @@ impl Coordinator<'_> {
         self.previous.remove(&index);
         if let Some(object) = &value {
             self.record_described_cluster(index, object);
+            self.queue_found_certificates(&addr, object);
         }
         // The state has no entries for data sources.
         if action != Action::Read {

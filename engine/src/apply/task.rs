@@ -14,18 +14,24 @@ use crate::observe::join_all;
 use crate::plan::Reader;
 use crate::resource::{DataSource, Env, RealizeRequest, Realized, Resource, Rollback};
 use crate::sensitive::Secrets;
+use crate::state::IssuedCertificate;
 use crate::value::Value;
 use crate::world::{Act, Ask, FailureEffect, Host, Look, Op, Reply, Step, WorldError};
 
-/// A request to the coordinator to journal the next steps before they run.
-pub(super) struct Intent {
-    pub index: usize,
-    /// The number of steps to record as started.
-    pub begun: usize,
-    /// The number of steps that have succeeded.
-    pub done: usize,
-    /// Receives a message once the journal is synced. The channel is closed if the sync fails.
-    pub durable: oneshot::Sender<()>,
+/// A request to the coordinator to journal what a task is about to do. `durable` receives a message
+/// once the task may go on, and is closed if it must stop.
+pub(super) enum Intent {
+    /// The next steps are about to run.
+    Steps {
+        index: usize,
+        /// The number of steps to record as started.
+        begun: usize,
+        /// The number of steps that have succeeded.
+        done: usize,
+        durable: oneshot::Sender<()>,
+    },
+    /// These certificates are about to be sent to a host.
+    Install { certificates: Vec<IssuedCertificate>, durable: oneshot::Sender<()> },
 }
 
 /// The work on one object.
@@ -172,6 +178,7 @@ impl Task {
         let Realized { after, steps } = realized.map_err(|refusal| refusal.diagnostic)?;
         // The type may have filled in contents, but must not run a step that the user has not seen.
         require_planned_steps(&self.addr, &steps, &approved)?;
+        self.record_certificates(resource.certificates(&self.addr, &after)).await?;
         let replies = match self.run_steps(&*resource, &after, &steps).await {
             Ok(replies) => replies,
             Err(failure) => {
@@ -341,7 +348,7 @@ impl Task {
             return Ok(());
         }
         let (durable, flushed) = oneshot::channel();
-        let intent = Intent { index: self.index, begun, done: self.done, durable };
+        let intent = Intent::Steps { index: self.index, begun, done: self.done, durable };
         let is_journaled = self.intent_sender.send(intent).is_ok() && flushed.await.is_ok();
         if !is_journaled {
             let detail = format!(
@@ -353,6 +360,30 @@ impl Task {
         }
         self.begun = begun;
         Ok(())
+    }
+
+    /// Waits until the state records these certificates.
+    ///
+    /// The result of the steps cannot decide this: a compromised host can keep a certificate and
+    /// its key, and report that the write failed.
+    async fn record_certificates(
+        &self,
+        certificates: Vec<IssuedCertificate>,
+    ) -> Result<(), Diagnostic> {
+        if certificates.is_empty() {
+            return Ok(());
+        }
+        let (durable, flushed) = oneshot::channel();
+        let intent = Intent::Install { certificates, durable };
+        if self.intent_sender.send(intent).is_ok() && flushed.await.is_ok() {
+            return Ok(());
+        }
+        let detail = format!(
+            "Cannot write the state, so the certificate of {} was not sent to its host.",
+            self.addr
+        );
+        Err(Diagnostic::external("Certificate not recorded", detail)
+            .help("Run `quorate apply` again once the state can be written."))
     }
 
     /// Runs one batch of steps on a host, and returns the replies of each step.

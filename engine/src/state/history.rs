@@ -1,11 +1,10 @@
-//! The audit trail: the commands that changed a state, and the certificates that they issued.
+//! The audit trail: the commands that changed a state.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Recipients, State, Stored};
-use crate::addr::InstanceAddr;
+use super::{Recipients, State};
 use crate::quorum::ClusterId;
 
 /// One command that changed the state, or read a secret.
@@ -59,30 +58,6 @@ pub struct RestoreProof {
     pub time: i64,
     /// How long it took, including the download.
     pub seconds: i64,
-}
-
-/// A certificate that was issued or imported. The record outlives its object, as the key may.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct IssuedCertificate {
-    /// The client's name, or the address of the object.
-    pub name: String,
-    /// The expiry time, in RFC 3339.
-    pub not_after: String,
-    /// The serial number, in lower-case hex.
-    pub serial: String,
-}
-
-impl IssuedCertificate {
-    /// Returns the certificate of an object on a host that has a `serial` and a `not_after`.
-    pub fn of(addr: &InstanceAddr, object: &Stored) -> Option<IssuedCertificate> {
-        let attrs = object.record.attributes();
-        // A CA has no host, and is not part of this record.
-        attrs.get("host")?;
-        let text = |name| Some(attrs.get(name)?.as_str()?.to_owned());
-        let serial = text("serial")?;
-        let not_after = text("not_after")?;
-        Some(IssuedCertificate { name: addr.instance().to_string(), not_after, serial })
-    }
 }
 
 impl State {

@@ -31,7 +31,7 @@ use crate::value::Text;
 pub enum Entry {
     /// A command makes its first change, or exits.
     Run(Box<RunRecord>),
-    /// A certificate that belongs to no object was issued.
+    /// A certificate was imported, or is about to be handed out.
     Issued(IssuedCertificate),
     /// A change to an object starts. The object's status records which kind.
     Began {

@@ -6,6 +6,7 @@
 mod armor;
 mod atomic_file;
 mod backend;
+mod certificates;
 mod clusters;
 mod disk;
 mod encode;
@@ -39,10 +40,11 @@ use serde::{Deserialize, Serialize};
 pub use crate::holder::Holder;
 pub use atomic_file::Files;
 pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
+pub use certificates::{IssuedCertificate, Issuer};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
-pub use history::{BackupTest, IssuedCertificate, RestoreProof, RunRecord};
+pub use history::{BackupTest, RestoreProof, RunRecord};
 pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;
 pub use known_backups::{KnownBackup, MAX_KNOWN_BACKUPS};
@@ -366,11 +368,6 @@ impl State {
 
     /// Applies a journal entry. Used both when recording and when replaying.
     pub fn apply(&mut self, entry: &Entry) {
-        if let Entry::Began { addr, object, .. } | Entry::Became { addr, object } = entry
-            && !addr.is_on_lost_host()
-        {
-            self.certificates.extend(IssuedCertificate::of(addr, object));
-        }
         match entry {
             Entry::Run(run) => {
                 self.history.pop_if(|last| last.id == run.id);

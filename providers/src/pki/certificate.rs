@@ -17,12 +17,14 @@
 
 use std::sync::{Arc, LazyLock};
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::resource::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
 };
 use quorate_engine::schema::Schema;
+use quorate_engine::state::IssuedCertificate;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Ask, Content, FileReply, Host, Op, Reply, Step};
 use zeroize::Zeroizing;
@@ -213,6 +215,10 @@ impl Resource for PkiCertificate {
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         let Some((host, paths)) = place(request.prior) else { return Vec::new() };
         files::remove_all(request.prior, &host, paths.iter().map(String::as_str))
+    }
+
+    fn certificates(&self, addr: &InstanceAddr, object: &Value) -> Vec<IssuedCertificate> {
+        super::record::of_object(addr, object).into_iter().collect()
     }
 
     fn finish(&self, after: Value, _steps: &[Step], replies: &[Vec<Reply>]) -> Value {

@@ -56,8 +56,7 @@ async fn saved_plan_survives_observations_and_keeps_them() {
 
     record_backup_test(&bench, "first", Some(PROOF));
     record_backup_test(&bench, "second", None);
-    let (name, not_after, serial) = Default::default();
-    let issued = IssuedCertificate { name, not_after, serial };
+    let issued = IssuedCertificate { is_client: true, ..IssuedCertificate::default() };
     bench.lock().save(&[Entry::Issued(issued.clone())]).unwrap();
     let backup = known_backup(0, "genuine", NOW);
     bench.lock().save(&[Entry::BackupKnown(backup.clone())]).unwrap();

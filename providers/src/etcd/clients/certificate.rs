@@ -9,7 +9,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{Env, Refusal, Registry};
-use quorate_engine::state::{IssuedCertificate, State, rfc3339};
+use quorate_engine::state::{IssuedCertificate, State};
 use quorate_engine::value::Value;
 use zeroize::Zeroizing;
 
@@ -87,8 +87,8 @@ pub fn issue(
         warnings.push(Diagnostic::warning("Certificate outlives its CA", detail));
     }
     let ca_bundle = [ca].into_iter().chain(others).map(|ca| bundle::canonical(pem(ca))).collect();
-    let record =
-        IssuedCertificate { name: name.into(), not_after: rfc3339(not_after), serial: info.serial };
+    let record = pki::record(name.to_owned(), &info, &certificate, pem(ca));
+    let record = IssuedCertificate { is_client: true, ..record };
     Ok(ClientCertificate { ca_bundle, certificate, key, record, warnings })
 }
 
