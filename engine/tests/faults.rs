@@ -88,6 +88,22 @@ const ADOPT: &str = r#"
     output "b" { value = toy_file.b.content }
 "#;
 
+const ISSUED: &str = r#"
+    resource "toy_file" "certificate" {
+      host    = { name = "h1" }
+      path    = "/tls.crt"
+      content = "serial 1"
+    }
+"#;
+
+const REISSUED: &str = r#"
+    resource "toy_file" "certificate" {
+      host    = { name = "h1" }
+      path    = "/tls.crt"
+      content = "serial 2"
+    }
+"#;
+
 const EXISTING: [(&str, &str); 2] = [("h1:/a", "old"), ("h2:/a", "new")];
 
 /// The changes to make, and the files and objects that exist before.
@@ -104,11 +120,12 @@ const fn scenario(name: &'static str, before: Option<&'static str>, hcl: &'stati
     Scenario { name, found: &[], before, hcl, goal: Goal::Converge }
 }
 
-const SCENARIOS: [Scenario; 4] = [
+const SCENARIOS: [Scenario; 5] = [
     scenario("create", None, FIRST),
     scenario("update", Some(FIRST), SECOND),
     Scenario { goal: Goal::Destroy, ..scenario("destroy", Some(FIRST), FIRST) },
     Scenario { found: &EXISTING, ..scenario("adopt", None, ADOPT) },
+    scenario("reissue", Some(ISSUED), REISSUED),
 ];
 
 type Files = BTreeMap<String, String>;
@@ -190,7 +207,8 @@ impl Baseline<'_> {
         must(names.len() == 2, || format!("files beside the state: {names:?}"))
     }
 
-    /// Checks that the state tracks every file that an earlier run created on a host.
+    /// Checks that the state tracks every file that an earlier run created on a host, and records
+    /// every certificate.
     fn check_all_files_tracked(&self, found: &State, left: &Files) -> Result<(), String> {
         for (place, text) in left {
             if self.scenario.found.contains(&(place, text)) {
@@ -202,6 +220,10 @@ impl Baseline<'_> {
                 attributes.contains(&format!("\"{path}\""))
             });
             must(known, || format!("{place} is missing from the state"))?;
+            if let Some(serial) = text.strip_prefix("serial ") {
+                let is_recorded = found.certificates.iter().any(|issued| issued.serial == serial);
+                must(is_recorded, || format!("the certificate in {place} is not recorded"))?;
+            }
         }
         Ok(())
     }

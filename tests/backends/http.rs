@@ -3,6 +3,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate_providers::tls::Certificate;
+
 use super::{Machine, Server, any_file_contains};
 
 /// Enables one retry per request.
@@ -130,6 +132,38 @@ fn next_command_recovers_from_an_interrupted_write() {
     assert_ne!(gitlab.stored("state"), made);
     let serials: Vec<u64> = gitlab.stored("serials").lines().map(|n| n.parse().unwrap()).collect();
     assert!(serials.is_sorted_by(|a, b| a < b), "{serials:?}");
+}
+
+/// The journal does not count, because it is lost with a CI runner.
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn certificate_reaches_its_host_only_after_the_server_has_its_record() {
+    const CERTIFICATE: &str = r#"
+        data "host" "a" { root = "hosts/a" }
+        resource "pki_ca" "ca" { algorithm = "ECDSA-P256" }
+        resource "pki_certificate" "client" {
+          host      = data.host.a
+          ca        = pki_ca.ca
+          profile   = "healthcheck-client"
+          algorithm = "ECDSA-P256"
+        }"#;
+    let gitlab = Gitlab::start();
+    let machine = gitlab.machine(0);
+    fs::create_dir_all(machine.file("hosts/a")).unwrap();
+    fs::write(machine.file("certificate.hcl"), CERTIFICATE).unwrap();
+    machine.succeeds("init");
+    let file = machine.file("hosts/a/etc/kubernetes/pki/etcd/healthcheck-client.crt");
+    let mut errors = String::new();
+    for successful_writes in 1..4 {
+        machine.succeeds("apply -auto-approve");
+        gitlab.inject_fault(&format!("before {successful_writes}"));
+        errors += &machine.fails("apply -auto-approve -replace=pki_certificate.client");
+        gitlab.clear_fault();
+        let installed = Certificate::from_pem(&fs::read_to_string(&file).unwrap()).unwrap();
+        let serial = installed.info().unwrap().serial;
+        assert!(gitlab.stored("state").contains(&serial), "{successful_writes}");
+    }
+    assert!(errors.contains("Certificate not recorded"), "{errors}");
 }
 
 #[test]

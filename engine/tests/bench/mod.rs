@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::{Outcome, Run, Stop, apply, revalidate};
 use quorate_engine::builtin;
 use quorate_engine::config::{MemoryFiles, load};
@@ -26,7 +27,7 @@ use quorate_engine::resource::{
 use quorate_engine::schema::{Attr, Schema};
 use quorate_engine::source::Sources;
 use quorate_engine::state::faulty_disk::FaultyDisk;
-use quorate_engine::state::{FileStore, Holder, LockedState, StoreError};
+use quorate_engine::state::{FileStore, Holder, IssuedCertificate, LockedState, StoreError};
 use quorate_engine::value::{Text, Type, Value};
 use quorate_engine::world::{
     Act, Ask, Content, Expect, FailureEffect, FileReply, Host, Look, Op, Query, Reply, Step,
@@ -241,6 +242,14 @@ impl Resource for Toy {
         place(request.prior).map(remove).into_iter().collect()
     }
 
+    /// A content such as `serial 1` stands for a certificate.
+    fn certificates(&self, addr: &InstanceAddr, object: &Value) -> Vec<IssuedCertificate> {
+        let content = object.attr("content").and_then(Value::as_str).unwrap_or_default();
+        let Some(serial) = content.strip_prefix("serial ") else { return Vec::new() };
+        let name = addr.to_string();
+        vec![IssuedCertificate { name, serial: serial.to_owned(), ..IssuedCertificate::default() }]
+    }
+
     fn membership(&self) -> Option<&dyn Membership> {
         Some(self)
     }
@@ -272,7 +281,7 @@ impl Membership for Toy {
 
     fn probe_result(
         &self,
-        _: &quorate_engine::addr::InstanceAddr,
+        _: &InstanceAddr,
         attrs: &Value,
         replies: &[Reply],
     ) -> (ProbeResult, Vec<Diagnostic>) {

@@ -18,7 +18,6 @@ use quorate_engine::resource::Env as _;
 use quorate_engine::source::Sources;
 use quorate_engine::state::LockedState;
 
-use crate::latency::Slow;
 use crate::{Bench, Planned, registry_with_builtins, text};
 
 /// A plan that waits for approval. The state stays locked until it is applied or dropped.
@@ -119,7 +118,7 @@ impl Bench {
         let run = Run {
             inputs: &inputs,
             config_graph: &graph,
-            world: Arc::new(Slow(self.hosts.clone(), self.latency)),
+            world: self.world(),
             env: self.env.clone(),
             events: Arc::new(IgnoreEvents),
             parallelism: 10,

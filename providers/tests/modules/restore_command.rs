@@ -23,7 +23,6 @@ use quorate_providers::transport::fake::{Fake, HostFault};
 use tokio::sync::{Notify, watch};
 
 use crate::Bench;
-use crate::latency::Slow;
 
 /// The circumstances of one run, and what the operator saw.
 #[derive(Default)]
@@ -186,7 +185,7 @@ impl Bench {
             run: apply::Run {
                 inputs,
                 config_graph,
-                world: Arc::new(Slow(self.hosts.clone(), self.latency)),
+                world: self.world(),
                 env: self.env.clone(),
                 events: Arc::new(IgnoreEvents),
                 parallelism: 10,

@@ -93,7 +93,8 @@ impl Run {
         self.hosts.iter().map(|host| latest(host).unwrap_or_default()).max()
     }
 
-    /// Checks that no step broke quorum, deleted a file in use, or bootstrapped a second cluster.
+    /// Checks that no step broke quorum, deleted a file in use, bootstrapped a second cluster, or
+    /// sent a certificate that the state did not record.
     pub fn check_safety(&self) -> Result<(), String> {
         let (lost, taken) = (self.simulation.quorum_losses(), self.simulation.deleted_in_use());
         if !lost.is_empty() {
@@ -108,6 +109,9 @@ impl Run {
         }
         if self.simulation.clusters_formed() > self.clusters {
             return Err("a second cluster was bootstrapped".to_owned());
+        }
+        if let Some(sent) = self.sent_certificates().iter().find(|sent| !sent.was_recorded) {
+            return Err(format!("an unrecorded certificate was sent to a host | {}", sent.serial));
         }
         Ok(())
     }

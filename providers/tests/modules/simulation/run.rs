@@ -20,6 +20,7 @@ use super::outages::Disk;
 use super::script::Act;
 use crate::Bench;
 use crate::cluster::{facts, healthy_host, simulated};
+use crate::sent_certificates::SentCertificate;
 
 /// The number of hosts that can have a member.
 pub(super) const HOSTS: usize = 7;
@@ -115,6 +116,7 @@ impl Run {
         let (fakes, simulation) = simulated();
         let hosts = (0..MACHINES).map(|host| install_host(&fakes, &format!("h{host}"))).collect();
         let mut bench = Bench::with(Hosts::with_fakes(fakes.clone()));
+        bench.sent_certificates = Some(Arc::default());
         bench.latency.pause = Duration::from_secs(4);
         simulation.set_time(bench.env.now);
         let desired = Desired::new(count, is_systemd, release);
@@ -191,6 +193,10 @@ impl Run {
             .iter()
             .for_each(|(name, _)| std::fs::remove_file(dir.join(name)).unwrap());
         files.iter().for_each(|(name, bytes)| std::fs::write(dir.join(name), bytes).unwrap());
+    }
+
+    pub fn sent_certificates(&self) -> Vec<SentCertificate> {
+        self.bench.sent_certificates.iter().flat_map(|sent| sent.lock().unwrap().clone()).collect()
     }
 
     pub fn steps(&self) -> usize {

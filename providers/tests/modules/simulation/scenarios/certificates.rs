@@ -402,3 +402,34 @@ async fn member_cannot_join_with_an_untrusted_certificate_from_an_earlier_apply(
     })
     .await;
 }
+
+/// A compromised member can keep a certificate, whatever it reports about the write.
+#[tokio::test(start_paused = true)]
+async fn certificate_stays_recorded_after_a_failed_write_or_a_kill() {
+    let edit = |desired: &mut Desired| desired.is_systemd = true;
+    scenario_from(1, edit, |run| {
+        Box::pin(async move {
+            let reissue = PlanOptions {
+                replace: ["module.etcd.pki_certificate.member[\"m0\"]".parse().unwrap()].into(),
+                ..PlanOptions::default()
+            };
+            for fault in [HostFault::DiskFull, HostFault::Drop] {
+                run.hosts[0].fault(2, fault);
+                assert_eq!(run.apply(reissue.clone(), FOREVER).await?.status, ApplyStatus::Partial);
+            }
+            // Each query takes four seconds, so these kills hit different steps.
+            for seconds in [2, 6, 10, 14] {
+                run.apply(reissue.clone(), Duration::from_secs(seconds)).await?;
+            }
+            run.converge().await?;
+            let sent = run.sent_certificates();
+            assert!(sent.len() > 3, "{sent:?}");
+            let recorded = run.bench.lock().state().certificates.clone();
+            for certificate in sent {
+                assert!(recorded.iter().any(|issued| issued.serial == certificate.serial));
+            }
+            Ok(())
+        })
+    })
+    .await;
+}
