@@ -25,7 +25,7 @@ use crate::quorum::{
     ClusterId, Member, MemberChange, Membership, ObservedCluster, ObservedMember, Turn,
 };
 use crate::schema::Schema;
-use crate::state::IssuedCertificate;
+use crate::state::{IssuedCertificate, RemovedCa};
 use crate::value::Value;
 use crate::verify::{Safeguarder, Verifier};
 use crate::world::{Ask, Host, Reply, Step};
@@ -73,6 +73,8 @@ pub struct PlanRequest<'a> {
     pub lost: Option<&'a Value>,
     /// The refreshed object that this new object replaces.
     pub replaced: Option<&'a Value>,
+    /// The CAs that were removed from the address of an object that is not in the state.
+    pub removed_cas: &'a [RemovedCa],
     /// The configuration as written. It includes values that the schema does not keep, such as
     /// facts of a host.
     pub config: &'a Value,
@@ -430,6 +432,11 @@ pub trait Resource: Send + Sync {
     /// has one signed, must put it into [`Realized::after`] and return it here.
     fn certificates(&self, _addr: &InstanceAddr, _object: &Value) -> Vec<IssuedCertificate> {
         Vec::new()
+    }
+
+    /// Returns what the state keeps of a CA when an apply removes it. It must not be secret.
+    fn removed_ca(&self, _addr: &InstanceAddr, _object: &Value) -> Option<RemovedCa> {
+        None
     }
 
     /// Interprets the replies to one group of a wait's `progress` queries. Returns `None` if the

@@ -173,6 +173,7 @@ impl<'a> PlanCase<'a> {
         PlanRequest {
             renew: false,
             is_part_of_restore: false,
+            removed_cas: &[],
             prior: self.prior,
             found: self.found,
             config: self.config,

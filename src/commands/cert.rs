@@ -1,18 +1,21 @@
-//! The commands `quorate cert issue` and `quorate cert list`.
+//! The commands `quorate cert issue`, `quorate cert list` and `quorate cert forget`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, Subcommand};
+use quorate_engine::addr::shell_quoted;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
-use quorate_engine::state::{Entry, IssuedCertificate, LockedState};
-use quorate_providers::etcd::clients::{certificate_status, endpoints, issue};
+use quorate_engine::state::{Entry, IssuedCertificate, Issuer, LockedState, RemovedCa, State};
+use quorate_engine::suggest::did_you_mean;
+use quorate_providers::etcd::clients::{ClientName, certificate_status, endpoints, issue};
 use quorate_providers::etcd::find_cluster;
 use quorate_providers::etcd::health::report::report_on_nodes;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde_json::json;
 
+use super::state_edit::record;
 use crate::args::{LockArgs, duration};
 use crate::atomic_file;
 use crate::audit;
@@ -34,6 +37,19 @@ pub enum CertCommand {
     /// etcd's, add it to revoked_serials.
     #[command(after_help = "Example:\n  quorate cert list")]
     List,
+    /// Forget a CA that a rotation has removed, so that no revert trusts it again.
+    #[command(after_help = "Example:\n  quorate cert forget etcd-ca")]
+    Forget(ForgetArgs),
+}
+
+/// Arguments of `cert forget`.
+#[derive(Clone, Debug, ClapArgs)]
+pub struct ForgetArgs {
+    /// The name that the CA had in certificate_authorities, or its address.
+    ca: String,
+    /// State locking options.
+    #[command(flatten)]
+    lock: LockArgs,
 }
 
 /// Arguments of `cert issue`.
@@ -48,6 +64,10 @@ pub struct IssueArgs {
     /// Print a Kubernetes Secret named NAME-etcd instead of writing files.
     #[arg(long, conflicts_with = "out")]
     secret: bool,
+    /// Make NAME the organization instead, for a client that sends a password to etcd's JSON
+    /// gateway, such as Patroni.
+    #[arg(long)]
+    no_common_name: bool,
     /// The lifetime of the certificate, such as 12h or 90d.
     #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = duration)]
     valid_for: Duration,
@@ -71,24 +91,88 @@ fn client_name(text: &str) -> Result<String, &'static str> {
 
 /// Runs a subcommand.
 pub fn run(context: &mut Context, command: &CertCommand) -> Result<Exit, Stop> {
-    let CertCommand::Issue(args) = command else { return list(context) };
-    let mut locked = lock_state(context, "cert issue", args.lock.lock_timeout)?;
-    let outcome = hand_out(context, &mut locked, args);
-    audit::finish(context, &mut locked, outcome)
+    match command {
+        CertCommand::Issue(args) => {
+            let mut locked = lock_state(context, "cert issue", args.lock.lock_timeout)?;
+            let outcome = hand_out(context, &mut locked, args);
+            audit::finish(context, &mut locked, outcome)
+        }
+        CertCommand::List => list(context),
+        CertCommand::Forget(args) => forget(context, args),
+    }
+}
+
+/// Deletes the certificate of a removed CA. That changes no host: the members already reject it.
+fn forget(context: &mut Context, args: &ForgetArgs) -> Result<Exit, Stop> {
+    let mut locked = lock_state(context, "cert forget", args.lock.lock_timeout)?;
+    let removed = find_removed_ca(locked.state(), &args.ca)?.clone();
+    let address = &removed.address;
+    if removed.is_forgotten() {
+        context.ui.line(format_args!("{address} is already forgotten."))?;
+        return Ok(Exit::Success);
+    }
+    record(&mut locked, &[Entry::CaForgotten { fingerprint: removed.fingerprint.clone() }])?;
+    context.ui.line(format_args!("Forgot {address}. No revert can trust it again."))?;
+    Ok(Exit::Success)
+}
+
+/// Returns the removed CA with a name or an address. One that is not forgotten yet comes first.
+fn find_removed_ca<'s>(state: &'s State, wanted: &str) -> Result<&'s RemovedCa, Diagnostic> {
+    let is_wanted = |ca: &&RemovedCa| ca.name == wanted || ca.address.to_string() == wanted;
+    let (forgotten, kept): (Vec<&RemovedCa>, Vec<&RemovedCa>) =
+        state.removed_cas.iter().filter(is_wanted).partition(|ca| ca.is_forgotten());
+    match kept[..] {
+        [only] => return Ok(only),
+        [] => {}
+        _ => {
+            let detail = format!("Several clusters have removed a CA named {wanted}.");
+            let mut help = "Nothing was changed. Name one by its address:".to_owned();
+            for ca in kept {
+                help.push_str(&format!("\n  quorate cert forget {}", shell_quoted(&ca.address)));
+            }
+            return Err(Diagnostic::error("Ambiguous CA name", detail).help(help));
+        }
+    }
+    // An earlier CA of that name must not make this look like a success.
+    let is_trusted = state.objects.iter().any(|(addr, stored)| {
+        let name = &stored.record.attributes()["common_name"];
+        &*addr.block.kind == "pki_ca" && (name == wanted || addr.to_string() == wanted)
+    });
+    if is_trusted {
+        let detail = format!("The CA {wanted} has not been removed. Nothing was changed.");
+        let help = "Finish all three steps of the rotation first: see docs/certificates.md.";
+        return Err(Diagnostic::error("CA is still trusted", detail).help(help));
+    }
+    forgotten.last().copied().ok_or_else(|| {
+        let names: Vec<String> = state.removed_cas.iter().map(|ca| ca.name.clone()).collect();
+        let detail = format!("The state keeps no removed CA named {wanted}. Nothing was changed.");
+        Diagnostic::error("CA not found", detail).maybe_help(did_you_mean(wanted, &names))
+    })
 }
 
 fn list(context: &mut Context) -> Result<Exit, Stop> {
     let state = peek(context)?;
     let now = rfc3339(now());
     let status = certificate_status(&state, &registry());
-    let unexpired = state.certificates.iter().filter(|issued| issued.not_after >= now);
-    let width = unexpired.clone().map(|issued| issued.name.len()).fold(4, usize::max);
-    let mut row = |[name, serial, expiry, status]: [&str; 4]| {
-        context.ui.line(clean(&format!("{name:width$}  {serial:16}  {expiry:10.10}  {status}")))
+    let is_removed = |issuer: &Issuer| {
+        state.removed_cas.iter().any(|removed| removed.fingerprint == issuer.fingerprint)
     };
-    row(["NAME", "SERIAL", "EXPIRES", "STATUS"])?;
-    for IssuedCertificate { name, serial, not_after, .. } in unexpired {
-        row([name, serial, not_after, &status(serial)])?;
+    let mut rows = vec![["NAME", "SERIAL", "EXPIRES", "ISSUER", "STATUS"].map(str::to_owned)];
+    for issued in state.certificates.iter().filter(|issued| issued.not_after >= now) {
+        let IssuedCertificate { name, serial, not_after, issuer, .. } = issued.clone();
+        let status = match &issuer {
+            Some(issuer) if is_removed(issuer) => "CA removed".to_owned(),
+            _ => status(&serial),
+        };
+        let issuer = issuer.map_or_else(|| "unknown".to_owned(), |issuer| issuer.subject);
+        rows.push([name, serial, not_after, issuer, status]);
+    }
+    let name_width = rows.iter().map(|[name, ..]| name.len()).fold(0, usize::max);
+    let issuer_width = rows.iter().map(|[.., issuer, _]| issuer.len()).fold(0, usize::max);
+    for [name, serial, expiry, issuer, status] in rows {
+        context.ui.line(clean(&format!(
+            "{name:name_width$}  {serial:16}  {expiry:10.10}  {issuer:issuer_width$}  {status}"
+        )))?;
     }
     list_nodes(context, Kubernetes::all(&state, &registry()))?;
     Ok(Exit::Success)
@@ -127,9 +211,12 @@ fn hand_out(
     let cluster = find_cluster(state, &registry, args.target.as_slice())?;
     let settings = context.config()?.settings;
     let identity = context.identity(&settings)?;
+    let name = match args.no_common_name {
+        true => ClientName::Organization(&args.name),
+        false => ClientName::CommonName(&args.name),
+    };
     let signers = signers::declared_in(&settings, &context.environment);
-    let issued =
-        issue((state, &registry), &cluster, &args.name, args.valid_for, &signers, &*identity);
+    let issued = issue((state, &registry), &cluster, name, args.valid_for, &signers, &*identity);
     let issued = issued.map_err(|refusal| refusal.diagnostic)?;
     locked.record(&[Entry::Issued(issued.record.clone())])?;
     let ca = &*issued.ca_bundle;

@@ -8,6 +8,7 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
+use quorate_providers::etcd::clients::newest_certificates;
 use quorate_providers::etcd::health::checks::Finding;
 use quorate_providers::etcd::health::diagnosis::recently_started;
 use quorate_providers::etcd::health::report::{Report, Request, report};
@@ -85,6 +86,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         hosts: hosts.clone(),
         recorded,
         certificates,
+        clients: newest_certificates(&state, &registry(), now),
         control_planes,
         kubernetes: Kubernetes::all(&state, &registry()),
         former_members,

@@ -2,6 +2,7 @@
 
 use quorate_engine::plan::PlannedObject;
 use quorate_engine::value::Value;
+use quorate_providers::pki::is_trusted_again;
 use quorate_providers::tls::{Certificate, CertificateInfo};
 
 use crate::text::some_of;
@@ -89,6 +90,9 @@ fn step(
     let removed = some_of(old.iter().filter(|name| !new.contains(name)));
     let step = match (added.is_empty(), removed.is_empty()) {
         (true, true) if after.attr(attribute)?.is_unknown() => "in one step".to_owned(),
+        (false, true) if objects.iter().any(|object| is_trusted_again(object)) => {
+            format!("back to step 2 of 3: trust the removed CA {added} again")
+        }
         (false, true) => format!("step 1 of 3: also trust {added}"),
         (true, true) => format!(
             "step 2 of 3: switch the issuer to {}",

@@ -8,6 +8,7 @@ use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, Rollout};
 use quorate_engine::state::RecipientChange;
 use quorate_engine::value::Value;
+use quorate_providers::etcd::clients::locked_out;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind, changes};
@@ -33,6 +34,8 @@ pub struct Summary {
     safeguards: Vec<String>,
     warnings: Vec<String>,
     held_back: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    locked_out: Vec<String>,
     set_aside: Vec<String>,
     deleted: Vec<String>,
     forgotten_keys: Vec<SealedKeys>,
@@ -78,6 +81,7 @@ impl Summary {
             safeguards: rollout::safeguards(&plan.safeguards),
             warnings: warnings.into_iter().map(str::to_owned).collect(),
             held_back: held_back(&plan.unreached),
+            locked_out: locked_out(plan).into_iter().map(str::to_owned).collect(),
             set_aside: data_loss::set_aside(plan),
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
@@ -121,6 +125,7 @@ impl Summary {
         fields.extend([
             ("Held back", self.held_back.clone()),
             ("Recipients", recipients::lines(&self.recipients)),
+            ("Locked out", locked_out_lines(&self.locked_out)),
             ("Set aside", self.set_aside.clone()),
             ("Old data", old_data),
             ("Data loss", losses),
@@ -201,6 +206,17 @@ impl ClusterSummary {
             ("Downtime", downtime),
         ]
     }
+}
+
+/// Names every client that loses access, however many there are.
+fn locked_out_lines(clients: &[String]) -> Vec<String> {
+    if clients.is_empty() {
+        return Vec::new();
+    }
+    vec![
+        format!("Clients without a certificate from the new CA: {}", clients.join(", ")),
+        "Give each one a new certificate with `quorate cert issue`".to_owned(),
+    ]
 }
 
 /// Returns the name of the cluster whose members are in this module.

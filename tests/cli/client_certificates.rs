@@ -28,16 +28,21 @@ const STATIC_PODS: &str = r#"module "pods" {
 }
 "#;
 const ONE_LIST: &str = "quorate apply -auto-approve -target=module.etcd.pki_crl.this";
-const MEMBER_CAS: &str = "hosts/infra0/etc/etcd/ca.crt";
+pub const MEMBER_CAS: &str = "hosts/infra0/etc/etcd/ca.crt";
 
 /// Returns the output of `openssl`, as an error if it fails.
-fn openssl(workspace: &Workspace, line: &str) -> Result<String, String> {
+pub fn openssl(workspace: &Workspace, line: &str) -> Result<String, String> {
     let mut command = Command::new("openssl");
     let output = command.args(line.split(' ')).current_dir(path(workspace, "")).output().unwrap();
     if output.status.success() { Ok(text(&output)) } else { Err(text(&output)) }
 }
 
-fn verify(workspace: &Workspace, purpose: &str, cas: &str, file: &str) -> Result<String, String> {
+pub fn verify(
+    workspace: &Workspace,
+    purpose: &str,
+    cas: &str,
+    file: &str,
+) -> Result<String, String> {
     openssl(workspace, &format!("verify -purpose {purpose} -CAfile {cas} {file}"))
 }
 
@@ -73,6 +78,17 @@ fn certificate_is_client_only_private_and_causes_no_drift() {
     let printed = succeeds(&workspace, "quorate cert issue app -out=long -valid-for=20y");
     assert!(printed.contains("Certificate outlives its CA"), "{printed}");
     succeeds(&workspace, "quorate plan -detailed-exitcode");
+}
+
+#[test]
+fn certificate_for_the_json_gateway_has_no_common_name() {
+    let workspace = applied(SYSTEMD);
+    let printed = succeeds(&workspace, "quorate cert issue patroni -no-common-name");
+    assert!(printed.contains("Certificate can act as a member's user"), "{printed}");
+    let subject = openssl(&workspace, "x509 -in patroni/tls.crt -noout -subject").unwrap();
+    assert_eq!(subject.replace(' ', ""), "subject=O=patroni\n");
+    verify(&workspace, "sslclient", MEMBER_CAS, "patroni/tls.crt").unwrap();
+    assert!(listed(&workspace, &serial(&workspace, "patroni/tls.crt")).starts_with("patroni "));
 }
 
 #[test]
@@ -132,7 +148,7 @@ fn each_step_of_a_ca_rotation_issues_from_the_signing_ca() {
 }
 
 /// Returns the serial number of a certificate, in OpenSSL's upper case.
-fn serial(workspace: &Workspace, file: &str) -> String {
+pub fn serial(workspace: &Workspace, file: &str) -> String {
     let line = openssl(workspace, &format!("x509 -noout -serial -in {file}")).unwrap();
     line.trim().replace("serial=", "")
 }
@@ -142,7 +158,7 @@ fn revoke(workspace: &Workspace, hcl: &str, serials: &[&str]) {
     fs::write(path(workspace, "main.hcl"), hcl).unwrap();
 }
 
-fn listed(workspace: &Workspace, serial: &str) -> String {
+pub fn listed(workspace: &Workspace, serial: &str) -> String {
     let list = succeeds(workspace, "quorate cert list");
     list.lines().find(|line| line.contains(&serial.to_lowercase())).expect(&list).to_owned()
 }

@@ -11,8 +11,8 @@ use super::{Coordinator, InFlight};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::event::Event;
-use crate::plan::{Action, Change, Job};
-use crate::state::{Entry, Origin, Stored};
+use crate::plan::{Action, Change, Goal, Job, PlannedObject};
+use crate::state::{Entry, Origin, RemovedCa, Stored};
 use crate::value::Value;
 
 impl Coordinator<'_> {
@@ -54,6 +54,9 @@ impl Coordinator<'_> {
             self.record_described_cluster(index, object);
             self.queue_found_certificates(&addr, object);
         }
+        if action == Action::Delete {
+            self.entries.extend(self.removed_ca(index).map(Entry::CaRemoved));
+        }
         // The state has no entries for data sources.
         if action != Action::Read {
             let entry = match &value {
@@ -74,6 +77,16 @@ impl Coordinator<'_> {
         self.outcome.done.count(action);
         self.run.events.emit(Event::Finished { addr: addr.clone(), action, took });
         self.release(job);
+    }
+
+    /// Returns what the state keeps of a deleted object. `destroy` keeps nothing.
+    fn removed_ca(&self, index: usize) -> Option<RemovedCa> {
+        if self.plan.options.goal == Goal::Destroy {
+            return None;
+        }
+        let PlannedObject { addr, change, .. } = &self.plan.objects[index];
+        let Change::Delete { before: Some(before), .. } = change else { return None };
+        self.run.inputs.registry.find_resource(&addr.block.kind)?.removed_ca(addr, before)
     }
 
     fn updated_entry(&self, index: usize, value: &Value) -> Result<Entry, Diagnostic> {

@@ -35,7 +35,7 @@ use crate::diag::Diagnostic;
 use crate::offline::Assumptions;
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::resource::{Planned, Registry, Rollback};
-use crate::state::{Machine, QuorateVersion, RecipientChange};
+use crate::state::{IssuedCertificate, Machine, QuorateVersion, RecipientChange};
 use crate::value::{Text, Value};
 use crate::world::{Host, Step, WorldError};
 
@@ -384,6 +384,9 @@ pub struct Plan {
     /// The condition of the control planes at the time of the plan.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub control_planes: Vec<ControlPlaneCondition>,
+    /// The unexpired certificates of `cert issue`. They are only shown, and cause no change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clients: Vec<IssuedCertificate>,
     /// The changed objects of built-in modules. Each has the values that its module wants reviewed
     /// instead of its attributes, or null.
     pub builtin: BTreeMap<InstanceAddr, Value>,

@@ -442,6 +442,7 @@ impl<'a> Planner<'a> {
         let plan = &mut self.plan;
         let config = &*self.inputs.config;
         plan.upgraded_from = self.state.upgraded_from().cloned();
+        plan.clients = self.state.client_certificates(self.inputs.now);
         plan.causes = super::cause::of(config, plan, &self.configured);
         plan.builtin =
             super::builtin_modules::objects(config, self.config_graph, tables, plan, &self.sources);

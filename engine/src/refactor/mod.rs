@@ -76,6 +76,9 @@ fn relocated(state: &State, moved_from: &BTreeMap<InstanceAddr, InstanceAddr>) -
         }
         next.objects.insert(addr.clone(), stored);
     }
+    for (to, from) in moved_from {
+        next.move_removed_cas(from, to);
+    }
     next
 }
 

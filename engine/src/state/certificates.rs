@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::{State, rfc3339};
+
 /// A certificate that was issued or imported. The record outlives its object, as the key may.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct IssuedCertificate {
@@ -33,4 +35,13 @@ pub struct Issuer {
     pub subject: String,
     /// The SHA-256 of the CA's certificate, in lower-case hex.
     pub fingerprint: String,
+}
+
+impl State {
+    /// Returns the certificates of `cert issue` that have not expired at the Unix time `now`.
+    pub fn client_certificates(&self, now: i64) -> Vec<IssuedCertificate> {
+        let now = rfc3339(now);
+        let clients = self.certificates.iter().filter(|certificate| certificate.is_client);
+        clients.filter(|certificate| certificate.not_after >= now).cloned().collect()
+    }
 }

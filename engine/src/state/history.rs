@@ -73,5 +73,6 @@ impl State {
         self.history.splice(0..0, previous.history.iter().cloned());
         self.inherit_known_backups(previous);
         self.certificates.extend(previous.certificates.iter().cloned());
+        self.inherit_forgotten_cas(previous);
     }
 }

@@ -16,7 +16,7 @@ use super::atomic_file::Files;
 use super::disk::DiskFile;
 use super::file_format::VERSION;
 use super::{
-    IssuedCertificate, KnownBackup, LostHost, Machine, RunRecord, StepProgress, Stored,
+    IssuedCertificate, KnownBackup, LostHost, Machine, RemovedCa, RunRecord, StepProgress, Stored,
     StoredOutput,
 };
 use crate::addr::{DeposedKey, InstanceAddr};
@@ -33,6 +33,15 @@ pub enum Entry {
     Run(Box<RunRecord>),
     /// A certificate was imported, or is about to be handed out.
     Issued(IssuedCertificate),
+    /// A CA is about to leave the state.
+    #[serde(rename = "ca_removed")]
+    CaRemoved(RemovedCa),
+    /// A removed CA must never be trusted again.
+    #[serde(rename = "ca_forgotten")]
+    CaForgotten {
+        /// The SHA-256 of its certificate.
+        fingerprint: String,
+    },
     /// A change to an object starts. The object's status records which kind.
     Began {
         /// The address of the object.

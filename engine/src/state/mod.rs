@@ -27,6 +27,7 @@ mod quorate_version;
 mod recipients;
 mod record;
 mod recovery;
+mod removed_cas;
 mod replay;
 mod reseal;
 mod signing;
@@ -56,6 +57,7 @@ pub use machines::{Machine, known};
 pub use quorate_version::QuorateVersion;
 pub use recipients::{RecipientChange, Recipients};
 pub use record::{Open, OpenError, Record, RecordError};
+pub use removed_cas::RemovedCa;
 pub use reseal::{Reseal, Resealed, reseal, sealed_attributes, sealed_texts};
 pub use signing::Signing;
 pub use store::FileStore;
@@ -115,6 +117,9 @@ pub struct State {
     /// Every certificate that was issued or imported.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub certificates: BTreeSet<IssuedCertificate>,
+    /// The CAs that applies have removed, without their keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub removed_cas: Vec<RemovedCa>,
     /// The objects in a bucket that `snapshot verify` has restored, oldest first. Like the history,
     /// they are no part of any object, so that no saved plan becomes stale.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -374,6 +379,8 @@ impl State {
                 self.history.push((**run).clone());
             }
             Entry::Issued(certificate) => drop(self.certificates.insert(certificate.clone())),
+            Entry::CaRemoved(ca) => self.add_removed_ca(ca),
+            Entry::CaForgotten { fingerprint } => self.forget_ca(fingerprint),
             Entry::Began { addr, object, work, deposes } => {
                 if let Some(key) = *deposes
                     && let Some(deposed) = self.objects.remove(addr)
@@ -394,12 +401,14 @@ impl State {
                     self.under_way.remove(addr);
                 }
                 self.insert_object(addr, object);
+                self.drop_ca_removed_from(addr);
             }
             Entry::Gone { addr } => {
                 self.under_way.remove(addr);
                 if self.remove_object(addr).is_some_and(|stored| stored.cluster_id.is_some()) {
                     self.remove_clusters_without_members();
                 }
+                self.drop_cas_without_successor(addr);
             }
             Entry::Moved { from, to } => {
                 self.under_way.remove(to);
@@ -409,6 +418,7 @@ impl State {
                 if let Some(object) = self.objects.remove(from) {
                     self.objects.insert(to.clone(), object);
                 }
+                self.move_removed_cas(from, to);
             }
             Entry::HostLost { address, host } => self.add_lost_host(address, host),
             Entry::Outputs { outputs } => self.outputs = outputs.clone(),

@@ -55,6 +55,8 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::Run(_)
             | Entry::Converged
             | Entry::Issued(_)
+            | Entry::CaRemoved(_)
+            | Entry::CaForgotten { .. }
             | Entry::Outputs { .. }
             | Entry::Machines { .. }
             | Entry::Maintenance { .. }
@@ -136,6 +138,8 @@ fn affected_names(entries: &[Entry]) -> String {
         | Entry::Outputs { .. }
         | Entry::Machines { .. }
         | Entry::Run(_)
+        | Entry::CaRemoved(_)
+        | Entry::CaForgotten { .. }
         | Entry::Issued(_) => None,
     });
     let names: BTreeSet<String> = names.collect();

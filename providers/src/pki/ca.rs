@@ -25,18 +25,20 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
 };
 use quorate_engine::schema::Schema;
+use quorate_engine::state::RemovedCa;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Ask, Op, Reply, Step};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
 use super::validity::{Lifetime, Validity, lifetime};
-use super::{Description, algorithm, failed, later, moment};
+use super::{Description, algorithm, failed, later, moment, removed_ca};
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
 use crate::tls::{
     Authority, CA_LIFETIME, CaRequest, Certificate, PrivateKey, Subject, bundle, random_serial,
@@ -149,10 +151,17 @@ impl Resource for PkiCa {
         let mut planned = match request.prior {
             Some(prior) => keep(prior, &proposed, request)?,
             None if is_adopted(request.config) => adopt(request, &proposed)?,
-            None => create(&proposed)?,
+            None => match removed_ca::trust_again(request, &proposed) {
+                Some(planned) => planned,
+                None => create(&proposed)?,
+            },
         };
         planned.warnings.extend(dedication_warning(request.prior, &planned.after));
-        Ok(planned)
+        removed_ca::review(request, planned)
+    }
+
+    fn removed_ca(&self, addr: &InstanceAddr, object: &Value) -> Option<RemovedCa> {
+        removed_ca::of(addr, object)
     }
 
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {

@@ -454,7 +454,7 @@ fn sign_with_key(
 /// certificate, the key and the certificate's fields.
 pub(crate) fn sign_client(
     ca: &Value,
-    name: &str,
+    subject: Subject,
     lifetime: std::time::Duration,
     signers: &Signers,
     env: &dyn Env,
@@ -463,7 +463,6 @@ pub(crate) fn sign_client(
         let detail = "Signing a client certificate requires the CA key.";
         return Err(Diagnostic::error("The CA has no key", detail).help(WITHOUT_KEY).into());
     }
-    let subject = Subject::common_name(name).map_err(|error| failed(&error))?;
     let template = Template { subject, alt_names: Vec::new(), uses: vec![ExtendedUse::ClientAuth] };
     let lifetime = lifetime.try_into().map_err(|error| failed(&error))?;
     let algorithm = algorithm(ca)?;

@@ -37,7 +37,15 @@ async fn ca_is_rotated_in_three_steps() {
     assert_eq!(simulation.started(), started + 3);
     assert_converges(&bench, &simulation, &trusting("\"next\""), &NAMES).await;
     assert_eq!(simulation.started(), started + 6);
-    refused("\"etcd-ca\"").await;
+    refused("\"third\"").await;
+
+    // A revert of the last step trusts the same CA again, which can no longer sign.
+    refused_for("\"etcd-ca\"", "The CA has no key").await;
+    let reverted = trusting("\"next\", \"etcd-ca\"");
+    let warnings = crate::text(&bench.plan(&reverted).await.diagnostics);
+    assert!(warnings.contains("Removed CA is trusted again"), "{warnings}");
+    assert_converges(&bench, &simulation, &reverted, &NAMES).await;
+    assert_eq!(simulation.started(), started + 9);
 }
 
 /// A host that was down while certificates were reissued still has the old ones, so the last step

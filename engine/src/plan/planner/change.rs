@@ -187,7 +187,13 @@ impl Planner<'_> {
 
     /// Returns the request for an object that does not exist yet.
     fn request(&self, instance: &InstanceAt<'_>) -> Request {
+        let mut removed_cas = self.state.cas_removed_from(&instance.addr);
+        // A forgotten CA that is in use, as after `state push`, must be planned to be rotated out.
+        if self.stored.contains_key(&instance.addr) {
+            removed_cas.clear();
+        }
         Request {
+            removed_cas,
             now: self.inputs.now,
             is_part_of_restore: self.options.is_part_of_restore,
             ignore: instance.block.lifecycle.ignore_changes.clone(),

@@ -10,6 +10,7 @@ use crate::quorum::{ObservedCluster, Turn};
 use crate::resource::{PlanRequest, Planned, Resource};
 use crate::schema::{Role, Schema};
 use crate::sensitive::{Secrets, hide_contents, propagate};
+use crate::state::RemovedCa;
 use crate::value::Value;
 use crate::world::Host;
 
@@ -22,6 +23,8 @@ pub struct Request {
     pub found: Option<Value>,
     /// See [`PlanRequest::lost`].
     pub lost: Option<Value>,
+    /// See [`PlanRequest::removed_cas`].
+    pub removed_cas: Vec<RemovedCa>,
     /// True if the type must overwrite what it finds, and repeat its steps and waits. See
     /// [`PlanRequest::in_flight`] for the causes.
     pub in_flight: bool,
@@ -58,6 +61,7 @@ impl Request {
             found: self.found.as_ref(),
             lost: self.lost.as_ref(),
             replaced: if prior.is_none() { self.prior.as_ref() } else { None },
+            removed_cas: &self.removed_cas,
             config: &configured.raw,
             proposed: &proposed,
             in_flight: self.in_flight,

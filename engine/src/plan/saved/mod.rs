@@ -92,7 +92,7 @@ struct Texts {
 struct Base {
     lineage: String,
     serial: u64,
-    /// The digest of each object and output, keyed by address or by `output NAME`.
+    /// The digest of each object, output and removed CA, keyed by what messages call it.
     versions: BTreeMap<String, String>,
 }
 
@@ -101,7 +101,9 @@ impl Base {
         let objects = state.all_objects().map(|(addr, object)| (addr.to_string(), version(object)));
         let outputs =
             state.outputs.iter().map(|(name, output)| (format!("output {name}"), version(output)));
-        let versions = objects.chain(outputs).collect();
+        let removed_cas = state.removed_cas.iter();
+        let removed_cas = removed_cas.map(|ca| (format!("removed CA {}", ca.name), version(ca)));
+        let versions = objects.chain(outputs).chain(removed_cas).collect();
         Base { lineage: state.lineage.clone(), serial: state.serial, versions }
     }
 }
@@ -280,8 +282,11 @@ impl Saved {
     /// Returns the name of an object or output that differs.
     pub fn verify(&self, plan: &Plan, saved_inputs: &SavedInputs) -> Result<(), String> {
         let mut secrets = saved_inputs.secrets.clone();
+        // The summary asks for `cert issue` before the apply, which must not invalidate the plan.
+        let clients = part(&self.plan["clients"], "clients").unwrap_or_default();
+        let plan = Plan { clients, ..plan.clone() };
         let recomputed =
-            with_secrets(&mut secrets, || serde_json::to_value(plan)).unwrap_or_default();
+            with_secrets(&mut secrets, || serde_json::to_value(&plan)).unwrap_or_default();
         if recomputed == self.plan {
             return Ok(());
         }

@@ -18,8 +18,8 @@ use crate::etcd::safety::PEER_NAME;
 use crate::etcd::topology::probe;
 use crate::etcd::{KnownMember, ManagedCluster};
 use crate::pki::Signers;
-use crate::tls::bundle;
 use crate::tls::crl::Serial;
+use crate::tls::{Subject, bundle};
 use crate::{attrs, pki};
 
 /// The flags with which a member restricts the certificates that its peer port accepts.
@@ -39,19 +39,38 @@ pub struct ClientCertificate {
     pub warnings: Vec<Diagnostic>,
 }
 
-/// Issues a client-only certificate with the common name `name`.
+/// A client's name, and where the subject of its certificate has it.
+#[derive(Clone, Copy, Debug)]
+pub enum ClientName<'a> {
+    /// With authentication, etcd takes the common name as the user.
+    CommonName(&'a str),
+    /// With authentication, etcd's JSON gateway rejects a certificate that has a common name
+    /// (`accessController` in etcd's `server/embed/serve.go`). Its clients send a password instead.
+    Organization(&'a str),
+}
+
+/// Issues a client-only certificate.
 ///
 /// # Errors
 /// Fails if the members accept `name` as a peer, or if their CA cannot sign.
 pub fn issue(
     (state, registry): (&State, &Registry),
     cluster: &ManagedCluster,
-    name: &str,
+    client: ClientName<'_>,
     lifetime: Duration,
     signers: &Signers,
     env: &dyn Env,
 ) -> Result<ClientCertificate, Refusal> {
+    let (ClientName::CommonName(name) | ClientName::Organization(name)) = client;
     let mut warnings: Vec<Diagnostic> = check_peer_port(cluster, name)?.into_iter().collect();
+    let subject = match client {
+        ClientName::CommonName(_) => Subject::common_name(name),
+        ClientName::Organization(_) => {
+            warnings.push(gateway_warning(cluster));
+            Subject::new(vec![name.to_owned()], None)
+        }
+    };
+    let subject = subject.map_err(|error| attrs::unusable("name", &error))?;
     let objects_of = |kind: &str| -> Vec<(&InstanceAddr, Value)> {
         let objects = state.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
         objects.filter_map(|(addr, stored)| Some((addr, stored.value(addr, registry)?))).collect()
@@ -79,7 +98,7 @@ pub fn issue(
                     see docs/certificates.md.";
         warnings.push(Diagnostic::warning("CA rotation in progress", detail).help(help));
     }
-    let (certificate, key, info) = pki::sign_client(ca, name, lifetime, signers, env)?;
+    let (certificate, key, info) = pki::sign_client(ca, subject, lifetime, signers, env)?;
     let not_after = info.not_after.unix_timestamp();
     if bundle::latest_expiry(pem(ca)).is_some_and(|end| end < not_after) {
         let end = attrs::text(ca, "not_after").unwrap_or_default();
@@ -171,4 +190,19 @@ fn check_peer_port(cluster: &ManagedCluster, name: &str) -> Result<Option<Diagno
         |member: &KnownMember| Certificates::of(&member.object).peer_ca_file().is_none();
     let is_open = allowed.iter().any(String::is_empty) && cluster.members.iter().any(shares_ca);
     Ok(is_open.then_some(warning))
+}
+
+/// The gateway forwards each request with the member's server certificate. etcd ignores that
+/// certificate's common name only if the request has an `Accept` header, which a client can omit
+/// (`AuthInfoFromTLS` in etcd's `server/auth/store.go`; confirmed with etcd 3.4.23 to 3.7.4).
+fn gateway_warning(cluster: &ManagedCluster) -> Diagnostic {
+    let names: Vec<&str> = cluster.members.iter().map(|member| &*member.name).collect();
+    let detail = format!(
+        "Through etcd's JSON gateway, this certificate needs no password to act as the etcd user \
+         that a member's server certificate names: by default, {}.",
+        names.join(", ")
+    );
+    let help = "Make sure that no such user exists. If Quorate authenticates as one of them, give \
+                it a password instead: see docs/authentication.md.";
+    Diagnostic::warning("Certificate can act as a member's user", detail).help(help)
 }

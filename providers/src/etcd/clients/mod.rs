@@ -1,9 +1,11 @@
 //! Gives clients access to a cluster in the state. Changes neither the state nor the members.
 
+mod access;
 mod certificate;
 mod etcdctl;
 
-pub use certificate::{ClientCertificate, certificate_status, issue};
+pub use access::{locked_out, newest_certificates};
+pub use certificate::{ClientCertificate, ClientName, certificate_status, issue};
 pub use etcdctl::etcdctl_script;
 
 use super::ManagedCluster;

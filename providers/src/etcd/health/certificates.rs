@@ -1,6 +1,7 @@
-//! The expiry of the certificates of members and API servers.
+//! The expiry of the certificates of members, API servers and clients.
 
 use quorate_engine::observe::join_all;
+use quorate_engine::state::{IssuedCertificate, rfc3339};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look};
 
@@ -55,6 +56,27 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
         if let Ok(expiry) = expiry {
             problems.extend(problem(expiry, &host.name));
         }
+    }
+    problems
+}
+
+pub(super) fn clients_expiring(view: &View<'_>) -> Vec<Problem> {
+    let threshold = rfc3339(view.now + DAYS_LEFT * DAY);
+    let mut problems = Vec::new();
+    for IssuedCertificate { name, serial, not_after, .. } in view.clients {
+        if *not_after >= threshold {
+            continue;
+        }
+        let detail = format!(
+            "The certificate of the client {name} expires on {not_after}. Its connections will \
+             then fail."
+        );
+        let help = format!(
+            "No apply renews it. Run `quorate cert issue {name}` with the options that it was \
+             issued with, and install the result. If the client no longer exists, add \
+             {serial:?} to revoked_serials."
+        );
+        problems.push(Problem::new("Client certificate expires soon", detail, help));
     }
     problems
 }

@@ -343,6 +343,15 @@ pub const CHECKS: &[Check] = &[
         run: super::certificates::expiring,
     },
     Check {
+        name: "client_certificate_expiring",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A client's newest certificate from \
+                  [`cert issue`](connect-clients.md#renew-a-client-certificate) expires within 14 \
+                  days.",
+        run: super::certificates::clients_expiring,
+    },
+    Check {
         name: "kubernetes_certificate_expiring",
         severity: Warning,
         in_plan: true,

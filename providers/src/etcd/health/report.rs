@@ -9,7 +9,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::resource::Registry;
-use quorate_engine::state::{BackupTest, State};
+use quorate_engine::state::{BackupTest, IssuedCertificate, State};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Step, WorldError};
 
@@ -35,6 +35,8 @@ pub struct Request {
     pub recorded: Vec<Value>,
     /// The `pki_certificate` objects in the state.
     pub certificates: Vec<Value>,
+    /// The newest certificate of each client of `cert issue`.
+    pub clients: Vec<IssuedCertificate>,
     /// The `kubeadm_cluster` objects in the state.
     pub control_planes: Vec<Value>,
     /// The Kubernetes clusters in the state.
@@ -124,6 +126,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         clusters: &clusters,
         metrics,
         api_servers,
+        clients: &request.clients,
         control_planes,
         clocks,
         hashes,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::quorum::lineage::{Consent, DataAction, Denial, Standing, permit};
+use quorate_engine::state::IssuedCertificate;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
@@ -37,6 +38,8 @@ pub(super) struct View<'a> {
     pub metrics: Vec<ClusterMetrics<'a>>,
     /// The etcd client certificates of the API servers, except those in `observations`.
     pub api_servers: Vec<(Host, Result<Expiry, String>)>,
+    /// The newest certificate of each client of `cert issue`.
+    pub clients: &'a [IssuedCertificate],
     pub control_planes: Vec<ObservedControlPlane>,
     pub clocks: Clocks,
     pub hashes: Vec<Hashes>,

@@ -70,6 +70,7 @@ impl<R: Resource> Harness<R> {
         let request = PlanRequest {
             renew: false,
             is_part_of_restore: false,
+            removed_cas: &[],
             prior: prior.as_ref(),
             found: found.as_ref(),
             config,

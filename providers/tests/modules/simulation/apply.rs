@@ -105,6 +105,7 @@ impl Run {
         self.act(Act::Run { hcl, words: cli_args(&options), end });
         self.log_steps(&before);
         self.log_result(&result);
+        self.free_names_of_removed_cas();
         self.clear_faults();
         self.wait();
         self.check_invariants(&before, &options, result.status).map(|()| result)

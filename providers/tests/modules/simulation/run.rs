@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quorate_engine::diag::{Diagnostics, NextStep, Severity};
+use quorate_engine::state::{FileStore, Overwrite, State};
 use quorate_providers::etcd::simulation::{FIREWALL_UNIT, OPERATOR, Simulation};
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fake, Fakes, HostFault, ServiceSimulator as _};
@@ -197,6 +198,17 @@ impl Run {
 
     pub fn sent_certificates(&self) -> Vec<SentCertificate> {
         self.bench.sent_certificates.iter().flat_map(|sent| sent.lock().unwrap().clone()).collect()
+    }
+
+    /// Drops the removed CAs from the state. A run has only three names for CAs, and each new use
+    /// of one stands for a name that was never used. `rotation.rs` tests the return of a CA.
+    pub fn free_names_of_removed_cas(&self) {
+        let stored = FileStore::new(self.bench.dir.path().join("state.json")).peek();
+        if stored.is_ok_and(|state| !state.removed_cas.is_empty()) {
+            let mut locked = self.bench.lock();
+            let next = State { removed_cas: Vec::new(), ..locked.state().clone() };
+            locked.push(next, Overwrite::Forced).unwrap();
+        }
     }
 
     pub fn steps(&self) -> usize {

@@ -1,0 +1,98 @@
+//! Tells which certificates of `cert issue` give access to a cluster, now and after a plan.
+//!
+//! A client is known only by its name. Quorate cannot see which certificate it has installed, and
+//! assumes the one that was issued last.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_engine::plan::{Plan, PlannedObject};
+use quorate_engine::resource::Registry;
+use quorate_engine::state::{IssuedCertificate, State};
+use quorate_engine::value::Value;
+
+use crate::etcd::spec::member::LoadedCas;
+use crate::tls::Certificate;
+use crate::tls::crl::Serial;
+use crate::{attrs, pki};
+
+/// What the client port of a member accepts.
+struct ClientPort {
+    /// The fingerprints of the trusted CAs.
+    cas: BTreeSet<String>,
+    revoked: BTreeSet<Serial>,
+}
+
+impl ClientPort {
+    /// Returns `None` for an object that is not a member, or whose CAs are not known yet.
+    fn of(member: &Value) -> Option<ClientPort> {
+        let cas = fingerprints(LoadedCas::text(member)?);
+        Some(ClientPort { cas, revoked: pki::revoked(member) })
+    }
+
+    fn has_revoked(&self, certificate: &IssuedCertificate) -> bool {
+        Serial::parse(&certificate.serial).is_some_and(|serial| self.revoked.contains(&serial))
+    }
+
+    fn accepts(&self, certificate: &IssuedCertificate) -> bool {
+        let Some(issuer) = &certificate.issuer else { return false };
+        self.cas.contains(&issuer.fingerprint) && !self.has_revoked(certificate)
+    }
+}
+
+fn fingerprints(bundle: &str) -> BTreeSet<String> {
+    Certificate::bundle(bundle).unwrap_or_default().iter().map(Certificate::fingerprint).collect()
+}
+
+/// Returns each client's newest certificate among those that a member accepts at the Unix time
+/// `now`. Clients of different clusters can have the same name.
+pub fn newest_certificates(state: &State, registry: &Registry, now: i64) -> Vec<IssuedCertificate> {
+    let mut oldest_first = state.client_certificates(now);
+    oldest_first.sort_by(|left, right| {
+        (&left.not_before, &left.not_after).cmp(&(&right.not_before, &right.not_after))
+    });
+    let mut newest = BTreeSet::new();
+    for member in state.cluster_objects(registry) {
+        let Some(port) = ClientPort::of(&member.attrs) else { continue };
+        let mut by_name = BTreeMap::new();
+        for certificate in oldest_first.iter().filter(|certificate| port.accepts(certificate)) {
+            by_name.insert(&certificate.name, certificate);
+        }
+        newest.extend(by_name.into_values());
+    }
+    newest.into_iter().cloned().collect()
+}
+
+/// Returns the names of the clients that a member accepts now, and that have no certificate from a
+/// CA that it trusts after the plan. A revocation is deliberate, and does not count.
+pub fn locked_out(plan: &Plan) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    if plan.clients.is_empty() {
+        return names;
+    }
+    for object in &plan.objects {
+        let Some(before) = object.change.before().and_then(ClientPort::of) else { continue };
+        let Some(after) = port_after(plan, object) else { continue };
+        let keeps_access = |name: &str| {
+            plan.clients.iter().any(|other| other.name == name && after.accepts(other))
+        };
+        for certificate in plan.clients.iter().filter(|certificate| before.accepts(certificate)) {
+            if !after.has_revoked(certificate) && !keeps_access(&certificate.name) {
+                names.insert(&*certificate.name);
+            }
+        }
+    }
+    names
+}
+
+/// Returns what a member accepts after the plan, or `None` if it is removed.
+fn port_after(plan: &Plan, member: &PlannedObject) -> Option<ClientPort> {
+    let after = member.change.after()?;
+    if let Some(port) = ClientPort::of(after) {
+        return Some(port);
+    }
+    // The bundle is unknown if the plan generates one of its CAs. That CA has issued nothing yet,
+    // so only the CAs that stay matter.
+    let cas = plan.objects.iter().filter(|object| &*object.addr.block.kind == "pki_ca");
+    let bundles = cas.filter_map(|ca| attrs::text(ca.change.after()?, "certificate_pem"));
+    Some(ClientPort { cas: bundles.flat_map(fingerprints).collect(), revoked: pki::revoked(after) })
+}
