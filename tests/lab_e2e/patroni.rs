@@ -19,14 +19,15 @@ const TTL: Duration = Duration::from_secs(30);
 struct Node(Child);
 
 impl Node {
-    fn start(dir: &Path, postgres: &Path, number: u16) -> Node {
+    /// `credentials` are additional lines of the section `etcd3`.
+    fn start(dir: &Path, postgres: &Path, number: u16, credentials: &str) -> Node {
         let page = include_str!("../../docs/connect-clients.md");
         let etcd = page.split("```").find_map(|block| block.strip_prefix("yaml\netcd3:")).unwrap();
         let etcd = [(6, 11), (7, 12), (8, 13)].iter().fold(etcd.to_owned(), |text, (from, to)| {
             text.replace(&format!("10.0.0.{from}"), &format!("10.77.0.{to}"))
         });
         let (dir, postgres) = (dir.display(), postgres.display());
-        let etcd = etcd.replace("/etc/patroni", &dir.to_string());
+        let etcd = etcd.replace("/etc/patroni", &dir.to_string()) + credentials;
         let [api, sql] = [8008, 5432].map(|port| format!("127.0.0.1:{}", port + number));
         let config = format!(
             "scope: db
@@ -60,8 +61,32 @@ impl Drop for Node {
     }
 }
 
+/// Returns the directory of PostgreSQL's binaries, or skips the test if a package is missing.
 fn postgres_binaries() -> Option<PathBuf> {
-    Some(fs::read_dir("/usr/lib/postgresql").ok()?.flatten().next()?.path().join("bin"))
+    let version = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().next();
+    if version.is_none() || !Path::new("/usr/bin/patroni").exists() {
+        lab::skip("install the packages patroni, python3-etcd, python3-idna and postgresql");
+        return None;
+    }
+    Some(version?.path().join("bin"))
+}
+
+/// Issues Patroni's certificate, and returns the directory that has it in `etcd`.
+fn issue(workspace: &Workspace, flags: &[&str]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let out = format!("-out={}/etcd", dir.path().display());
+    workspace.run(&[&["cert", "issue", "patroni", &out], flags].concat()).expect_exit(0);
+    workspace.shell(&format!("chown -R postgres: {}", dir.path().display()));
+    dir
+}
+
+/// Reads the leader key through the JSON gateway, without a password or an `Accept` header.
+fn read_without_password(dir: &Path) -> String {
+    let mut curl = lab::operator("curl");
+    curl.args(["-s", "--noproxy", "*", "-H", "Accept:", "--cacert", "ca.crt"]);
+    curl.args(["--cert", "tls.crt", "--key", "tls.key", "https://10.77.0.11:2379/v3/kv/range"]);
+    curl.args(["-d", r#"{"key": "L3NlcnZpY2UvZGIvbGVhZGVy"}"#]).current_dir(dir.join("etcd"));
+    String::from_utf8(curl.output().unwrap().stdout).unwrap()
 }
 
 /// Waits until the value of one of Patroni's keys contains `text`.
@@ -85,23 +110,15 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn patroni_keeps_its_leader_through_a_rolling_upgrade() {
-        let Some(postgres) = postgres_binaries().filter(|_| Path::new("/usr/bin/patroni").exists())
-        else {
-            return lab::skip(
-                "install the packages patroni, python3-etcd, python3-idna and postgresql",
-            );
-        };
+        let Some(postgres) = postgres_binaries() else { return };
         lab::reset();
         let workspace = Workspace::new();
         workspace.run(&APPLY).expect_exit(0);
-        let dir = tempfile::tempdir().unwrap();
-        let out = format!("-out={}/etcd", dir.path().display());
-        workspace.run(&["cert", "issue", "patroni", &out]).expect_exit(0);
-        workspace.shell(&format!("chown -R postgres: {}", dir.path().display()));
+        let dir = issue(&workspace, &[]);
 
-        let leader = Node::start(dir.path(), &postgres, 1);
+        let leader = Node::start(dir.path(), &postgres, 1, "");
         wait_for(&workspace, "leader", "node1");
-        let _replica = Node::start(dir.path(), &postgres, 2);
+        let _replica = Node::start(dir.path(), &postgres, 2, "");
         wait_for(&workspace, "members/node2", r#""state":"running""#);
         let postmaster = || fs::read_to_string(dir.path().join("data1/postmaster.pid")).unwrap();
         let before = (leader_key(&workspace), postmaster());
@@ -117,5 +134,52 @@ mod slow {
 
         drop(leader);
         wait_for(&workspace, "leader", "node2");
+    }
+
+    /// Follows "Connect a client of the JSON gateway" in `docs/authentication.md`.
+    #[test]
+    #[ignore = "needs the lab"]
+    fn patroni_authenticates_with_a_password() {
+        let Some(postgres) = postgres_binaries() else { return };
+        lab::reset();
+        let mut workspace = Workspace::new();
+        workspace.run(&APPLY).expect_exit(0);
+        let etcdctl = |workspace: &Workspace, line: &str| {
+            let words: Vec<&str> = ["etcdctl"].into_iter().chain(line.split(' ')).collect();
+            workspace.run(&words).expect_exit(0);
+        };
+        for line in [
+            "user add root:hunter2",
+            "user grant-role root root",
+            "user add patroni:swordfish",
+            "role add patroni",
+            "role grant-permission patroni --prefix=true readwrite /service/",
+            "user grant-role patroni patroni",
+            "auth enable",
+        ] {
+            etcdctl(&workspace, line);
+        }
+        workspace.set_env("QUORATE_ETCD_PASSWORD", "hunter2");
+        let with_common_name = issue(&workspace, &[]);
+        let answer = read_without_password(with_common_name.path());
+        assert!(answer.contains("CommonName of client"), "{answer}");
+
+        let dir = issue(&workspace, &["-no-common-name"]);
+        let credentials = "  username: patroni\n  password: swordfish\n";
+        let leader = Node::start(dir.path(), &postgres, 1, credentials);
+        wait_for(&workspace, "leader", "node1");
+        let _replica = Node::start(dir.path(), &postgres, 2, credentials);
+        wait_for(&workspace, "members/node2", r#""state":"running""#);
+        drop(leader);
+        wait_for(&workspace, "leader", "node2");
+        workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
+
+        // The warning of `cert issue` is true, and its advice is enough.
+        let answer = read_without_password(dir.path());
+        assert!(answer.contains("permission denied"), "{answer}");
+        etcdctl(&workspace, "user add infra0 --no-password");
+        etcdctl(&workspace, "user grant-role infra0 root");
+        let answer = read_without_password(dir.path());
+        assert!(answer.contains("kvs"), "{answer}");
     }
 }
