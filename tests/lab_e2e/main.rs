@@ -14,6 +14,7 @@ mod changes;
 mod client_port;
 mod clients;
 mod cluster;
+mod compromise;
 mod data_faults;
 mod demo;
 mod docs;
