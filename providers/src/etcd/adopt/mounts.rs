@@ -1,5 +1,6 @@
 //! Maps a path in a process's mount namespace to the corresponding path on the host.
 
+use crate::kube::pod::ParsedPod;
 use crate::transport::path::below;
 
 /// The `/proc/*/mountinfo` tables of a process and of its host.
@@ -7,6 +8,8 @@ use crate::transport::path::below;
 pub(super) struct Mounts {
     pub own: String,
     pub host: String,
+    /// The static pod's manifest, or empty text.
+    pub manifest: String,
 }
 
 /// One line of `mountinfo`.
@@ -33,11 +36,18 @@ impl Mounts {
         let is_same_filesystem = |known: &&Mount<'_>| {
             known.device == mount.device && (mount.at != "/" || known.at == "/")
         };
-        host.iter().filter(is_same_filesystem).find_map(|known| {
+        let through = |known: &Mount<'_>| {
             let path = format!("{}{}", bare(known.at), below(&on_device, known.root)?);
             // Another mount may shadow the path.
             (covering(&host, &path) == Some(*known)).then_some(path)
-        })
+        };
+        let paths: Vec<String> =
+            host.iter().filter(is_same_filesystem).filter_map(through).collect();
+        // With a bind mount, the host has several paths to the same directory. Plans read the one
+        // that is configured, and would take any other for a change.
+        let in_manifest = ParsedPod::parse(&self.manifest).ok().and_then(|pod| pod.on_host(path));
+        let configured = in_manifest.unwrap_or_else(|| path.to_owned());
+        if paths.contains(&configured) { Some(configured) } else { paths.into_iter().next() }
     }
 }
 
@@ -65,6 +75,26 @@ fn covering<'t>(table: &[Mount<'t>], path: &str) -> Option<Mount<'t>> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn directory_on_a_bind_mount_keeps_its_configured_path() {
+        let host = "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
+                    23 22 8:1 /srv/disk /var/lib/etcd rw - ext4 /dev/sda1 rw\n";
+        let own = "91 90 8:1 /srv/disk /var/lib/etcd rw - ext4 /dev/sda1 rw\n";
+        let mounts = Mounts { own: own.to_owned(), host: host.to_owned(), manifest: String::new() };
+        assert_eq!(mounts.on_host("/var/lib/etcd").as_deref(), Some("/var/lib/etcd"));
+
+        let manifest = include_str!("../spec/testdata/v1.34.3/minimal.etcd.yaml");
+        // In the last case, the manifest has changed since the pod started.
+        for (configured, expected) in
+            [("/var/lib/etcd", "/var/lib/etcd"), ("/srv/disk", "/srv/disk"), ("/new", "/srv/disk")]
+        {
+            let manifest =
+                manifest.replace(" path: /var/lib/etcd", &format!(" path: {configured}"));
+            let mounts = Mounts { manifest, ..mounts.clone() };
+            assert_eq!(mounts.on_host("/var/lib/etcd").as_deref(), Some(expected));
+        }
+    }
+
     /// The pod has its data on a separate disk and its certificates on the host's root disk.
     #[test]
     fn maps_container_paths_to_host_paths() {
@@ -74,7 +104,11 @@ mod tests {
         let own = "90 80 0:50 / / rw - overlay overlay rw\n91 90 8:2 /etcd /var/lib/etcd rw - ext4 /dev/sdb1 rw\n\
                    92 90 8:1 /etc/kubernetes/pki/etcd /etc/kubernetes/pki/etcd ro - ext4 /dev/sda1 rw\n\
                    93 90 8:1 /hidden/x /x rw - ext4 /dev/sda1 rw\n";
-        let mounts = |table: &str| Mounts { own: table.to_owned(), host: host.to_owned() };
+        let mounts = |table: &str| Mounts {
+            own: table.to_owned(),
+            host: host.to_owned(),
+            manifest: String::new(),
+        };
         for (path, expected) in [
             ("/var/lib/etcd", Some("/data/etcd")),
             ("/var/lib/etcd/member/wal", Some("/data/etcd/member/wal")),

@@ -5,10 +5,12 @@
 
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
+use super::member::MANIFEST;
 use super::mounts::Mounts;
 use super::{file, text};
 use crate::etcd::runner::Flags;
 use crate::etcd::spec::settings_file::SettingsFormat;
+use crate::etcd::topology::exchange::ask_one;
 use crate::etcd::topology::member_host::kubeadm_certificates;
 use crate::etcd_api::Credentials;
 use crate::kube::pod::flags_in;
@@ -55,9 +57,13 @@ pub(in crate::etcd) async fn running(
     let texts: Vec<String> =
         replies.iter().map(|reply| text(Some(reply)).unwrap_or_default()).collect();
     let Some((host_mounts, texts)) = texts.split_first() else { return Ok(None) };
+    // Only the spelling of paths depends on the manifest, so it may be unreadable.
+    let manifest = ask_one(look, host, file(MANIFEST)).await.ok();
+    let manifest = text(manifest.as_ref()).unwrap_or_default();
     let processes = texts.chunks_exact(FILES.len()).filter_map(|texts| {
         let process = Process::read(&texts[0], &texts[1], &texts[2])?;
-        let mounts = Mounts { own: texts[3].clone(), host: host_mounts.clone() };
+        let mounts =
+            Mounts { own: texts[3].clone(), host: host_mounts.clone(), manifest: manifest.clone() };
         Some(process.with_mounts(mounts))
     });
     // Any user can name a process etcd, but only root can start a static pod or a system unit. A
