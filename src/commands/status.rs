@@ -15,6 +15,7 @@ use quorate_providers::etcd::health::report::{Report, Request, report};
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost};
 use quorate_providers::kubeadm::status::Kubernetes;
 use quorate_providers::transport::connection::{Connection, Transport};
+use quorate_providers::transport::error::WRONG_USER;
 use serde_json::{Value as Json, json};
 
 use crate::args::duration;
@@ -25,7 +26,7 @@ use crate::review::cluster_name;
 use crate::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::text::rfc3339;
 use crate::view::kubernetes as nodes;
-use crate::view::status::{condition, days_left, write_cluster, write_not_evaluated};
+use crate::view::status::{conditions, days_left, write_cluster, write_not_evaluated};
 use crate::{backend, signing};
 
 const SIMULATED: &str = "These hosts are simulated in local directories, so no etcd is running.\n\
@@ -99,7 +100,15 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     findings.extend(old_key.map(|warning| Finding::warning("old_signing_key", warning)));
     for error in &failed {
-        context.diagnostics.error(error.diagnostic());
+        let mut diagnostic = error.diagnostic();
+        if let Some(name) = &args.host
+            && error.summary == WRONG_USER
+        {
+            let address = ssh_host(name).address();
+            let help = format!("Pass the user named above:\n  quorate status USER@{address}");
+            diagnostic = diagnostic.help(help);
+        }
+        context.diagnostics.error(diagnostic);
     }
     for finding in findings.iter().chain(&recommendations) {
         context.diagnostics.push(finding.diagnostic.clone());
@@ -122,7 +131,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
             nodes::write_nodes(&mut context.ui.page(), cluster, now)?;
         }
         let mut lines = super::condition::of_kubernetes(&kubernetes);
-        lines.extend(clusters.iter().map(condition).chain(rotations));
+        lines.extend(conditions(&clusters).into_iter().chain(rotations));
         super::condition::write(&mut context.ui.last_page(), &lines)?;
     }
 

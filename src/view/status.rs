@@ -79,6 +79,26 @@ pub fn write_not_evaluated(page: &mut Page<'_>, names: &[&str]) -> io::Result<()
     ))
 }
 
+/// Returns the last lines of `status`: the condition of each cluster.
+pub fn conditions(clusters: &[ClusterStatus]) -> Vec<String> {
+    let (known, unknown): (Vec<_>, Vec<_>) =
+        clusters.iter().partition(|cluster| cluster.id.is_some());
+    if known.is_empty() {
+        return unknown.into_iter().map(condition).collect();
+    }
+    let unlisted = unknown.iter().flat_map(|group| &group.members);
+    let names: Vec<&str> = unlisted.map(|member| &*member.name).collect();
+    let mut lines = Vec::new();
+    if !names.is_empty() {
+        lines.push(format!(
+            "Unreachable, and listed by no cluster that responds: {}.",
+            clean(&names.join(", "))
+        ));
+    }
+    lines.extend(known.into_iter().map(condition));
+    lines
+}
+
 /// `Cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
 pub fn condition(cluster: &ClusterStatus) -> String {
     let Some(id) = &cluster.id else { return "No member responds.".to_owned() };
@@ -195,6 +215,23 @@ a: query failed: refused
 Certificates have expired. Run \"quorate plan\" to see how to renew them.
 "
         );
+    }
+
+    #[test]
+    fn removed_member_does_not_make_its_cluster_look_down() {
+        let voter = MemberStatus { votes: true, is_healthy: true, ..MemberStatus::default() };
+        let members = vec![voter; 2];
+        let cluster = ClusterStatus { id: Some("cdf8".into()), members, ..Default::default() };
+        let members = vec![MemberStatus { name: "c".to_owned(), ..MemberStatus::default() }];
+        let removed = ClusterStatus { members, ..ClusterStatus::default() };
+        assert_eq!(
+            conditions(&[cluster, removed.clone()]),
+            [
+                "Unreachable, and listed by no cluster that responds: c.",
+                "Cluster cdf8: 2 of 2 voting members healthy, tolerates no failures."
+            ]
+        );
+        assert_eq!(conditions(&[removed]), ["No member responds."]);
     }
 
     #[test]

@@ -13,6 +13,9 @@ pub(crate) const TIMED_OUT: &str = "Check that the address is correct, the host 
     listening. If the login is only slow, raise ConnectTimeout and ServerAliveInterval in your \
     ssh_config, or set QUORATE_TIMEOUT_SCALE.";
 
+/// The summary of the error for a cloud image that refuses root, and names its own user.
+pub const WRONG_USER: &str = "Wrong SSH user";
+
 /// An error about a host.
 pub fn world(summary: &'static str, detail: impl Into<String>, help: &str) -> WorldError {
     let help = (!help.is_empty()).then(|| help.to_owned());
@@ -74,8 +77,9 @@ const REFUSALS: [(&[&str], &str, &str); 10] = [
     (&["not allowed to"], "sudo refused", SUDOERS),
     (
         &["login as the user"],
-        "Wrong SSH user",
-        "Set `user` of the `data.host`, or `host_user` of the module, to the user named above.",
+        WRONG_USER,
+        "Connect as the user named above. In a configuration, set `user` of the `data.host`, or \
+         `host_user` of the module. In a command's argument, write USER@ADDRESS.",
     ),
     (&["not found"], "Host cannot run scripts", TOOLS),
 ];
