@@ -128,8 +128,15 @@ class StaticPods(Runner):
 
 
 def has_data(host: Host) -> bool:
-    """Returns true if the host has a write-ahead log, which is how etcd itself decides."""
-    return any(host.path(DATA_DIRECTORY).glob("member/wal/*.wal"))
+    """Returns true if the host has a write-ahead log with entries.
+
+    A member that starts without its data can leave a log that has only 256 bytes of metadata.
+    """
+    for path in host.path(DATA_DIRECTORY).glob("member/wal/*.wal"):
+        with path.open("rb") as file:
+            if any(file.read(4096)[256:]):
+                return True
+    return False
 
 
 def _user_name(host: Host, uid: int) -> str:

@@ -65,6 +65,7 @@ impl KnownMember {
             modified,
             has_foreign_restore_dir,
             ids_in_log: location.id_of_data(ask),
+            has_empty_data: location.has_empty_data(ask),
             state: MemberState::read(location, ask),
         }
     }
@@ -130,6 +131,8 @@ pub struct SurveyedMember {
     pub(super) state: MemberState,
     /// The IDs in the write-ahead log, if they can be read.
     ids_in_log: Option<MemberIds>,
+    /// True if the data directory only has what etcd creates when it starts without its data.
+    has_empty_data: bool,
     /// True if another user owns the directory for a restore's data, as during a change of user.
     pub(super) has_foreign_restore_dir: bool,
     /// The free bytes in the data directory, if it exists.
@@ -157,6 +160,16 @@ impl SurveyedMember {
     /// Returns true for a permanent learner, and for a member whose join is unfinished.
     pub(super) fn is_learner(&self) -> bool {
         self.known.is_learner || self.state.api.is_learner()
+    }
+
+    /// Returns true if the member has data that a temporary etcd could recover. A start without
+    /// data leaves a database but no log entries, from which etcd would bootstrap a new cluster.
+    pub(super) fn has_recoverable_data(&self) -> bool {
+        // A member that responds has data, whatever its files look like.
+        if self.header().is_some() {
+            return self.state.has_data;
+        }
+        self.state.has_data && !self.has_empty_data
     }
 
     /// Returns the revision that the member reports.

@@ -84,13 +84,13 @@ impl<O: Operator> Restoring<'_, O> {
             }
             candidates.push(member);
             // `--force-new-cluster` cannot make a learner the only voter (etcd pull request 13213).
-            if member.state.has_data && !member.is_learner() {
+            if member.has_recoverable_data() && !member.is_learner() {
                 survivors.push(&member.known);
             }
         }
         for member in candidates {
             let KnownMember { name, data_dir, .. } = &member.known;
-            let is_empty_voter = !member.state.has_data && !member.is_learner();
+            let is_empty_voter = !member.has_recoverable_data() && !member.is_learner();
             if let Some(path) = &member.state.missing_mount {
                 self.diagnostics.push(unreadable(name, &format!("{path} is not mounted."), ""));
             } else if is_empty_voter && !survivors.is_empty() {

@@ -41,6 +41,14 @@ impl Location {
         files.iter().find_map(|file| wal::member_id(&file.head))
     }
 
+    /// Returns true if the data directory only has what etcd creates when it starts without its
+    /// data.
+    pub fn has_empty_data(&self, ask: &mut Ask<'_>) -> bool {
+        let wal_dir = self.wal_dir.clone().unwrap_or_default();
+        let [log, snap] = data_dir::ask_for_content(&self.data_dir, wal_dir).map(ask);
+        data_dir::is_empty(&log, &snap)
+    }
+
     /// Returns the data directory and the WAL directory.
     pub fn storage(&self) -> impl Iterator<Item = &String> {
         [&self.data_dir].into_iter().chain(&self.wal_dir)

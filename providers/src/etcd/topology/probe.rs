@@ -15,7 +15,6 @@ use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::runner;
 use crate::etcd::runner::systemd::Certificates;
-use crate::etcd::spec::data_dir::{self, is_empty};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::spec::network::url;
 use crate::etcd_api::view::{cluster_version, metric};
@@ -90,8 +89,7 @@ struct Evidence {
 impl Evidence {
     fn read(object: &Value, location: &Location, ask: &mut exchange::Ask<'_>) -> Evidence {
         let state = MemberState::read(location, ask);
-        let wal_dir = location.wal_dir.clone().unwrap_or_default();
-        let [log, snap] = data_dir::ask_for_content(&location.data_dir, wal_dir).map(&mut *ask);
+        let has_empty_data = location.has_empty_data(ask);
         let mut ca_file = None;
         let mut metrics = None;
         if !location.endpoints.is_empty() {
@@ -106,7 +104,7 @@ impl Evidence {
             metrics = None;
         }
         let ids_of_data = location.id_of_data(ask);
-        Evidence { state, has_empty_data: is_empty(&log, &snap), ca_file, metrics, ids_of_data }
+        Evidence { state, has_empty_data, ca_file, metrics, ids_of_data }
     }
 
     /// Decides the member's condition. Each case relies on the earlier ones not applying.
@@ -243,7 +241,11 @@ pub(crate) fn credentials(object: &Value) -> Credentials {
 
 /// Returns the TLS files that a member uses with its peers, if its flags are known.
 pub(crate) fn peer_credentials(object: &Value) -> Option<Credentials> {
-    let mut flags = runner::flags_of(object);
+    peer_credentials_in(runner::flags_of(object))
+}
+
+/// Returns the TLS files that a member with these flags uses with its peers.
+pub(crate) fn peer_credentials_in(mut flags: runner::Flags) -> Option<Credentials> {
     Some(Credentials {
         ca_file: flags.remove("peer-trusted-ca-file")?,
         cert_file: flags.remove("peer-cert-file")?,

@@ -103,6 +103,30 @@ async fn restore_refuses_when_excluded_members_have_quorum() {
     .await;
 }
 
+/// Such a start leaves a `member` directory, on a copy of which etcd would bootstrap a new cluster.
+#[tokio::test(start_paused = true)]
+async fn member_that_started_without_its_data_is_no_survivor() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.kill_host(2);
+            run.begin_outage(1, Outage::Crashing);
+            run.hosts[1].world().files.retain(|path, _| !path.starts_with("/var/lib/etcd/"));
+            run.hosts[1].put("/var/lib/etcd/member/snap/db", 0o600, b"");
+            let steps = run.steps();
+            let refused = text(&run.restore_from(None, FOREVER).await?.diagnostics);
+            assert!(refused.contains("has no member data. Is its disk mounted?"), "{refused}");
+            assert_eq!(run.steps(), steps);
+
+            run.end_outage(1);
+            run.excluded_survivors.set(vec!["m1".to_owned()]);
+            run.restore_from(None, FOREVER).await?;
+            assert!(run.simulation.healthy().contains("h0"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
 /// The old majority is back and the restored member is down, so only one cluster responds.
 #[tokio::test(start_paused = true)]
 async fn cluster_from_before_a_restore_is_named_by_status_and_plan() {
