@@ -4,6 +4,7 @@
 //! host. The implementations live elsewhere.
 
 mod content;
+mod evidence;
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use crate::holder::Holder;
 use crate::value::{Text, Value};
 
 pub use content::{Content, LocalFile};
+pub use evidence::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
 
 /// The port of a connection that names none.
 const SSH_PORT: i64 = 22;
@@ -212,6 +214,24 @@ pub enum Query {
         /// A glob for the path of an open file to measure, as the process sees it.
         open: String,
     },
+    /// The current and the last run of a unit or a static pod. [`Reply::Runs`], or `Absent` if the
+    /// host cannot tell.
+    Runs {
+        /// The service's own unit, or the kubelet's.
+        unit: String,
+        /// The name of the pod, as for [`Query::Log`].
+        pod: Option<String>,
+        /// The absolute path of a file that the service's process locks.
+        path: String,
+    },
+    /// Whether TCP connections can be opened. [`Reply::Connections`], or `Absent` if the host
+    /// cannot tell.
+    Connections {
+        /// The address or DNS name, and the port, of each destination.
+        to: Vec<(String, u16)>,
+    },
+    /// The firewalls that are active. [`Reply::Firewalls`], or `Absent` if the host cannot tell.
+    Firewalls,
     /// The mount point that `/etc/fstab` or a mount unit configures at or above a path, if nothing
     /// is mounted there. Answered with [`Reply::Value`], or `Absent` if no mount is missing.
     MissingMount {
@@ -333,6 +353,12 @@ pub enum Reply {
     Processes(Vec<u32>),
     /// The work that a process has done.
     Usage(Usage),
+    /// The runs of a service.
+    Runs(Box<Runs>),
+    /// The outcome of each connection, in the order of the query.
+    Connections(Vec<Connection>),
+    /// The active firewalls.
+    Firewalls(Vec<Firewall>),
     /// A few log lines, oldest first. Long lines are truncated.
     Log {
         /// Errors of the unit.

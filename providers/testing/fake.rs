@@ -173,6 +173,10 @@ pub struct World {
     pub processes: BTreeMap<u32, Vec<String>>,
     /// The error lines in the unit logs.
     pub log: Vec<String>,
+    /// The runs of the host's member, if the host has a record of them.
+    pub runs: Option<quorate_engine::world::Runs>,
+    /// The firewalls that the host reports. They block nothing by themselves.
+    pub firewalls: Vec<quorate_engine::world::Firewall>,
     /// The stubbed responses by URL.
     pub http: BTreeMap<String, Reply>,
     /// The response to [`Query::Facts`], if any.
@@ -280,6 +284,12 @@ impl Fake {
             | Query::Usage { .. }
             | Query::KubeadmVersion
             | Query::KubeadmDryRun { .. } => Ok(Reply::Absent),
+            Query::Runs { .. } => {
+                Ok(world.runs.clone().map_or(Reply::Absent, |runs| Reply::Runs(Box::new(runs))))
+            }
+            // A simulator overrides this response.
+            Query::Connections { .. } => Ok(Reply::Absent),
+            Query::Firewalls => Ok(Reply::Firewalls(world.firewalls.clone())),
             Query::PackageHold { name } => {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
             }

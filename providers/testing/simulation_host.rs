@@ -55,6 +55,12 @@ impl Inner {
                     .has_stale_cas(world)
                     .then(|| Reply::Processes(Vec::new()))
             }
+            Query::Connections { to } => {
+                let connect = |(address, port): &(String, u16)| {
+                    self.connect_to_port(host, &format!("https://{address}:{port}"))
+                };
+                Some(Reply::Connections(to.iter().map(connect).collect()))
+            }
             Query::Executable { name } => pids(&|_| name == "etcd"),
             Query::Readers { executable, path } => pids(&|process| {
                 executable == "etcd" && process.flags.values().any(|value| value == path)

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 
-use quorate_engine::world::Reply;
+use quorate_engine::world::{Connection, Reply};
 
 use super::simulation_access::may_read;
 use super::simulation_revocation::Revocations;
-use super::{Call, Inner, TIMED_OUT};
+use super::{Call, Inner, Process, TIMED_OUT};
 use crate::tls::{Certificate, CertificateInfo, bundle};
 use crate::transport::fake::World;
 
@@ -52,22 +52,32 @@ impl Inner {
         refused.map_or_else(|| self.ask(call, url), |why| Reply::Failed(why.into()))
     }
 
-    /// Opens a new connection from a host to a peer URL. etcd serves it even without quorum.
-    pub(super) fn connect_as_peer(&self, host: &str, own: Side<'_>, url: &str) -> Reply {
-        let mut members = self.processes.values();
-        let Some(server) = members.find(|p| p.flag("initial-advertise-peer-urls") == url) else {
-            return Reply::Absent;
-        };
+    fn at_peer_url(&self, url: &str) -> Option<&Process> {
+        self.processes.values().find(|process| process.flag("initial-advertise-peer-urls") == url)
+    }
+
+    /// Opens a TCP connection from a host to a peer URL.
+    pub(super) fn connect_to_port(&self, host: &str, url: &str) -> Connection {
+        let Some(server) = self.at_peer_url(url) else { return Connection::Refused };
         if server.host != host && [host, &server.host].iter().any(|end| self.blocked.contains(*end))
         {
-            return Reply::Failed(TIMED_OUT.to_owned());
+            return Connection::Failed(TIMED_OUT.to_owned());
         }
         let member = self.processes.values().find(|process| process.host == host);
         if let Some(member) = member
             && server.host != host
             && !self.firewalls.admits(&server.host, member.source_address(), self.clocks.now)
         {
-            return Reply::Failed(TIMED_OUT.to_owned());
+            return Connection::Failed(TIMED_OUT.to_owned());
+        }
+        Connection::Open
+    }
+
+    /// Opens a new connection from a host to a peer URL. etcd serves it even without quorum.
+    pub(super) fn connect_as_peer(&self, host: &str, own: Side<'_>, url: &str) -> Reply {
+        let Some(server) = self.at_peer_url(url) else { return Reply::Absent };
+        if let Connection::Failed(why) = self.connect_to_port(host, url) {
+            return Reply::Failed(why);
         }
         match own.connect(server.tls.for_peers(self.clocks.on(&server.host))) {
             Ok(()) => Reply::Http { status: 200, body: b"{}".as_slice().into() },

@@ -146,8 +146,9 @@ class Advisor:
             return Advice("repeat", run.arguments)
 
         # The other commands need a cluster that has no pending repair.
-        has_changes = plan.status == 2
-        if has_changes:
+        # Without quorum, a plan exits with status 3 even if it has that repair.
+        has_changes = any(event["type"] == "change" for event in plan.events())
+        if plan.status == 2 or has_changes:
             return Advice("apply", ["apply"])
         return Advice("repeat", run.arguments)
 

@@ -122,7 +122,7 @@ mod slow {
             );
             assert!(!cluster::runs(host));
         }
-        let refused = workspace.run(&APPLY).expect_exit(1);
+        let refused = workspace.run(&APPLY).expect_exit(3);
         assert!(refused.err.contains("The data of all members is missing"), "{}", refused.err);
 
         // A mount point cannot be removed, so it is emptied.
@@ -170,7 +170,7 @@ mod slow {
         let has_tried =
             "for _ in $(seq 60); do test -d /var/lib/etcd/member && exit; sleep 1; done; false";
         HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, has_tried)));
-        let refused = workspace.run(&APPLY).expect_exit(1);
+        let refused = workspace.run(&APPLY).expect_exit(3);
         assert!(refused.err.contains("The data of all members is missing"), "{}", refused.err);
         assert!(!client.run(HOSTS[0].2, &["--command-timeout=2s", "get", "key"]).status.success());
     }

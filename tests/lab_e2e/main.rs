@@ -10,6 +10,7 @@ mod adopt;
 mod advice;
 mod authentication;
 mod bucket;
+mod causes;
 mod changes;
 mod client_port;
 mod clients;

@@ -32,7 +32,8 @@ mod slow {
         lab::on("h1", "chmod 0600 /etc/etcd/member.key");
         workspace.with_argument("snapshot-count = \"20000\"");
         HOSTS.iter().for_each(|(host, ..)| drop(lab::on(host, "pkill -STOP -x etcd")));
-        let printed = workspace.run(&APPLY).expect_exit(1).errors();
+        // No member is known to have quorum, which is a failure of its own.
+        let printed = workspace.run(&APPLY).expect_exit(3).errors();
         assert!(printed.contains("was not changed:"), "{printed}");
 
         // Running members keep their files even if they are not in the state.

@@ -305,6 +305,11 @@ pub(crate) fn is_certificate_error(why: &str) -> bool {
         .any(|text| why.contains(text))
 }
 
+/// Returns true if the server has rejected the client's certificate, with an alert or without one.
+pub(crate) fn is_client_rejected(why: &str) -> bool {
+    why.contains("rejected the client certificate")
+}
+
 /// Returns the body of a successful response.
 ///
 /// # Errors

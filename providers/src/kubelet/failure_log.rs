@@ -1,6 +1,8 @@
 //! Extracts failure reasons from kubelet and etcd logs to explain why a wait does not finish. The
 //! kubelet's log includes the container runtime's errors.
 
+pub(crate) mod quotes;
+
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::world::{Host, Op, Query, Reply, Step};
 
@@ -9,7 +11,7 @@ use crate::advice::Advice;
 const KUBELET: &str = "kubelet.service";
 const BIND_ERRORS: [&str; 2] = ["address already in use", "cannot assign requested address"];
 /// The length at which a message is truncated.
-const MAX_MESSAGE_LEN: usize = 300;
+const MAX_MESSAGE_LEN: usize = 800;
 
 /// Returns a query for the kubelet's log and, optionally, a static pod's log.
 pub(crate) fn query(pod: Option<&str>) -> Query {
@@ -200,11 +202,27 @@ fn parse_etcd_line(line: &str) -> Option<Message> {
 /// Removes nested quotes and escapes, and shortens long text in the middle: the cause is last.
 fn plain(text: &str) -> String {
     let text: String = text.chars().filter(|c| !matches!(c, '\\' | '"')).collect();
-    let mut text: Vec<char> = text.trim().chars().collect();
+    let mut text: Vec<char> = without_repeats(text.trim()).chars().collect();
     if text.len() > MAX_MESSAGE_LEN {
         text.splice(MAX_MESSAGE_LEN / 2..text.len() - MAX_MESSAGE_LEN / 2, "...".chars());
     }
     text.into_iter().collect()
+}
+
+/// Removes the clauses of a Go error chain that only name an earlier clause's subject again. An
+/// image pull has four of them, which would crowd out the image's name and the cause.
+fn without_repeats(text: &str) -> String {
+    let mut kept: Vec<&str> = Vec::new();
+    for clause in text.split(": ") {
+        let subject = clause.rsplit(' ').next().unwrap_or_default();
+        let names_an_object = subject.contains(['/', '(']);
+        let is_wrapper = clause.to_lowercase().starts_with("failed to ") && names_an_object;
+        let is_repeat = is_wrapper && kept.iter().any(|earlier| earlier.contains(subject));
+        if !is_repeat {
+            kept.push(clause);
+        }
+    }
+    kept.join(": ")
 }
 
 #[cfg(test)]

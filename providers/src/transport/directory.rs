@@ -128,6 +128,9 @@ impl Directory {
             | Query::RaftLog { .. }
             | Query::TerminatingPod { .. }
             | Query::Usage { .. }
+            | Query::Runs { .. }
+            | Query::Connections { .. }
+            | Query::Firewalls
             | Query::Http { .. }
             | Query::Api { .. } => Ok(Reply::Absent),
         }

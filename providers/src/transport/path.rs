@@ -65,6 +65,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     | Query::Readers { path, .. }
     | Query::Locked { path }
     | Query::Usage { path, .. }
+    | Query::Runs { path, .. }
     | Query::MissingMount { path }
     | Query::Disk { path }
     | Query::OtherOwner { path, .. }

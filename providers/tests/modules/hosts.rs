@@ -166,10 +166,11 @@ async fn member_with_corrupt_data_is_replaced() {
     host.put("/var/lib/etcd/member/id", 0o600, b"damaged");
     simulation.revive("infra1");
     let findings = crate::status::status(&bench, &*bench.hosts).await.findings;
-    let [finding] = &findings[..] else { panic!("{findings:?}") };
+    let [finding, unknown_data] = &findings[..] else { panic!("{findings:?}") };
     let expected =
-        "infra1 is no longer running. etcd logged: failed to open database: invalid database.";
-    assert_eq!(finding.diagnostic.detail, expected);
+        "infra1 is no longer running.\n  - etcd logged: failed to open database: invalid database.";
+    assert!(finding.diagnostic.detail.starts_with(expected), "{finding:?}");
+    assert_eq!(unknown_data.name, "unknown_data");
     let command = r#"quorate apply -replace='module.etcd.etcd_static_pod.member["infra1"]'"#;
     assert!(finding.diagnostic.help.as_ref().unwrap().ends_with(command), "{finding:?}");
     let quiet = bench.apply(&hcl(&ALL[..3], "")).await;

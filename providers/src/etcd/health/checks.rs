@@ -5,10 +5,11 @@ use quorate_engine::diag::Diagnostic;
 
 use self::Severity::{Failure, Recommendation, Warning};
 use super::hashkv::Hashes;
+use super::member_checks::{self as member, Cause};
 use super::problem::Problem;
 use super::view::View;
 use super::{
-    cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes,
+    cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes, quorum,
     recommendations,
 };
 use crate::etcd::spec::lint;
@@ -153,8 +154,39 @@ pub const CHECKS: &[Check] = &[
         name: "member_exited",
         severity: Failure,
         in_plan: false,
-        meaning: "A member has exited. The finding quotes the fatal error of its last run.",
-        run: host::member_exited,
+        meaning: "A member has exited, or is in a crash loop. The finding quotes the fatal error \
+                  of its last run.",
+        run: |view| member::report(view, Cause::Exited),
+    },
+    Check {
+        name: "member_hangs",
+        severity: Failure,
+        in_plan: false,
+        meaning: "A member's process is suspended, frozen or blocked on I/O.",
+        run: |view| member::report(view, Cause::Hangs),
+    },
+    Check {
+        name: "peer_unreachable",
+        severity: Failure,
+        in_plan: false,
+        meaning: "A member runs, but cannot connect to a peer that runs. The finding has the \
+                  command for the active firewall.",
+        run: |view| member::report(view, Cause::PeerUnreachable),
+    },
+    Check {
+        name: "peer_certificate_rejected",
+        severity: Failure,
+        in_plan: false,
+        meaning: "The TLS handshake of an unhealthy member with a peer fails.",
+        run: |view| member::report(view, Cause::PeerHandshake),
+    },
+    Check {
+        name: "quorum_lost",
+        severity: Failure,
+        in_plan: true,
+        meaning: "No reachable member is known to have quorum. See [disaster \
+                  recovery](disaster-recovery.md).",
+        run: quorum::quorum_lost,
     },
     Check {
         name: "snapshots_failing",
@@ -180,11 +212,28 @@ pub const CHECKS: &[Check] = &[
         run: kubernetes::expired,
     },
     Check {
-        name: "quorum_lost",
+        name: "member_killed",
         severity: Warning,
-        in_plan: true,
-        meaning: "No reachable member has quorum. See [disaster recovery](disaster-recovery.md).",
-        run: cluster::quorum_lost,
+        in_plan: false,
+        meaning: "The OOM killer, a signal or the kubelet has ended a member. If that keeps \
+                  happening, it is also reported while the member is healthy.",
+        run: |view| member::report(view, Cause::Killed),
+    },
+    Check {
+        name: "member_down",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A member is unhealthy for another reason. The finding lists [the \
+                  evidence](troubleshooting.md#find-out-why-a-member-is-unhealthy).",
+        run: |view| member::report(view, Cause::NotIdentified),
+    },
+    Check {
+        name: "unknown_data",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A member does not respond, and its data is of another cluster or has no \
+                  readable ID.",
+        run: member::unknown_data,
     },
     Check {
         name: "members_unhealthy",

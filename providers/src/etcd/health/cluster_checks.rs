@@ -1,9 +1,9 @@
-//! The checks of a cluster as a whole: its quorum, its members and what etcd remembers.
+//! The checks of a cluster as a whole: its members and what etcd remembers.
 
 use std::collections::BTreeSet;
 
+use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{self, ClusterRecord, Standing};
-use quorate_engine::quorum::{ClusterId, majority};
 use quorate_engine::value::Value;
 
 use super::diagnosis::DAY;
@@ -17,76 +17,6 @@ use crate::etcd::topology::observation::Observation;
 use crate::etcd_api::alarm::Alarm;
 use crate::etcd_api::{Denial, ListedMember, Status};
 use crate::units::size;
-
-const REGAIN_QUORUM: &str = "Bring the hosts back with their data disks mounted, check that they \
-    can reach each other, and run `quorate apply` to start their members. If a majority is \
-    permanently lost, run `quorate restore` to recover the cluster from the remaining members.";
-const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their disks mounted. If \
-    the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
-
-pub(super) fn quorum_lost(view: &View<'_>) -> Vec<Problem> {
-    // A member that has never served has had no quorum to lose.
-    let members = view.observations.iter().map(|observed| &observed.member);
-    let members: Vec<&MemberHost> = members.filter(|member| member.has_served()).collect();
-    let mut problems = Vec::new();
-    for (index, member) in members.iter().enumerate() {
-        let is_first_of_cluster =
-            !members[..index].iter().any(|earlier| earlier.is_peer_of(member));
-        if is_first_of_cluster {
-            problems.extend(outage(view, member));
-        }
-    }
-    problems
-}
-
-/// Reports a cluster in which no voter is known to serve, and so many are unreachable or known
-/// not to that the rest is no majority. Failed queries prove nothing, and neither does a network
-/// that reaches no host.
-fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
-    let is_configured = |member: &MemberHost| member.peers.contains(&member.name);
-    let members: Vec<&MemberHost> = view
-        .hosts
-        .iter()
-        .filter(|member| member.is_peer_of(witness) && is_configured(member))
-        .collect();
-    if members.iter().any(|member| view.is_serving(member)) {
-        return None;
-    }
-    let mut rows = Vec::new();
-    for member in &members {
-        if let Some(why) = why_not_serving(view, member) {
-            rows.push(format!("\n  - {}: {why}", member.name));
-        }
-    }
-    let size = witness.peers.len();
-    let may_be_serving = size.saturating_sub(rows.len());
-    if may_be_serving >= majority(size) {
-        return None;
-    }
-    // A member's data may be newer than any snapshot, so a snapshot is advised only if no member
-    // has any.
-    let observations = members.iter().filter_map(|member| view.observation(member));
-    let without_data = observations.filter(|observed| observed.has_lost_data()).count();
-    let help = if without_data >= size { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
-    let detail = format!("None of these members is known to accept writes:{}", rows.concat());
-    Some(Problem::new("No reachable member has quorum", detail, help).seen_by(witness))
-}
-
-/// Returns `None` if the member has a leader, or if its condition is unknown.
-fn why_not_serving(view: &View<'_>, member: &MemberHost) -> Option<&'static str> {
-    let Some(observed) = view.observation(member) else { return Some("its host is unreachable") };
-    if let Ok(status) = &observed.state.api.status {
-        return if status.leader.is_some() { None } else { Some("runs without quorum") };
-    }
-    if observed.has_lost_data() {
-        return Some("has no data");
-    }
-    // After an unfinished change, the member may run in another directory than the one checked.
-    if observed.state.is_stopped && !member.is_changing {
-        return Some("is not running");
-    }
-    None
-}
 
 /// Only a plan reports this, because `status` has the same facts in its table of members.
 pub(super) fn members_unhealthy(view: &View<'_>) -> Vec<Problem> {

@@ -12,7 +12,6 @@ use crate::advice::rebuild_command;
 use crate::etcd::plan::preflight::MIN_FREE_BYTES;
 use crate::etcd::topology::former_member::Returned;
 use crate::etcd::topology::observation::Observation;
-use crate::etcd::topology::probe;
 use crate::transport::path::below;
 use crate::transport::sh;
 use crate::units::size;
@@ -128,20 +127,6 @@ pub(super) fn data_missing(view: &View<'_>) -> Vec<Problem> {
             format!("{name} cannot start, because {data_dir} on {host} has no member data.");
         let help = "Run `quorate apply` to rebuild the member from the data of its peers.";
         Some(Problem::new("Member data is missing", detail, help))
-    })
-}
-
-pub(super) fn member_exited(view: &View<'_>) -> Vec<Problem> {
-    view.each_host(|observed| {
-        let mut listed = view.clusters.iter().flat_map(|cluster| &cluster.members);
-        let (logged, advice) =
-            listed.find(|listed| observed.member.is_of(listed))?.exit_log.as_ref()?;
-        let MemberHost { name, addr, .. } = &observed.member;
-        // etcd's own message is misleading if it cannot access its data.
-        if mount_missing(observed).is_some() || wrong_owner(observed).is_some() {
-            return None;
-        }
-        Some(probe::exited(name, addr.as_ref(), logged, advice.as_ref()).into())
     })
 }
 

@@ -19,10 +19,11 @@ use super::diagnosis::{Clocks, measure};
 use super::hashkv::{Hashes, stopped};
 use super::status::{ClusterStatus, MemberHost, detect_members, survey};
 use super::view::View;
+use super::{evidence, peer_links, quorum};
 use crate::etcd::backup::list::SnapshotLocation;
 use crate::etcd::resource::cluster::{ClusterAttrs, has_member};
 use crate::etcd::topology::former_member::returned;
-use crate::etcd::topology::observation::{Expiry, Observation, observe};
+use crate::etcd::topology::observation::{Expiry, Observation};
 use crate::kubeadm::recovery::ObservedControlPlane;
 use crate::kubeadm::status::Kubernetes;
 
@@ -81,8 +82,17 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let look = &WithDeadline::new(patient);
     let Request { recorded, now, .. } = &request;
     let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
-    let ((mut clusters, observations, failed), returned) =
+    let ((mut clusters, mut observations, failed), returned) =
         tokio::join!(survey(look, hosts.clone()), returned(look, &request.former_members, hosts));
+    quorum::read_leaders(look, &mut observations).await;
+    let evidence = evidence::collect(look, hosts, &observations, &clusters).await;
+    let firewalls = peer_links::firewalls(look, &evidence).await;
+    // The survey has read the log of the newest run, which may not have failed yet.
+    for listed in clusters.iter_mut().flat_map(|cluster| &mut cluster.members) {
+        if let Some(found) = evidence.iter().find(|found| found.observed.member.is_of(listed)) {
+            listed.exit_log.clone_from(&found.exit_log);
+        }
+    }
     for object in recorded {
         let Some(location) = SnapshotLocation::of(object) else { continue };
         if location.cluster_id.is_none() {
@@ -124,6 +134,8 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         kubernetes: &kubernetes,
         now: *now,
         clusters: &clusters,
+        evidence,
+        firewalls,
         metrics,
         api_servers,
         clients: &request.clients,
@@ -223,9 +235,7 @@ impl Checks for PlanChecks {
             objects.iter().filter_map(MemberHost::recorded).filter(|member| !member.is_simulated);
         let hosts = with_snapshot_dirs(hosts.collect(), &recorded);
         let reachable = hosts.iter().filter(|member| !failed.contains_key(&member.host));
-        let queries: Vec<_> = reachable.map(|member| observe(look, member)).collect();
-        let observations: Vec<Observation> =
-            join_all(queries).await.into_iter().filter_map(Result::ok).collect();
+        let observations = quorum::observe_settled(look, reachable.collect()).await;
         let returned = returned(look, former_members, &[]).await;
         let view = View {
             hosts: &hosts,

@@ -24,11 +24,12 @@ use crate::etcd::adopt::process::{self, Supervisor};
 use crate::etcd::backup::list::HostSnapshots;
 use crate::etcd::backup::snapshot_file::is_complete;
 use crate::etcd::resource::cluster::has_member;
-use crate::etcd::topology::exchange::in_one_round_trip;
+use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 pub use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
 pub use crate::etcd::topology::observation::Expiry;
 use crate::etcd::topology::observation::{Observation, observe};
+use crate::etcd::topology::probe;
 use crate::etcd_api::alarm::Alarm;
 use crate::etcd_api::metrics::Metrics;
 use crate::etcd_api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
@@ -199,7 +200,9 @@ impl MemberHost {
             return self;
         }
         // Ignore errors: an unreachable host is queried again later and reported then.
-        let Ok(Some(process)) = process::running(look, &self.host).await else { return self };
+        let Ok(Some(process)) = process::running(look, &self.host).await else {
+            return self.with_log_of_unit(look).await;
+        };
         let flag = |name: &str| process.flag(name).map(str::to_owned);
         MemberHost {
             metrics: metrics_query(&self.host, &process.credentials(), flag),
@@ -210,6 +213,8 @@ impl MemberHost {
             },
             endpoint: process.client_url().map(str::to_owned),
             credentials: process.credentials(),
+            peer_credentials: probe::peer_credentials_in(process.flags.clone()),
+            initial_cluster: flag("initial-cluster").unwrap_or_default(),
             heartbeat: heartbeat(process.flag(HEARTBEAT)),
             data_dir: process.flag("data-dir").map_or(self.data_dir, str::to_owned),
             certificates: process.certificates(),
@@ -218,6 +223,17 @@ impl MemberHost {
                 Supervisor::Kubelet | Supervisor::Unknown => self.log,
             },
             ..self
+        }
+    }
+
+    /// Reads the log of `etcd.service` instead of the static pod's, if the host has that unit.
+    async fn with_log_of_unit(self, look: &dyn Look) -> MemberHost {
+        let unit = "etcd.service".to_owned();
+        match ask_one(look, &self.host, Query::Unit { name: unit.clone() }).await {
+            Ok(Reply::Unit(_)) => {
+                MemberHost { log: Query::Log { unit, pod: None, within: None }, ..self }
+            }
+            _ => self,
         }
     }
 

@@ -8,7 +8,9 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
 use super::diagnosis::{Clocks, ClusterMetrics};
+use super::evidence::Evidence;
 use super::hashkv::Hashes;
+use super::peer_links::HostFirewalls;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost};
 use crate::etcd::topology::former_member::Returned;
@@ -35,6 +37,10 @@ pub(super) struct View<'a> {
     pub now: i64,
     /// The clusters, as the members see each other.
     pub clusters: &'a [ClusterStatus],
+    /// What the members' hosts know about why they are unhealthy.
+    pub evidence: Vec<Evidence<'a>>,
+    /// The firewalls of the hosts whose members cannot connect to each other.
+    pub firewalls: Vec<HostFirewalls>,
     pub metrics: Vec<ClusterMetrics<'a>>,
     /// The etcd client certificates of the API servers, except those in `observations`.
     pub api_servers: Vec<(Host, Result<Expiry, String>)>,

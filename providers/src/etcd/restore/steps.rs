@@ -13,6 +13,7 @@ use quorate_engine::world::{Host, Step, WorldError};
 
 use super::kubernetes::or_only_etcd;
 use super::{Operator, Proposal, Restoring, Survey};
+use crate::etcd::health::quorum;
 use crate::etcd::wait;
 
 /// The name under which the journal records steps that are not part of a plan.
@@ -89,6 +90,11 @@ impl<O: Operator> Restoring<'_, O> {
             // Advice to run this command would hide the warning that says how to unblock it.
             let advises_restore = diagnostic.next_step() == Some(&NextStep::Restore);
             if advises_restore && diagnostic.severity != Severity::Error {
+                continue;
+            }
+            // A restore expects a cluster without quorum, so that is not why it has failed.
+            if quorum::is_finding(&diagnostic) {
+                self.diagnostics.push(diagnostic.as_warning());
                 continue;
             }
             // A problem of a control plane must not block the recovery of etcd.

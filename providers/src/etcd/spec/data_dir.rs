@@ -57,7 +57,12 @@ pub(crate) fn asks(host: &Host, data_dir: &str) -> [Ask; 2] {
 
 /// Queries which processes use the data. etcd locks its database for as long as it runs.
 pub(crate) fn lock(data_dir: &str) -> Query {
-    Query::Locked { path: format!("{data_dir}/member/snap/db") }
+    Query::Locked { path: database(data_dir) }
+}
+
+/// Returns the path of the database in a data directory.
+pub(crate) fn database(data_dir: &str) -> String {
+    format!("{data_dir}/member/snap/db")
 }
 
 /// Parses the replies to [`asks`].

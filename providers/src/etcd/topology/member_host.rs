@@ -53,6 +53,12 @@ pub struct MemberHost {
     /// The member's client URL, or `None` if it must be discovered on the host.
     pub(crate) endpoint: Option<String>,
     pub(crate) credentials: Credentials,
+    /// The TLS files that the member uses with its peers, if they are known.
+    pub(crate) peer_credentials: Option<Credentials>,
+    /// The `--initial-cluster` of a running member that is not in the state.
+    pub(crate) initial_cluster: String,
+    /// The query for the metrics on loopback, which need no certificate.
+    pub(crate) local_metrics: Option<Query>,
     /// The query for the member's metrics, if it also serves them apart from its client URL.
     pub(crate) metrics: Option<Query>,
     /// The member's data directory.
@@ -116,6 +122,8 @@ impl MemberHost {
             peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
             endpoint: probe::client_url(member),
             credentials,
+            peer_credentials: probe::peer_credentials(member),
+            local_metrics: probe::ask_for_metrics(member).map(|ask| ask.query),
             data_dir,
             certificates: certificate_files(member)?,
             log: runner.log(member).ok()?,
@@ -145,6 +153,9 @@ impl MemberHost {
             peers: BTreeSet::new(),
             endpoint: None,
             metrics: None,
+            local_metrics: None,
+            peer_credentials: None,
+            initial_cluster: String::new(),
             credentials: Credentials::healthcheck(CERTIFICATES_DIR),
             data_dir: DATA_DIR.to_owned(),
             certificates: kubeadm_certificates(CERTIFICATES_DIR),
@@ -158,6 +169,12 @@ impl MemberHost {
             wal_dir: None,
             cluster_record: None,
         }
+    }
+
+    /// Returns where the member runs, if it has these client URLs.
+    pub(crate) fn at(&self, endpoints: Vec<String>) -> Location {
+        let MemberHost { host, credentials, data_dir, wal_dir, .. } = self.clone();
+        Location { host, endpoints, credentials, data_dir, wal_dir }
     }
 
     /// Returns true if both members are recorded or configured as one cluster.

@@ -7,7 +7,7 @@ use quorate_engine::world::{Disk, Host, Look, Query, Reply, WantContent, WorldEr
 
 use super::exchange::{Ask, ask_one, in_one_round_trip};
 use super::member_host::MemberHost;
-use super::member_state::{Location, MemberState};
+use super::member_state::MemberState;
 use super::requirement::{check, tools};
 use crate::attrs;
 use crate::etcd::runner::{bootstrap_guard, is_guarded};
@@ -21,6 +21,9 @@ use crate::tls::bundle;
 pub(crate) struct Observation {
     pub member: MemberHost,
     pub state: MemberState,
+    /// Whether the member has a leader according to its metrics. They are read only if the member
+    /// runs but returns no status, and no peer serves.
+    pub has_leader: Option<bool>,
     /// The replies in which etcd denied access.
     pub denials: Vec<Reply>,
     /// True if the member could bootstrap again after losing its data.
@@ -73,9 +76,7 @@ pub(crate) async fn observe(
 
 impl Observation {
     fn read(member: &MemberHost, endpoints: &[String], ask: &mut Ask<'_>) -> Observation {
-        let MemberHost { host, credentials, data_dir, wal_dir, .. } = member.clone();
-        let location =
-            Location { host, endpoints: endpoints.to_vec(), credentials, data_dir, wal_dir };
+        let location = member.at(endpoints.to_vec());
         let state = MemberState::read(&location, ask);
         // A learner serves only its status, which some releases deny too.
         let mut denials =
@@ -93,6 +94,7 @@ impl Observation {
         Observation {
             member: member.clone(),
             state,
+            has_leader: None,
             missing_tools: check(&member.host, &tools(runs_as_root), ask),
             firewall: member.firewall_unit.clone().map(|name| ask(Query::Unit { name })),
             denials,

@@ -18,7 +18,7 @@ use quorate_engine::world::{
     WorldError,
 };
 
-use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, facts};
+use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts};
 use crate::transport::machine::Answers;
 use crate::transport::{error, path, sh};
 
@@ -36,6 +36,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     let mut packages = Vec::new();
     let mut commands = Vec::new();
     let mut logs = Vec::new();
+    let mut evidence = Vec::new();
     let mut patterns = String::new();
     for (index, query) in queries.iter().enumerate() {
         match query {
@@ -82,6 +83,15 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Usage { path, open } => {
                 commands.push(format!("usage {index} {} {}", word(path), sh::quote(open)));
             }
+            Query::Runs { unit, pod, path } => {
+                let names = sh::join([unit.as_str(), pod.as_deref().unwrap_or_default()]);
+                evidence.push(format!("runs {index} {names} {}", word(path)));
+            }
+            Query::Connections { to } => {
+                let words = to.iter().flat_map(|(host, port)| [host.clone(), port.to_string()]);
+                evidence.push(format!("connections {index} {}", sh::join(words)));
+            }
+            Query::Firewalls => evidence.push(format!("firewalls {index}")),
             Query::Executable { name } => {
                 commands.push(format!("program {index} {}", sh::quote(name)));
             }
@@ -112,6 +122,10 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     }
     if queries.contains(&Query::Facts) {
         commands.push(format!("{FACTS}facts"));
+    }
+    if !evidence.is_empty() {
+        commands.push(evidence::LIBRARY.to_owned());
+        commands.extend(evidence);
     }
     // Read logs last, so that they cover a unit that has just exited.
     commands.extend(logs);
@@ -374,6 +388,12 @@ impl<'a> ScriptOutput<'a> {
         Reply::Log { unit: lines(unit), pod: lines(pod) }
     }
 
+    /// Parses the text that answers a query, if there is any.
+    fn parsed(&self, index: usize, parse: impl Fn(&str) -> Reply) -> Reply {
+        let bytes = self.values.get(&index).and_then(|encoded| decode(encoded));
+        bytes.map_or(Reply::Absent, |bytes| parse(&String::from_utf8_lossy(&bytes)))
+    }
+
     fn reply(&self, host: &str, index: usize, query: &Query) -> Result<Reply, WorldError> {
         path::check_query(host, query)?;
         match query {
@@ -429,6 +449,14 @@ impl<'a> ScriptOutput<'a> {
                 .get(&index)
                 .and_then(|text| usage(text))
                 .map_or(Reply::Absent, Reply::Usage)),
+            Query::Runs { .. } => {
+                Ok(self.parsed(index, |text| Reply::Runs(Box::new(evidence::runs(text)))))
+            }
+            Query::Connections { to } => Ok(self
+                .parsed(index, |text| Reply::Connections(evidence::connections(text, to.len())))),
+            Query::Firewalls => {
+                Ok(self.parsed(index, |text| Reply::Firewalls(evidence::firewalls(text))))
+            }
             Query::Listing { .. } => Ok(self.listing(index)),
             Query::Names { .. } => Ok(self.names(index)),
             Query::Facts | Query::Http { .. } | Query::Api { .. } => {

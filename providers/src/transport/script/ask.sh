@@ -251,6 +251,9 @@ usage() {
 } 2>/dev/null
 # Prints the last 400 lines that match, oldest first. Without -r, systemd 252 prints the first 400.
 journal() { journalctl -o cat --no-pager -r -n 400 "$@" | tac; }
+# Limits the length of log lines. Stack traces go first, because a line of JSON that is cut short
+# cannot be parsed.
+shortened() { sed 's/,"stacktrace":".*/}/' | cut -c 1-4000; }
 # Prints the log lines that show why unit $2 exited or why kubelet did not start static pod $3, and
 # the pod's last log lines. Covers the last $4 seconds, or the last run if $4 is empty.
 logs() {
@@ -278,14 +281,14 @@ logs() {
     if [ -n "$3" ]; then p="$p|syncing pod.*[/\"]$3-"; fi
     # etcd 3.4 logs the severity as a journal priority, not in the message.
     u=$( ($j | grep -aE "$p"; $j --priority crit) 2>/dev/null </dev/null |
-        tail -n 40 | cut -c 1-1500 | base64 -w 0)
+        tail -n 40 | shortened | base64 -w 0)
     c= now=$(date +%s)
     for f in $runs; do
         if [ -z "$4" ] || [ $((now - $(stat -L -c %Y -- "$f"))) -le "${4%.*}" ]; then
             # Keep the reason for a crash, but drop the Go stack trace that follows it.
             c=$(tail -n 400 -- "$f" | grep -avE ' I \| | INFO: |"level":"info"' |
-                grep -avE ' std(out|err) [FP] ([^ ]+\(.*|[[:space:]].*|goroutine .*|created by .*)?$' |
-                tail -n 12 | cut -c 1-1500)$NL$c
+                grep -avE ' std(out|err) [FP] ([^ {]+\(.*|[[:space:]].*|goroutine .*|created by .*)?$' |
+                tail -n 12 | shortened)$NL$c
         fi
     done
     printf 'l %s =%s =%s\n' "$1" "$u" "$(printf '%s' "$c" | base64 -w 0)"

@@ -7,6 +7,7 @@
 
 pub mod act;
 pub mod ask;
+mod evidence;
 pub mod facts;
 
 use std::sync::Arc;

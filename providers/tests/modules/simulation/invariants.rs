@@ -281,8 +281,8 @@ impl Run {
         changes: &[String],
         diagnostics: &Diagnostics,
     ) -> Result<(), String> {
-        let is_silent =
-            changes.is_empty() && diagnostics.is_empty() && self.unreachable().is_empty();
+        let exits_with_0 = diagnostics.worst_fault().is_none() && self.unreachable().is_empty();
+        let is_silent = changes.is_empty() && exits_with_0;
         match self.simulation.fault_tolerance() {
             None if is_silent => Err("the plan is empty, but there is no quorum".to_owned()),
             _ => Ok(()),

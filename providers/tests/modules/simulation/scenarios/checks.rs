@@ -123,7 +123,7 @@ async fn outage_is_stated_with_both_remedies() {
             run.kill_host(2);
             assert_findings(run, &[]).await;
             run.kill_host(1);
-            let found = assert_findings(run, &["quorum_lost"]).await;
+            let found = assert_findings(run, &["quorum_lost", "member_down"]).await;
             assert!(found.contains("Bring the hosts back") && found.contains("`quorate restore`"));
             Ok(())
         })
@@ -136,7 +136,7 @@ async fn members_that_reject_queries_are_no_outage() {
     systemd(|run| {
         Box::pin(async move {
             run.simulation.set_rejecting(true);
-            assert_findings(run, &[]).await;
+            assert_findings(run, &["member_down"; 3]).await;
             Ok(())
         })
     })
@@ -265,7 +265,8 @@ async fn clock_that_is_months_behind_is_named() {
     systemd(|run| {
         Box::pin(async move {
             run.simulation.set_clock("h1", -240 * 86_400);
-            assert!(assert_findings(run, &["clock_skew"]).await.contains("The clock of m1 is"));
+            let found = assert_findings(run, &["member_down", "clock_skew"]).await;
+            assert!(found.contains("The clock of m1 is"));
             run.simulation.set_clock("h1", 0);
             Ok(())
         })

@@ -1,0 +1,109 @@
+//! Chooses what `status` quotes from the log of one run. The choice does not depend on when the
+//! log is read, so that a fault is described in the same words each time.
+
+use quorate_engine::world::{EndedRun, Ending, Reply};
+
+use super::{
+    Message, Severity, corruption_advice, logged_hash, parse_etcd_line, parse_kubelet_line, plain,
+};
+use crate::advice::Advice;
+
+/// etcd logs some warnings twice at startup.
+const MIN_REPETITIONS: usize = 3;
+/// The first port that Linux assigns to outgoing connections.
+const FIRST_EPHEMERAL_PORT: u16 = 32768;
+/// etcd logs this only as a warning, and then exits with status 0 (`ErrIDRemoved` in rafthttp).
+const REMOVED: &str = "permanently removed from the cluster";
+
+/// Returns why a run has ended according to its own log, and a remediation if one is known.
+pub(crate) fn of_ended_run(run: &EndedRun) -> Option<(String, Option<Advice>)> {
+    if let Some(last) = final_message(run) {
+        let log = Reply::Log { unit: run.log.clone(), pod: Vec::new() };
+        let advice = corruption_advice(&last.text, logged_hash(&log));
+        return Some((format!("etcd logged: {}", last.text), advice));
+    }
+    // A process that fails without a fatal message has still said why, in some other format.
+    if let Ending::Status(_) | Ending::CommandFailed(_) = run.ending
+        && let Some(line) = run.log.last()
+    {
+        let text = parse_etcd_line(line).map_or_else(|| plain(line), |message| message.text);
+        return Some((format!("Its last output was: {text}"), None));
+    }
+    repeated(&run.log).map(|quote| (quote, None))
+}
+
+/// Returns true if a run has ended because of an error, whatever its exit status.
+pub(crate) fn has_fatal_error(run: &EndedRun) -> bool {
+    final_message(run).is_some()
+}
+
+fn final_message(run: &EndedRun) -> Option<Message> {
+    causes(&run.log)
+        .into_iter()
+        .rfind(|message| message.severity >= Severity::CannotBind || message.text.contains(REMOVED))
+}
+
+/// Returns the most severe message that etcd keeps logging. Of several, it is the most frequent.
+pub(crate) fn repeated(log: &[String]) -> Option<String> {
+    let messages = causes(log);
+    let mut candidates = Vec::new();
+    for message in &messages {
+        let times = messages.iter().filter(|other| other.is_like(message)).count();
+        if times >= MIN_REPETITIONS {
+            candidates.push((message.severity, times, without_source_ports(&message.text)));
+        }
+    }
+    let (_, _, text) = candidates.into_iter().max()?;
+    Some(format!("etcd repeatedly logged: {text}"))
+}
+
+/// Returns the message in a line of the kubelet's log.
+pub(crate) fn of_kubelet(line: &str) -> String {
+    let whole = || plain(line.split_once("] ").map_or(line, |(_, text)| text));
+    let reason = if line.starts_with('I') { None } else { parse_kubelet_line(line) };
+    let text = reason.map_or_else(whole, |message| message.text);
+    format!("kubelet logged: {}", without_source_ports(&text))
+}
+
+/// Returns the messages that can name a cause.
+fn causes(log: &[String]) -> Vec<Message> {
+    let messages = log.iter().filter_map(|line| parse_etcd_line(line));
+    messages.filter(|message| !is_consequence(message)).collect()
+}
+
+/// Returns true for what etcd logs whenever it is unhealthy, is probed or shuts down.
+fn is_consequence(message: &Message) -> bool {
+    const CONSEQUENCES: [&str; 9] = [
+        "Health check error",
+        "/health",
+        "/readyz",
+        "/livez",
+        "use of closed network connection",
+        "Server closed",
+        "context canceled",
+        "failed to publish local member",
+        "failed to find remote peer in cluster",
+    ];
+    if message.severity >= Severity::CannotBind {
+        return false;
+    }
+    let is_port_probe =
+        message.text.contains("rejected connection") && message.text.contains("EOF");
+    is_port_probe || CONSEQUENCES.iter().any(|text| message.text.contains(text))
+}
+
+/// Replaces the source ports in a message, which differ with each attempt.
+fn without_source_ports(text: &str) -> String {
+    let mut parts = text.split(':');
+    let mut masked = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_digit());
+        let port = part[..part.len() - rest.len()].parse::<u16>();
+        if port.is_ok_and(|port| port >= FIRST_EPHEMERAL_PORT) {
+            masked += &format!(":*{rest}");
+        } else {
+            masked += &format!(":{part}");
+        }
+    }
+    masked
+}

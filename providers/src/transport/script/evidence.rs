@@ -1,0 +1,157 @@
+//! Parses what `evidence.sh` prints: lines that each begin with a key.
+
+use std::time::Duration;
+
+use quorate_engine::world::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
+
+/// The functions that answer the queries. Only the scripts that need them include them.
+pub(super) const LIBRARY: &str = include_str!("evidence.sh");
+
+const SIGTERM: u32 = 15;
+
+/// The output of `runs`.
+struct Fields<'t>(&'t str);
+
+impl Fields<'_> {
+    fn all(&self, key: &str) -> Vec<String> {
+        let values = self.0.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
+        values.filter(|value| !value.is_empty()).map(str::to_owned).collect()
+    }
+
+    fn last(&self, key: &str) -> Option<String> {
+        self.all(key).pop()
+    }
+
+    fn number(&self, key: &str) -> Option<u32> {
+        self.last(key)?.parse().ok()
+    }
+}
+
+pub(super) fn runs(text: &str) -> Runs {
+    let fields = Fields(text);
+    Runs {
+        unit_state: fields.last("unit").unwrap_or_default(),
+        process: fields.last("process").as_deref().and_then(process),
+        log: fields.all("log"),
+        last: fields.last("ended").map(|seconds| EndedRun {
+            ending: ending(&fields),
+            // The number is negative if the run ended while the script was running.
+            ago: Duration::from_secs(seconds.parse().unwrap_or_default()),
+            log: fields.all("last"),
+        }),
+        is_looping: fields.last("looping").is_some(),
+        kubelet_line: fields.last("kubelet"),
+    }
+}
+
+fn process(text: &str) -> Option<RunningProcess> {
+    let (condition, seconds) = text.split_once(' ')?;
+    let stall = match condition {
+        "suspended" => Some(Stall::Suspended),
+        "frozen" => Some(Stall::Frozen),
+        "blocked" => Some(Stall::Blocked),
+        _ => None,
+    };
+    Some(RunningProcess { age: Duration::from_secs(seconds.parse().unwrap_or_default()), stall })
+}
+
+/// Chooses the most specific account of the end of a run.
+fn ending(fields: &Fields<'_>) -> Ending {
+    let reason = fields.last("reason");
+    let result = fields.last("result");
+    if reason.as_deref() == Some("OOMKilled") || result.as_deref() == Some("oom-kill") {
+        return Ending::OutOfMemory;
+    }
+    // containerd makes up the exit code of a container that is gone after a reboot.
+    if reason.as_deref() == Some("Unknown") {
+        return Ending::Clean;
+    }
+    if fields.last("stopped").is_some() {
+        return Ending::StoppedByKubelet;
+    }
+    // systemd sends a signal itself after a timeout, so the result says more than the signal.
+    if let Some(result) = result
+        && !matches!(&*result, "exit-code" | "signal" | "core-dump")
+    {
+        return Ending::UnitFailed(result);
+    }
+    if let Some(command) = fields.last("command")
+        && command != "ExecStart"
+    {
+        return Ending::CommandFailed(command);
+    }
+    match (fields.number("signal"), fields.number("status")) {
+        (Some(SIGTERM), _) | (None, None | Some(0)) => Ending::Clean,
+        (Some(signal), _) => Ending::Signal(signal),
+        (None, Some(status)) => Ending::Status(status),
+    }
+}
+
+/// Returns the outcomes of `count` attempts, whose lines are in the order in which they ended.
+pub(super) fn connections(text: &str, count: usize) -> Vec<Connection> {
+    let outcome = |position: usize| {
+        let line = Fields(text).last(&position.to_string()).unwrap_or_default();
+        match line.split_once(' ') {
+            Some(("0", _)) => Connection::Open,
+            Some(("1", "Connection refused")) => Connection::Refused,
+            Some(("1", error)) => Connection::Failed(error.to_owned()),
+            // The status of `timeout`.
+            Some(("124", _)) => Connection::Failed("Connection timed out".to_owned()),
+            _ => Connection::Unknown,
+        }
+    };
+    (0..count).map(outcome).collect()
+}
+
+pub(super) fn firewalls(text: &str) -> Vec<Firewall> {
+    text.lines().filter_map(firewall).collect()
+}
+
+fn firewall(line: &str) -> Option<Firewall> {
+    match line.split(' ').collect::<Vec<_>>()[..] {
+        ["firewalld"] => Some(Firewall::Firewalld),
+        ["ufw"] => Some(Firewall::Ufw),
+        [tool @ ("iptables" | "ip6tables"), chain] => {
+            Some(Firewall::Iptables { tool: tool.to_owned(), chain: chain.to_owned() })
+        }
+        ["nft", family, table, chain] => Some(Firewall::Nftables {
+            family: family.to_owned(),
+            table: table.to_owned(),
+            chain: chain.to_owned(),
+        }),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_specific_account_of_an_ending_wins() {
+        let unit_failed = |result: &str| Ending::UnitFailed(result.to_owned());
+        for (fields, expected) in [
+            ("result \ncommand \n", Ending::Clean),
+            ("result exit-code\ncommand ExecStart\nstatus 1\n", Ending::Status(1)),
+            ("result signal\ncommand ExecStart\nsignal 9\n", Ending::Signal(9)),
+            ("result signal\nsignal 9\nreason OOMKilled\n", Ending::OutOfMemory),
+            ("result oom-kill\nsignal 9\n", Ending::OutOfMemory),
+            ("result timeout\nsignal 9\n", unit_failed("timeout")),
+            ("command ExecStartPre\nstatus 1\n", Ending::CommandFailed("ExecStartPre".to_owned())),
+            ("reason \nsignal 9\nstopped yes\n", Ending::StoppedByKubelet),
+            ("reason Unknown\nstatus 255\n", Ending::Clean),
+        ] {
+            let last = runs(&format!("ended -1\n{fields}")).last.unwrap();
+            assert_eq!((last.ending, last.ago), (expected, Duration::ZERO), "{fields}");
+        }
+    }
+
+    #[test]
+    fn connections_are_matched_by_position() {
+        let timed_out = Connection::Failed("Connection timed out".to_owned());
+        assert_eq!(
+            connections("2 0 \n0 1 Connection refused\n3 127 not found\n1 124 \n", 4),
+            [Connection::Refused, timed_out, Connection::Open, Connection::Unknown]
+        );
+    }
+}
