@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
-use crate::quorum::MemberIds;
 use crate::quorum::lineage::ClusterRecord;
+use crate::quorum::{MemberChange, MemberIds};
 use crate::resource::Registry;
 use crate::state::State;
 use crate::value::Value;
@@ -37,6 +37,8 @@ pub struct Proposed<'a> {
     pub before: Option<&'a Value>,
     pub after: &'a Value,
     pub steps: &'a [Step],
+    pub changes: &'a [MemberChange],
+    pub restarts_members: bool,
 }
 
 /// What the host of a new cluster's member still has of an earlier cluster.
@@ -90,6 +92,10 @@ pub trait Checks: Send + Sync {
         objects: &[Proposed<'_>],
         removals: &[&Step],
     ) -> Vec<Diagnostic>;
+
+    /// Returns an error for each running member that a plan stops and expects back, although its
+    /// host could not start it.
+    async fn check_restarts(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic>;
 
     /// Searches the hosts of clusters whose members are all new. Returns a result for each host
     /// that has earlier data, and for each one that could not be searched.

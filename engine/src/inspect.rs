@@ -62,6 +62,20 @@ pub(crate) async fn preflight(inputs: &Inputs, plan: &Plan, look: &dyn Look) -> 
     checks.preflight(look, &proposed(plan), &removals).await
 }
 
+/// Checks that the members that a plan restarts could start again. A restore checks its own host,
+/// and no other goal restarts a member.
+pub(crate) async fn check_restarts(
+    inputs: &Inputs,
+    plan: &Plan,
+    look: &dyn Look,
+) -> Vec<Diagnostic> {
+    if plan.options.goal != Goal::Converge || !plan.options.restore.is_empty() {
+        return Vec::new();
+    }
+    let Some(checks) = &inputs.registry.checks else { return Vec::new() };
+    checks.check_restarts(look, &proposed(plan)).await
+}
+
 /// Observes what earlier clusters have left on the hosts of the clusters that a plan may create.
 pub(crate) async fn find_earlier_data(
     inputs: &Inputs,
@@ -92,7 +106,14 @@ fn proposed(plan: &Plan) -> Vec<Proposed<'_>> {
         let change = &object.change;
         let Some(after) = change.after() else { continue };
         let steps = change.planned().map_or(&[][..], |planned| &planned.steps);
-        proposed.push(Proposed { addr: &object.addr, before: change.before(), after, steps });
+        proposed.push(Proposed {
+            addr: &object.addr,
+            before: change.before(),
+            after,
+            steps,
+            changes: change.member_changes(),
+            restarts_members: change.restarts_members(),
+        });
     }
     proposed
 }

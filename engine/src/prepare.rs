@@ -8,7 +8,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::files_in_use;
-use crate::inspect::{find_earlier_data, preflight};
+use crate::inspect::{check_restarts, find_earlier_data, preflight};
 use crate::observe::{ObserveContext, observe, probe_members};
 use crate::observed::Observed;
 use crate::plan::{PlanOptions, Planning, make};
@@ -52,8 +52,12 @@ pub async fn prepare(
     let planning = planning?;
     // These checks query the hosts about the planned steps, which a pure planner cannot do.
     let in_use = files_in_use::check(&planning.plan, &inputs.registry, context.look, diagnostics);
-    let ((), unmet) = tokio::join!(in_use, preflight(inputs, &planning.plan, context.look));
-    for error in unmet {
+    let ((), unmet, unstartable) = tokio::join!(
+        in_use,
+        preflight(inputs, &planning.plan, context.look),
+        check_restarts(inputs, &planning.plan, context.look)
+    );
+    for error in unmet.into_iter().chain(unstartable) {
         diagnostics.push(error);
     }
     diagnostics.reported()?;

@@ -122,6 +122,10 @@ pub struct Planned {
     /// The joins, restarts and removals that the change causes in the object's cluster. They depend
     /// on the probe results, but not on the change's turn.
     pub member_changes: Vec<MemberChange>,
+    /// True if the change of an object that is not a member restarts the members that
+    /// [read](Membership::reads) it. Each of those restarts then has a turn in the rollout.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarts_members: bool,
     /// The steps that undo the change, if it can be undone.
     pub rollback: Option<Rollback>,
     /// Set if the change disrupts a replica that is not a cluster member, such as an API server.
@@ -153,6 +157,7 @@ impl Planned {
             replace: None,
             notes: Vec::new(),
             member_changes: Vec::new(),
+            restarts_members: false,
             rollback: None,
             rollout_rank: None,
             unseals: None,

@@ -5,6 +5,7 @@
 
 mod content;
 mod evidence;
+mod start;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use crate::value::{Text, Value};
 
 pub use content::{Content, LocalFile};
 pub use evidence::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
+pub use start::StartRequirement;
 
 /// The port of a connection that names none.
 const SSH_PORT: i64 = 22;
@@ -407,6 +409,8 @@ pub enum Requirement {
     Distinct(String, String),
     /// No firewall drops or rejects connections to an address. Nothing has to listen there.
     Reachable(std::net::SocketAddr),
+    /// A service could start again.
+    Start(StartRequirement),
 }
 
 /// What a file system has left for unprivileged users.
@@ -605,10 +609,25 @@ pub enum Op {
         /// A description of the data, such as `etcd data of infra0`.
         what: String,
     },
-    /// Pulls an image if the container runtime lacks it, unless only kubelet may pull it.
+    /// Pulls an image if the container runtime lacks it, unless only kubelet may pull it. On a host
+    /// that has only `ctr`, the kubelet pulls it for an [`Op::TestPod`].
     PullImage {
         /// `registry.k8s.io/etcd:3.6.5-0`
         image: String,
+    },
+    /// Has the kubelet run `etcd --version` as a static pod, and removes that pod again. The pod
+    /// mounts nothing and opens no port.
+    TestPod {
+        /// The absolute path of the temporary manifest.
+        manifest: String,
+        /// `registry.k8s.io/etcd:3.6.5-0`
+        image: String,
+    },
+    /// Terminates the process of a static pod whose manifest is gone, if the kubelet or its runtime
+    /// is down and so cannot.
+    StopOrphan {
+        /// The absolute path of a file that the process has locked.
+        locked: String,
     },
     /// `systemctl daemon-reload`.
     DaemonReload,
@@ -749,6 +768,8 @@ impl fmt::Display for Op {
             Op::RemoveTree { path, what } => write!(f, "remove {path} recursively ({what})"),
             Op::SetAside { path, what } => write!(f, "rename {path} to {path}-TIME ({what})"),
             Op::PullImage { image } => write!(f, "pull {image} if not present"),
+            Op::TestPod { image, .. } => write!(f, "run a test pod with {image}"),
+            Op::StopOrphan { .. } => f.write_str("terminate etcd if the kubelet cannot"),
             Op::DaemonReload => f.write_str("systemctl daemon-reload"),
             Op::KeepCopy { path, copy } => write!(f, "keep {path} as {copy} for a rollback"),
             Op::Link { path, link } => write!(f, "link {path} as {link}"),

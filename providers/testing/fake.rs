@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Content, Disk, Expect, FileReply, Host, ListedFile, Op, Query, Reply, Step, StepResults,
-    Tracker, UnitReply, WantContent, WorldError,
+    Content, Disk, Expect, FileReply, Host, ListedFile, Op, Query, Reply, Requirement,
+    StartRequirement, Step, StepResults, Tracker, UnitReply, WantContent, WorldError,
 };
 use serde_json::Value as Json;
 
@@ -158,7 +158,7 @@ pub struct World {
     /// By destination, the address that connections leave from.
     pub source_addresses: BTreeMap<String, String>,
     /// The requirements that the host does not meet, with the reasons.
-    pub unmet: BTreeMap<quorate_engine::world::Requirement, &'static str>,
+    pub unmet: BTreeMap<Requirement, &'static str>,
     /// The system users that were created.
     pub users: BTreeSet<String>,
     /// Images that the host does not have and cannot pull.
@@ -294,9 +294,8 @@ impl Fake {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
             }
             Query::Unmet(requirement) => Ok(world
-                .unmet
-                .get(requirement)
-                .map_or(Reply::Absent, |why| Reply::Value((*why).into()))),
+                .why_unmet(requirement)
+                .map_or(Reply::Absent, |why| Reply::Value(why.into()))),
             Query::SourceAddress { to } => {
                 let source = world.source_addresses.get(to);
                 Ok(source.map_or(Reply::Absent, |at| Reply::Value(at.as_str().into())))
@@ -449,6 +448,16 @@ impl Fake {
             if let Op::Run { argv, .. } = op {
                 simulator.after_command(&self.name, world, argv);
             }
+            if let Op::StopOrphan { locked } = op
+                && world.is_kubelet_down()
+                && let Some(Reply::Processes(pids)) =
+                    simulator.answer(&self.name, world, &Query::Locked { path: locked.clone() })
+            {
+                for pid in pids {
+                    let kill = ["sh".to_owned(), "-c".to_owned(), format!("kill {pid}")];
+                    simulator.after_command(&self.name, world, &kill);
+                }
+            }
             simulator.after_step(&self.name, world, &removed);
         }
         world.done.push(op.clone());
@@ -515,6 +524,29 @@ impl World {
     /// Returns the text of a file.
     pub fn text(&self, path: &str) -> Option<&str> {
         std::str::from_utf8(&self.files.get(path)?.content).ok()
+    }
+
+    /// Returns the reason that a test has set, or the one that the state of a unit gives.
+    fn why_unmet(&self, requirement: &Requirement) -> Option<&'static str> {
+        if let Some(why) = self.unmet.get(requirement) {
+            return Some(why);
+        }
+        match requirement {
+            Requirement::Start(StartRequirement::UnitRuns(name)) => {
+                let unit = self.units.get(name)?.as_ref()?;
+                matches!(&*unit.active, "inactive" | "failed").then_some("the unit is not running")
+            }
+            Requirement::Start(StartRequirement::UnitEnabled(name)) => {
+                let unit = self.units.get(name)?.as_ref()?;
+                (unit.enabled == "disabled").then_some("the unit is disabled")
+            }
+            _ => None,
+        }
+    }
+
+    fn is_kubelet_down(&self) -> bool {
+        let runs = StartRequirement::UnitRuns("kubelet.service".to_owned());
+        self.why_unmet(&Requirement::Start(runs)).is_some()
     }
 
     fn file(&self, path: &str, want: &WantContent) -> Result<Reply, String> {
@@ -632,12 +664,18 @@ impl World {
                 self.directories.retain(|dir, _| dir != path && !dir.starts_with(&below));
             }
             Op::SetAside { path, .. } => self.rename(path, &format!("{path}-TIME")),
-            Op::PullImage { image } if self.missing_images.contains(image) => {
+            Op::PullImage { image } | Op::TestPod { image, .. }
+                if self.missing_images.contains(image) =>
+            {
                 return Err(StepError::Failed(
                     "The image is not on the host and could not be fetched".to_owned(),
                 ));
             }
-            Op::PullImage { .. } => {}
+            Op::TestPod { .. } if self.is_kubelet_down() => {
+                return Err(StepError::Failed("The kubelet has ignored the manifest".to_owned()));
+            }
+            Op::TestPod { manifest, .. } => drop(self.files.remove(manifest)),
+            Op::PullImage { .. } | Op::StopOrphan { .. } => {}
             Op::Chown { owner, .. } if owner.contains(':') => {
                 return Err(StepError::Failed(format!("chown: invalid group: '{owner}:{owner}'")));
             }

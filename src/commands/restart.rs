@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args as ClapArgs;
 use quorate_engine::apply::{Progress, Stop as StopSignal};
 use quorate_engine::checks::Checks as _;
-use quorate_engine::plan::Target;
+use quorate_engine::plan::{Safeguards, Target};
 use quorate_providers::etcd::find_cluster;
 use quorate_providers::etcd::health::report::PlanChecks;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
@@ -111,6 +111,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             .iter()
             .flat_map(|turn| vec![turn.member.clone(); turn.steps().len()])
             .collect();
+        let test_pods = plan.test_pods.len();
         let mut started = 0_usize;
         let mut print = printer(context);
         let report = |progress: Progress<'_>| {
@@ -134,7 +135,8 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             found = query().await;
         }
         let Condition { mut lines, unhealthy } = found;
-        let left: BTreeSet<_> = step_members.iter().skip(started.saturating_sub(1)).collect();
+        let left: BTreeSet<_> =
+            step_members.iter().skip(started.saturating_sub(test_pods + 1)).collect();
         let left = some_of(left);
         if result.is_ok() && unhealthy.is_empty() {
             lines.insert(0, format!("The rolling {command} of {members} is complete."));
@@ -163,6 +165,7 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
     let changes = names(false).map(|names| format!("{verb} {names}"));
     let command = before.map(|command| format!("As root, before each reboot: {command}"));
     let skipped = names(true).map(|names| format!("{names} (done by an earlier run)"));
+    let safeguards = Safeguards { before: plan.test_pods.clone(), ..Safeguards::default() };
     vec![
         ("Cluster", vec![format!("{cluster}: {health}")]),
         ("Changes", changes.into_iter().collect()),
@@ -170,6 +173,7 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
         ("Skipped", skipped.into_iter().collect()),
         ("Order", rollout::rows(&order)),
         ("Downtime", vec![downtime.unwrap_or(rollout::no_downtime(&order).to_owned())]),
+        ("Safeguards", rollout::safeguards(&safeguards)),
         ("Data loss", vec!["None".to_owned()]),
     ]
 }
@@ -177,7 +181,10 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
 fn print_steps(context: &mut Context, plan: &Plan) -> Result<(), Stop> {
     let turns = plan.turns.iter().map(|turn| (clean(&turn.member).into_owned(), turn.steps()));
     let last = ("Final health check".to_owned(), plan.health_check.clone());
-    for (title, steps) in turns.chain([last]).filter(|(_, steps)| !steps.is_empty()) {
+    let first = ("Before any change".to_owned(), plan.test_pods.clone());
+    for (title, steps) in
+        [first].into_iter().chain(turns).chain([last]).filter(|(_, steps)| !steps.is_empty())
+    {
         context.ui.line(title)?;
         steps
             .iter()

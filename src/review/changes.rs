@@ -274,6 +274,9 @@ fn of_object(object: &PlannedObject) -> Option<Described> {
     let (kind, text) = match (&*object.addr.block.kind, BuiltinBlock::of(&object.addr)) {
         ("etcd_cluster", _) => return uploads(before, after?),
         _ if object.change.steps().is_empty() => return None,
+        _ if object.change.restarts_members() => {
+            (Reconfigure, "Restart the kubelet, and with it etcd")
+        }
         ("pki_certificate", _) if after.is_some() => (Certificates, "Issue new certificates"),
         ("pki_crl", _) => (Revocation, "Change the list of revoked certificates"),
         (_, Some(BuiltinBlock::FirewallRules)) if after.is_none() => {

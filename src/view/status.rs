@@ -7,7 +7,7 @@ use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberStatus};
 use quorate_providers::units::size;
 
-use crate::review::rollout::health;
+use crate::review::rollout::{health, tolerates};
 use crate::text::clean;
 use crate::view::page::{Page, Tone};
 
@@ -116,7 +116,19 @@ pub fn condition(cluster: &ClusterStatus) -> String {
     } else {
         ""
     };
-    format!("Cluster {}: {}.{problem}", clean(id), health(cluster.healthy(), voters))
+    let after_reboot = after_reboot(cluster);
+    format!("Cluster {}: {}.{after_reboot}{problem}", clean(id), health(cluster.healthy(), voters))
+}
+
+/// Returns a line with the fault tolerance that a reboot would leave, if that is lower.
+fn after_reboot(cluster: &ClusterStatus) -> String {
+    let names = cluster.cannot_restart();
+    if names.is_empty() {
+        return String::new();
+    }
+    let tolerance = cluster.fault_tolerance_after_reboot();
+    let margin = tolerance.map_or("has no quorum".to_owned(), tolerates);
+    format!("\n{} could not start again, so after a reboot it {margin}.", clean(&names.join(", ")))
 }
 
 fn cells(member: &MemberStatus, now: i64) -> [String; 9] {

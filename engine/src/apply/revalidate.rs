@@ -1,8 +1,8 @@
 //! Locks the hosts of a plan, and checks under these locks that the plan is still safe.
 //!
 //! Hours can pass between plan and apply, with a saved plan or at an open prompt. So the members
-//! are probed again, and the checks of clocks and of files in use are repeated. [`super::apply`]
-//! accepts only a [`Revalidated`] plan, so no command can skip this step.
+//! are probed again, and the checks of clocks, of files in use and of restarts are repeated.
+//! [`super::apply`] accepts only a [`Revalidated`] plan, so no command can skip this step.
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]
 
@@ -15,6 +15,7 @@ use super::Run;
 use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep, Reported};
 use crate::event::IgnoreEvents;
+use crate::inspect::check_restarts;
 use crate::lost_host::machine_id_of;
 use crate::observe::{ObserveContext, probe_members, query_clocks};
 use crate::observed::Observed;
@@ -48,7 +49,8 @@ impl Revalidated {
 pub enum Rejection {
     /// A cluster is no longer as the plan assumed. A new plan may succeed.
     Stale(Box<Diagnostic>),
-    /// A host is locked, a clock is wrong, or the plan would delete files that are in use.
+    /// A host is locked, a clock is wrong, or the plan would delete files that are in use or stop a
+    /// member that could not start again.
     Blocked(Box<Diagnostic>, Vec<Diagnostic>),
 }
 
@@ -99,12 +101,16 @@ pub async fn revalidate(
     // Only modules in which the plan issues a certificate count. Otherwise one wrong clock would
     // block every cluster.
     let certificate_hosts = clock_skew::relevant_hosts(plan, registry, |_| false);
-    let ((), (), assumptions) = tokio::join!(
+    let ((), (), unstartable, assumptions) = tokio::join!(
         query_clocks(&certificate_hosts, context, &mut clock_readings),
         files_in_use::check(plan, registry, context.look, &mut errors),
+        check_restarts(run.inputs, plan, context.look),
         check_assumptions(run, &planning, observed, state.state(), context),
     );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));
+    for error in unstartable {
+        errors.push(error);
+    }
     // These errors take precedence over a stale plan, which only advises planning again.
     let mut errors = errors.iter().cloned();
     if let Some(first) = errors.next() {

@@ -3,7 +3,8 @@
 use super::{Coordinator, Stop, stopped};
 use crate::diag::Diagnostic;
 use crate::event::Event;
-use crate::world::{Reply, Step, WorldError};
+use crate::observe::join_all;
+use crate::world::{Act, Op, Reply, Step, StepResults, WorldError};
 
 impl Coordinator<'_> {
     /// Runs the steps that protect the data before or after a plan's changes, such as a snapshot or
@@ -14,13 +15,16 @@ impl Coordinator<'_> {
     /// so far, to its error. An interrupt cancels the steps, and is not a failure: no change starts
     /// after it.
     pub(super) async fn run_safeguards(&mut self, steps: &[Step], condition: &str) -> bool {
-        for step in steps {
-            let Some(host) = &step.host else { continue };
-            self.run.events.emit(Event::HostStep { step: step.clone() });
+        // Test pods do not depend on each other, and each takes seconds.
+        let is_test_pod = |step: &Step| matches!(step.op, Op::TestPod { .. });
+        for group in steps.chunk_by(|first, second| is_test_pod(first) && is_test_pod(second)) {
+            for step in group {
+                self.run.events.emit(Event::HostStep { step: step.clone() });
+            }
             let results = tokio::select! {
                 biased;
                 () = stopped(&mut self.run.stop, Stop::Finish) => break,
-                results = self.run.world.act(host, vec![step.op.clone()]) => results,
+                results = at_once(&*self.run.world, group) => results,
             };
             for warning in warnings(&results.replies) {
                 self.outcome.warnings.push(Diagnostic::warning("Data not confirmed", warning));
@@ -34,6 +38,25 @@ impl Coordinator<'_> {
         self.outcome.interrupted |= self.is_interrupted();
         true
     }
+}
+
+/// Runs each step on its host, all at the same time. The error has the details of all failures.
+pub(super) async fn at_once(world: &dyn Act, steps: &[Step]) -> StepResults {
+    let mut running = Vec::new();
+    for step in steps {
+        let Some(host) = &step.host else { continue };
+        running.push(world.act(host, vec![step.op.clone()]));
+    }
+    let mut merged = StepResults { replies: Vec::new(), failed: None };
+    for StepResults { replies, failed } in join_all(running).await {
+        merged.replies.extend(replies);
+        let Some(error) = failed else { continue };
+        match &mut merged.failed {
+            Some(first) => first.detail.push_str(&format!("\n{}", error.detail)),
+            None => merged.failed = Some(error),
+        }
+    }
+    merged
 }
 
 /// Returns the warnings of steps that succeeded, which are the replies that are strings.

@@ -82,6 +82,27 @@ impl StepRunner<'_> {
         self.save(work.checkpoint)
     }
 
+    /// Runs tests on several hosts at the same time. They leave nothing to resume, so they are not
+    /// journaled, and an interrupt cancels them.
+    ///
+    /// # Errors
+    /// Fails unless all of them passed.
+    pub async fn test_hosts(
+        &mut self,
+        steps: &[Step],
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        for step in steps {
+            report(Progress::Started(step));
+        }
+        let results = tokio::select! {
+            biased;
+            results = safeguards::at_once(self.world, steps) => results,
+            () = stopped(&mut self.stop, Stop::Finish) => return Err(Halt::Interrupted),
+        };
+        results.failed.map_or(Ok(()), |error| Err(Halt::World(error)))
+    }
+
     /// Records that no step is in progress. Without a checkpoint, the operation is finished.
     ///
     /// # Errors

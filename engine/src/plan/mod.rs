@@ -260,6 +260,11 @@ impl Change {
     pub fn member_changes(&self) -> &[MemberChange] {
         self.planned().map_or(&[], |planned| &planned.member_changes)
     }
+
+    /// See [`Planned::restarts_members`].
+    pub fn restarts_members(&self) -> bool {
+        self.planned().is_some_and(|planned| planned.restarts_members)
+    }
 }
 
 /// One object in a plan.

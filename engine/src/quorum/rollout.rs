@@ -47,6 +47,8 @@ pub enum ChangePhase {
     Removal,
     /// An object is created or changed.
     CreateOrUpdate,
+    /// An object that is not a member is changed, and that restarts the member.
+    Input,
 }
 
 /// An object's place in a rollout: the cluster at that point and the member changes to perform.
@@ -60,10 +62,14 @@ pub struct Turn {
 
 /// The priority of a member change. Earlier variants run first.
 ///
-/// The first three variants order a cluster without quorum. In name order, the last restart would
-/// break the quorum that had just been regained.
+/// The variants up to `ChangePeerUrl` order a cluster without quorum. In name order, the last
+/// restart would break the quorum that had just been regained.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
+    /// Each member may depend on the inputs of all members, so these change first. A member that
+    /// is down may come back with its new input.
+    InputOfDown,
+    InputOfRunning,
     /// Until the cluster regains quorum, restarting a waiting member costs nothing.
     RestartWaiting,
     /// Starting a member is always allowed, and may be needed to regain quorum.
@@ -146,7 +152,11 @@ fn in_order(before: &Cluster, changes: Vec<(ChangeRef, MemberChange)>) -> Vec<Ra
 
     // Two objects can request the same change: one removes a member and the other replaces it.
     let mut requested = BTreeSet::new();
-    ranked.retain(|Ranked { change, .. }| requested.insert((change.kind, change.member.clone())));
+    ranked.retain(|Ranked { rank, change, .. }| {
+        // A restart by an input does not stand in for the member's own.
+        let is_by_input = matches!(rank, Rank::InputOfDown | Rank::InputOfRunning);
+        is_by_input || requested.insert((change.kind, change.member.clone()))
+    });
 
     // Members that never started are removed before any other member changes, because they count
     // toward the quorum size or block a join. A removal needs quorum, so it still follows the
@@ -177,6 +187,9 @@ impl Ranked {
         change: &MemberChange,
         requested: &[(ChangeRef, MemberChange)],
     ) -> Ranked {
+        if owner.phase == ChangePhase::Input {
+            return Ranked::by_input(before, owner, change);
+        }
         let same_object = requested.iter().filter(|(other, _)| other.object == owner.object);
         let object_changes: Vec<&MemberChange> = same_object.map(|(_, change)| change).collect();
         let leave = object_changes.iter().find(|change| change.kind == MemberChangeKind::Leave);
@@ -194,6 +207,15 @@ impl Ranked {
             MemberChangeKind::Join => rank_join(member, change, is_replaced),
         };
         Ranked { rank, current_name, owner: Some(owner), change: change.clone() }
+    }
+
+    /// Ranks a restart by an input. One input can restart members of several clusters, whose
+    /// rollouts must agree on the order. So it follows the objects, and neither names nor leaders.
+    fn by_input(before: &Cluster, owner: ChangeRef, change: &MemberChange) -> Ranked {
+        let member = before.find(&change.member);
+        let is_running = member.is_some_and(|member| member.has_leader || member.is_responding);
+        let rank = if is_running { Rank::InputOfRunning } else { Rank::InputOfDown };
+        Ranked { rank, current_name: "".into(), owner: Some(owner), change: change.clone() }
     }
 
     /// Returns the sort key. The successor of a member joins right after that member has left. It
@@ -240,7 +262,7 @@ fn rank_leave(member: Option<&Member>, phase: ChangePhase, is_replaced: bool) ->
     let Some(member) = member.filter(|member| is_voter_up(member)) else {
         return match phase {
             // The object stays, so its member leaves only to rejoin.
-            ChangePhase::CreateOrUpdate => Rank::RemoveLost,
+            ChangePhase::CreateOrUpdate | ChangePhase::Input => Rank::RemoveLost,
             ChangePhase::Removal => Rank::RemoveDead,
         };
     };

@@ -81,6 +81,8 @@ enum Condition {
     Responds { member: String },
     /// The member does no work that a restart would discard, or that work has stalled.
     Idle { member: String },
+    /// The member has a process that is newer than a file. The kubelet may also keep the old one.
+    Replaced { member: String },
     /// The member's process has exited.
     Exited { member: String },
     /// The cluster version is not above this minor version, so a member can still start with it.
@@ -135,6 +137,9 @@ impl fmt::Display for Condition {
             Condition::Started { member } => write!(f, "{member} has started"),
             Condition::Responds { member } => write!(f, "{member} responds"),
             Condition::Idle { member } => write!(f, "{member} is not loading or receiving data"),
+            Condition::Replaced { member } => {
+                write!(f, "the kubelet has restarted {member}, if it does")
+            }
             Condition::Exited { member } => write!(f, "{member} has exited"),
             Condition::ClusterVersion { minor } => {
                 write!(f, "the other members confirm that the cluster version is still {minor}")
@@ -327,6 +332,13 @@ pub(super) fn until_exited(host: &Host, name: &str, arguments: Vec<String>) -> S
     Condition::Exited { member: name.to_owned() }.step(host, asks, EXIT_TIMEOUT)
 }
 
+/// Gives a kubelet that has just started the time to replace a member's process. Until it does, the
+/// old process would pass for the restarted one.
+pub(super) fn until_replaced(host: &Host, name: &str, new_process: Query) -> Step {
+    let asks = vec![Ask { host: host.clone(), query: new_process }];
+    Condition::Replaced { member: name.to_owned() }.step(host, asks, STALL_TIMEOUT)
+}
+
 /// Fails if a member has a leader, because its cluster has formed since the plan was made.
 pub(super) fn only_without_quorum(member: &str, metrics: Ask) -> Step {
     Condition::NoLeader { member: member.to_owned() }.step(
@@ -386,11 +398,17 @@ pub(super) fn until_accepted(host: &Host, member: &str, asks: Vec<Ask>) -> Step 
     Condition::Accepted { member: member.to_owned() }.step(host, asks, QUORUM_TIMEOUT)
 }
 
-/// Evaluates a step of [`until_accepted`] or [`until_mounted`]. Returns `None` for other steps.
+/// Evaluates a wait that a member adds to the change of its input. Returns `None` for other steps.
 pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     let Op::Await { condition, .. } = &step.op else { return None };
     match Condition::deserialize(condition) {
-        Ok(Condition::Accepted { .. } | Condition::Mounted { .. }) => Some(awaited(step, replies)),
+        Ok(
+            Condition::Accepted { .. }
+            | Condition::Mounted { .. }
+            | Condition::QuorumWithout { .. }
+            | Condition::Replaced { .. }
+            | Condition::Healthy { .. },
+        ) => Some(awaited(step, replies)),
         _ => None,
     }
 }
@@ -460,6 +478,10 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
         Condition::PodRemoved => match replies {
             [Reply::Absent] => WaitStatus::Met,
             _ => WaitStatus::Busy("the pod is still terminating".to_owned()),
+        },
+        Condition::Replaced { .. } => match runs(poll) {
+            Ok(()) => WaitStatus::Met,
+            Err(why) => WaitStatus::Busy(why),
         },
         Condition::Exited { .. } => met_or_pending(has_exited(poll)),
         Condition::ClusterVersion { minor } => check_cluster_version(&minor, poll),

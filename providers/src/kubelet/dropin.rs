@@ -7,9 +7,9 @@
 //! }
 //! ```
 //!
-//! Restarting the kubelet leaves etcd running, so changes disrupt no member. The kubelet takes
-//! several seconds to become healthy. This resource depends only on the host, so that wait overlaps
-//! with issuing certificates.
+//! Most changes leave etcd running. Those that make the kubelet replace its pods are planned as
+//! restarts of the members. The kubelet takes several seconds to become healthy. This resource
+//! depends only on the host, so that wait overlaps with issuing certificates.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -40,6 +40,14 @@ const HEALTHZ: &str = "http://127.0.0.1:10248/healthz";
 /// The wait for the kubelet to become healthy. Startup takes 6 s, or over a minute with a busy
 /// disk. A kubelet that cannot start logs the reason much sooner.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(180);
+
+/// The settings whose change replaces all pods: a pod's cgroup is named by the driver, its
+/// containers belong to one runtime, and the UID of a static pod is derived from the node name.
+const POD_SETTINGS: [&str; 3] = [
+    Names::<Inputs>::cgroup_driver,
+    Names::<Inputs>::container_runtime_endpoint,
+    Names::<Inputs>::hostname_override,
+];
 
 /// The resource type `kubelet_dropin`.
 #[derive(Debug)]
@@ -88,7 +96,9 @@ impl Resource for KubeletDropin {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        if let Some(kept) = keep_existing::keep(request, &[]) {
+        if !request.renew
+            && let Some(kept) = keep_existing::keep(request, &[])
+        {
             return Ok(kept);
         }
         let wanted = Inputs::read(request.proposed)?;
@@ -104,8 +114,10 @@ impl Resource for KubeletDropin {
         let mut after = written.described(&attrs::with(&object, [Inputs::unit(running)]));
         let mut steps = written.steps;
         let state = request.prior.or(request.found).and_then(|seen| Inputs::of(seen).unit());
-        let is_up_to_date =
-            steps.is_empty() && !request.in_flight && state.as_deref() == Some(RUNNING);
+        let is_up_to_date = steps.is_empty()
+            && !request.in_flight
+            && !request.renew
+            && state.as_deref() == Some(RUNNING);
         if !is_dir && !is_up_to_date {
             steps.extend(restart(host));
         }
@@ -115,7 +127,17 @@ impl Resource for KubeletDropin {
             after = attrs::with(&after, [Inputs::kubernetes_version(recorded)]);
         }
         let replace = files::moved(request.prior, &after);
-        Ok(Planned { warnings, replace, ..Planned::new(after, steps) })
+        let mut planned = Planned { warnings, replace, ..Planned::new(after, steps) };
+        if !is_dir && let Some(note) = restart_note(request, &planned) {
+            planned.restarts_members = true;
+            planned.notes.push(note);
+        }
+        Ok(planned)
+    }
+
+    /// Destroying the old object first would stop all kubelets together, outside any rollout.
+    fn renews_in_place(&self) -> bool {
+        true
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
@@ -144,6 +166,44 @@ impl Resource for KubeletDropin {
         };
         failure_log::explained(awaited, step, replies)
     }
+}
+
+/// Says why a change restarts the pods that the kubelet runs, if it may.
+fn restart_note(request: &PlanRequest<'_>, planned: &Planned) -> Option<String> {
+    let prior = request.prior?;
+    if planned.steps.is_empty() || planned.replace.is_some() {
+        return None;
+    }
+    let changed = POD_SETTINGS.iter().find(|name| {
+        // An import leaves the detected settings null.
+        let is_detected = **name != Names::<Inputs>::hostname_override;
+        let is_known = !is_detected || attrs::text(prior, name).is_some();
+        is_known && !attrs::same(prior, &planned.after, &[name])
+    });
+    if let Some(name) = changed {
+        return Some(format!("the kubelet restarts its pods, because {name} changes"));
+    }
+    let driver_on_host = driver_in_file(prior);
+    if driver_on_host.is_some() && driver_on_host != driver_in_file(&planned.after) {
+        return Some("the kubelet restarts its pods, because cgroup_driver changes".to_owned());
+    }
+    // A kubelet is replaced because it is suspect, so the settings that it runs with are unknown.
+    request.renew.then(|| "the new kubelet may restart its pods".to_owned())
+}
+
+fn driver_in_file(object: &Value) -> Option<&str> {
+    let mut lines = attrs::text(object, Names::<Inputs>::config)?.lines();
+    lines.find_map(|line| line.strip_prefix("cgroupDriver: ")).map(str::trim)
+}
+
+/// Returns true if an object is the drop-in of a kubelet that runs, and changes from the cgroup
+/// driver `systemd` to `cgroupfs`.
+pub(crate) fn leaves_systemd_driver(before: Option<&Value>, after: Option<&Value>) -> bool {
+    let Some(before) = before else { return false };
+    let is_running = attrs::text(before, Names::<Inputs>::unit) == Some(RUNNING);
+    is_running
+        && driver_in_file(before) == Some("systemd")
+        && after.and_then(driver_in_file) == Some("cgroupfs")
 }
 
 /// The planned object and its files.
@@ -194,7 +254,8 @@ fn render(request: &PlanRequest<'_>, wanted: &Inputs) -> Result<Rendered, Refusa
     };
     let files = [file(path, &drop_in), file(config_path, &config)];
     let texts = [Inputs::drop_in(Some(drop_in)), Inputs::config(Some(config))];
-    let warnings = other.into_iter().chain(driver).chain(readiness).collect();
+    let cgroupfs = inputs::cgroupfs_on_cgroup_v2(request, &kubelet.cgroup_driver);
+    let warnings = other.into_iter().chain(driver).chain(cgroupfs).chain(readiness).collect();
     Ok(Rendered { object: attrs::with(&object, texts), files, warnings })
 }
 

@@ -2,7 +2,7 @@
 //! state, then built-in defaults.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::resource::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
 use crate::attrs;
@@ -150,6 +150,22 @@ pub(super) fn driver_mismatch(config: &Value, wanted: &str) -> Option<Diagnostic
     let detail = format!("The container runtime reports {found}, but `cgroup_driver` is {wanted}.");
     let help = "Pods start only if the kubelet uses the runtime's actual driver.";
     Some(Diagnostic::warning("Cgroup drivers differ", detail).help(help))
+}
+
+/// Warns when a kubelet gets the cgroupfs driver on cgroup v2. systemd then manages the same
+/// cgroups, and pods restart every few minutes (kubernetes/kubernetes issue 110177).
+pub(super) fn cgroupfs_on_cgroup_v2(request: &PlanRequest<'_>, wanted: &str) -> Option<Diagnostic> {
+    if wanted != "cgroupfs" || Facts::about(request.config)?.cgroup_version != Some(2) {
+        return None;
+    }
+    let current = request.prior.and_then(|prior| Inputs::of(prior).cgroup_driver());
+    if current.as_deref() == Some(wanted) {
+        return None;
+    }
+    let detail = "The kubelet would use the cgroupfs driver on a host with cgroup v2, where \
+                  systemd manages the cgroups too. Pods, including etcd, can then restart at random.";
+    let help = "Set `SystemdCgroup = true` in /etc/containerd/config.toml, and restart containerd.";
+    Some(Diagnostic::warning("Cgroup driver is unstable on cgroup v2", detail).help(help))
 }
 
 /// Rejects a cgroup driver that the kubelet does not support.

@@ -6,3 +6,4 @@ mod inputs;
 pub(crate) mod readiness;
 
 pub use dropin::KubeletDropin;
+pub(crate) use dropin::leaves_systemd_driver;

@@ -121,6 +121,15 @@ pub(crate) fn step_failed(host: &str, step: &str, output: &str) -> WorldError {
     world(summary, format!("{host}: `{step}` failed.{output_tail}"), help)
 }
 
+/// Returns the error for a test pod that did not run. Its output is about the kubelet, so the
+/// advice for Quorate's own commands does not fit.
+pub(crate) fn test_pod_failed(host: &str, step: &str, output: &str) -> WorldError {
+    let help = "etcd could not start there either, so it was not stopped. Repair the host or \
+                correct the image, and run the command again.";
+    let detail = step_failed(host, step, output).detail;
+    world("Host cannot start a pod", detail, help)
+}
+
 /// Returns a summary and a remediation for common errors from tools and the kernel.
 fn diagnose(output: &str) -> (&'static str, &'static str) {
     let table = [

@@ -49,6 +49,7 @@ pub(crate) fn check_step(host: &str, op: &Op) -> Result<(), WorldError> {
         | Op::RemoveDir { path }
         | Op::KeepCopy { copy: path, .. }
         | Op::Link { link: path, .. }
+        | Op::TestPod { manifest: path, .. }
         | Op::Validate { path, .. } => (path, objection(path)),
         _ => return Ok(()),
     };

@@ -30,7 +30,7 @@ async fn a_member_whose_image_is_missing_is_not_stopped() {
     let (_, outcome) = bench.attempt(&changed, PlanOptions::default(), true).await.unwrap();
     let outcome = outcome.unwrap();
     assert!(!outcome.is_complete());
-    assert!(outcome.failed[0].1.detail.contains("could not be fetched"), "{:?}", outcome.failed);
+    assert!(outcome.unhealthy[0].detail.contains("could not be fetched"), "{outcome:?}");
     assert_eq!(manifest(&hosts[2]), before);
     assert_eq!((simulation.voters().len(), simulation.quorum_losses()), (3, vec![]));
     assert!(simulation.describe().contains("infra2="));

@@ -30,6 +30,8 @@ pub struct Reader {
     /// The `in_flight` flag of the input's request. If it is set, an interrupted run may have
     /// installed a bad input, and left the backup of the good one.
     pub in_flight: bool,
+    /// The members of other clusters on the same host that the change restarts too.
+    pub neighbors: Vec<Reader>,
 }
 
 impl Reader {
@@ -37,7 +39,12 @@ impl Reader {
     pub fn protect(&self, planned: Planned) -> Planned {
         let Some(membership) = self.resource.membership() else { return planned };
         let Some(member) = self.cluster.members.get(&self.addr) else { return planned };
-        membership.protect(member, self.seen.as_ref(), &self.cluster, self.in_flight, planned)
+        let seen = self.seen.as_ref();
+        let mut planned = membership.protect(member, seen, &self.cluster, self.in_flight, planned);
+        for neighbor in &self.neighbors {
+            planned = neighbor.protect(planned);
+        }
+        planned
     }
 
     /// Evaluates a wait that [`Reader::protect`] added. Returns `None` for other steps.
@@ -59,8 +66,8 @@ impl Planner<'_> {
     ///
     /// A replacement gets none of this. If it moves a file to another path, the member reads the
     /// new file only after its own restart, which is checked. If it removes a file that the member
-    /// still needs afterward, the plan is refused later. Other replacements, as of the kubelet's
-    /// configuration, run unprotected.
+    /// still needs afterward, the plan is refused later. A type whose replacement could take a
+    /// member down in any other way [renews in place](Resource::renews_in_place).
     ///
     /// An input is a certificate, binary or package. It is an object of its own, but a bad one
     /// takes the member down, and would cost quorum if it reached all members at once.
@@ -81,7 +88,9 @@ impl Planner<'_> {
                 continue;
             };
             let in_flight = source.request.as_ref().is_some_and(|request| request.in_flight);
-            let reader = &Reader { in_flight, ..reader.clone() };
+            let restarted = restarted_by(&object.change, &readers).into_iter();
+            let neighbors = restarted.filter(|other| other.addr != reader.addr).cloned().collect();
+            let reader = &Reader { in_flight, neighbors, ..reader.clone() };
             match &mut object.change {
                 Change::Create { planned } | Change::Update { planned, .. } => {
                     *planned = reader.protect(planned.clone());
@@ -103,6 +112,22 @@ impl Planner<'_> {
             }
             source.reader = Some(reader.clone());
         }
+    }
+
+    /// Returns the members that the changes of their inputs restart, each with the index of the
+    /// input.
+    pub(super) fn restarts_by_inputs(&self) -> Vec<(usize, Reader)> {
+        if !self.plan.objects.iter().any(|object| object.change.restarts_members()) {
+            return Vec::new();
+        }
+        let readers = self.readers_by_host();
+        let mut restarts = Vec::new();
+        for (index, object) in self.plan.objects.iter().enumerate() {
+            for reader in restarted_by(&object.change, &readers) {
+                restarts.push((index, reader.clone()));
+            }
+        }
+        restarts
     }
 
     /// Returns the members that may be running and that stay in their cluster. That includes
@@ -132,6 +157,7 @@ impl Planner<'_> {
                 cluster: cluster.clone(),
                 seen: self.observed.objects.get(addr).cloned(),
                 in_flight: false,
+                neighbors: Vec::new(),
             });
         }
         readers
@@ -186,6 +212,17 @@ impl Planner<'_> {
         }
         (clusters, members)
     }
+}
+
+/// Returns the members that the change of an input restarts.
+fn restarted_by<'r>(change: &Change, readers: &'r BTreeMap<Host, Vec<Reader>>) -> Vec<&'r Reader> {
+    if !change.restarts_members() {
+        return Vec::new();
+    }
+    let Some(host) = change.after().and_then(host_of) else { return Vec::new() };
+    let steps = change.steps();
+    let on_host = readers.get(&host).into_iter().flatten();
+    on_host.filter(|reader| steps.iter().any(|step| reader.reads(step))).collect()
 }
 
 /// Returns `true` if a step removes a file that the member reads and `planned` does not rewrite.

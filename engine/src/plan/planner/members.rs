@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap as HashMap;
 
 use super::returned_hosts::follows_former_member;
-use super::{Planner, refuse_actions};
+use super::{Planner, Reader, refuse_actions};
 use crate::addr::{InstanceAddr, shell_quoted};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
@@ -218,7 +218,8 @@ impl Planner<'_> {
     /// condition. Then orders the member changes of each running cluster, and refuses them unless
     /// each preserves quorum. Other clusters have no member list to check a change against.
     pub(super) fn plan_rollouts(&mut self, diagnostics: &mut Diagnostics) {
-        let by_cluster = self.changes_by_cluster();
+        let mut by_cluster = self.changes_by_cluster();
+        self.add_restarts_by_inputs(&mut by_cluster, diagnostics);
         // This makes the command fail, but leaves the plan valid for the other objects.
         for ClusterChanges { cluster, .. } in &by_cluster {
             if let ClusterCondition::SplitBrain(cluster_ids) = &cluster.condition {
@@ -268,6 +269,32 @@ impl Planner<'_> {
             }
         }
         by_cluster
+    }
+
+    /// Gives a turn to each restart that the change of an input, such as the kubelet, causes.
+    fn add_restarts_by_inputs(
+        &self,
+        by_cluster: &mut Vec<ClusterChanges>,
+        diagnostics: &mut Diagnostics,
+    ) {
+        for (index, Reader { addr, cluster, .. }) in self.restarts_by_inputs() {
+            // Members may be serving, but there is no member list to check their restarts against.
+            if let ClusterCondition::QueryFailed { .. }
+            | ClusterCondition::SplitBrain(_)
+            | ClusterCondition::MemberListMismatch(_) = cluster.condition
+            {
+                diagnostics.push(restart_blocked(&self.plan.objects[index].addr, &addr));
+                continue;
+            }
+            let listed = cluster.members.get(&addr).and_then(|member| member.listed.as_ref());
+            let Some(Member { name, peer_url, .. }) = listed else { continue };
+            let owner = ChangeRef { object: index, phase: ChangePhase::Input };
+            let restart = (owner, MemberChange::new(MemberChangeKind::Restart, name, peer_url));
+            match by_cluster.iter_mut().find(|entry| Arc::ptr_eq(&entry.cluster, &cluster)) {
+                Some(entry) => entry.changes.push(restart),
+                None => by_cluster.push(ClusterChanges { cluster, changes: vec![restart] }),
+            }
+        }
     }
 
     /// Returns the plan's warnings about the members of a cluster.
@@ -404,6 +431,17 @@ fn removal_blocked(
     let help = "Start the members that can be recovered, and plan again. If they do not form a \
                 cluster, `quorate restore` shows each member's progress and asks before acting.";
     refused.help(help).next(NextStep::Restore)
+}
+
+/// Refuses the change of an `input` that restarts a `member` of a cluster in an unknown condition.
+fn restart_blocked(input: &InstanceAddr, member: &InstanceAddr) -> Diagnostic {
+    let detail = format!(
+        "The change of {input} restarts {member}, but the members did not return a consistent \
+         member list. Nothing was changed."
+    );
+    let help = "Run `quorate status` for the cause. To repair the cluster first, keep the current \
+                settings of this object in the configuration.";
+    Diagnostic::error("Cannot restart member", detail).about(input.to_string()).help(help)
 }
 
 /// Reports that members belong to different clusters. They are not changed until the user decides

@@ -10,7 +10,7 @@ use super::problem::Problem;
 use super::view::View;
 use super::{
     cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes, quorum,
-    recommendations,
+    recommendations, start_checks,
 };
 use crate::etcd::spec::lint;
 use crate::etcd_api::alarm::Alarm;
@@ -189,6 +189,13 @@ pub const CHECKS: &[Check] = &[
         run: quorum::quorum_lost,
     },
     Check {
+        name: "quorum_cannot_restart",
+        severity: Failure,
+        in_plan: false,
+        meaning: "So many members could not start again that a power cut would end quorum.",
+        run: start_checks::quorum_cannot_restart,
+    },
+    Check {
         name: "snapshots_failing",
         severity: Failure,
         in_plan: false,
@@ -249,6 +256,14 @@ pub const CHECKS: &[Check] = &[
         in_plan: true,
         meaning: "A member has lost its data, while its cluster serves.",
         run: host::data_missing,
+    },
+    Check {
+        name: "member_cannot_restart",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A member runs, but [could not start \
+                  again](apply-safety.md#a-member-that-could-not-start-again-is-not-stopped).",
+        run: start_checks::member_cannot_restart,
     },
     Check {
         name: "revision_decreased",

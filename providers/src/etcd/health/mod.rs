@@ -20,5 +20,6 @@ pub(super) mod quorum;
 mod recommendations;
 pub mod report;
 mod stale_ca_keys;
+mod start_checks;
 pub mod status;
 mod view;

@@ -152,7 +152,7 @@ fn is_new_connection(source: &Proposed<'_>, destination: &Proposed<'_>) -> bool 
     are_peers && (is_new(source) || is_new(destination))
 }
 
-fn is_member(object: &Proposed<'_>) -> bool {
+pub(super) fn is_member(object: &Proposed<'_>) -> bool {
     matches!(&*object.addr.block.kind, "etcd_service" | "etcd_static_pod")
 }
 

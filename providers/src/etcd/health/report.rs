@@ -17,6 +17,7 @@ use super::checks::{CHECKS, Finding, Severity};
 use super::deadline::WithDeadline;
 use super::diagnosis::{Clocks, measure};
 use super::hashkv::{Hashes, stopped};
+use super::start_checks;
 use super::status::{ClusterStatus, MemberHost, detect_members, survey};
 use super::view::View;
 use super::{evidence, peer_links, quorum};
@@ -110,6 +111,9 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         cluster.proven_restore = last_proof.map(|proof| (proof.time, proof.seconds));
         cluster.has_failed_restore = tests.last().is_some_and(|last| last.proof.is_none());
     }
+    // This takes a while on a host, so it must not run beside the reading of its clock.
+    let unstartable = start_checks::find(look, &observations).await;
+    start_checks::mark(&mut clusters, &unstartable);
     // Hashing a large database takes minutes, and reading the keys takes several round trips, so
     // both run without the deadline.
     let compared = clusters.iter().filter(|cluster| request.hashkv || stopped(cluster).is_some());
@@ -142,6 +146,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         control_planes,
         clocks,
         hashes,
+        unstartable,
     };
     let results = CHECKS.iter().flat_map(|check| check.findings(&view));
     let (recommendations, findings) =
@@ -211,6 +216,10 @@ impl Checks for PlanChecks {
         removals: &[&Step],
     ) -> Vec<Diagnostic> {
         super::preflight::of_plan(look, objects, removals).await
+    }
+
+    async fn check_restarts(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {
+        start_checks::of_plan(look, objects).await
     }
 
     async fn earlier_data(

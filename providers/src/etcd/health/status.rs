@@ -24,15 +24,18 @@ use crate::etcd::adopt::process::{self, Supervisor};
 use crate::etcd::backup::list::HostSnapshots;
 use crate::etcd::backup::snapshot_file::is_complete;
 use crate::etcd::resource::cluster::has_member;
+use crate::etcd::spec::flags::POD_NAME;
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 pub use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
 pub use crate::etcd::topology::observation::Expiry;
 use crate::etcd::topology::observation::{Observation, observe};
 use crate::etcd::topology::probe;
+use crate::etcd::topology::startup::{self, Prevents};
 use crate::etcd_api::alarm::Alarm;
 use crate::etcd_api::metrics::Metrics;
 use crate::etcd_api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
+use crate::kube::kubelet::MANIFESTS_DIR;
 use crate::kubelet::failure_log;
 use crate::units::size;
 
@@ -90,6 +93,8 @@ pub struct MemberStatus {
     pub error: Option<String>,
     /// The last log message of a member that has exited, and the remediation if one is known.
     pub exit_log: Option<(String, Option<Advice>)>,
+    /// True if the member runs, but its host could not start it again. Only a report sets this.
+    pub cannot_restart: bool,
     /// The certificates on the member's host, if the host was queried.
     pub certificates: Vec<Expiry>,
 }
@@ -109,6 +114,20 @@ impl ClusterStatus {
     pub fn down(&self) -> Vec<&str> {
         let down = self.members.iter().filter(|member| member.votes && member.version.is_empty());
         down.filter(|member| !member.is_healthy).map(|member| &*member.name).collect()
+    }
+
+    /// Returns the voting members that run, but could not start again.
+    pub fn cannot_restart(&self) -> Vec<&str> {
+        let members = self.members.iter().filter(|member| member.votes && member.cannot_restart);
+        members.map(|member| &*member.name).collect()
+    }
+
+    /// Returns how many failures the cluster would tolerate after a reboot of all its hosts, or
+    /// `None` if it would have no quorum.
+    pub fn fault_tolerance_after_reboot(&self) -> Option<usize> {
+        let healthy = self.members.iter().filter(|member| member.votes && member.is_healthy);
+        let returning = healthy.filter(|member| !member.cannot_restart).count();
+        returning.checked_sub(majority(self.voters()))
     }
 
     /// Returns true if any member has a certificate that is expired at the Unix time `now`.
@@ -204,7 +223,15 @@ impl MemberHost {
             return self.with_log_of_unit(look).await;
         };
         let flag = |name: &str| process.flag(name).map(str::to_owned);
+        let start_needs = match &process.supervisor {
+            Supervisor::Unit(unit) => startup::needs_of_unit(unit, Prevents::AnyStart),
+            Supervisor::Kubelet => {
+                startup::needs_of_pod(&format!("{MANIFESTS_DIR}/{POD_NAME}.yaml"), POD_NAME)
+            }
+            Supervisor::Unknown => Vec::new(),
+        };
         MemberHost {
+            start_needs,
             metrics: metrics_query(&self.host, &process.credentials(), flag),
             name: process.flag("name").map_or(self.name, str::to_owned),
             identity: MemberIdentity {

@@ -12,6 +12,7 @@ use super::evidence::Evidence;
 use super::hashkv::Hashes;
 use super::peer_links::HostFirewalls;
 use super::problem::Problem;
+use super::start_checks::Unstartable;
 use super::status::{ClusterStatus, MemberHost};
 use crate::etcd::topology::former_member::Returned;
 use crate::etcd::topology::observation::{Expiry, Observation};
@@ -49,6 +50,8 @@ pub(super) struct View<'a> {
     pub control_planes: Vec<ObservedControlPlane>,
     pub clocks: Clocks,
     pub hashes: Vec<Hashes>,
+    /// The members that run, but could not start again.
+    pub unstartable: Vec<Unstartable<'a>>,
 }
 
 impl View<'_> {

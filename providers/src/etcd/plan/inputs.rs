@@ -9,12 +9,13 @@
 use quorate_engine::quorum::{ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::resource::{Planned, Rollback, Seen};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Expect, Host, Op, Step, UnitVerb};
+use quorate_engine::world::{Ask, Expect, Host, Op, Query, Step};
 
+use super::recorded_restart::ListedObject;
 use super::{firewall, membership};
 use crate::attrs;
-use crate::etcd::runner::{self, systemd};
-use crate::etcd::spec::member::{Inputs, Lifecycle};
+use crate::etcd::runner::{self, systemd, test_pod};
+use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::etcd_api::{Call, Credentials};
@@ -85,9 +86,8 @@ impl<'a> Reader<'a> {
             Op::InstallPackages { .. } | Op::RemovePackages { .. } => {
                 self.binaries().next().is_some()
             }
-            Op::Unit { name, verb: UnitVerb::Restart } => {
-                name == "kubelet.service" && !systemd::has_unit(self.attrs)
-            }
+            Op::Unit { .. } if systemd::has_unit(self.attrs) => false,
+            Op::Unit { .. } => test_pod::starts_kubelet(op) || test_pod::starts_runtime(op),
             _ => false,
         }
     }
@@ -115,6 +115,10 @@ impl<'a> Reader<'a> {
         let restarts_kubelet = ops().any(|op| matches!(op, Op::Unit { .. }) && self.reads(op));
         let replaces_binary = ops().any(|op| self.replaces_binary(op));
 
+        if restarts_kubelet {
+            self.protect_kubelet_restart(cluster, &mut planned);
+            return planned;
+        }
         // A member that does not serve would fail the live checks whatever its files are, and the
         // rollback would undo its repair. New certificates are validated when signed, and the
         // health check at the end of the apply covers the member.
@@ -124,26 +128,61 @@ impl<'a> Reader<'a> {
             }
             return planned;
         }
-        // One change can both remove a package and upgrade etcd's. Each of the other three belongs
+        // One change can both remove a package and upgrade etcd's. Each of the other two belongs
         // to another resource type, so a change has at most one of them.
         if removes_packages {
             planned.steps.extend(self.verify_after_package_removal());
         }
-        if restarts_kubelet {
-            // The kubelet's drop-in has `RequiresMountsFor` for etcd's data directory, so that the
-            // pod never starts empty. It would not start again without the mount of a new one.
-            if let Some(configured) = &self.member.configured {
-                planned
-                    .steps
-                    .splice(0..0, wait::until_new_dirs_are_mounted(self.attrs, configured));
-            }
-        } else if replaces_binary {
+        if replaces_binary {
             planned.steps.splice(0..0, self.keep_binary());
         } else if writes_certificate {
             let backup = if in_flight { Backup::Either } else { Backup::New };
             self.verify_certificate(cluster, backup, &mut planned);
         }
         planned
+    }
+
+    /// Protects a static pod during a start of its kubelet or its container runtime.
+    fn protect_kubelet_restart(&self, cluster: &ObservedCluster, planned: &mut Planned) {
+        // Waiting for a member that is down could keep the plan from reaching that member's repair.
+        let Some(ProbeResult::Responding(_) | ProbeResult::QueryFailed { .. }) = self.probe()
+        else {
+            return;
+        };
+        // The plan may stop the member next, and only now can the test pod try the new settings.
+        planned.steps.extend(self.test_pod());
+        if planned.restarts_members {
+            self.take_turn(cluster, planned);
+        }
+        // The kubelet's drop-in has `RequiresMountsFor` for etcd's data directory, so that the pod
+        // never starts empty. It would not start again without the mount of a new one.
+        if let Some(configured) = &self.member.configured {
+            planned.steps.splice(0..0, wait::until_new_dirs_are_mounted(self.attrs, configured));
+        }
+    }
+
+    /// Returns the test pod with the image and in the directory that the member will have.
+    fn test_pod(&self) -> Option<Step> {
+        let configured = self.member.configured.as_ref();
+        let Some(configured) = configured.filter(|next| !files::is_moved(self.attrs, next)) else {
+            return test_pod::step(self.attrs);
+        };
+        let resolved = member::resolve(configured, self.attrs).ok()?;
+        test_pod::with_image(configured, Inputs::of(&resolved).image()?)
+    }
+
+    /// Adds the steps of a rolling restart to a change that makes the kubelet replace its pods.
+    fn take_turn(&self, cluster: &ObservedCluster, planned: &mut Planned) {
+        let Some(listed) = &self.member.listed else { return };
+        let member = ListedObject { object: self.attrs, probe: self.probe(), listed, cluster };
+        let last_written = planned.steps.iter().rev().find_map(|step| written(&step.op)).cloned();
+        if let Some(file) = last_written {
+            let arguments = vec![format!("--name={}", listed.name)];
+            let process = Query::Process { arguments, since: Some(file) };
+            planned.steps.push(wait::until_replaced(&self.host, &listed.name, process));
+        }
+        planned.steps.extend(member.until_healthy());
+        planned.steps.splice(0..0, member.gate().into_iter().flatten());
     }
 
     /// Returns the probe result, unless the member's creation is unfinished.

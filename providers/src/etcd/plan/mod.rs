@@ -17,6 +17,7 @@ pub(super) mod membership;
 mod open_change;
 pub(super) mod preflight;
 pub(super) mod quota;
+pub(super) mod recorded_restart;
 mod restart;
 mod restore;
 mod rollback;
@@ -33,8 +34,7 @@ use quorate_engine::world::{Content, Host, Step, UnitVerb};
 use self::decision_table::Case;
 use self::membership::{ClusterAtTurn, FirstStart};
 use self::upgrade::PeerVersions;
-use super::runner::systemd;
-use super::runner::{self, Runner, RunnerKind, StartupFile};
+use super::runner::{self, Runner, RunnerKind, StartupFile, systemd, test_pod};
 use super::spec::data_dir::{self, Data};
 use super::spec::flags::{ClusterState, EtcdMember, Peer};
 use super::spec::lint::advisories;
@@ -92,6 +92,8 @@ pub(super) fn plan(
     let mut planned = bootstrap::with_drop_in(runner, request, &host, planned)?;
     let open_firewalls = firewall::admit_listed(request, &planned);
     before_start::insert(&mut planned, 0, open_firewalls);
+    let leftover = request.prior.and_then(|prior| test_pod::remove_leftover(prior, &host));
+    before_start::insert(&mut planned, 0, leftover);
 
     let rollback_steps = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
     wait::set_timeouts(request.proposed, planned.steps.iter_mut().chain(rollback_steps));

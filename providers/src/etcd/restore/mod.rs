@@ -9,6 +9,7 @@ mod preflight;
 mod restored_data;
 mod sequence;
 mod settings;
+mod start_obstacles;
 mod steps;
 mod survivors;
 mod switch;

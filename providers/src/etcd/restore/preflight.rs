@@ -11,6 +11,7 @@ use quorate_engine::quorum::majority;
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
 
+use super::start_obstacles::StartObstacles;
 use super::{ClusterToRestore, KnownMember, Request, Survey, SurveyedMember, SurveyedMembers};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::plan::{quota, upgrade};
@@ -214,18 +215,25 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     running.max_by_key(|reply| etcd_api::members(Some(reply)).is_ok())
 }
 
-/// Chooses the member to restore among the `planned` ones: the one that has the snapshot, or else
-/// the first whose host needs the fewest changes. `found` has the members in the state.
+/// Chooses the member to restore among the `planned` ones whose hosts can start it: the one that has
+/// the snapshot, or else the first whose host needs the fewest changes. `found` has the members in
+/// the state.
 pub(super) fn choose<'p>(
     cluster: &ClusterToRestore,
     record: Option<&ClusterRecord>,
     planned: &'p SurveyedMembers,
     found: &SurveyedMembers,
     snapshot: &Snapshot,
+    obstacles: &StartObstacles,
 ) -> Result<&'p SurveyedMember, Diagnostic> {
     let candidates =
         planned.members.iter().filter(|member| can_be_restored(member, cluster, record, found));
-    let chosen = candidates.min_by_key(|member| Effort::to_restore(member, cluster, snapshot));
+    let chosen = candidates.min_by_key(|member| {
+        (obstacles.prospect(&member.known), Effort::to_restore(member, cluster, snapshot))
+    });
+    if let Some(member) = chosen {
+        obstacles.check(&member.known)?;
+    }
     chosen.ok_or_else(|| {
         let detail = "Every voting member is on a host that is unreachable or has \
                       unknown etcd data, or moves away from a host that still has its data. No \

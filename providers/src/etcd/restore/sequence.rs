@@ -24,10 +24,12 @@ use quorate_engine::world::{Host, LocalFile, Step};
 
 use super::operator::{Operator, Origin, Preview, Proposal};
 use super::restored_data::{Build, RestoredData};
+use super::start_obstacles::StartObstacles;
 use super::steps::Planned;
 use super::{ClusterToRestore, KnownMember, SurveyedMembers, cluster_id, observe_members};
 use super::{preflight, settings};
 use crate::etcd::backup::snapshot_file::Snapshot;
+use crate::etcd::runner::test_pod;
 use crate::etcd::topology::former_member::serving_beside;
 use crate::kubeadm::api_servers::{self, ApiServer};
 
@@ -254,8 +256,15 @@ impl<O: Operator> Restoring<'_, O> {
 
         let planned = observe_members(&*self.run.world, &preview.members, &IgnoreEvents).await;
         let record = self.record();
-        let chosen =
-            preflight::choose(&self.cluster, record.as_ref(), &planned, &found.members, &snapshot)?;
+        let obstacles = self.start_obstacles(&planned, preview).await;
+        let chosen = preflight::choose(
+            &self.cluster,
+            record.as_ref(),
+            &planned,
+            &found.members,
+            &snapshot,
+            &obstacles,
+        )?;
         let member = &chosen.known;
         if let Some(source) = snapshot.host.clone() {
             let is_on_other_host = source.connection != member.host.connection;
@@ -270,7 +279,11 @@ impl<O: Operator> Restoring<'_, O> {
         let (restore, token) =
             self.new_restore(member, &snapshot, preview, found, survivor.is_some());
         let data = RestoredData::of(member, restore.revision);
-        let build = data.build(&snapshot, &token, etcdutl, chosen)?;
+        let mut build = data.build(&snapshot, &token, etcdutl, chosen)?;
+        // The switch stops the members that still run, so the host must first prove itself.
+        if found.members.members.iter().any(|member| !member.state.is_stopped) {
+            build.work.extend(test_pod::step(&member.object));
+        }
         let inputs = self.inputs_of(member, preview);
         let install = inputs.iter().flat_map(|object| object.change.steps()).cloned();
         let switch = self.switch_steps(member, &data.swap(), preview, found);
@@ -290,6 +303,22 @@ impl<O: Operator> Restoring<'_, O> {
             self.clean_up(data.discard()).await?;
         }
         result
+    }
+
+    /// Queries what would keep each of the `planned` members from starting.
+    async fn start_obstacles(
+        &self,
+        planned: &SurveyedMembers,
+        preview: &Preview,
+    ) -> StartObstacles {
+        let mut candidates = Vec::new();
+        for member in planned.members.iter().map(|member| &member.known) {
+            let mut objects = self.inputs_of(member, preview);
+            objects.extend(preview.plan().objects.iter().find(|object| object.addr == member.addr));
+            let steps = objects.into_iter().flat_map(|object| object.change.steps());
+            candidates.push((member, steps.map(|step| &step.op).collect()));
+        }
+        StartObstacles::find(&*self.run.world, &self.cluster, candidates).await
     }
 
     /// Describes a new restore, and returns its cluster token.

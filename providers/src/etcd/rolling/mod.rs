@@ -9,6 +9,7 @@
 mod plan;
 mod preflight;
 mod safety;
+mod startup;
 mod turn;
 
 use std::collections::BTreeSet;
@@ -73,6 +74,7 @@ impl Plan {
         let probe = || plan::probe_members(world, state, registry);
         check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
         runner.operation = self.key.clone();
+        runner.test_hosts(&self.test_pods, &mut report).await?;
         for turn in std::mem::take(&mut self.turns) {
             let result = self.take_turn(&turn, &mut runner, &mut report).await;
             result.map_err(|halt| self.stopped_at(&turn, halt))?;
@@ -91,6 +93,7 @@ impl Plan {
             return runner.in_order(&turn.verify, Stop::Finish, report).await;
         }
         runner.in_order(&turn.prepare, Stop::Finish, &mut report).await?;
+        startup::check_again(runner.world, turn, &self.request).await.map_err(Halt::World)?;
         // An incarnation from the plan could have ended since, which would pass for the restart.
         let previous = turn.method.incarnation(runner.world, &turn.host).await;
         let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));

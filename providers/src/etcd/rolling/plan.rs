@@ -14,10 +14,11 @@ use quorate_engine::state::{Checkpoint, RESUMABLE_FOR, State};
 use quorate_engine::value::Text;
 use quorate_engine::world::{Host, Look, Step};
 
-use super::turn::{ListedObject, Method, Turn, before_command};
-use super::{Request, preflight, safety};
+use super::turn::{Method, Turn, before_command};
+use super::{Request, preflight, safety, startup};
 use crate::attrs;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, unknown_status};
+use crate::etcd::plan::recorded_restart::ListedObject;
 use crate::etcd::wait;
 use crate::etcd::{KnownMember, ManagedCluster};
 use crate::etcd_api::membership::Change;
@@ -28,6 +29,8 @@ use crate::kubeadm::{api_servers, restart};
 pub struct Plan {
     /// The members in order, and the cluster before each restart.
     pub rollout: Rollout,
+    /// The test pods, which run on all hosts at once before the first turn.
+    pub test_pods: Vec<Step>,
     /// The turns in order.
     pub turns: Vec<Turn>,
     /// The final steps, which check that no other member has failed in the meantime.
@@ -77,8 +80,8 @@ pub(super) struct Candidate<'a> {
 /// with the same arguments.
 ///
 /// # Errors
-/// A member is unknown or down, a host must not be rebooted, or the verifier finds that a cluster
-/// would lose quorum or that a member could not reconnect.
+/// A member is unknown, is down or could not start again, a host must not be rebooted, or the
+/// verifier finds that a cluster would lose quorum or that a member could not reconnect.
 pub async fn plan(
     look: &dyn Look,
     (state, registry): (&State, &Registry),
@@ -117,13 +120,14 @@ pub async fn plan(
     if let Some(violation) = safety::violation((state, registry), &clusters, &turns, now) {
         return Err(violation.into());
     }
+    let test_pods = startup::check(look, &turns, &request).await?;
     let mut health_check = health_check(own(), &turns)?;
     let compare = own().find_map(Candidate::compare_data);
     if let Some(first) = turns.iter_mut().find(|turn| !turn.is_done) {
         first.prepare.splice(0..0, compare.clone());
     }
     health_check.extend(compare);
-    Ok(Plan { rollout, turns, health_check, request, key, record, assumed })
+    Ok(Plan { rollout, test_pods, turns, health_check, request, key, record, assumed })
 }
 
 /// Returns the waits for all serving members but the last, which its turn has just verified.
@@ -195,7 +199,7 @@ impl Candidate<'_> {
         let not_listed = || preflight::not_running(name, "not in the member list");
         let listed = self.observed.listed.as_ref().ok_or_else(not_listed)?;
         let probe = self.observed.probe.as_ref();
-        Ok(ListedObject { addr: self.addr, object, probe, listed, cluster })
+        Ok(ListedObject { object, probe, listed, cluster })
     }
 }
 
@@ -236,8 +240,11 @@ impl Planner<'_> {
             gates.extend(restart::until_another_is_ready(node, &self.control_planes));
         }
         let mut restarts = BTreeMap::new();
-        for affected in self.affected(member, is_done)? {
-            restarts.insert(affected.addr.clone(), affected.change());
+        let mut objects = Vec::new();
+        for candidate in self.affected(member, is_done)? {
+            let affected = candidate.listed()?;
+            objects.push(affected.object.clone());
+            restarts.insert(candidate.addr.clone(), affected.change());
             gates.extend(affected.gate()?);
             data_checks.push(affected.verify_data_dir()?);
             verify.push(affected.until_healthy()?);
@@ -254,6 +261,7 @@ impl Planner<'_> {
             host: host.clone(),
             is_done,
             restarts,
+            objects,
             prepare,
             method,
             verify,
@@ -265,14 +273,14 @@ impl Planner<'_> {
         &'m self,
         member: &'m Candidate<'m>,
         is_done: bool,
-    ) -> Result<Vec<ListedObject<'m>>, Refusal> {
+    ) -> Result<Vec<&'m Candidate<'m>>, Refusal> {
         let shares_host = |other: &&Candidate<'_>| {
             self.request.reboot.is_some()
                 && other.addr != member.addr
                 && (other.known.host.name == member.known.host.name
                     || other.incarnation == member.incarnation)
         };
-        let mut affected = vec![member.listed()?];
+        let mut affected = vec![member];
         for other in self.all.iter().filter(shares_host) {
             if other.cluster.members.contains_key(member.addr) {
                 return Err(preflight::shared_host(member, other));
@@ -281,7 +289,7 @@ impl Planner<'_> {
                 preflight::check_running(other)?;
                 rollout(&[other])?;
             }
-            affected.push(other.listed()?);
+            affected.push(other);
         }
         Ok(affected)
     }

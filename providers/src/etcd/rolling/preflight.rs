@@ -11,8 +11,7 @@ use quorate_engine::world::{Host, Look, Query, Reply};
 use super::Request;
 use super::plan::Candidate;
 use crate::etcd::ManagedCluster;
-use crate::etcd::runner::systemd;
-use crate::etcd::topology::exchange::in_one_round_trip;
+use crate::etcd::topology::exchange::ask_one;
 
 /// Refuses unknown names, and members whose files an earlier run may have left half changed.
 pub(super) fn check_state(
@@ -38,7 +37,7 @@ pub(super) fn check_state(
     })
 }
 
-/// Checks that each member runs and would start again. `hosts` are all hosts in the state.
+/// Checks that each member runs, and that its host may reboot. `hosts` are all hosts in the state.
 pub(super) async fn check_members(
     look: &dyn Look,
     hosts: &[Host],
@@ -46,31 +45,14 @@ pub(super) async fn check_members(
     request: &Request,
 ) -> Result<(), Refusal> {
     members.iter().try_for_each(|member| check_running(member))?;
-    let hosts_to_ask = if request.reboot.is_some() { hosts } else { &[] };
-    let clients =
-        join_all(hosts_to_ask.iter().map(|host| look.ask(host, vec![Query::SshClient]))).await;
+    let Some(reboot) = &request.reboot else { return Ok(()) };
+    let clients = join_all(hosts.iter().map(|host| look.ask(host, vec![Query::SshClient]))).await;
     let clients: Vec<Reply> = clients.into_iter().flatten().flatten().collect();
     for member in members {
-        let unit = systemd::unit_of(&member.known.object);
-        let name = unit.unwrap_or("kubelet.service");
-        let read = in_one_round_trip(look, &member.known.host, |ask| {
-            (ask(Query::Unit { name: name.to_owned() }), ask(Query::Facts))
-        });
-        let (found, facts) = read.await.map_err(|error| error.diagnostic())?;
-        let problem = match (found, &request.reboot) {
-            (Reply::Unit(of), Some(_)) if of.enabled == "disabled" => "disabled",
-            (Reply::Unit(of), None) if unit.is_none() && of.active != "active" => "not running",
-            _ => "",
-        };
-        if !problem.is_empty() {
-            let why = format!("{name} on {} is {problem}", member.known.host);
-            let help = format!("Run `systemctl enable --now {name}` on that host.");
-            return Err(refused("Member would not start again", &why, &help));
-        }
-        if let Some(reboot) = &request.reboot {
-            let is_local = member.incarnation == reboot.local_boot_id;
-            check_not_needed(member, is_local, is_among(&clients, &facts))?;
-        }
+        let facts = ask_one(look, &member.known.host, Query::Facts).await;
+        let facts = facts.map_err(|error| error.diagnostic())?;
+        let is_local = member.incarnation == reboot.local_boot_id;
+        check_not_needed(member, is_local, is_among(&clients, &facts))?;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ pub(super) mod sandbox;
 pub(super) mod static_pod;
 pub(super) mod systemd;
 pub(super) mod temporary;
+pub(super) mod test_pod;
 pub(super) mod throwaway_ca;
 pub(super) mod unit_settings;
 

@@ -18,6 +18,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step};
 
 use super::interface::{self, Binaries, Flags, Runner, RunnerKind, StartupFile};
+use super::test_pod;
 use crate::attrs;
 use crate::attrs::typed::{Attribute as _, Names};
 use crate::etcd::spec::data_dir::{self, Data};
@@ -58,7 +59,8 @@ impl Runner for Kubelet {
     }
 
     fn resolve(&self, config: &Value, proposed: &Value) -> Result<Value, Refusal> {
-        Ok(attrs::with(&member::resolve(config, proposed)?, [Pod::image_drifted(None)]))
+        let repaired = [Pod::image_drifted(None), Pod::has_test_pod(None)];
+        Ok(attrs::with(&member::resolve(config, proposed)?, repaired))
     }
 
     fn member(&self, object: &Value) -> Result<EtcdMember, Refusal> {
@@ -110,20 +112,30 @@ impl Runner for Kubelet {
         let wal_dir = wal_dir.map(|path| path.trim_end_matches('/').to_owned());
         let wal_dir = wal_dir.unwrap_or_else(|| format!("{data_dir}/member/wal"));
         let queries = data_dir::ask_for_content(&data_dir, wal_dir).into_iter();
-        queries.map(|query| Ask { host: host.clone(), query }).collect()
+        let test_pod = test_pod::manifest(object).map(|path| files::ask_secret(host, &path));
+        queries.map(|query| Ask { host: host.clone(), query }).chain(test_pod).collect()
     }
 
     fn seen(&self, object: &Value, replies: &[Reply]) -> Vec<(&'static str, Value)> {
         let pod = Pod::of(object).manifest().and_then(|text| ParsedPod::parse(&text).ok());
         let image = pod.as_ref().and_then(ParsedPod::image);
         let is_empty = pod.is_some()
-            && matches!(replies, [log, snap] if data_dir::is_empty(log, snap))
+            && matches!(replies, [log, snap, ..] if data_dir::is_empty(log, snap))
             && Lifecycle::of(object).data() == Some(Data::Present);
         let data = is_empty.then(|| Lifecycle::data(Data::Empty));
         let recorded = Inputs::of(object).image();
         let has_drifted = image.zip(recorded).is_some_and(|(found, known)| found != known);
         let image = image.map(|image| Inputs::image(image.to_owned()));
-        image.into_iter().chain(has_drifted.then(|| Pod::image_drifted(true))).chain(data).collect()
+        let has_test_pod = matches!(replies, [_log, _snap, Reply::File(_)]);
+        let mut seen = vec![Pod::has_test_pod(has_test_pod.then_some(true))];
+        seen.extend(image);
+        seen.extend(has_drifted.then(|| Pod::image_drifted(true)));
+        seen.extend(data);
+        seen
+    }
+
+    fn expected(&self) -> Vec<(&'static str, Value)> {
+        vec![Pod::has_test_pod(None)]
     }
 
     fn directories(&self, object: &Value, host: &Host) -> Result<Vec<Step>, Refusal> {
@@ -144,6 +156,7 @@ impl Runner for Kubelet {
 
     fn stop(&self, object: &Value, host: &Host) -> Result<Vec<Step>, Refusal> {
         let mut steps = interface::remove_files(self, object, host)?;
+        steps.extend(test_pod::remove_leftover(object, host));
         if !files::is_simulated(object) {
             let name = member::name(object)?;
             let data_dir = member::data_dir(object)?;
@@ -152,6 +165,9 @@ impl Runner for Kubelet {
             if arguments.is_empty() {
                 arguments = vec![format!("--name={name}"), format!("--data-dir={data_dir}")];
             }
+            // A pod outlives its kubelet and its runtime, and then ignores its manifest.
+            let locked = format!("{data_dir}/member/snap/db");
+            steps.push(Step::on(host, Op::StopOrphan { locked }));
             steps.push(wait::until_exited(host, &name, arguments));
         }
         Ok(steps)

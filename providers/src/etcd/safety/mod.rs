@@ -21,6 +21,7 @@ mod refusals;
 mod revocation;
 mod rotation;
 mod safeguards;
+mod test_pods;
 #[cfg(test)]
 mod tests;
 mod warnings;

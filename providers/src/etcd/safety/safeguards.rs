@@ -1,5 +1,6 @@
-//! Decides which steps protect the data around a plan: comparisons of the members' hashes, a
-//! snapshot before a risky change, and the checks of an upgrade. Starting a member needs none.
+//! Decides which steps protect a cluster around a plan: test pods, comparisons of the members'
+//! hashes, a snapshot before a risky change, and the checks of an upgrade. Starting a member needs
+//! none.
 
 use quorate_engine::plan::{Safeguards, ScheduledObject, ScheduledPlan};
 use quorate_engine::quorum::MemberChangeKind::{self, Join, Leave, Restart};
@@ -8,6 +9,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Step;
 
 use super::model::{CLUSTER, Index, Model};
+use super::test_pods;
 use crate::attrs;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, release_of};
 use crate::etcd::plan::upgrade;
@@ -26,7 +28,15 @@ const SNAPSHOT_COUNT: usize = 100_000;
 /// Returns the safeguards of all clusters.
 pub fn safeguards(plan: &ScheduledPlan<'_>) -> Safeguards {
     let mut safeguards = Safeguards::default();
-    for model in &Model::of(plan, &Index::of(plan)) {
+    let index = Index::of(plan);
+    let models = Model::of(plan, &index);
+    // These come first and together, so that they run at once. Clusters may share hosts.
+    for step in models.iter().flat_map(test_pods::steps) {
+        if !safeguards.before.contains(&step) {
+            safeguards.before.push(step);
+        }
+    }
+    for model in &models {
         let members = model.members().filter_map(|member| {
             let observed = model.observed.members.get(member.object.addr)?;
             Some(PlannedMember { object: member.object, observed })

@@ -118,6 +118,8 @@ attributes! {
         /// True if another tool, such as `kubeadm upgrade`, changed the image since Quorate last
         /// wrote the manifest.
         computed image_drifted: Option<bool> [bookkeeping()],
+        /// True if an interrupted run has left the manifest of its test pod. Otherwise null.
+        computed has_test_pod: Option<bool> [volatile()],
         /// The content of the manifest.
         computed manifest: Option<String> [may_be_sensitive()],
     }

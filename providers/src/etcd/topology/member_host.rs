@@ -14,6 +14,7 @@ use quorate_engine::world::{Host, Query};
 
 use super::member_state::Location;
 use super::probe;
+use super::startup::{self, StartNeed};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::runner::systemd::{self, Certificates};
@@ -81,6 +82,8 @@ pub struct MemberHost {
     pub(crate) expects_compaction: bool,
     /// The directory of the write-ahead log, if it is known.
     pub(crate) wal_dir: Option<String>,
+    /// What the member needs from its host in order to start again.
+    pub(crate) start_needs: Vec<StartNeed>,
     /// The state's record of the member's cluster.
     pub(crate) cluster_record: Option<ClusterRecord>,
 }
@@ -133,6 +136,7 @@ impl MemberHost {
             firewall_unit: Lifecycle::of(member).firewall().map(|firewall| firewall.unit),
             expects_compaction: is_compacted_by_kubernetes || has_auto_compaction,
             wal_dir,
+            start_needs: startup::needs(member),
             heartbeat: heartbeat(flags.get(HEARTBEAT).map(String::as_str)),
             ..MemberHost::unknown(host)
         })
@@ -167,6 +171,7 @@ impl MemberHost {
             firewall_unit: None,
             expects_compaction: true,
             wal_dir: None,
+            start_needs: Vec::new(),
             cluster_record: None,
         }
     }

@@ -12,3 +12,4 @@ pub(super) mod observation;
 pub(super) mod probe;
 pub(super) mod requirement;
 pub(crate) mod routes;
+pub(super) mod startup;

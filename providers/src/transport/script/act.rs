@@ -18,12 +18,16 @@ use std::time::Duration;
 
 use quorate_engine::world::{Content, Expect, Op, Reply, StepResults, Tracker, WorldError};
 
-use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode};
+use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, start};
 use crate::rules::no_account;
 use crate::transport::path::{check_step, parent, temp_path};
 use crate::transport::{error, sh};
 
 const LIBRARY: &str = include_str!("act.sh");
+/// The steps that involve the kubelet. They use the tests of `start.sh`.
+const PODS: &str = include_str!("pod.sh");
+/// The file name of a test pod's manifest. It is fixed, so that a later run finds a leftover.
+pub(crate) const TEST_POD_FILE: &str = "quorate-test-pod.yaml";
 
 /// The timeout in seconds to start or stop a unit. It exceeds systemd's default of 90 s.
 const UNIT_LIMIT: u64 = 120;
@@ -40,6 +44,11 @@ const RELOAD_LIMIT: u64 = 60;
 pub fn request(scripts: &Scripts, objects: &[Vec<Op>]) -> Request {
     let mut writer =
         Writer { root: &scripts.root, script: format!("{HEAD}{PATHS}{LIBRARY}"), payload: vec![] };
+    let involves_kubelet =
+        |op: &Op| matches!(op, Op::PullImage { .. } | Op::TestPod { .. } | Op::StopOrphan { .. });
+    if objects.iter().flatten().any(involves_kubelet) {
+        writer.script.extend([start::LIBRARY, PODS]);
+    }
     for (index, ops) in objects.iter().enumerate() {
         writer.object(index, ops);
     }
@@ -59,7 +68,7 @@ fn extra_timeout(op: &Op) -> u64 {
             3 * (PACKAGES_LIMIT + PACKAGES_LOCKED)
         }
         Op::HoldPackages { .. } => PACKAGES_LIMIT + PACKAGES_LOCKED,
-        Op::PullImage { .. } => IMAGE_LIMIT + 10,
+        Op::PullImage { .. } | Op::TestPod { .. } => IMAGE_LIMIT + 10,
         Op::Run { limit, .. } => limit.as_secs() + 10,
         // Assumes a slow link of 100 kB/s.
         Op::WriteFile { content, .. } => content.size().map_or(0, |size| size / 100_000),
@@ -236,7 +245,13 @@ impl<'a> Writer<'a> {
             Op::RemoveDir { path } => format!("remove_dir {}", self.path(path)),
             Op::RemoveTree { path, .. } => format!("tree {}", self.path(path)),
             Op::SetAside { path, .. } => format!("set_aside {}", self.path(path)),
-            Op::PullImage { image } => format!("pull_image {IMAGE_LIMIT} {}", sh::quote(image)),
+            Op::PullImage { image } => {
+                format!("pull_image {IMAGE_LIMIT} {} {TEST_POD_FILE}", sh::quote(image))
+            }
+            Op::TestPod { manifest, image } => {
+                format!("test_pod {IMAGE_LIMIT} {} {}", self.path(manifest), sh::quote(image))
+            }
+            Op::StopOrphan { locked } => format!("stop_orphan {}", self.path(locked)),
             Op::DaemonReload => format!("run {RELOAD_LIMIT} systemctl daemon-reload"),
             Op::Unit { name, verb } => {
                 format!("unit {UNIT_LIMIT} {} {}", verb.as_str(), sh::quote(name))
@@ -402,7 +417,10 @@ fn failure(scripts: &Scripts, op: Option<&Op>, failure: &str) -> WorldError {
         "g" => error::conflict(host, path, "missing"),
         _ => {
             let step = op.map_or("sync changes to disk".to_owned(), Op::to_string);
-            error::step_failed(host, &step, &text)
+            match op {
+                Some(Op::TestPod { .. }) => error::test_pod_failed(host, &step, &text),
+                _ => error::step_failed(host, &step, &text),
+            }
         }
     }
 }

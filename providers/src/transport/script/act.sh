@@ -247,29 +247,6 @@ validate() {
     run 30 "$@" || return 1
     case $NL$e$NL in *"$NL$q$NL"*) ;; *) [ -z "$q" ] || fail x "It printed: $e" ;; esac
 }
-# Pulls image $2 as kubelet does, but without kubelet's credentials. If the host has no CLI for the
-# container runtime, the pull is left to kubelet.
-pull_image() {
-    if crictl info >/dev/null 2>&1; then
-        crictl inspecti -- "$2" >/dev/null 2>&1 && return 0
-        attempt "$1" crictl pull -- "$2" && return 0
-    elif [ -S /run/cri-dockerd.sock ]; then
-        docker image inspect -- "$2" >/dev/null 2>&1 && return 0
-        attempt "$1" docker pull --quiet -- "$2" && return 0
-    elif timeout 10 ctr version >/dev/null 2>&1; then
-        [ "$(ctr --namespace=k8s.io images list --quiet "name==$2" 2>/dev/null)" ] && return 0
-        l=$1 i=$2
-        set -- ctr --namespace=k8s.io images pull
-        if [ -d /etc/containerd/certs.d ]; then set -- "$@" --hosts-dir /etc/containerd/certs.d; fi
-        attempt "$l" "$@" "$i" && return 0
-    else
-        return 0
-    fi
-    case $e in
-    *401* | *403* | *nauthorized* | *denied* | *authorization*) return 0 ;;
-    esac
-    fail x "The image is not on the host and could not be fetched: $e"
-}
 # `systemctl enable` reloads systemd even if it changes nothing, so it is skipped in that case.
 unit() {
     case $2,$(systemctl show -p LoadState -p ActiveState -p UnitFileState -- "$3" 2>/dev/null | sort) in

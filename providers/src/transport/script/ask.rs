@@ -18,7 +18,7 @@ use quorate_engine::world::{
     WorldError,
 };
 
-use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts};
+use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts, start};
 use crate::transport::machine::Answers;
 use crate::transport::{error, path, sh};
 
@@ -131,7 +131,10 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     commands.extend(logs);
     let cached = scripts.binaries.words(&scripts.name);
     let commands = commands.join("\n");
-    let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
+    let is_about_start = |query: &Query| matches!(query, Query::Unmet(Requirement::Start(_)));
+    let start_tests = if queries.iter().any(is_about_start) { start::LIBRARY } else { "" };
+    let script =
+        format!("{HEAD}{PATHS}{LIBRARY}{start_tests}K={cached}\n{commands}\nprintf '@end\\n'\n");
     Request::new(&script, &[], Duration::from_secs(60))
 }
 
@@ -144,6 +147,7 @@ fn test(requirement: &Requirement, word: impl Fn(&str) -> String) -> String {
         Requirement::Searchable(path) => format!("searchable {}", word(path)),
         Requirement::Distinct(a, b) => format!("distinct {} {}", word(a), word(b)),
         Requirement::Reachable(to) => format!("reachable {} {}", to.ip(), to.port()),
+        Requirement::Start(requirement) => start::test(requirement),
     }
 }
 

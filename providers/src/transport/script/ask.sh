@@ -19,6 +19,8 @@ is_cached() {
     [ $(($(date +%s) - ${i##*.})) -ge 2 ] && resolve "$1" >/dev/null && printf 'i %s %s\n' "$i" "$1"
     return 1
 }
+# A link to /dev/null, which is how a unit is masked, counts as an empty file.
+is_file() { [ -f "$1" ] || [ "$1" -ef /dev/null ]; }
 # Prints the mode and owner of existing paths, and the digests of those that are files.
 look() {
     for f in "$@"; do
@@ -32,14 +34,14 @@ look() {
     printf '@identity\n'
     for f in "$@"; do
         shift
-        if [ -f "$f" ] && ! is_cached "$f"; then set -- "$@" "$f"; fi
+        if is_file "$f" && ! is_cached "$f"; then set -- "$@" "$f"; fi
     done
     if [ $# != 0 ]; then h=$(sha256sum -- "$@" 2>&1); fi
     printf '@sha\n%s\n@content\n' "$h"
 }
 content() {
     case "$NL$h$NL" in *"$NL$2  $1$NL"*) return ;; esac
-    if [ -f "$1" ]; then
+    if is_file "$1"; then
         (open_trusted "$1" && printf 'c ' && { base64 -w 0 <&9; printf ' %s\n' "$1"; })
     fi
 }

@@ -24,6 +24,7 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
     let dump = lines.iter().find_map(|line| decode(line.strip_prefix("containerd ")?));
     let dump = dump.filter(|dump| !dump.is_empty());
     files.extend(dump.map(|dump| (CONTAINERD.to_owned(), String::from_utf8_lossy(&dump).into())));
+    let is_config_rejected = lines.contains(&"rejected containerd");
     let file = |path: &str| files.get(path).map_or("", String::as_str);
     let values_of = |key: &str| {
         let values = lines.iter().filter_map(|line| line.split_once(' '));
@@ -47,7 +48,7 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
         ("arch", text(arch(&first("arch")))),
         ("init", Value::string(if values_of("init").is_empty() { "none" } else { "systemd" })),
         ("cgroup_version", cgroup.into()),
-        ("container_runtime", runtime(&values_of("socket"), &files, cgroup)),
+        ("container_runtime", runtime(&values_of("socket"), &files, cgroup, is_config_rejected)),
         ("kubeadm_version", text(&version_of("kubeadm"))),
         ("kubelet_version", text(&version_of("kubelet"))),
         ("kubelet_path", text(&first("kubelet_path"))),
@@ -134,8 +135,14 @@ fn version(line: &str) -> &str {
     last.trim_start_matches('v')
 }
 
-/// The container runtime that kubelet would find, with its cgroup driver.
-fn runtime(sockets: &[&str], files: &BTreeMap<String, String>, cgroup: i64) -> Value {
+/// The container runtime that kubelet would find, with its cgroup driver. `is_config_rejected`
+/// means that containerd would not start with its configuration.
+fn runtime(
+    sockets: &[&str],
+    files: &BTreeMap<String, String>,
+    cgroup: i64,
+    is_config_rejected: bool,
+) -> Value {
     let file = |path: &str| files.get(path).map_or("", String::as_str);
     let object = |[name, socket, driver]: [&str; 3], cri: Value| {
         let texts =
@@ -152,7 +159,9 @@ fn runtime(sockets: &[&str], files: &BTreeMap<String, String>, cgroup: i64) -> V
         _ => return object([""; 3], Value::Null(Type::Bool)),
     };
     let cri = name != "containerd" || has_cri(file(CONTAINERD));
-    object([name, known, driver], cri.into())
+    // No pod was ever started with such a file, so its defaults say nothing about the host.
+    let is_unusable = !cri || (name == "containerd" && is_config_rejected);
+    object([name, known, if is_unusable { "" } else { driver }], cri.into())
 }
 
 fn setting<'a>(config: &'a str, key: &str) -> Option<&'a str> {
@@ -222,6 +231,18 @@ mod tests {
         assert_eq!(version("Kubernetes v1.20.2"), "1.20.2");
         assert_eq!(version("etcd Version: 3.4.23"), "3.4.23");
         assert_eq!(version(""), "");
+    }
+
+    #[test]
+    fn no_cgroup_driver_is_derived_from_an_unusable_configuration() {
+        let driver = |config: &str, is_rejected| {
+            let files = BTreeMap::from([(CONTAINERD.to_owned(), config.to_owned())]);
+            let runtime = runtime(&["/run/containerd/containerd.sock"], &files, 2, is_rejected);
+            crate::attrs::text(&runtime, "cgroup_driver").map(str::to_owned)
+        };
+        assert_eq!(driver("version = 2\n", false).as_deref(), Some("cgroupfs"));
+        assert_eq!(driver("disabled_plugins = [\"cri\"]\n", false), None);
+        assert_eq!(driver("version = \n", true), None);
     }
 
     #[test]

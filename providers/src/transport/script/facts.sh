@@ -49,7 +49,9 @@ facts() {
     done
     if [ -S /run/containerd/containerd.sock ]; then
         # The effective configuration, which includes imported files.
-        printf 'containerd %s\n' "$(timeout $((20 * SCALE)) containerd config dump 2>/dev/null </dev/null | base64 -w 0)"
+        d=$(timeout $((20 * SCALE)) containerd config dump 2>/dev/null </dev/null)
+        if [ $? = 1 ] && [ -O / ]; then printf 'rejected containerd\n'; fi
+        printf 'containerd %s\n' "$(printf %s "$d" | base64 -w 0)"
     fi
     for f in /etc/kubernetes/*.conf /etc/kubernetes/pki/*.key /etc/kubernetes/pki/etcd/ca.key \
         /etc/kubernetes/manifests/* /var/lib/etcd/member; do

@@ -9,6 +9,7 @@ pub mod act;
 pub mod ask;
 mod evidence;
 pub mod facts;
+mod start;
 
 use std::sync::Arc;
 use std::time::Duration;

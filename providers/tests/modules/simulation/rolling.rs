@@ -132,7 +132,8 @@ impl Run {
             stop,
             conditions: rolling::WAITS,
         };
-        let mut approved: Vec<String> = (plan.turns.iter().flat_map(rolling::Turn::steps))
+        let mut approved: Vec<String> = (plan.test_pods.iter().cloned())
+            .chain(plan.turns.iter().flat_map(rolling::Turn::steps))
             .chain(plan.health_check.clone())
             .map(|step| step.op.to_string())
             .collect();

@@ -382,13 +382,14 @@ fn removal_waits_for_exit_before_deleting_data() {
         |object: &Value| lines(&EtcdStaticPod::default().destroy(&DestroyRequest::of(object)));
     let all = [
         "remove /etc/kubernetes/manifests/etcd.yaml",
+        "terminate etcd if the kubelet cannot",
         "wait until infra0 has exited (at most 60 s)",
         "remove /var/lib/etcd recursively (etcd data of infra0)",
         "remove directory /etc/kubernetes/manifests if empty",
     ];
     assert_eq!(steps(&created), all);
     let kept = but(&created, [("keep_data", true.into())]);
-    assert_eq!(steps(&kept), [all[0], all[1], all[3]]);
+    assert_eq!(steps(&kept), [all[0], all[1], all[2], all[4]]);
     // Sensitive values are sealed in the state.
     let secret = |ty| Value::unknown(ty).sensitive();
     let args = secret(Type::map(Type::String));
@@ -503,7 +504,7 @@ fn member_is_healthy_once_the_new_process_follows_a_leader() {
     }
     let removed = EtcdStaticPod::default().destroy(&DestroyRequest::of(&created));
     let gone = |pids| {
-        EtcdStaticPod::default().wait_status(&created, &removed[1], &[Reply::Processes(pids)])
+        EtcdStaticPod::default().wait_status(&created, &removed[2], &[Reply::Processes(pids)])
     };
     assert_eq!(gone(vec![]), WaitStatus::Met);
     assert_ne!(gone(vec![7]), WaitStatus::Met);

@@ -436,19 +436,37 @@ async fn recovery_is_refused_while_a_learner_may_have_newer_data() {
 
 /// A pod outlives its kubelet, so removing the manifest does not stop it.
 #[tokio::test(start_paused = true)]
-async fn restore_resumes_once_a_stopped_kubelet_runs() {
+async fn restore_stops_a_pod_whose_kubelet_is_down() {
     scenario(3, |run| {
         Box::pin(async move {
             run.hosts[1].unit("kubelet.service", "inactive", "enabled", &[]);
             run.hosts[1].world().files.retain(|path, _| !path.contains("kubelet.service.d"));
-            let stopped = run.restore_from(Some(run.snapshot()), FOREVER).await?;
-            assert!(text(&stopped.diagnostics).contains("etcd is still running"));
-            assert_eq!(Vec::from_iter(run.simulation.running().into_keys()), ["h1"]);
-
-            run.hosts[1].unit("kubelet.service", "active", "enabled", &[]);
-            let resumed = run.restore_from(None, FOREVER).await?;
-            assert_eq!(resumed.status, ApplyStatus::Complete, "{}", text(&resumed.diagnostics));
+            let restored = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            assert_eq!(restored.status, ApplyStatus::Complete, "{}", text(&restored.diagnostics));
             assert_eq!(run.simulation.healthy().len(), 3);
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restore_chooses_a_host_that_can_start_the_member() {
+    use quorate_engine::world::{Op, StartRequirement};
+
+    use crate::restartable::obstruct;
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.hosts[..3].iter().for_each(|host| obstruct(host, StartRequirement::RuntimeRuns));
+            let snapshot = run.snapshot();
+            assert_restore_stops_nothing(run, Some(snapshot), "could not start again").await;
+
+            run.hosts[2].world().unmet.clear();
+            run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            let is_tested = |host: usize| {
+                run.hosts[host].world().done.iter().any(|op| matches!(op, Op::TestPod { .. }))
+            };
+            assert_eq!([0, 1, 2].map(is_tested), [false, false, true]);
             Ok(())
         })
     })

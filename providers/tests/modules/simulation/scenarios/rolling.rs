@@ -216,7 +216,7 @@ async fn own_machine_bastion_and_host_with_a_disabled_unit_are_not_rebooted() {
 
             run.hosts[0].unit("kubelet.service", "inactive", "disabled", &[]);
             expect(run, only(run, 0, reboot(None)), ApplyStatus::Refused, "is disabled").await?;
-            expect(run, Request::default(), ApplyStatus::Refused, "on h0 is not running").await?;
+            expect(run, Request::default(), ApplyStatus::Refused, "is not running").await?;
             run.hosts[0].unit("kubelet.service", "active", "enabled", &[]);
             assert_eq!(reboots(run), [0, 0, 1]);
             Ok(())

@@ -1,0 +1,63 @@
+//! The test pod, which proves that a host can start a member's pod before the running one stops.
+//!
+//! No list of causes is complete, so the kubelet runs `etcd --version` from the member's image. The
+//! pod mounts no data and opens no port. A container started with `ctr` or `crictl` would prove
+//! less, because it involves neither the kubelet nor its credentials.
+
+use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Op, Step, UnitVerb};
+
+use super::systemd;
+use crate::attrs;
+use crate::etcd::spec::member::{Inputs, Pod};
+use crate::host::files;
+use crate::transport::script::act::TEST_POD_FILE;
+
+/// The unit of the kubelet.
+pub(crate) const KUBELET: &str = "kubelet.service";
+/// The units of the container runtimes.
+const RUNTIMES: [&str; 2] = ["containerd.service", "crio.service"];
+
+/// Returns the path of the test pod's manifest, or `None` unless a real kubelet runs the member.
+pub(crate) fn manifest(member: &Value) -> Option<String> {
+    if systemd::has_unit(member) || files::is_simulated(member) {
+        return None;
+    }
+    Some(format!("{}/{TEST_POD_FILE}", Pod::of(member).manifests_dir()?))
+}
+
+/// Returns the step that tests a member's host with the member's image.
+pub(crate) fn step(member: &Value) -> Option<Step> {
+    with_image(member, Inputs::of(member).image()?)
+}
+
+/// Returns the step that tests a member's host with this image.
+pub(crate) fn with_image(member: &Value, image: String) -> Option<Step> {
+    let op = Op::TestPod { manifest: manifest(member)?, image };
+    Some(Step::on(&attrs::host(member).ok()?, op))
+}
+
+/// Returns the step that removes the manifest that an interrupted test has left beside a member's.
+pub(crate) fn remove_leftover(observed: &Value, host: &Host) -> Option<Step> {
+    if Pod::of(observed).has_test_pod() != Some(true) {
+        return None;
+    }
+    Some(files::remove(host, &manifest(observed)?))
+}
+
+/// Returns true if an operation starts or restarts the kubelet.
+pub(crate) fn starts_kubelet(op: &Op) -> bool {
+    started_unit(op) == Some(KUBELET)
+}
+
+/// Returns true if an operation starts or restarts a container runtime.
+pub(crate) fn starts_runtime(op: &Op) -> bool {
+    started_unit(op).is_some_and(|unit| RUNTIMES.contains(&unit))
+}
+
+fn started_unit(op: &Op) -> Option<&str> {
+    match op {
+        Op::Unit { name, verb: UnitVerb::Start | UnitVerb::Restart } => Some(name),
+        _ => None,
+    }
+}

@@ -1,0 +1,318 @@
+//! What a member needs from its host in order to start again, and what the host lacks of that.
+//!
+//! A process outlives its binary, its keys and its unit, and a pod its kubelet, its runtime and its
+//! images. So a healthy member proves nothing about its next start. All evidence here is read-only,
+//! and evidence that cannot be read is no obstacle.
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::quorum::{MemberChange, MemberChangeKind};
+use quorate_engine::value::Value;
+use quorate_engine::world::StartRequirement::{self, *};
+use quorate_engine::world::{Host, Op, Query, Reply, Requirement, Step, UnitVerb};
+
+use super::exchange::Ask;
+use crate::attrs;
+use crate::etcd::runner::test_pod::{KUBELET, starts_kubelet, starts_runtime};
+use crate::etcd::runner::{self, systemd};
+use crate::etcd::spec::member;
+use crate::host::files;
+use crate::host::keep_existing::KeepExistingConfig;
+use crate::transport::path::below;
+
+/// The summary of the finding and of the refusals.
+pub(crate) const SUMMARY: &str = "Member could not start again";
+
+/// The flags that name a file without which etcd does not start.
+const PEM_FLAGS: [&str; 6] = [
+    "trusted-ca-file",
+    "cert-file",
+    "key-file",
+    "peer-trusted-ca-file",
+    "peer-cert-file",
+    "peer-key-file",
+];
+
+/// The starts that an unmet requirement prevents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prevents {
+    /// Every start.
+    AnyStart,
+    /// Only the start after a boot, when the kubelet and its runtime start too.
+    Boot,
+    /// Only a start without a registry. The test pod finds out, and pulls what is missing.
+    StartWithoutRegistry,
+}
+
+/// A requirement of a member, and the starts that depend on it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct StartNeed {
+    pub requirement: StartRequirement,
+    pub prevents: Prevents,
+}
+
+/// A need that a host does not meet.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Obstacle {
+    pub need: StartNeed,
+    /// The host's evidence, as a clause.
+    pub reason: String,
+}
+
+impl Prevents {
+    pub fn unless(self, requirement: StartRequirement) -> StartNeed {
+        StartNeed { requirement, prevents: self }
+    }
+}
+
+/// Returns the needs of a member. One on a simulated host has none.
+pub(crate) fn needs(member: &Value) -> Vec<StartNeed> {
+    if files::is_simulated(member) {
+        return Vec::new();
+    }
+    let unit = systemd::unit_of(member);
+    let mut needs = match (unit, first_startup_file(member)) {
+        (Some(unit), _) => needs_of_unit(unit, Prevents::AnyStart),
+        (None, Some(manifest)) => needs_of_pod(&manifest, &member::pod_name(member)),
+        (None, None) => Vec::new(),
+    };
+    let unit = unit.map(str::to_owned);
+    for path in pem_files(member) {
+        needs.push(Prevents::AnyStart.unless(ReadablePem { unit: unit.clone(), path }));
+    }
+    let Ok(data_dir) = member::data_dir(member) else { return needs };
+    let member_dir = format!("{data_dir}/member");
+    needs.push(Prevents::AnyStart.unless(DataExists(member_dir.clone())));
+    let wal_dir = runner::wal_path(member).ok().filter(|path| below(path, &member_dir).is_none());
+    for path in [data_dir, member_dir].into_iter().chain(wal_dir) {
+        needs.push(Prevents::AnyStart.unless(WritableData { unit: unit.clone(), path }));
+    }
+    needs
+}
+
+/// Returns what systemd needs to start a unit.
+pub(crate) fn needs_of_unit(unit: &str, prevents: Prevents) -> Vec<StartNeed> {
+    let mut needs = Vec::new();
+    for requirement in [UnitLoads, UnitDependencies, UnitUser, UnitCommand, UnitEnvironment] {
+        needs.push(prevents.unless(requirement(unit.to_owned())));
+    }
+    needs.push(Prevents::Boot.unless(UnitEnabled(unit.to_owned())));
+    needs
+}
+
+/// Returns what the kubelet needs to start the pod of a manifest.
+pub(crate) fn needs_of_pod(manifest: &str, pod: &str) -> Vec<StartNeed> {
+    let manifest = manifest.to_owned();
+    let mut needs = vec![Prevents::AnyStart.unless(UnitRuns(KUBELET.to_owned()))];
+    needs.extend(needs_of_unit(KUBELET, Prevents::Boot));
+    needs.extend([
+        Prevents::Boot.unless(KubeletStarts(manifest.clone())),
+        Prevents::AnyStart.unless(RuntimeRuns),
+        Prevents::Boot.unless(RuntimeStarts),
+        Prevents::StartWithoutRegistry.unless(Images { manifest: Some(manifest.clone()) }),
+        Prevents::AnyStart.unless(OnlyManifest { manifest, pod: pod.to_owned() }),
+    ]);
+    needs
+}
+
+/// Returns the path of a member's manifest or settings file.
+pub(crate) fn first_startup_file(member: &Value) -> Option<String> {
+    Some(runner::of(member).startup_files(member).ok()?.into_iter().next()?.path)
+}
+
+fn pem_files(member: &Value) -> Vec<String> {
+    let mut flags = runner::flags_of(member);
+    let named = PEM_FLAGS.iter().filter_map(|flag| flags.remove(*flag));
+    let mut paths: Vec<String> = named.filter(|path| path.starts_with('/')).collect();
+    paths.sort();
+    paths.dedup();
+    paths
+}
+
+/// Queries a host, and returns the needs that it does not meet.
+pub(crate) fn obstacles(needs: &[StartNeed], ask: &mut Ask<'_>) -> Vec<Obstacle> {
+    let mut obstacles = Vec::new();
+    for need in needs {
+        let reply = ask(Query::Unmet(Requirement::Start(need.requirement.clone())));
+        if let Reply::Value(reason) = reply
+            && let Some(reason) = reason.as_str()
+        {
+            obstacles.push(Obstacle { need: need.clone(), reason: reason.to_owned() });
+        }
+    }
+    obstacles
+}
+
+/// Returns true if a plan stops a member and starts it again on the same host, with its data or as
+/// a new member. `steps` and `changes` are those that create or update the member.
+pub(crate) fn is_started_again(
+    before: &Value,
+    after: &Value,
+    steps: &[Step],
+    changes: &[MemberChange],
+) -> bool {
+    if files::is_moved(before, after) {
+        return false;
+    }
+    if systemd::has_unit(after) {
+        return steps
+            .iter()
+            .any(|step| matches!(step.op, Op::Unit { verb: UnitVerb::Restart, .. }));
+    }
+    let Some(manifest) = first_startup_file(after) else { return false };
+    if !steps.iter().any(|step| writes(&step.op, &manifest)) {
+        return false;
+    }
+    // A manifest is also written to repair its mode, which the kubelet ignores.
+    let rejoins = changes.iter().any(|change| change.kind == MemberChangeKind::Join);
+    rejoins || !attrs::same(before, after, &["manifest"])
+}
+
+fn writes(op: &Op, file: &str) -> bool {
+    matches!(op, Op::WriteFile { path, .. } if path == file)
+}
+
+/// What a plan does to a member and to its host before the member starts.
+pub(crate) struct Repairs<'a> {
+    pub before: &'a Value,
+    pub after: &'a Value,
+    /// The operations of all objects on the member's host.
+    pub ops: Vec<&'a Op>,
+}
+
+impl Repairs<'_> {
+    /// Returns true if the plan changes what a requirement is about, so that evidence from before
+    /// the plan says nothing about the start.
+    pub fn cover(&self, requirement: &StartRequirement) -> bool {
+        match requirement {
+            // A test pod follows each of these starts, and precedes the member's stop.
+            UnitRuns(_) => self.ops.iter().copied().any(starts_kubelet),
+            RuntimeRuns => self.ops.iter().copied().any(starts_runtime),
+            UnitLoads(unit) => self.writes_unit(unit),
+            // Quorate's own unit has none of these, so they are in an adopted one or in a drop-in.
+            UnitDependencies(unit) => self.was_kept() && self.writes_unit(unit),
+            UnitUser(_) => self.provides_user(),
+            UnitCommand(_) => self.provides_binary(),
+            UnitEnvironment(unit) => {
+                let settings = first_startup_file(self.after);
+                self.writes_unit(unit) || settings.is_some_and(|path| self.changes(&path))
+            }
+            ReadablePem { path, .. } => self.changes(path) || !pem_files(self.after).contains(path),
+            WritableData { path, .. } => self.changes(path),
+            // The decision table plans a member without data, and a step checks before each stop.
+            DataExists(_) => true,
+            UnitEnabled(_)
+            | KubeletStarts(_)
+            | RuntimeStarts
+            | RuntimeDriver(_)
+            | Images { .. }
+            | OnlyManifest { .. } => false,
+        }
+    }
+
+    fn was_kept(&self) -> bool {
+        KeepExistingConfig::of(self.before).keep_existing_config() == Some(true)
+    }
+
+    fn writes_unit(&self, unit: &str) -> bool {
+        let path = format!("/etc/systemd/system/{unit}");
+        self.ops.iter().any(|op| writes(op, &path))
+    }
+
+    fn provides_user(&self) -> bool {
+        let user = systemd::running_user(self.after);
+        if user != systemd::running_user(self.before) {
+            return true;
+        }
+        self.ops.iter().any(|op| matches!(op, Op::Run { argv, .. } if argv.contains(&user)))
+    }
+
+    fn provides_binary(&self) -> bool {
+        // The path is unknown until a package is installed.
+        let Some(binary) = systemd::binary(self.after) else { return true };
+        let current = systemd::binary_in_unit(self.before).or_else(|| systemd::binary(self.before));
+        if current.as_ref() != Some(&binary) {
+            return true;
+        }
+        self.changes(&binary) || self.ops.iter().any(|op| matches!(op, Op::InstallPackages { .. }))
+    }
+
+    /// Returns true if the plan writes a path, or sets the owner of it or of a directory above it.
+    fn changes(&self, subject: &str) -> bool {
+        self.ops.iter().any(|op| match op {
+            Op::WriteFile { path, .. } | Op::MakeDir { path, .. } => below(subject, path).is_some(),
+            Op::Chown { paths, .. } => paths.iter().any(|path| below(subject, path).is_some()),
+            _ => false,
+        })
+    }
+}
+
+/// Describes the obstacles of the member `name`, and how to remove them.
+pub(crate) fn describe(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
+    let mut detail = format!("If {name} stopped, {host} could not start it:");
+    let mut help: Vec<String> = Vec::new();
+    for Obstacle { need, reason } in obstacles {
+        let condition = match need.prevents {
+            Prevents::AnyStart => "",
+            Prevents::Boot => "after a reboot: ",
+            Prevents::StartWithoutRegistry => "without a registry: ",
+        };
+        detail.push_str(&format!("\n  - {condition}{reason}"));
+        let advice = remediation(&need.requirement);
+        if !help.contains(&advice) {
+            help.push(advice);
+        }
+    }
+    Diagnostic::error(SUMMARY, detail).help(help.join("\n"))
+}
+
+/// Returns the error for a command that would stop a member despite these obstacles.
+pub(crate) fn refusal(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
+    let mut error = describe(name, host, obstacles);
+    error.detail.push_str("\nNothing was changed.");
+    error
+}
+
+/// Returns how to meet a requirement. Advice that can stop the member says so.
+fn remediation(requirement: &StartRequirement) -> String {
+    match requirement {
+        UnitLoads(unit) => format!(
+            "Unmask or repair {unit}, and run `systemctl daemon-reload`. `quorate apply` restores \
+             the files that it manages."
+        ),
+        UnitDependencies(unit) => format!(
+            "Restore what is missing, or remove it from the unit. See `systemctl cat {unit}`."
+        ),
+        UnitUser(_) => "Create the user again, with the IDs that own its files.".to_owned(),
+        UnitEnabled(unit) => format!("Run `systemctl enable {unit}`."),
+        UnitRuns(unit) => format!(
+            "Run `systemctl restart {unit}`, which leaves etcd running. If it exits, see \
+             `journalctl -u {unit}`."
+        ),
+        UnitCommand(_) | UnitEnvironment(_) | ReadablePem { .. } => {
+            "Restore the file and its permissions. `quorate apply` does so for the files that it \
+             manages."
+                .to_owned()
+        }
+        WritableData { path, .. } => {
+            format!("Keep the data, and make {path} writable for the member's user.")
+        }
+        DataExists(_) => {
+            "Save a snapshot with `quorate snapshot save`, and then run `quorate plan`.".to_owned()
+        }
+        KubeletStarts(_) => {
+            "Correct that, and confirm it with `systemctl restart kubelet`.".to_owned()
+        }
+        RuntimeRuns | RuntimeStarts => {
+            "Repair the container runtime, and restart it. That leaves etcd running.".to_owned()
+        }
+        RuntimeDriver(_) => "Restart containerd with the intended `SystemdCgroup`, and leave \
+                             `cgroup_driver` unset."
+            .to_owned(),
+        Images { .. } => "Pull the image, or import it with `ctr -n k8s.io images import FILE`. \
+                          The kubelet deletes images when its disk is nearly full."
+            .to_owned(),
+        OnlyManifest { .. } => "Move the copy out of that directory. The kubelet may then restart \
+                                the member, so do that on one host at a time."
+            .to_owned(),
+    }
+}

@@ -1,0 +1,115 @@
+# Has the kubelet run `etcd --version` from image $3, as the static pod with manifest $2, until the
+# command $4 succeeds or $1 seconds have passed. Prints the reason for a failure.
+#
+# The kubelet itself runs the pod, so its configuration, its credentials and the runtime's mirrors
+# and proxy all apply. The pod is in the host's network because etcd's is, and needs no CNI plugin.
+with_test_pod() (
+    # The kubelet starts no pod until an earlier one of the same name has been cleaned up.
+    started_at=$(date +%s)
+    pod=quorate-test-$started_at-$$
+    manifest=$2 staged=${2%/*}/.${2##*/}
+    trap 'rm -f -- "$manifest" "$staged"' EXIT
+    trap 'exit 1' HUP INT TERM PIPE
+    case $3 in *[!A-Za-z0-9._:/@-]*) echo "$3 is not the name of an image." && exit 1 ;; esac
+    kubelet_setting pod-logs-dir podLogsDir || value=
+    logs=${value:-/var/log/pods}/kube-system_$pod-
+    # Whoever can write to this directory is root anyway, so links in it are no risk.
+    rm -f -- "$manifest" && cat >"$staged" <<X && mv -fT -- "$staged" "$manifest" || exit
+apiVersion: v1
+kind: Pod
+metadata: {name: $pod, namespace: kube-system}
+spec:
+  containers:
+  - {name: test, image: "$3", imagePullPolicy: IfNotPresent, command: [etcd, --version]}
+  automountServiceAccountToken: false
+  hostNetwork: true
+  restartPolicy: OnFailure
+  securityContext: {seccompProfile: {type: RuntimeDefault}}
+  terminationGracePeriodSeconds: 1
+X
+    polls=0
+    until "$4" "$3"; do
+        sleep 0.1
+        polls=$((polls + 1))
+        [ $((polls % 20)) = 0 ] || continue
+        errors=$(journalctl -u kubelet.service -o cat --no-pager --since "@$started_at" | grep -a "Error syncing pod.*$pod-")
+        # The kubelet retries, so one error is not yet a failure.
+        case $errors in *"$NL"*) explain_test_pod && exit 1 ;; esac
+        waited=$(($(date +%s) - started_at))
+        # The log directory precedes the sandbox and the pull. The kubelet rereads its manifests
+        # every 20 s, and takes about as long to start.
+        if [ "$waited" -gt $((60 * SCALE)) ] && ! ls -d -- "$logs"* >/dev/null 2>&1; then
+            echo "The kubelet has ignored $manifest for $waited seconds. See \`journalctl -u kubelet\`."
+            explain_test_pod && exit 1
+        fi
+        if [ "$waited" -gt $(($1 * SCALE)) ]; then
+            echo "The pod has not run within $waited seconds."
+            explain_test_pod && exit 1
+        fi
+    done
+) 2>&1 </dev/null 8>&-
+# Prints the pod's last output, and the kubelet's first error. Later ones only report a back-off.
+explain_test_pod() {
+    tail -q -n 2 -- "$logs"*/test/*.log 2>/dev/null | cut -d ' ' -f 4- | sed 's/^/The pod printed: /' | tail -n 2
+    printf '%s\n' "${errors%%"$NL"*}" | sed -n 's/" pod=".*//; s/.* err="/The kubelet logged: /p' | tr -d '\\"'
+}
+# etcd checks the architecture before its flags. The member overrides that in its environment.
+has_printed_version() { grep -qsE 'etcd Version|ETCD_UNSUPPORTED_ARCH' -- "$logs"*/test/*.log; }
+is_pulled() { [ $((polls % 10)) = 9 ] && list_images && has_image "$1"; }
+test_pod() { e=$(with_test_pod "$1" "$2" "$3" has_printed_version) || fail x "$e"; }
+# Succeeds unless the kubelet or its runtime is known to be down.
+kubelet_works() {
+    why=
+    { unit_runs kubelet.service; [ -n "$why" ] || runtime_runs; } >/dev/null 2>&1 </dev/null
+    [ -z "$why" ]
+}
+# Pulls image $2 into containerd, and sets $e on failure. `ctr` pulls by itself, without containerd's
+# mirrors and proxy, so it is the last resort. $3 is the file name of a test pod's manifest.
+pull_into_containerd() {
+    if kubelet_works && main_process kubelet.service && kubelet_setting pod-manifest-path staticPodPath && [ -d "$value" ]; then
+        e=$(with_test_pod "$1" "$value/$3" "$2" is_pulled)
+        return
+    fi
+    hosts_dir=/etc/containerd/certs.d proxies=
+    value=$(containerd config dump 2>/dev/null | sed -nE "s/^ *config_path = [\"'](\/[^:]*).*[\"']\$/\1/p" | grep -v nri | head -n 1)
+    hosts_dir=${value:-$hosts_dir}
+    if main_process containerd.service; then
+        proxies=$(tr '\000' '\n' <"$main/environ" | grep -iE '^(https?|no)_proxy=')
+    fi
+    # A proxy's URL can have a password, so it must not be an argument.
+    e=$(
+        IFS=$NL
+        set -f
+        for proxy in $proxies; do export "$proxy"; done
+        attempt "$1" ctr --namespace=k8s.io images pull --hosts-dir "$hosts_dir" "$2" || ! printf %s "$e"
+    )
+}
+# Pulls image $2 as the kubelet does. crictl, docker and ctr lack the kubelet's credentials, so if
+# the registry refuses them, or if the host has none of them, the pull is left to the kubelet.
+pull_image() {
+    if crictl info >/dev/null 2>&1; then
+        crictl inspecti -- "$2" >/dev/null 2>&1 && return 0
+        attempt "$1" crictl pull -- "$2" && return 0
+    elif [ -S /run/cri-dockerd.sock ]; then
+        docker image inspect -- "$2" >/dev/null 2>&1 && return 0
+        attempt "$1" docker pull --quiet -- "$2" && return 0
+    elif list_images; then
+        has_image "$2" || pull_into_containerd "$@" && return 0
+    else
+        return 0
+    fi
+    case $e in
+    *'The kubelet '*) ;;
+    *401* | *403* | *nauthorized* | *denied* | *authorization*) return 0 ;;
+    esac
+    fail x "The image is not on the host and could not be fetched: $e"
+}
+# Terminates the process that has locked file $1, if the kubelet cannot. One that works is left to
+# do it, because it would restart a container that exits before it has noticed the removal.
+stop_orphan() {
+    kubelet_works && return 0
+    for pid in $(sed -nE 's/^[0-9]+: FLOCK .* ([0-9]+) [^ ]+:[^ ]+:[0-9]+ .*/\1/p' /proc/locks | sort -u); do
+        if [ -n "$(find -L "/proc/$pid/fd" -maxdepth 1 -samefile "$1" 2>/dev/null)" ]; then kill "$pid"; fi
+    done
+    return 0
+}
