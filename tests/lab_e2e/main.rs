@@ -40,6 +40,7 @@ mod patroni;
 mod pki_layouts;
 mod power_cuts;
 mod release;
+mod restartable;
 mod restore;
 mod revocation;
 mod rollback;
