@@ -12,7 +12,7 @@ const FLAG: &str = "extra_args = { log-level = \"warn\" }";
 const REFUSED: &str = "could not start again";
 const NO_POD: &str = "Host cannot start a pod";
 const IMAGE: &str = "registry.k8s.io/etcd:3.6.5-0";
-const TEST_POD: &str = "/etc/kubernetes/manifests/quorate-test-pod.yaml";
+const TEST_POD: &str = "/etc/kubernetes/manifests/quorate-test-etcd.yaml";
 const CONTAINERD: &str = "/etc/containerd/config.toml";
 
 /// What keeps a member from being stopped.

@@ -10,7 +10,7 @@ use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_service
 use crate::status::status;
 
 const FLAG: &str = "extra_args = { log-level = \"debug\" }";
-const TEST_POD: &str = "/etc/kubernetes/manifests/quorate-test-pod.yaml";
+const TEST_POD: &str = "/etc/kubernetes/manifests/quorate-test-etcd.yaml";
 const REFUSED: &str = "Member could not start again";
 
 pub(crate) fn obstruct(host: &Fake, requirement: StartRequirement) {

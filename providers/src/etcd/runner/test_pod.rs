@@ -9,9 +9,8 @@ use quorate_engine::world::{Host, Op, Step, UnitVerb};
 
 use super::systemd;
 use crate::attrs;
-use crate::etcd::spec::member::{Inputs, Pod};
+use crate::etcd::spec::member::{self, Inputs, Pod};
 use crate::host::files;
-use crate::transport::script::act::TEST_POD_FILE;
 
 /// The unit of the kubelet.
 pub(crate) const KUBELET: &str = "kubelet.service";
@@ -19,11 +18,15 @@ pub(crate) const KUBELET: &str = "kubelet.service";
 const RUNTIMES: [&str; 2] = ["containerd.service", "crio.service"];
 
 /// Returns the path of the test pod's manifest, or `None` unless a real kubelet runs the member.
+///
+/// The path is fixed, so that a later run finds a leftover, and differs between the members of a
+/// host, whose tests can run at the same time.
 pub(crate) fn manifest(member: &Value) -> Option<String> {
     if systemd::has_unit(member) || files::is_simulated(member) {
         return None;
     }
-    Some(format!("{}/{TEST_POD_FILE}", Pod::of(member).manifests_dir()?))
+    let directory = Pod::of(member).manifests_dir()?;
+    Some(format!("{directory}/quorate-test-{}.yaml", member::pod_name(member)))
 }
 
 /// Returns the step that tests a member's host with the member's image.

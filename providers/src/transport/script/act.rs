@@ -26,8 +26,9 @@ use crate::transport::{error, sh};
 const LIBRARY: &str = include_str!("act.sh");
 /// The steps that involve the kubelet. They use the tests of `start.sh`.
 const PODS: &str = include_str!("pod.sh");
-/// The file name of a test pod's manifest. It is fixed, so that a later run finds a leftover.
-pub(crate) const TEST_POD_FILE: &str = "quorate-test-pod.yaml";
+/// The manifest of the pod that pulls an image. It is that of the test pod of a member with the
+/// default name, whose next plan therefore finds a leftover.
+const PULL_POD_FILE: &str = "quorate-test-etcd.yaml";
 
 /// The timeout in seconds to start or stop a unit. It exceeds systemd's default of 90 s.
 const UNIT_LIMIT: u64 = 120;
@@ -246,7 +247,7 @@ impl<'a> Writer<'a> {
             Op::RemoveTree { path, .. } => format!("tree {}", self.path(path)),
             Op::SetAside { path, .. } => format!("set_aside {}", self.path(path)),
             Op::PullImage { image } => {
-                format!("pull_image {IMAGE_LIMIT} {} {TEST_POD_FILE}", sh::quote(image))
+                format!("pull_image {IMAGE_LIMIT} {} {PULL_POD_FILE}", sh::quote(image))
             }
             Op::TestPod { manifest, image } => {
                 format!("test_pod {IMAGE_LIMIT} {} {}", self.path(manifest), sh::quote(image))
