@@ -168,10 +168,13 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         rows.push([name, serial, not_after, issuer, status]);
     }
     let name_width = rows.iter().map(|[name, ..]| name.len()).fold(0, usize::max);
+    // Quorate's serial numbers have 16 digits, and those of a signer up to 42.
+    let serial_width = rows.iter().map(|[_, serial, ..]| serial.len()).fold(16, usize::max);
     let issuer_width = rows.iter().map(|[.., issuer, _]| issuer.len()).fold(0, usize::max);
     for [name, serial, expiry, issuer, status] in rows {
         context.ui.line(clean(&format!(
-            "{name:name_width$}  {serial:16}  {expiry:10.10}  {issuer:issuer_width$}  {status}"
+            "{name:name_width$}  {serial:serial_width$}  {expiry:10.10}  {issuer:issuer_width$}  \
+             {status}"
         )))?;
     }
     list_nodes(context, Kubernetes::all(&state, &registry()))?;
