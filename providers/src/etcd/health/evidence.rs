@@ -145,7 +145,10 @@ async fn of_member<'o>(
         Some(run) if is_healthy => quotes::of_ended_run(run).map(|(quote, _)| (quote, None)),
         Some(run) => quotes::of_ended_run(run),
         // Without a record of the last run, as with another container runtime, there is the log.
-        None => entries.iter().find_map(|listed| listed.exit_log.clone()),
+        None => {
+            let logged = entries.iter().find_map(|listed| listed.exit_log.clone());
+            logged.map(|(quote, advice)| (quotes::without_source_ports(&quote), advice))
+        }
     };
     evidence
 }

@@ -93,7 +93,7 @@ fn is_consequence(message: &Message) -> bool {
 }
 
 /// Replaces the source ports in a message, which differ with each attempt.
-fn without_source_ports(text: &str) -> String {
+pub(crate) fn without_source_ports(text: &str) -> String {
     let mut parts = text.split(':');
     let mut masked = parts.next().unwrap_or_default().to_owned();
     for part in parts {

@@ -107,9 +107,11 @@ runs_of_pod() {
         tail -n 3000 -- "$link" | cut -d ' ' -f 4- | problems last
         break
     done
-    log=$(journalctl -o cat --no-pager -r -n 3000 -u "$unit" --since -600s | tac)
     of_pod="[/\"]$pod(-$node)?[\"_]"
-    printf '%s\n' "$log" | grep -aE "^E[0-9]{4} .*$of_pod" | grep -q CrashLoopBackOff && echo 'looping yes'
+    # The directory of the logs ends in the pod's UID, and the container's name.
+    uid=${newest##*_}
+    [ -n "$uid" ] && journalctl -o cat --no-pager -r -n 3000 -u "$unit" --since -600s |
+        grep -aE "^E[0-9]{4} .*$of_pod" | grep -F "${uid%/*}" | grep -q CrashLoopBackOff && echo 'looping yes'
     # What the kubelet logged before the last container started did not keep that one from running.
     since=$((${started:-0} > now - 600 ? ${started:-0} : now - 600))
     {
