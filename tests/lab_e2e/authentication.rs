@@ -119,7 +119,9 @@ impl AuthenticatedCluster {
         let status = workspace.run(&["status", "-hashkv"]).expect_exit(0);
         assert!(!status.err.contains("Data not compared"), "{}", status.err);
         workspace.run(&["snapshot", "save", "etcd.db"]).expect_exit(0);
-        workspace.run(&["snapshot", "verify", "etcd.db"]).expect_exit(0);
+        // The hash of the restored keys needs the role root.
+        let verified = workspace.run(&["snapshot", "verify", "latest"]).expect_exit(0);
+        assert!(verified.out.contains("Proven"), "{}", verified.err);
         workspace.run(&["defrag", "-auto-approve"]).expect_exit(0);
         assert_eq!(workspace.run(&["etcdctl", "get", "before"]).out, "before\nx\n");
     }

@@ -306,7 +306,7 @@ mod slow {
             "h1",
             &format!(
                 "umask 022; mkdir /run/systemd/system/quorate-snapshot.service.d
-                 printf '[Service]\nExecStartPre=/bin/sh /srv/exploit\nSyslogIdentifier=exploit\n' \
+                 printf '[Service]\nExecStartPre=/bin/sh /srv/exploit\n' \
                      >/run/systemd/system/quorate-snapshot.service.d/exploit.conf
                  cat >/srv/exploit <<'END'\nexec 2>/dev/null{EXPLOIT}\nEND"
             ),
@@ -314,8 +314,9 @@ mod slow {
         let unconfined = lab::on("h1", &format!("{AS_ETCD} sh /srv/exploit"));
         assert!(unconfined.starts_with("reads the key\nreads the data\n"), "{unconfined}");
         workspace.run(&["snapshot", "verify", &snapshot]).expect_exit(0);
-        let log = lab::on("h1", "journalctl --sync; journalctl -t exploit -o cat");
-        assert!(log.starts_with("finished\n"), "{log}");
+        let log = "journalctl --sync; journalctl -o cat -u quorate-snapshot.service";
+        let achieved = lab::on("h1", &format!("{log} | grep -E '^(reads|writes|finished)'"));
+        assert_eq!(achieved, "finished\n");
         assert_eq!(lab::on("h1", "find /run /var/lib -maxdepth 2 -name 'quorate-snapshot*'"), "");
     }
 
