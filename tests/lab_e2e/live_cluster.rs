@@ -63,7 +63,7 @@ fn check_missing_image_stops_no_member(workspace: &Workspace, client: &Client) {
     lab::on("h1", images);
     let traffic = Traffic::begin(client, &HOSTS.map(|(_, _, address)| address));
     workspace.edit("\"1.34.3\"", "\"1.37\"");
-    assert_fails_harmlessly(workspace, client, "could not be fetched");
+    assert_fails_harmlessly(workspace, client, "Host cannot start a pod");
     workspace.edit("\"1.37\"", "\"1.34.3\"");
     workspace.run(&APPLY).expect_exit(0);
     traffic.end(client).assert_no_disruption();
