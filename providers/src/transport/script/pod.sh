@@ -54,7 +54,14 @@ explain_test_pod() {
     printf '%s\n' "${errors%%"$NL"*}" | sed -n 's/" pod=".*//; s/.* err="/The kubelet logged: /p' | tr -d '\\"'
 }
 # etcd checks the architecture before its flags. The member overrides that in its environment.
-has_printed_version() { grep -qsE 'etcd Version|ETCD_UNSUPPORTED_ARCH' -- "$logs"*/test/*.log; }
+has_printed_version() {
+    version_line='etcd Version|ETCD_UNSUPPORTED_ARCH'
+    grep -qsE "$version_line" -- "$logs"*/test/*.log && return
+    # cri-dockerd has a log file only if Docker's logging driver is json-file.
+    [ -S /run/cri-dockerd.sock ] && [ $((polls % 10)) = 9 ] || return
+    timeout $((10 * SCALE)) docker ps --all --quiet --filter "name=k8s_test_$pod-" 2>/dev/null |
+        xargs -r -n 1 timeout $((10 * SCALE)) docker logs 2>&1 | grep -qE "$version_line"
+}
 is_pulled() { [ $((polls % 10)) = 9 ] && list_images && has_image "$1"; }
 test_pod() { e=$(with_test_pod "$1" "$2" "$3" has_printed_version) || fail x "$e"; }
 # Succeeds unless the kubelet or its runtime is known to be down.
