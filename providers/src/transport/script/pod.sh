@@ -6,9 +6,10 @@
 with_test_pod() (
     # The kubelet starts no pod until an earlier one of the same name has been cleaned up.
     started_at=$(date +%s)
-    pod=quorate-test-$started_at-$$
+    pod=quorate-test-$(date +%s%N)-$$
     manifest=$2 staged=${2%/*}/.${2##*/}
-    trap 'rm -f -- "$manifest" "$staged"' EXIT
+    # This script can outlive an interrupted run, so the manifest may be that of the next one.
+    trap 'rm -f -- "$staged"; ! grep -qsF -- "name: $pod," "$manifest" || rm -f -- "$manifest"' EXIT
     trap 'exit 1' HUP INT TERM PIPE
     case $3 in *[!A-Za-z0-9._:/@-]*) echo "$3 is not the name of an image." && exit 1 ;; esac
     kubelet_setting pod-logs-dir podLogsDir || value=
