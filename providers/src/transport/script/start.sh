@@ -218,8 +218,13 @@ kubelet_files() {
     'Certificate will expire') why="the kubelet's client certificate $file has expired" ;;
     esac
 }
+# Succeeds if $value is false as a flag or in YAML. Ansible's templates write `False`.
+is_false() { case $value in [Ff]alse | FALSE | [FfNn0] | [Nn]o | NO | [Oo]ff | OFF) ;; *) return 1 ;; esac; }
 kubelet_swap() {
-    kubelet_setting fail-swap-on failSwapOn && [ "$value" != false ] || return
+    kubelet_setting fail-swap-on failSwapOn && ! is_false || return
+    # The unit may turn swap off before each start.
+    property kubelet.service ExecStartPre
+    case $value in *swapoff*) return ;; esac
     if [ -n "$(sed 1d /proc/swaps)" ]; then
         why='swap is on, which the kubelet refuses'
         return
@@ -238,7 +243,7 @@ kubelet_swap() {
 kubelet_cgroups() {
     case $kubelet_version in
     'Kubernetes v1.3'[5-9]* | 'Kubernetes v1.'[4-9][0-9]*)
-        [ ! -f /sys/fs/cgroup/cgroup.controllers ] && kubelet_setting fail-cgroupv1 failCgroupV1 && [ "$value" != false ] &&
+        [ ! -f /sys/fs/cgroup/cgroup.controllers ] && kubelet_setting fail-cgroupv1 failCgroupV1 && ! is_false &&
             why='the installed kubelet refuses cgroup v1 unless failCgroupV1 is false' && return
         ;;
     esac
