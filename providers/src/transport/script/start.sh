@@ -159,9 +159,10 @@ read_kubelet_arguments() {
     property kubelet.service EnvironmentFiles
     environment_files=$(printf '%s\n' "$value" | sed 's/ (ignore_errors=.*//')
     property kubelet.service Environment
-    # An assignment can continue on the next line, and a file takes precedence over the unit.
+    # An assignment continues after a backslash or within quotes. A file overrides the unit.
     variables=$(printf '%s\n' "$value" | xargs -r -n 1; for file in $environment_files; do cat -- "$file"; echo; done |
-        sed -e :a -e '/\\$/{N;s/\\\n/ /;ba' -e '}')
+        sed -e :a -e '/\\$/{N;s/\\\n/ /;ba' -e '}' \
+            -e "/^ *[A-Za-z0-9_]*=\(\"[^\"]*\|'[^']*\)\$/{N;s/\n/ /;ba" -e '}')
     kubelet_arguments=$(set -f; for word in ${words%%' ; '*}; do
         case $word in
         \$*) printf '%s\n' "$variables" | sed -n "s/^ *$(printf %s "$word" | tr -dc 'A-Za-z0-9_')=//p" | tail -n 1 ;;
