@@ -157,6 +157,12 @@ impl PlannedStop {
         if !is_running || obstacles.is_empty() {
             return None;
         }
-        Some(startup::refusal(&self.name, &self.host, &obstacles))
+        let mut refusal = startup::refusal(&self.name, &self.host, &obstacles);
+        // The refusal blocks the whole plan, which may also start a member that is down.
+        refusal.help.get_or_insert_default().push_str(
+            "\nTo apply other changes first, name them with `-target`. If the host is beyond \
+             repair, remove its member from the configuration.",
+        );
+        Some(refusal)
     }
 }
