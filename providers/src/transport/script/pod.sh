@@ -88,7 +88,7 @@ pull_into_containerd() {
     e=$(
         IFS=$NL
         set -f
-        for proxy in $proxies; do export "$proxy"; done
+        for proxy in $proxies; do export "${proxy?}"; done
         attempt "$1" ctr --namespace=k8s.io images pull --hosts-dir "$hosts_dir" "$2" || ! printf %s "$e"
     )
 }
