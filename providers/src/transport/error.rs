@@ -16,6 +16,9 @@ pub(crate) const TIMED_OUT: &str = "Check that the address is correct, the host 
 /// The summary of the error for a cloud image that refuses root, and names its own user.
 pub const WRONG_USER: &str = "Wrong SSH user";
 
+/// The summary of the error for a test pod that did not run.
+pub(crate) const TEST_POD_FAILED: &str = "Host cannot start a pod";
+
 /// An error about a host.
 pub fn world(summary: &'static str, detail: impl Into<String>, help: &str) -> WorldError {
     let help = (!help.is_empty()).then(|| help.to_owned());
@@ -125,9 +128,10 @@ pub(crate) fn step_failed(host: &str, step: &str, output: &str) -> WorldError {
 /// advice for Quorate's own commands does not fit.
 pub(crate) fn test_pod_failed(host: &str, step: &str, output: &str) -> WorldError {
     let help = "etcd could not start there either, so it was not stopped. Repair the host or \
-                correct the image, and run the command again.";
+                correct the image, and run the command again. `quorate apply` can make other \
+                changes first, such as the start of a member that is down, with `-target`.";
     let detail = step_failed(host, step, output).detail;
-    world("Host cannot start a pod", detail, help)
+    world(TEST_POD_FAILED, detail, help)
 }
 
 /// Returns a summary and a remediation for common errors from tools and the kernel.

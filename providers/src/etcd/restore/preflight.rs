@@ -19,6 +19,7 @@ use crate::etcd::runner;
 use crate::etcd::topology::probe;
 use crate::etcd_api::{self, Call, MemberList};
 use crate::host::files;
+use crate::transport::error::TEST_POD_FAILED;
 
 /// The bytes that etcd needs for two WAL files.
 pub(super) const WAL_BYTES: u64 = 200_000_000;
@@ -376,6 +377,13 @@ fn check_version(member: &KnownMember, snapshot: &Snapshot) -> Result<(), Diagno
 /// Explains a failure in the first phase, which includes the test of the restore tool.
 pub(super) fn not_prepared(error: WorldError, has_tool_failed: bool) -> WorldError {
     let detail = format!("{}\nNo member or API server was stopped.", error.detail.trim_end());
+    // Every rerun would choose this host again, until it has an obstacle that a query can find.
+    if error.summary == TEST_POD_FAILED {
+        let help = "Repair the host or correct the image, and run the command again. To restore on \
+                    another host instead, first run `systemctl stop containerd` on this one, or \
+                    stop its other runtime. Its member cannot join until the host is repaired.";
+        return WorldError { detail, help: Some(help.to_owned()), ..error };
+    }
     let (summary, next) = if has_tool_failed && error.effect == FailureEffect::NotDone {
         ("Cannot run the restore tool", ETCDUTL_HELP)
     } else {
