@@ -9,7 +9,9 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::state::{Entry, IssuedCertificate, Issuer, LockedState, RemovedCa, State};
 use quorate_engine::suggest::did_you_mean;
-use quorate_providers::etcd::clients::{ClientName, certificate_status, endpoints, issue};
+use quorate_providers::etcd::clients::{
+    ClientName, certificate_status, endpoints, issue, trusted_cas,
+};
 use quorate_providers::etcd::find_cluster;
 use quorate_providers::etcd::health::report::report_on_nodes;
 use quorate_providers::kubeadm::status::Kubernetes;
@@ -154,8 +156,11 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
     let state = peek(context)?;
     let now = rfc3339(now());
     let status = certificate_status(&state, &registry());
+    // A removed CA can be back: under another name, or in a state that was pushed.
+    let trusted = trusted_cas(&state, &registry());
     let is_removed = |issuer: &Issuer| {
-        state.removed_cas.iter().any(|removed| removed.fingerprint == issuer.fingerprint)
+        !trusted.contains(&issuer.fingerprint)
+            && state.removed_cas.iter().any(|removed| removed.fingerprint == issuer.fingerprint)
     };
     let mut rows = vec![["NAME", "SERIAL", "EXPIRES", "ISSUER", "STATUS"].map(str::to_owned)];
     for issued in state.certificates.iter().filter(|issued| issued.not_after >= now) {

@@ -112,6 +112,22 @@ fn forgotten_ca_is_never_trusted_again() {
 }
 
 #[test]
+fn list_does_not_call_a_ca_removed_that_the_members_trust() {
+    let workspace = applied(SYSTEMD);
+    succeeds(&workspace, "quorate cert issue app");
+    apply(&workspace, STEP_1);
+    apply(&workspace, STEP_2);
+    fs::copy(path(&workspace, "quorate.state.json"), path(&workspace, "earlier.json")).unwrap();
+    apply(&workspace, STEP_3);
+    succeeds(&workspace, "quorate cert forget etcd-ca");
+
+    succeeds(&workspace, "quorate state push -force earlier.json");
+
+    let row = listed(&workspace, &serial(&workspace, "app/tls.crt"));
+    assert!(row.ends_with("not revoked"), "{row}");
+}
+
+#[test]
 fn name_of_a_ca_that_issued_nothing_can_be_used_again() {
     let workspace = applied(SYSTEMD);
     for inputs in [STEP_1, "", STEP_1, STEP_2] {

@@ -43,6 +43,13 @@ fn fingerprints(bundle: &str) -> BTreeSet<String> {
     Certificate::bundle(bundle).unwrap_or_default().iter().map(Certificate::fingerprint).collect()
 }
 
+/// Returns the fingerprints of the CAs that the client port of any member trusts.
+pub fn trusted_cas(state: &State, registry: &Registry) -> BTreeSet<String> {
+    let members = state.cluster_objects(registry);
+    let ports = members.iter().filter_map(|member| ClientPort::of(&member.attrs));
+    ports.flat_map(|port| port.cas).collect()
+}
+
 /// Returns each client's newest certificate among those that a member accepts at the Unix time
 /// `now`. Clients of different clusters can have the same name.
 pub fn newest_certificates(state: &State, registry: &Registry, now: i64) -> Vec<IssuedCertificate> {

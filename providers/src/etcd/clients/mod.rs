@@ -4,7 +4,7 @@ mod access;
 mod certificate;
 mod etcdctl;
 
-pub use access::{locked_out, newest_certificates};
+pub use access::{locked_out, newest_certificates, trusted_cas};
 pub use certificate::{ClientCertificate, ClientName, certificate_status, issue};
 pub use etcdctl::etcdctl_script;
 
