@@ -158,9 +158,7 @@ impl Resource for PkiCertificate {
             let planned = issue(&first, &host, &wanted)?;
             return Ok(Planned { replace: Some(reason), ..planned });
         }
-        let seen = as_seen(prior);
-        let window = with_renewal_window(request, &seen, &wanted);
-        let is_due = validity::outdated(&seen, &window, request.now).is_some();
+        let is_due = outdated(request, &as_seen(prior), &wanted).is_some();
         if !is_due
             && !request.renew
             && let Some(kept) = keep_existing::keep(request, &[])
@@ -256,8 +254,7 @@ fn reissue_or_keep(
 ) -> Result<Planned, Refusal> {
     let asked = || request.renew.then(|| "renewed: on request".to_owned());
     let other_chain = || renewal::other_chain(prior, ca_of(request.config));
-    let due =
-        || validity::outdated(prior, &with_renewal_window(request, prior, &wanted), request.now);
+    let due = || outdated(request, prior, &wanted);
     let reason = renewal::reason(prior, &wanted, request.now).or_else(due);
     match reason.or_else(other_chain).or_else(asked) {
         // Keep the certificate: members still trust it, and renewal needs the CA key.
@@ -282,6 +279,18 @@ fn reissue_or_keep(
             Ok(Planned { notes, ..keep(request, host, wanted)? })
         }
     }
+}
+
+/// Returns the reason to reissue `prior` because of its validity period, if any.
+fn outdated(request: &PlanRequest<'_>, prior: &Value, wanted: &Value) -> Option<String> {
+    let has_command = Ca::of(ca_of(request.config)).sign_command().is_some();
+    let mut now = request.now;
+    // Every plan of a restore has the time at which it started, so a certificate that it has signed
+    // since can seem not to be valid yet. Replacing that would need the signer after the switch.
+    if request.is_part_of_restore && has_command {
+        now = now.max(validity::begin(prior).unwrap_or(now));
+    }
+    validity::outdated(prior, &with_renewal_window(request, prior, wanted), now)
 }
 
 /// Returns `wanted` with the `renew_before_hours` that decide if `prior` is due.

@@ -97,6 +97,12 @@ pub(super) fn outdated(prior: &Value, wanted: &Value, now: i64) -> Option<String
     Some(format!("renewed: {}{rule}", validity.describe()))
 }
 
+/// Returns an object's `not_before` as a Unix timestamp.
+pub(super) fn begin(object: &Value) -> Option<i64> {
+    let text = Description::of(object).not_before()?;
+    Some(OffsetDateTime::parse(&text, &Rfc3339).ok()?.unix_timestamp())
+}
+
 /// True if a certificate is shorter than configured, and `renew_before_hours` covers more than half
 /// of it.
 pub(super) fn is_too_short_for_window(prior: &Value, wanted: &Value) -> bool {

@@ -479,9 +479,14 @@ fn restore_needs_a_sign_command_only_for_a_certificate_that_is_about_to_expire()
     let config = with_sign_command(&config);
     let resource = PkiCertificate::default();
     let proposed = propose(resource.schema(), &config, Some(&object));
-    for (is_part_of_restore, seconds_left, needs_command) in
-        [(false, 20 * DAY, true), (true, 20 * DAY, false), (true, 600, true), (true, -DAY, true)]
-    {
+    for (is_part_of_restore, seconds_left, needs_command) in [
+        (false, 20 * DAY, true),
+        (true, 20 * DAY, false),
+        (true, 600, true),
+        (true, -DAY, true),
+        // The restore has signed it an hour after it started.
+        (true, 365 * DAY + 3600, false),
+    ] {
         let now = NOW + 365 * DAY - seconds_left;
         let case = PlanCase::of(&config).proposed(&proposed).prior(&object).at(now);
         let planned = resource.plan(&PlanRequest { is_part_of_restore, ..case.request() }).unwrap();
