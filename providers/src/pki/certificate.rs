@@ -330,10 +330,10 @@ fn has_no_key(config: &Value) -> bool {
 }
 
 /// The remediation for a CA without a key.
-const WITHOUT_KEY: &str = "Set the module's ca_private_key_pem to the CA key. If the key is lost, \
-                           rotate the CA: remove all names from keep_existing_config, if any, and apply. \
-                           Then append a new name to certificate_authorities and apply. The plan \
-                           shows the next step.";
+const WITHOUT_KEY: &str = "Set the module's ca_private_key_pem to the CA key, or ca_sign_command \
+                           if a signer has it. If the key is lost, rotate the CA: remove all names \
+                           from keep_existing_config, if any, and apply. Then append a new name to \
+                           certificate_authorities and apply. The plan shows the next step.";
 
 /// Returns `PATH on HOST` for a certificate.
 pub(super) fn located(object: &Value) -> String {
