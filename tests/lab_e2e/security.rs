@@ -261,7 +261,10 @@ fn local_user_cannot_forge_the_log_of_a_stopped_member() {
     workspace.run(&APPLY).expect_exit(0);
     let id = lab::on("h1", "systemctl show --value -p InvocationID etcd; systemctl stop etcd");
     let status_after_logging = |as_user: &str| {
-        let fields = format!("MESSAGE=panic: crc mismatch\\nINVOCATION_ID={}\\n", id.trim());
+        // The ID of systemd's message that it could not execute a command.
+        let kind = "MESSAGE_ID=641257651c1b4ec9a8624d7a40a9e1e7";
+        let fields =
+            format!("MESSAGE=panic: crc mismatch\\n{kind}\\nINVOCATION_ID={}\\n", id.trim());
         lab::on(
             "h1",
             &format!("printf '{fields}' | {as_user} logger --journald; journalctl --sync"),
