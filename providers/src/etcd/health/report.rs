@@ -163,7 +163,9 @@ pub async fn report_on_nodes(
 ) -> (Vec<Kubernetes>, Vec<Finding>) {
     let clusters = query_nodes(&WithDeadline::new(patient), patient, clusters, &|_| true).await;
     let view = View { kubernetes: &clusters, now, ..View::default() };
-    let findings = CHECKS.iter().flat_map(|check| check.findings(&view)).collect();
+    // The age of the table of releases, for one, says nothing about a node.
+    let checks = CHECKS.iter().filter(|check| check.severity != Severity::Recommendation);
+    let findings = checks.flat_map(|check| check.findings(&view)).collect();
     (clusters, findings)
 }
 
