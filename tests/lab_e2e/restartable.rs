@@ -364,9 +364,9 @@ fn check_restore_chooses_another_host(workspace: &Workspace, failures: &mut Fail
     let before = pid("h1");
     lab::on("h1", "systemctl stop containerd");
     let start_containerd = |_| drop(lab::on("h1", "systemctl start containerd"));
-    let args = ["restore", "-auto-approve", "-verbose", "before.db"];
+    let args = ["restore", "-confirm=module.etcd", "-verbose", "before.db"];
     // By then, the restored member serves on another host, and the others are about to join.
-    let restore = workspace.run_until(&args, Some(" joins"), start_containerd);
+    let restore = workspace.run_until(&args, Some("Restore complete!"), start_containerd);
     failures.expect("restore", &restore, true, &["infra1: run a test pod"]);
     if pid("h1") == before {
         failures.add("the restore has left the previous member running".to_owned());
