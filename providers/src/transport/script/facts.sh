@@ -14,7 +14,7 @@ version() {
     printf '%s %s %s\n' "$1" "$i" "${v%%"$NL"*}"
 }
 # Sets k to the kubelet binary of the host's own unit, ignoring our drop-in.
-kubelet() {
+find_kubelet() {
     for d in /etc /run /usr/local/lib /usr/lib /lib; do
         if [ -f "$d/systemd/system/kubelet.service" ]; then break; fi
     done
@@ -71,7 +71,7 @@ facts() {
     # Kernels before 6.1 do not have this file.
     read -r m 2>/dev/null </proc/sys/kernel/arch || m=$(uname -m)
     printf 'arch %s\n' "$m"
-    kubelet
+    find_kubelet
     version kubelet "$k"
     printf 'kubelet_path %s\n' "$k"
     version kubeadm "$(command -v kubeadm)" version -oshort
