@@ -296,6 +296,7 @@ async fn plan_refuses_misspelled_keys_and_fixed_settings() {
         (config(misspelled), r#"unknown field "certSAN""#),
         (config("kubelet_configuration = { maxPod = 1 }"), "Correct `kubelet_configuration`"),
         (config(&misspelled.replace(r#"["a"]"#, "[]")), r#"unknown field "certSAN""#),
+        (config(r#"kubelet_configuration = { cgroupDriver = "cgroupfs" }"#), "stop all pods"),
         (config(subnet), "Remove `networking.serviceSubnet`"),
         (config("").replace("100:6443", "101:6443"), r#"back to "10.0.0.100:6443""#),
         (config(r#"skip_phases = ["addon/kube-proxy"]"#), "Set `skip_phases` back to []"),

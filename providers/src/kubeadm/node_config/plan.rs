@@ -93,6 +93,7 @@ impl Case<'_> {
         let mut work = Work::default();
         let mut notes = Vec::new();
         if !self.is_renewal_only {
+            self.check_cgroup_driver(running)?;
             self.add_changed_settings(&mut work, &mut notes);
             // A misspelled key can have an empty value, which changes no field.
             if self.recorded != self.wanted || self.request.prior.is_none() {
@@ -366,6 +367,28 @@ impl Case<'_> {
         );
         let error = Diagnostic::error("Cannot change the address of a node", detail).help(help);
         Err(Refusal::of(Names::<NodeAttrs>::address, error))
+    }
+
+    /// A kubelet that restarts with another driver stops every pod of its node at once: workloads
+    /// that nothing has drained, and any stacked member, whether or not its cluster can spare it.
+    fn check_cgroup_driver(&self, running: &Running) -> Result<(), Refusal> {
+        let Some(current) = &running.cgroup_driver else { return Ok(()) };
+        let Some(wanted) = self.wanted.kubelet_fields().remove("cgroupDriver") else {
+            return Ok(());
+        };
+        if wanted == *current {
+            return Ok(());
+        }
+        let detail = format!(
+            "The kubelet of {} uses the cgroup driver {current}. With {wanted}, it would stop all \
+             pods of the node, including any etcd member. Nothing was changed.",
+            self.node.node_name
+        );
+        let help = "Remove `cgroupDriver` from `kubelet_configuration`. To change it, first migrate \
+                    each node by hand: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/\
+                    configure-cgroup-driver/";
+        let error = Diagnostic::error("Cannot change the cgroup driver of a node", detail);
+        Err(error.help(help).into())
     }
 
     /// An obstacle alone is no reason to block other changes, such as those to etcd.
