@@ -87,8 +87,10 @@ fn check_uploads(server: &S3Server) -> String {
 
     // A member that is cut off still uploads, but its outdated snapshot is not the latest.
     let firewall = |verb| {
-        let rule = format!("iptables -{verb} $chain -p tcp --dport 2380 -j DROP");
-        lab::on("h2", &format!("for chain in INPUT OUTPUT; do {rule}; done"))
+        // Raft messages arrive in responses, so the source port must be blocked too.
+        let rule = |port| format!("iptables -{verb} $chain -p tcp --{port} 2380 -j DROP");
+        let rules = ["dport", "sport"].map(rule).join("; ");
+        lab::on("h2", &format!("for chain in INPUT OUTPUT; do {rules}; done"))
     };
     firewall("I");
     put("key/saved");
