@@ -11,6 +11,7 @@ use crate::members::{ALL, hcl};
 use crate::status::status;
 
 const CRC_MISMATCH: &str = r#"{"level":"fatal","msg":"failed to read WAL, cannot be repaired","error":"walpb: crc mismatch"}"#;
+const STOPPING: &str = r#"{"level":"fatal","msg":"listener failed","error":"server is stopping"}"#;
 const REMOVED: &str = r#"{"level":"warn","msg":"server error","error":"the member has been permanently removed from the cluster"}"#;
 
 /// Returns the name and the text of each finding about a member.
@@ -54,6 +55,7 @@ async fn crash_loop_reads_the_same_while_the_process_runs() {
         (Ending::Status(1), &[CRC_MISMATCH][..], "member_exited", ["crc mismatch", "-replace"]),
         (Ending::Clean, &[REMOVED], "member_exited", ["permanently removed", "status 0"]),
         (Ending::Status(1), &["exec format error"], "member_exited", ["exec format", "status 1"]),
+        (Ending::Status(1), &[REMOVED, STOPPING], "member_exited", ["removed", "status 1"]),
         (Ending::OutOfMemory, &[], "member_killed", ["out of memory", "memory limit"]),
         (Ending::StoppedByKubelet, &[], "member_killed", ["by the kubelet", "liveness"]),
     ] {

@@ -38,9 +38,12 @@ pub(crate) fn has_fatal_error(run: &EndedRun) -> bool {
 }
 
 fn final_message(run: &EndedRun) -> Option<Message> {
-    causes(&run.log)
-        .into_iter()
-        .rfind(|message| message.severity >= Severity::CannotBind || message.text.contains(REMOVED))
+    let mut messages = causes(&run.log);
+    // In some runs, a removed member goes on to log the fatal error "server is stopping".
+    if let Some(index) = messages.iter().position(|message| message.text.contains(REMOVED)) {
+        return Some(messages.swap_remove(index));
+    }
+    messages.into_iter().rfind(|message| message.severity >= Severity::CannotBind)
 }
 
 /// Returns the most severe message that etcd keeps logging. Of several, it is the most frequent.
