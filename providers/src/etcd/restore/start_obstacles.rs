@@ -1,9 +1,11 @@
-//! Finds out which hosts could not start the restored member, before any member stops.
+//! Finds out which hosts could not start the restored member, or a member that joins it.
 
 use std::collections::BTreeMap;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
+use quorate_engine::plan::{Plan, Target};
+use quorate_engine::quorum::MemberChangeKind;
 use quorate_engine::value::Text;
 use quorate_engine::world::{Look, Op};
 
@@ -68,4 +70,34 @@ impl StartObstacles {
         error.detail.push_str("\nNo other member can be restored instead. No member was changed.");
         Err(error)
     }
+}
+
+/// Returns the joining members of a plan whose hosts can start them, if the host of another cannot.
+/// Otherwise the order of the joins does not matter, and there are none.
+pub(super) async fn joins_to_go_first(
+    look: &dyn Look,
+    cluster: &ClusterToRestore,
+    plan: &Plan,
+) -> Vec<Target> {
+    let mut joining = Vec::new();
+    for object in &plan.objects {
+        let mut changes = object.change.member_changes().iter();
+        if changes.any(|change| change.kind == MemberChangeKind::Join)
+            && let Some(after) = object.change.after()
+        {
+            joining.extend(KnownMember::of(&object.addr, after));
+        }
+    }
+    let mut candidates = Vec::new();
+    for member in &joining {
+        let steps = plan.objects.iter().flat_map(|object| object.change.steps());
+        let on_host = steps.filter(|step| step.host.as_ref() == Some(&member.host));
+        candidates.push((member, on_host.map(|step| &step.op).collect()));
+    }
+    let obstacles = StartObstacles::find(look, cluster, candidates).await;
+    let can_start = |member: &&KnownMember| obstacles.prospect(member) != Prospect::CannotStart;
+    if joining.iter().all(|member| can_start(&member)) {
+        return Vec::new();
+    }
+    joining.iter().filter(can_start).map(|member| member.addr.clone().into()).collect()
 }

@@ -12,6 +12,7 @@ use quorate_engine::state::Entry;
 use quorate_engine::world::{Host, Step, WorldError};
 
 use super::kubernetes::or_only_etcd;
+use super::start_obstacles::joins_to_go_first;
 use super::{Operator, Proposal, Restoring, Survey};
 use crate::etcd::health::quorum;
 use crate::etcd::wait;
@@ -57,13 +58,28 @@ impl<O: Operator> Restoring<'_, O> {
     /// That plan has no prompt of its own. It can be made only once the restored member serves, and
     /// a prompt would leave a single voter running. The first prompt has named the members.
     pub(super) async fn join(&mut self) -> Result<Outcome, O::Error> {
-        let extent = Extent::Only(self.targets());
-        let planned = self.plan(PlanOptions { extent, ..PlanOptions::default() }).await?;
+        let mut planned = self.plan_joins(self.targets()).await?;
+        // A failed join ends its apply, which would leave the cluster with a single voter.
+        let sound =
+            joins_to_go_first(&*self.run.world, &self.cluster, &planned.planning.plan).await;
+        if !sound.is_empty() {
+            let sound = self.plan_joins(sound).await?;
+            let plan = self.revalidate(sound).await?;
+            let outcome = self.apply(plan).await;
+            if !outcome.is_complete() {
+                return Ok(outcome);
+            }
+            planned = self.plan_joins(self.targets()).await?;
+        }
         let plan = self.revalidate(planned).await?;
         for host in &plan.plan().unreached {
             self.diagnostics.push(host.error.diagnostic());
         }
         Ok(self.apply(plan).await)
+    }
+
+    async fn plan_joins(&mut self, targets: Vec<Target>) -> Result<Planned, O::Error> {
+        self.plan(PlanOptions { extent: Extent::Only(targets), ..PlanOptions::default() }).await
     }
 
     async fn plan(&mut self, options: PlanOptions) -> Result<Planned, O::Error> {

@@ -472,3 +472,24 @@ async fn restore_chooses_a_host_that_can_start_the_member() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn host_that_cannot_start_its_member_delays_no_other_join_after_a_restore() {
+    use quorate_engine::world::StartRequirement;
+
+    use crate::restartable::obstruct;
+    scenario(3, |run| {
+        Box::pin(async move {
+            obstruct(&run.hosts[1], StartRequirement::RuntimeRuns);
+            run.begin_outage(1, Outage::Crashing);
+            let restored = run.restore_from(Some(run.snapshot()), FOREVER).await?;
+            assert_eq!(restored.status, ApplyStatus::Partial, "{}", text(&restored.diagnostics));
+            assert_eq!(run.simulation.healthy(), ["h0", "h2"].map(str::to_owned).into());
+
+            run.hosts[1].world().unmet.clear();
+            run.end_outage(1);
+            run.converge().await
+        })
+    })
+    .await;
+}
