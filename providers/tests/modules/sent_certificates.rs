@@ -47,6 +47,10 @@ fn serial_in(op: &Op) -> Option<String> {
     if parsed.is_ca() || parsed.subject() == parsed.issuer() {
         return None;
     }
+    // No cluster trusts the throwaway CA of a temporary etcd.
+    if parsed.issuer().to_string() == "CN=quorate-temporary-ca" {
+        return None;
+    }
     Some(certificate.info().ok()?.serial)
 }
 
