@@ -201,7 +201,8 @@ mod slow {
             let restore_log = format!("[ ! -e /root/wal ] || cp -p /root/wal {WAL}");
             let restore_routes = "ip address del 10.77.0.113/32 dev eth0; iptables -F INPUT";
             let remove_limit = "systemctl set-property --runtime etcd MemoryMax=infinity; true";
-            let mut causes: Vec<(&str, fn(&Cluster), &str)> = vec![
+            type Cause = fn(&Cluster);
+            let mut causes: Vec<(&str, Cause, &str)> = vec![
                 ("firewall", Cluster::firewall, "iptables -I INPUT -j ACCEPT"),
                 ("suspended", Cluster::suspended, "pkill -CONT -x etcd; true"),
                 ("rejected certificate", Cluster::rejected_certificate, restore_routes),

@@ -8,8 +8,8 @@ use crate::external_etcd::{Balancer, RESTRICT_KUBELET_CLIENT, Writer};
 use crate::kubernetes::{until, upgrade};
 use crate::lab;
 
-/// Returns the inputs that the `control-plane` module needs in the lab, which has no registry and no
-/// image of CoreDNS.
+/// Returns the inputs that the `control-plane` module needs in the lab, which has no registry and
+/// no image of CoreDNS.
 pub(super) fn lab_inputs() -> &'static str {
     if lab::has_new_kubernetes() {
         return r#"ignore_preflight_errors = ["ImagePull", "SystemVerification"]

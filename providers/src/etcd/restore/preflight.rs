@@ -216,9 +216,9 @@ async fn query_excluded(look: &dyn Look, from: &[&KnownMember], url: &str) -> Op
     running.max_by_key(|reply| etcd_api::members(Some(reply)).is_ok())
 }
 
-/// Chooses the member to restore among the `planned` ones whose hosts can start it: the one that has
-/// the snapshot, or else the first whose host needs the fewest changes. `found` has the members in
-/// the state.
+/// Chooses the member to restore among the `planned` ones whose hosts can start it: the one that
+/// has the snapshot, or else the first whose host needs the fewest changes. `found` has the members
+/// in the state.
 pub(super) fn choose<'p>(
     cluster: &ClusterToRestore,
     record: Option<&ClusterRecord>,

@@ -120,7 +120,8 @@ async fn empty_host_is_set_up_before_its_data_is_built() {
             assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
             let steps = Vec::from_iter(run.hosts[0].world().done.iter().map(Op::to_string));
             let last = |text| steps.iter().rposition(|step| step.contains(text));
-            for input in [".key", if run.desired.is_systemd { "ca.crt" } else { "kubelet" }] {
+            for input in [".key", if run.desired.is_systemd { "ca.crt" } else { "kubelet.service" }]
+            {
                 assert!(last(input).unwrap() < last("--mark-compacted").unwrap(), "{steps:#?}");
             }
             Ok(())
