@@ -381,7 +381,7 @@ pub(super) fn until_formed(host: &Host, asks: Vec<Ask>) -> Step {
     Condition::Formed.step(host, asks, FIRST_START_TIMEOUT)
 }
 
-/// Gives the kubelet time to terminate a pod whose manifest was removed. It never fails.
+/// Gives the kubelet time to terminate a pod whose manifest is gone or replaced. It never fails.
 pub(super) fn until_pod_is_removed(host: &Host, pod: String) -> Step {
     let ask = Ask { host: host.clone(), query: Query::TerminatingPod { pod } };
     Condition::PodRemoved.step(host, vec![ask], POD_REMOVAL_TIMEOUT)

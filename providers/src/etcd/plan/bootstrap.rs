@@ -26,6 +26,13 @@ use crate::host::files;
 
 const TOKEN_FLAG: &str = "initial-cluster-token";
 
+/// The contents of an initial member's startup files once it has the guard.
+pub(super) struct Guarded {
+    /// They still have the cluster token. A static pod gets them only to end its first run.
+    pub interim: Vec<Content>,
+    pub last: Vec<Content>,
+}
+
 impl MemberPlan<'_> {
     /// Creates and starts an initial member on a real host.
     ///
@@ -40,6 +47,9 @@ impl MemberPlan<'_> {
             first_start.extra_args.extend(member::args(&token_flag));
         }
         let first_contents = plain(&self.runner.render(&first_start, self.wanted)?);
+
+        first_start.guard();
+        let interim_contents = plain(&self.runner.render(&first_start, self.wanted)?);
 
         // The member starts with the first contents, but the state records the final ones.
         self.member.guard();
@@ -56,7 +66,8 @@ impl MemberPlan<'_> {
         )?;
         planned.after =
             files::written(&planned.after, &wanted_files(self.startup_files, plain(&final_texts)));
-        end_bootstrap(self.runner, self.host, planned, self.startup_files, plain(&final_texts))
+        let contents = Guarded { interim: interim_contents, last: plain(&final_texts) };
+        end_bootstrap(self.runner, self.host, planned, self.startup_files, contents)
     }
 
     /// Restarts a static pod with its guard, once it has joined and before it is promoted.
@@ -69,7 +80,11 @@ impl MemberPlan<'_> {
         self.member.guard();
         // An interrupted run may have added the guard already.
         if self.member.flags() != unguarded {
-            planned.steps.extend(remove_first_pod(self.host, self.wanted, self.startup_files));
+            // Unlike in a bootstrap, no interim pod may start, because it could be promoted and
+            // then restarted. A learner that an interruption leaves stopped costs nothing.
+            let remove = |manifest: &StartupFile| files::remove(self.host, &manifest.path);
+            planned.steps.extend(self.startup_files.iter().map(remove));
+            planned.steps.push(until_first_pod_is_removed(self.host, self.wanted));
         }
         let texts = self.runner.render(&self.member, self.wanted)?;
         let manifest =
@@ -133,17 +148,22 @@ pub(super) fn end_bootstrap(
     host: &Host,
     mut planned: Planned,
     startup_files: &[StartupFile],
-    contents: Vec<Content>,
+    contents: Guarded,
 ) -> Result<Planned, Refusal> {
     let Planned { after, steps, .. } = &mut planned;
     steps.push(until_log_written(runner, host, after)?);
-    if let RunnerKind::Kubelet = runner.kind() {
-        steps.extend(remove_first_pod(host, after, startup_files));
-    }
     // Only the first startup file has etcd's flags. It has the ones that this plan has written.
-    if let Some(flags_file) = wanted_files(startup_files, contents).first() {
-        steps.push(Step::on(host, files::write(flags_file, Expect::Anything)));
+    let write_flags = |contents| {
+        let flags_file = wanted_files(startup_files, contents).into_iter().next()?;
+        Some(Step::on(host, files::write(&flags_file, Expect::Anything)))
+    };
+    if let RunnerKind::Kubelet = runner.kind() {
+        // Removing the manifest would stop the pod too, but an interruption could then leave a
+        // cluster with data that nothing starts.
+        steps.extend(write_flags(contents.interim));
+        steps.push(until_first_pod_is_removed(host, after));
     }
+    steps.extend(write_flags(contents.last));
     if let RunnerKind::Kubelet = runner.kind() {
         let data_dir = format!("--data-dir={}", member::data_dir(after)?);
         let arguments = vec![data_dir, "--initial-cluster-state=existing".to_owned()];
@@ -153,18 +173,13 @@ pub(super) fn end_bootstrap(
     Ok(planned)
 }
 
-/// Removes the pod of a member's first start, before its guarded manifest is written.
+/// Waits until the pod of a member's first start is gone, before its last manifest is written.
 ///
-/// Overwriting the manifest would take 10 to 15 s longer. The kubelet cannot start a static pod
-/// while another one has its name, and tries again only after that time (`allowPodStart` in
-/// pkg/kubelet/pod_workers.go). Other restarts accept that delay, because an interruption between
-/// the two steps leaves the member stopped until the next apply. Here that costs nothing: the
-/// member is a learner, or its cluster has no clients yet.
-fn remove_first_pod(host: &Host, object: &Value, startup_files: &[StartupFile]) -> Vec<Step> {
-    let mut steps: Vec<Step> =
-        startup_files.iter().map(|manifest| files::remove(host, &manifest.path)).collect();
-    steps.push(wait::until_pod_is_removed(host, member::pod_name(object)));
-    steps
+/// Writing that at once would take 10 to 15 s longer. The kubelet cannot start a static pod while
+/// another one has its name, and tries again only after that time, unless the manifest changes
+/// (`allowPodStart` in pkg/kubelet/pod_workers.go).
+fn until_first_pod_is_removed(host: &Host, object: &Value) -> Step {
+    wait::until_pod_is_removed(host, member::pod_name(object))
 }
 
 fn until_log_written(runner: &dyn Runner, host: &Host, object: &Value) -> Result<Step, Refusal> {

@@ -191,6 +191,7 @@ fn plan_with_unknowns(
     if files::is_simulated(&after) {
         return Ok(planned);
     }
+    let contents = bootstrap::Guarded { interim: contents.clone(), last: contents };
     bootstrap::end_bootstrap(runner, host, planned, &startup_files, contents)
 }
 

@@ -142,7 +142,7 @@ fn manifest_matches_kubeadm() {
             "create directory /var/lib/etcd (0700)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until etcd has written its log (at most 300 s)",
-            "remove /etc/kubernetes/manifests/etcd.yaml",
+            "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until the kubelet has removed the pod (at most 10 s)",
             "write /etc/kubernetes/manifests/etcd.yaml (0600 root:root)",
             "wait until etcd runs with --initial-cluster-state=existing (at most 120 s)",

@@ -499,18 +499,22 @@ async fn advice_ends_a_failed_downgrade_beside_a_reinstalled_host() {
     }
 }
 
-/// A new static pod has no manifest between its first start and the start with its guard.
+/// The manifest of a new static pod is replaced or removed between its first start and its start
+/// with the guard. A plain apply must finish from there, without a restore.
 #[tokio::test(start_paused = true)]
-async fn new_pod_is_started_again_after_a_kill_without_its_manifest() {
+async fn new_pod_gets_its_guard_after_a_kill_between_its_two_starts() {
     for (before, after) in [(0, 1), (0, 3), (1, 2)] {
         let host = after - 1;
         let mut rehearsal = growing_pods(before, after).await;
-        let removed_after = time_until_manifest_is_removed(&mut rehearsal, host).await;
+        let stopped_after = time_until_first_manifest_is_gone(&mut rehearsal, host).await;
 
         let mut run = growing_pods(before, after).await;
         let plan = run.plan(PlanOptions::default()).await.unwrap();
-        run.apply_plan(plan, removed_after).await.unwrap();
-        assert!(run.hosts[host].world().text(MANIFEST).is_none(), "{before} to {after}");
+        let killed = run.apply_plan(plan, stopped_after).await.unwrap();
+        assert_eq!(killed.status, ApplyStatus::Partial);
+        let resumed = run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let errors = text(&resumed.diagnostics);
+        assert_eq!(resumed.status, ApplyStatus::Complete, "{before} to {after}: {errors}");
         assert_eq!(run.converge().await, Ok(()), "{before} to {after}");
         let manifest = run.hosts[host].world().text(MANIFEST).unwrap().to_owned();
         assert!(manifest.contains("bootstrap-guard"), "{manifest}");
@@ -527,21 +531,23 @@ async fn growing_pods(before: usize, after: usize) -> Run {
     run
 }
 
-/// Applies the configuration, and measures when the first manifest on a host is removed.
-async fn time_until_manifest_is_removed(run: &mut Run, host: usize) -> Duration {
+/// Applies the configuration, and measures when the unguarded manifest on a host is gone.
+async fn time_until_first_manifest_is_gone(run: &mut Run, host: usize) -> Duration {
     let host = run.hosts[host].clone();
+    let is_unguarded =
+        || host.world().text(MANIFEST).is_some_and(|text| !text.contains("bootstrap-guard"));
     let plan = run.plan(PlanOptions::default()).await.unwrap();
     let begun = tokio::time::Instant::now();
-    let removal = async {
-        for is_present in [true, false] {
-            while host.world().text(MANIFEST).is_some() != is_present {
+    let replacement = async {
+        for awaited in [true, false] {
+            while is_unguarded() != awaited {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
         begun.elapsed()
     };
     tokio::select! {
-        elapsed = removal => elapsed,
-        _ = run.apply_plan(plan, FOREVER) => panic!("the manifest was never removed"),
+        elapsed = replacement => elapsed,
+        _ = run.apply_plan(plan, FOREVER) => panic!("the manifest never changed"),
     }
 }
