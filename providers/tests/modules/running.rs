@@ -48,8 +48,8 @@ async fn cluster_is_created_updated_and_destroyed() {
     let again = bench.plan(&hcl("")).await;
     assert_eq!(again.changes, [""; 0]);
     // A CA file, four key pairs, kubelet's drop-in and config, and the manifest
-    // for the bootstrap and after it.
-    assert_eq!(hosts.each_ref().map(|host| writes(host)), [13; 3]);
+    // for the bootstrap, to end it, and after it.
+    assert_eq!(hosts.each_ref().map(|host| writes(host)), [14; 3]);
 
     let changed = hcl("extra_args = { log-level = \"debug\" }");
     let planned = bench.apply(&changed).await;
