@@ -25,7 +25,7 @@ use crate::etcd::plan::upgrade;
 use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::runner::temporary::{self, PEER_URL};
 use crate::etcd::runner::throwaway_ca::ThrowawayCa;
-use crate::etcd::runner::{self, Binaries, sandbox};
+use crate::etcd::runner::{self, Binaries, sandbox, systemd};
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::etcd_api::view::metric;
 use crate::etcd_api::{Call, DataHash};
@@ -41,6 +41,8 @@ const DIRECTORY: &str = "/var/lib/private/quorate-snapshot";
 /// The symbolic link to that directory, which systemd creates.
 const LINK: &str = "/var/lib/quorate-snapshot";
 const FILE: &str = "/var/lib/private/quorate-snapshot/snapshot.db";
+/// A directory in the private `/tmp` of a dynamic user.
+const PROGRAMS: &str = "/tmp/quorate";
 const SERVER_FILE: &str = "/var/lib/private/quorate-snapshot/server.pem";
 const UNIT: &str = "quorate-snapshot.service";
 const UNIT_FILE: &str = "/run/systemd/system/quorate-snapshot.service";
@@ -56,9 +58,12 @@ pub struct Verification {
     /// The host.
     pub host: Host,
     binaries: Binaries,
-    /// The path of `etcdutl`, or of `etcdctl` up to etcd 3.5.
-    tool: String,
-    etcd: Vec<String>,
+    /// `etcdutl`, or `etcdctl` up to etcd 3.5.
+    tool: &'static str,
+    /// The flags of the temporary etcd.
+    flags: Vec<String>,
+    /// True if the binaries may be in a directory that only root can enter.
+    is_private: bool,
     ca: ThrowawayCa,
 }
 
@@ -104,21 +109,27 @@ impl Verification {
         let ca = ThrowawayCa::generate(UNIT)?;
         let urls = ["listen", "advertise"].map(|verb| format!("--{verb}-client-urls={CLIENT_URL}"));
         let flags = [&urls[..], &ca.flags(SERVER_FILE)[..]].concat();
-        Ok(Verification {
-            tool: format!("{}/{tool}", binaries.directory),
-            etcd: temporary::arguments(&binaries, &flags),
-            ca,
-            host,
-            binaries,
-        })
+        let is_private = systemd::has_unit(member) && systemd::running_user(member) == "root";
+        Ok(Verification { host, binaries, tool, flags, is_private, ca })
     }
 
     /// etcd maps its database, so only the key index must fit in the limit that protects the
     /// member.
     fn unit(&self) -> String {
         let quote = |word: &String| format!("{word:?}").replace('%', "%%").replace('$', "$$");
-        let tool = quote(&self.tool);
-        let etcd = self.etcd.iter().map(quote).collect::<Vec<_>>().join(" ");
+        let mut directory = self.binaries.directory.as_str();
+        let mut mounts = String::new();
+        // The dynamic user could not reach them there.
+        if self.is_private {
+            for name in ["etcd", self.tool] {
+                let source = format!("{directory}/{name}").replace('%', "%%");
+                mounts += &format!("BindReadOnlyPaths={source:?}:{PROGRAMS}/{name}\n");
+            }
+            directory = PROGRAMS;
+        }
+        let tool = quote(&format!("{directory}/{}", self.tool));
+        let etcd = temporary::arguments(directory, &self.flags);
+        let etcd = etcd.iter().map(quote).collect::<Vec<_>>().join(" ");
         let seconds = scaled(TIMEOUT).as_secs();
         let lifetime = 2 * seconds;
         let common = sandbox::COMMON;
@@ -135,7 +146,7 @@ impl Verification {
              RuntimeDirectory={UNIT}\nRuntimeDirectoryMode=0700\nWorkingDirectory=/run/{UNIT}\n\
              IPAddressDeny=any\nIPAddressAllow=localhost\n\
              StateDirectory=quorate-snapshot\nStateDirectoryMode=0700\n\
-             CapabilityBoundingSet=\n{common}\n"
+             {mounts}CapabilityBoundingSet=\n{common}\n"
         )
     }
 
@@ -177,7 +188,7 @@ impl Verification {
             |path, word: &str| Op::Validate { path, args: vec![word.into()], prints: None };
         let ops = [
             validate(format!("{}/etcd", self.binaries.directory), "--version"),
-            validate(self.tool.clone(), "version"),
+            validate(format!("{}/{}", self.binaries.directory, self.tool), "version"),
             private_dir(&self.host, PRIVATE).op,
             private_dir(&self.host, DIRECTORY).op,
             write(FILE, 0o600, Content::File(LocalFile { path, size, sha256 })),

@@ -36,12 +36,12 @@ impl Etcd<'_> {
             "--property=RuntimeDirectoryMode=0700".to_owned(),
             format!("--property=WorkingDirectory=/run/{unit}"),
         ];
-        start.into_iter().chain(arguments(binaries, flags)).collect()
+        start.into_iter().chain(arguments(&binaries.directory, flags)).collect()
     }
 }
 
-/// Returns the command line of etcd, with `flags`.
-pub(crate) fn arguments(binaries: &Binaries, flags: &[String]) -> Vec<String> {
-    let start = [format!("{}/etcd", binaries.directory), format!("--listen-peer-urls={PEER_URL}")];
+/// Returns the command line of the etcd in a directory, with `flags`.
+pub(crate) fn arguments(directory: &str, flags: &[String]) -> Vec<String> {
+    let start = [format!("{directory}/etcd"), format!("--listen-peer-urls={PEER_URL}")];
     [&start[..], flags].concat()
 }
