@@ -246,7 +246,7 @@ pub enum Query {
         /// The absolute path of the directory with the `.wal` files.
         path: String,
     },
-    /// Whether the kubelet may still be terminating a static pod whose manifest was removed.
+    /// Whether the kubelet may still be terminating a static pod that it no longer wants.
     /// [`Reply::Done`] if so, otherwise `Absent`.
     TerminatingPod {
         /// The name of the pod, such as `etcd`.

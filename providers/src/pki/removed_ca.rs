@@ -37,7 +37,7 @@ pub(super) fn trust_again(request: &PlanRequest<'_>, proposed: &Value) -> Option
     Some(Planned::new(after, Vec::new()))
 }
 
-/// Returns true if a change is that of [`trust_again`]. Every other new CA has steps.
+/// Returns true if a change trusts a removed CA again. Every other new CA has steps.
 pub fn is_trusted_again(object: &PlannedObject) -> bool {
     let Change::Create { planned } = &object.change else { return false };
     &*object.addr.block.kind == "pki_ca" && planned.steps.is_empty()
