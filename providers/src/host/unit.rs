@@ -97,10 +97,16 @@ impl Resource for SystemdService {
             _ => return Seen::Absent,
         };
         let loaded = Unit::loaded(!unit.needs_reload);
+        let known = Unit::read(attrs).ok();
+        let enabled = match &known {
+            // Without an `[Install]` section, a unit can be neither enabled nor disabled.
+            Some(known) if unit.enabled == "static" => known.enabled,
+            _ => is_enabled(unit),
+        };
         // A job is inactive between runs, which is not drift.
-        let job = Unit::read(attrs).ok().filter(Unit::is_job);
+        let job = known.filter(Unit::is_job);
         let running = job.map_or(is_running(unit), |job| job.running);
-        let found = [Unit::enabled(is_enabled(unit)), Unit::running(running), loaded];
+        let found = [Unit::enabled(enabled), Unit::running(running), loaded];
         Seen::Present(attrs::with(attrs, found))
     }
 
@@ -172,7 +178,9 @@ impl Unit {
     fn steps(&self, seen: Option<&Unit>, restarts: bool) -> Vec<Step> {
         let was = |is: fn(&Unit) -> bool| seen.is_some_and(is);
         let mut verbs = Vec::new();
-        if was(|unit| unit.enabled) != self.enabled {
+        // A static unit counts as enabled, but its new files may have an `[Install]` section.
+        let may_become_installable = self.enabled && restarts && !self.is_job();
+        if was(|unit| unit.enabled) != self.enabled || may_become_installable {
             verbs.push(if self.enabled { UnitVerb::Enable } else { UnitVerb::Disable });
         }
         match (was(|unit| unit.running), self.running) {
@@ -199,7 +207,6 @@ impl Unit {
     }
 }
 
-/// Units without an `[Install]` section cannot be enabled, and need not be.
 fn is_enabled(unit: &UnitReply) -> bool {
     !["disabled", "masked", "bad", ""].contains(&&*unit.enabled)
 }
@@ -270,17 +277,26 @@ mod tests {
         assert_eq!(steps(&config(), Some(&made)), [""; 0]);
 
         let other = but(&config(), [("restart_on", Value::object([("file", "2".into())]))]);
-        assert_eq!(steps(&other, Some(&made)), [RELOAD, RESTART, ACTIVE]);
+        assert_eq!(steps(&other, Some(&made)), [RELOAD, enable, RESTART, ACTIVE]);
         let stopped = seen(&made, "inactive", "enabled", false);
         assert_eq!(
             steps(&config(), Some(&stopped)),
             [RELOAD, "systemctl start crio.service", ACTIVE]
         );
         let stale = seen(&made, "active", "enabled", true);
-        assert_eq!(steps(&config(), Some(&stale)), [RELOAD, RESTART, ACTIVE]);
+        assert_eq!(steps(&config(), Some(&stale)), [RELOAD, enable, RESTART, ACTIVE]);
         let off = but(&config(), [("running", false.into()), ("enabled", false.into())]);
         let stop = ["disable", "stop"].map(|verb| format!("systemctl {verb} crio.service"));
         assert_eq!(steps(&off, Some(&made))[1..], stop);
+    }
+
+    #[test]
+    fn static_unit_converges_whether_it_is_enabled_or_not() {
+        for enabled in [true, false] {
+            let config = but(&config(), [("enabled", enabled.into())]);
+            let created = plan(&SystemdService, &config, None).unwrap().after;
+            assert_eq!(seen(&created, "active", "static", false), created);
+        }
     }
 
     #[test]
