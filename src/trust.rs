@@ -6,9 +6,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use quorate_engine::config::UnsealMethods;
+use quorate_engine::config::{Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::world::WorldError;
+use quorate_engine::plan::Plan;
+use quorate_engine::world::{Host, WorldError};
+use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::LOCK_FILE;
 use quorate_providers::transport::connection::{Connection, Transport};
 use quorate_providers::transport::error;
@@ -22,15 +24,40 @@ pub const UNTRUSTED: &str = "Untrusted setting";
 
 /// Checks the connection to a host. An SSH configuration file can run commands.
 pub fn check_connection(environment: &Environment, to: &Connection) -> Result<(), WorldError> {
+    require(environment, connection_grant(to))
+}
+
+fn connection_grant(to: &Connection) -> Option<String> {
     match to.transport {
-        Transport::Local => require(environment, "transport", ["local"]),
+        Transport::Local => Some("transport=local".to_owned()),
         Transport::Directory => {
             let root = Path::new(to.root.as_deref().unwrap_or_default());
             let dir = root.file_name().and(root.parent()).unwrap_or(root);
-            require(environment, "root_dir", [&*dir.to_string_lossy()])
+            Some(format!("root_dir={}", dir.display()))
         }
-        _ => require(environment, "config_file", to.config_file.as_deref()),
+        _ => to.config_file.as_ref().map(|path| format!("config_file={path}")),
     }
+}
+
+/// Checks the hosts, buckets and sign commands of an offline plan. It uses none of them, but the
+/// runs after the merge would fail without their grants.
+pub fn check_for_later_runs(
+    environment: &Environment,
+    plan: &Plan,
+    settings: &Settings,
+) -> Result<(), Diagnostic> {
+    let mut grants = Vec::new();
+    for object in &plan.objects {
+        let host = object.host().and_then(Host::from_value);
+        let connection = host.and_then(|host| Connection::of(&host).ok());
+        grants.extend(connection.as_ref().and_then(connection_grant));
+        let bucket = object.change.after().and_then(Bucket::of);
+        grants.extend(bucket.map(|bucket| format!("bucket={}", bucket.address())));
+    }
+    for declared in settings.sign_commands.values() {
+        grants.push(sign_command_grant(&declared.command));
+    }
+    require(environment, grants).map_err(|error| error.diagnostic())
 }
 
 /// Checks that each value of a setting is granted.
@@ -39,7 +66,8 @@ pub fn check<'v>(
     setting: &str,
     values: impl IntoIterator<Item = &'v str>,
 ) -> Result<(), Diagnostic> {
-    require(environment, setting, values).map_err(|error| error.diagnostic())
+    let grants = values.into_iter().map(|value| format!("{setting}={value}"));
+    require(environment, grants).map_err(|error| error.diagnostic())
 }
 
 /// Checks that a file is inside the confinement, or granted. `text` is the path as configured.
@@ -70,20 +98,22 @@ pub fn check_seal(environment: &Environment, seal: &UnsealMethods) -> Result<(),
 
 /// Checks a `sign_command`. The grant has its text, because the configuration chooses the name.
 pub fn check_sign_command(environment: &Environment, command: &str) -> Result<(), Diagnostic> {
+    require(environment, [sign_command_grant(command)]).map_err(|error| error.diagnostic())
+}
+
+fn sign_command_grant(command: &str) -> String {
     // Commas separate the grants, and the shell would drop a final line break from the variable.
     let encoded = command.replace('%', "%25").replace(',', "%2C").replace('\n', "%0A");
-    check(environment, "sign_command", [&*encoded])
+    format!("sign_command={encoded}")
 }
 
 /// Reports all missing grants at once, in the form that `QUORATE_ALLOW` takes.
-fn require<'v>(
+fn require(
     environment: &Environment,
-    setting: &str,
-    values: impl IntoIterator<Item = &'v str>,
+    grants: impl IntoIterator<Item = String>,
 ) -> Result<(), WorldError> {
     let allowed = environment.get("QUORATE_ALLOW").unwrap_or_default();
-    let mut missing: BTreeSet<String> =
-        values.into_iter().map(|value| format!("{setting}={value}")).collect();
+    let mut missing: BTreeSet<String> = grants.into_iter().collect();
     missing.retain(|grant| !allowed.to_string_lossy().split(',').any(|granted| granted == grant));
     if missing.is_empty() || environment.confinement().is_none() {
         return Ok(());

@@ -55,10 +55,12 @@ pub fn run(
             print_saved_note(context, path)?;
         }
     }
+    // This comes last, so that a reviewer can read a plan without granting anything.
+    trust::check_for_later_runs(&context.environment, plan, settings).map_err(as_verdict)?;
     Ok(exit_status(args, plan))
 }
 
-/// A key file that does not match the state, or a backend without a grant, would fail every job
+/// A key file that does not match the state, or a setting without a grant, would fail every job
 /// after the merge. That is a verdict on the change, unlike a backend that cannot be read.
 fn as_verdict(stop: impl Into<Stop>) -> Stop {
     match stop.into() {

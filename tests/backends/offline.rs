@@ -163,8 +163,13 @@ impl Runner {
         command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", self.outside.path());
         command.envs(checkout.environment.iter().map(|(name, value)| (name, value)));
         command.env("QUORATE_CONFINE", &repository);
-        command
-            .env("QUORATE_ALLOW", format!("{state},{state}/lock,etcd_mirror=http://127.0.0.1:9"));
+        // An offline plan must not use these settings even if it has their grants.
+        let grants = format!(
+            "{state},{state}/lock,etcd_mirror=http://127.0.0.1:9,config_file=ssh_config,\
+             bucket=http://127.0.0.1:9/backups/etcd,transport=local,root_dir=hosts,root_dir={}",
+            self.outside.path().parent().unwrap().display()
+        );
+        command.env("QUORATE_ALLOW", grants);
         let output = command.current_dir(&repository).output().unwrap();
         let trace = fs::read_to_string(trace.path()).unwrap();
         let effects = Effects::of(&trace, &repository, self.gitlab.port());

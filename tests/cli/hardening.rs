@@ -129,6 +129,13 @@ fn confined_run_needs_consent_for_the_bucket_and_hosts_in_the_state() {
     check("", "No credentials for the bucket");
     let confined = "QUORATE_CONFINE=. QUORATE_ALLOW=root_dir=hosts";
     check(confined, "bucket=https://s3.us-east-1.amazonaws.com/b/p");
+    let grants = "bucket=https://s3.us-east-1.amazonaws.com/b/p,root_dir=hosts";
+    let why = refused(&workspace, "QUORATE_CONFINE=. quorate plan -offline", 1);
+    assert!(why.contains("No changes") && why.contains(grants), "{why}");
+    succeeds(
+        &workspace,
+        &format!("QUORATE_CONFINE=. QUORATE_ALLOW={grants} quorate plan -offline"),
+    );
     let why = refused(&workspace, "QUORATE_CONFINE=. quorate snapshot save", 3);
     assert!(why.contains("root_dir=hosts") && why.contains("consent"), "{why}");
 }

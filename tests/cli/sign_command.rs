@@ -216,6 +216,8 @@ fn confined_configuration_needs_consent_to_run_a_sign_command() {
     shell(&workspace, "cp ../home/sign ../home/a,b; chmod +x ../home/a,b");
     fs::remove_file(path(&workspace, MEMBER_KEY)).unwrap();
     let confined = "QUORATE_CONFINE=. QUORATE_ALLOW=root_dir=hosts,sign_command=";
+    let why = refused(&workspace, &format!("{confined}signer quorate plan -offline"), 1);
+    assert!(why.contains("sign_command=~/a%2Cb"), "{why}");
     for line in [APPLY, "quorate cert issue app"] {
         let before = request_count(&workspace);
         let why = refused(&workspace, &format!("{confined}signer {line}"), 3);
