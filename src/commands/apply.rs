@@ -205,7 +205,13 @@ impl Work<'_> {
         let Work { session, command, reporter, .. } = *self;
         let events = reporter.events();
         let planning = session.plan(locked.state(), options, &*events, &mut context.diagnostics);
-        let result = runtime.block_on(reporter.during(0, planning))?;
+        let result = runtime.block_on(reporter.during(0, planning)).inspect_err(|_| {
+            resume_hint::add_variables(
+                &mut context.diagnostics,
+                &args.work,
+                &session.inputs.config,
+            );
+        })?;
         let plan = &result.planning.plan;
         session.check_recipients(plan, locked, &mut context.diagnostics)?;
         reporter.report_plan(context, plan)?;

@@ -60,6 +60,9 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
         let planning = reporter.during(0, planning).await;
         session.hosts.close().await;
         planning
+    });
+    let made = made.inspect_err(|_| {
+        resume_hint::add_variables(&mut context.diagnostics, &args.work, &session.inputs.config);
     })?;
     let plan = &made.planning.plan;
     session.check_recipients(plan, &locked, &mut context.diagnostics)?;

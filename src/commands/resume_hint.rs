@@ -1,5 +1,5 @@
 //! Builds the command that resumes an incomplete run. It repeats the options that still apply and
-//! omits sensitive values.
+//! omits sensitive values. A refusal gets the variables in the same form.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -7,6 +7,7 @@ use std::path::Path;
 use quorate_engine::addr::{InstanceAddr, ModulePath};
 use quorate_engine::apply::Outcome;
 use quorate_engine::config::{Config, VarSource};
+use quorate_engine::diag::Diagnostics;
 
 use crate::args::{PlanOptionArgs, WorkArgs};
 use crate::text::shell_word;
@@ -26,6 +27,23 @@ pub fn command(
     let name = if is_saved { "plan -out=FILE" } else { command.name() };
     let parts = ["quorate".to_owned()].into_iter().chain(chdir_flag).chain([name.to_owned()]);
     parts.chain(options(work, config, outcome)).collect::<Vec<_>>().join(" ")
+}
+
+/// Adds the variables of this run to the refusals that advise another. The planner writes their
+/// commands, and does not know how a variable got its value.
+pub fn add_variables(diagnostics: &mut Diagnostics, work: &WorkArgs, config: &Config) {
+    if work.variables.given.is_empty() {
+        return;
+    }
+    let variables: Vec<String> =
+        work.variables.given.iter().map(|given| assignment(given, config)).collect();
+    for diagnostic in diagnostics.iter_mut() {
+        if diagnostic.next.is_some()
+            && let Some(help) = &mut diagnostic.help
+        {
+            *help += &format!("\nPass your variables again:\n  {}", variables.join(" "));
+        }
+    }
 }
 
 fn options(work: &WorkArgs, config: &Config, outcome: Option<&Outcome>) -> Vec<String> {

@@ -231,6 +231,9 @@ fn certificate_in_use_is_revoked_only_after_its_replacement() {
             let why = refused(&workspace, &format!("quorate plan {flag}"), 1);
             assert!(why.contains("Cannot revoke a certificate in use"), "{why}");
         }
+        fs::write(path(&workspace, "site.hcl"), "variable \"site\" { default = 1 }").unwrap();
+        let why = refused(&workspace, "quorate plan -var=site=b", 1);
+        assert!(why.contains("Pass your variables again:") && why.contains("site=b"), "{why}");
         revoke(&workspace, hcl, &[]);
         succeeds(&workspace, &format!("quorate apply -auto-approve -replace={object}"));
         revoke(&workspace, hcl, &[&old]);

@@ -247,6 +247,11 @@ impl Diagnostics {
         self.items.iter()
     }
 
+    /// Returns all diagnostics, to add to their text.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Diagnostic> {
+        self.items.iter_mut()
+    }
+
     /// Returns true if nothing was recorded.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()

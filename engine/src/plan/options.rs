@@ -6,7 +6,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::addr::{AddrError, BlockAddr, ConfigAddr, InstanceAddr, Key, ModuleInstance};
+use crate::addr::{
+    AddrError, BlockAddr, ConfigAddr, InstanceAddr, Key, ModuleInstance, shell_quoted,
+};
 use crate::diag::Diagnostic;
 use crate::evaluation::InstanceAt;
 use crate::value::Text;
@@ -107,6 +109,32 @@ impl PlanOptions {
         self.replace.iter().map(ToString::to_string).chain(needed).collect()
     }
 
+    /// Returns the flags of a command that also replaces the `needed` objects, and covers as little
+    /// else as it can. `are_planned` is true if the refused plan covers all of them.
+    pub(crate) fn flags_to_replace(&self, needed: &[String], are_planned: bool) -> String {
+        let replace = flags("-replace", self.replace_and(needed.to_vec()));
+        // `-replace` fails for an object that the plan does not cover.
+        let extent = match &self.extent {
+            Extent::All => String::new(),
+            Extent::Only(targets) if are_planned => flags("-target", targets),
+            Extent::Only(targets) => flags("-target", targets) + &flags("-target", needed),
+            Extent::Except(targets) if are_planned => flags("-exclude", targets),
+            Extent::Except(_) => String::new(),
+        };
+        replace + &extent
+    }
+
+    /// Returns the flags of a command that also excludes these objects. It has no `-target`, which
+    /// cannot be combined with `-exclude`.
+    pub(crate) fn flags_to_exclude(&self, objects: &[&InstanceAddr]) -> String {
+        let replaced = self.replace.iter().filter(|addr| !objects.contains(addr));
+        let excluded = match &self.extent {
+            Extent::Except(targets) => &targets[..],
+            Extent::All | Extent::Only(_) => &[],
+        };
+        flags("-replace", replaced) + &flags("-exclude", excluded) + &flags("-exclude", objects)
+    }
+
     /// Returns the warning shown when planning with `-target` or `-exclude`.
     pub fn warning(&self) -> Option<Diagnostic> {
         let option = self.option()?;
@@ -145,6 +173,11 @@ impl PlanOptions {
             Extent::Except(_) => Some("-exclude"),
         }
     }
+}
+
+/// Returns a command-line flag for each address, each after a space.
+fn flags(flag: &str, addrs: impl IntoIterator<Item = impl fmt::Display>) -> String {
+    addrs.into_iter().map(|addr| format!(" {flag}={}", shell_quoted(addr))).collect()
 }
 
 impl Target {
@@ -248,5 +281,35 @@ impl FromStr for Target {
     fn from_str(text: &str) -> Result<Target, AddrError> {
         let (module, object) = crate::addr::parse_partial(text)?;
         Ok(Target { module, object })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advised_command_keeps_the_extent_that_it_can() {
+        let given = || vec!["module.given".parse().unwrap()];
+        let needed = ["host_file.needed".to_owned()];
+        let object = needed[0].parse().unwrap();
+        for (extent, if_planned, if_not_planned, to_exclude) in [
+            (Extent::All, "", "", ""),
+            (
+                Extent::Only(given()),
+                " -target=module.given",
+                " -target=module.given -target=host_file.needed",
+                "",
+            ),
+            (Extent::Except(given()), " -exclude=module.given", "", " -exclude=module.given"),
+        ] {
+            let options = PlanOptions { extent, ..PlanOptions::default() };
+            for (are_planned, extent) in [(true, if_planned), (false, if_not_planned)] {
+                let flags = options.flags_to_replace(&needed, are_planned).replace('\'', "");
+                assert_eq!(flags, format!(" -replace=host_file.needed{extent}"));
+            }
+            let flags = options.flags_to_exclude(&[&object]).replace('\'', "");
+            assert_eq!(flags, format!("{to_exclude} -exclude=host_file.needed"));
+        }
     }
 }

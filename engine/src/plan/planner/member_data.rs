@@ -2,10 +2,9 @@
 //! whether that is allowed.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 
 use super::Planner;
-use crate::addr::{InstanceAddr, shell_quoted};
+use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, NextStep};
 use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 #[cfg(doc)]
@@ -84,7 +83,7 @@ pub fn refuse_actions(
         Denial::ForeignClusterServes => foreign_cluster_serves(cluster, &members),
         Denial::SupersededClusterServes => superseded_cluster_serves(cluster),
         Denial::MayHaveOtherWrites => may_have_other_writes(cluster, &members, options),
-        Denial::MayBeOutdated => may_be_outdated(cluster, &members),
+        Denial::MayBeOutdated => may_be_outdated(cluster, &members, options),
     })
 }
 
@@ -137,13 +136,13 @@ fn may_have_other_writes(
          Nothing was changed.{}",
         describe(cluster, members)
     );
-    let replaced = options.replace_and(members.keys().map(ToString::to_string));
+    let addrs: Vec<&InstanceAddr> = members.keys().copied().collect();
+    let needed: Vec<String> = addrs.iter().map(ToString::to_string).collect();
     let mut help = format!(
         "Use the newest state. To set their data aside and keep cluster {serving}:\n  quorate \
-         apply{}\nTo leave them stopped for now:\n  quorate apply{}{}",
-        flags("-replace", &replaced),
-        flags("-replace", &options.replace),
-        flags("-exclude", members.keys())
+         apply{}\nTo leave them stopped for now:\n  quorate apply{}",
+        options.flags_to_replace(&needed, true),
+        options.flags_to_exclude(&addrs)
     );
     // A restore stops the cluster, so it is advised only if the cluster ID in each member's data
     // was readable. Otherwise the restore may fail to read that data too.
@@ -157,10 +156,15 @@ fn may_have_other_writes(
             responding.join(",")
         );
     }
+    let replaced = options.replace_and(needed);
     Diagnostic::error(OTHER_DATA, detail).help(help).next(NextStep::Replace { members: replaced })
 }
 
-fn may_be_outdated(cluster: &ObservedCluster, members: &Refused<'_>) -> Diagnostic {
+fn may_be_outdated(
+    cluster: &ObservedCluster,
+    members: &Refused<'_>,
+    options: &PlanOptions,
+) -> Diagnostic {
     let detail = format!(
         "No current member responds, and these stopped members are not known to have the current \
          data. Starting them could form a second cluster. Nothing was changed.{}",
@@ -175,7 +179,7 @@ fn may_be_outdated(cluster: &ObservedCluster, members: &Refused<'_>) -> Diagnost
         format!(
             "Use the newest state, and bring back the hosts that have the current data. If they \
              are lost, run `quorate restore`. To start only the other members:\n  quorate apply{}",
-            flags("-exclude", members.keys())
+            options.flags_to_exclude(&members.keys().copied().collect::<Vec<_>>())
         )
     };
     Diagnostic::error(OTHER_DATA, detail).help(help).next(NextStep::Restore)
@@ -199,9 +203,4 @@ fn describe(cluster: &ObservedCluster, members: &Refused<'_>) -> String {
         lines += &format!("\n  {addr} {data}");
     }
     lines
-}
-
-/// Returns a command-line flag for each address, each after a space.
-pub(super) fn flags(flag: &str, addrs: impl IntoIterator<Item = impl Display>) -> String {
-    addrs.into_iter().map(|addr| format!(" {flag}={}", shell_quoted(addr))).collect()
 }

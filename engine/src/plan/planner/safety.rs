@@ -7,14 +7,13 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Planning;
-use super::member_data::flags;
 use super::members::ClustersByMember;
 use crate::addr::InstanceAddr;
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::Inputs;
 use crate::plan::{
-    Change, Job, PlanOptions, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, Targeting,
+    Change, Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, Targeting,
     schedule,
 };
 use crate::quorum::{ObservedCluster, ObservedMember, ProbeResult, group_into_clusters};
@@ -96,20 +95,23 @@ impl Scope<'_> {
         let is_lost = &|host: &Host| targeting.is_lost(host);
         let plan =
             ScheduledPlan { objects, clusters, precedes: &precedes, is_lost, now: inputs.now };
-        let options = &planning.plan.options;
         let findings = verifier(&plan).into_iter();
-        let findings = findings.map(|finding| with_replace_command(finding, options));
+        let findings = findings.map(|finding| with_replace_command(finding, &planning.plan));
         (findings.collect(), safeguarder(&plan))
     }
 }
 
 /// Adds the command to a finding that advises `-replace`. The verifier cannot write it, because it
 /// does not see the options of the plan.
-fn with_replace_command(finding: Diagnostic, options: &PlanOptions) -> Diagnostic {
+fn with_replace_command(finding: Diagnostic, plan: &Plan) -> Diagnostic {
     let Some(NextStep::Replace { members }) = finding.next_step() else { return finding };
-    let replaced = options.replace_and(members.clone());
+    let planned: FxHashSet<String> =
+        plan.objects.iter().map(|object| object.addr.to_string()).collect();
+    let are_planned = members.iter().all(|member| planned.contains(member));
+    let flags = plan.options.flags_to_replace(members, are_planned);
+    let replaced = plan.options.replace_and(members.clone());
     let advice = finding.help.as_deref().unwrap_or_default();
-    let help = format!("{advice} Run:\n  quorate apply{}", flags("-replace", &replaced));
+    let help = format!("{advice} Run:\n  quorate apply{flags}");
     finding.help(help).next(NextStep::Replace { members: replaced })
 }
 
