@@ -10,6 +10,10 @@ use crate::transport::sh;
 /// The page for clusters without a state, on which only `status HOST` and `snapshot save` work.
 pub const REPAIR_GUIDE: &str = "docs/repair-before-adoption.md";
 
+/// The advice to upgrade a cluster without a state.
+pub(crate) const UPGRADE_BY_HAND: &str = "Upgrade the members one at a time, and skip no minor \
+    version. After `quorate adopt HOST`, Quorate can do that.";
+
 /// A remediation, displayed as complete sentences.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Advice {
@@ -35,6 +39,49 @@ pub enum Advice {
     PeerUrlMismatch(String, String),
     /// A member has a name that the modules do not accept.
     UnsupportedName,
+}
+
+impl Advice {
+    /// Returns the remediation for an operator who has no configuration and no state.
+    pub fn without_state(&self) -> String {
+        let by_hand = format!("as {REPAIR_GUIDE} describes");
+        match self {
+            Advice::NeverStarted(id) => {
+                format!("To remove it, run `etcdctl member remove {id}`, {by_hand}.")
+            }
+            Advice::UnknownLearner(id) => format!(
+                "Find out who uses this learner. Then promote it with `etcdctl member promote \
+                 {id}`, or remove it {by_hand}."
+            ),
+            Advice::DamagedData => format!(
+                "Its data is damaged, or too new for its etcd. While the other members are \
+                 healthy, remove it {by_hand}."
+            ),
+            Advice::DataDiffers(_) => format!(
+                "Its data differs from a peer's, and either may be wrong. Run `quorate status \
+                 -hashkv HOST` on a healthy member's host. Remove the member that it names, or \
+                 this one if all others agree, {by_hand}. If a majority exits in this way, stop \
+                 the members that run instead, and remove those."
+            ),
+            Advice::FullDatabase => "Adopt the cluster with `quorate adopt HOST`, which the alarm \
+                                     does not prevent. Quorate can then compact and defragment it."
+                .to_owned(),
+            Advice::InconsistentData => format!(
+                "Run `quorate status -hashkv HOST` to find the member whose data differs, and \
+                 remove it {by_hand}. Then run `etcdctl alarm disarm`."
+            ),
+            Advice::NoQuorum(down) if !down.is_empty() => format!(
+                "Start one of the members that are down: {}. Do not delete any member's data. If a \
+                 majority has permanently lost its hosts or its data, see {REPAIR_GUIDE}.",
+                down.join(", ")
+            ),
+            Advice::NoQuorum(_)
+            | Advice::AddressesChanged
+            | Advice::PossiblyLost(_)
+            | Advice::PeerUrlMismatch(..)
+            | Advice::UnsupportedName => self.to_string(),
+        }
+    }
 }
 
 impl fmt::Display for Advice {

@@ -65,7 +65,8 @@ pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> 
         page.line(format!("The latest snapshot in the bucket is {} old.", age(now - last)))?;
     }
     if cluster.has_expired(now) {
-        page.prose("Certificates have expired. Run \"quorate plan\" to see how to renew them.")?;
+        let guide = if cluster.lacks_state { REPAIR_GUIDE } else { "\"quorate plan\"" };
+        page.prose(&format!("Certificates have expired. {guide} shows how to renew them."))?;
     }
     Ok(())
 }
@@ -77,7 +78,7 @@ pub fn write_not_evaluated(page: &mut Page<'_>, names: &[&str]) -> io::Result<()
     }
     page.prose(&format!(
         "Latency and leader elections were not checked on {}: the uptime is under 10 minutes. To \
-         measure them now, run \"quorate status -for=30s\".",
+         measure them now, add -for=30s.",
         names.join(", ")
     ))
 }
@@ -104,8 +105,8 @@ pub fn conditions(clusters: &[ClusterStatus]) -> Vec<String> {
 
 /// Returns the last lines of `status HOST`, which has queried only the SSH `destination`.
 ///
-/// The findings advise the commands of a cluster that Quorate manages, and `status HOST` cannot
-/// tell whether this is one. So these lines say once where to run them, or what to do instead.
+/// The findings advise repairs by hand, because `status HOST` cannot tell whether Quorate manages
+/// the cluster. So these lines also say how to let Quorate repair it.
 pub fn steps_without_state(
     clusters: &[ClusterStatus],
     destination: &str,
@@ -131,7 +132,9 @@ pub fn steps_without_state(
     if clusters.iter().all(|cluster| cluster.id.is_none()) {
         lines.push("Only this host was queried. Members on other hosts may respond.".to_owned());
     }
-    lines.push("To change the cluster, Quorate needs its configuration.".to_owned());
+    lines.push(
+        "If you have the cluster's configuration, run \"quorate status\" there instead.".to_owned(),
+    );
     // `adopt` needs every member to respond.
     lines.push(if unhealthy.is_empty() {
         format!("If you have none, run: quorate adopt {destination}")
@@ -148,9 +151,14 @@ pub fn condition(cluster: &ClusterStatus) -> String {
     let down = cluster.down();
     let missing = majority(voters).saturating_sub(voters - down.len());
     let problem = if missing > 0 {
+        let recovery = if cluster.lacks_state {
+            &format!("see {REPAIR_GUIDE}.")
+        } else {
+            "run: quorate restore"
+        };
         &format!(
-            "\nTo regain quorum, bring back {missing} of: {}.\nIf they are permanently lost, run: \
-             quorate restore",
+            "\nTo regain quorum, bring back {missing} of: {}.\nIf they are permanently lost, \
+             {recovery}",
             clean(&down.join(", "))
         )
     } else if !cluster.alarms().is_empty() {
@@ -272,7 +280,7 @@ These members are unreachable. The details come from their hosts and the state:
   a     unhealthy  expired 3 days ago
 
 a: query failed: refused
-Certificates have expired. Run \"quorate plan\" to see how to renew them.
+Certificates have expired. \"quorate plan\" shows how to renew them.
 "
         );
     }

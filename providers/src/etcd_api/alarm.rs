@@ -64,18 +64,25 @@ impl Alarm {
 
     /// Returns a diagnostic that explains the alarm and how to clear it.
     pub fn finding(self) -> Diagnostic {
-        match self {
+        let finding = match self {
             Alarm::NoSpace => Diagnostic::finding(
                 "etcd database is full",
                 "etcd raised the NOSPACE alarm and rejects all writes until it is disarmed. \
                  Increasing `quota-backend-bytes` does not clear the alarm.",
-            )
-            .help(Advice::FullDatabase.to_string()),
+            ),
             Alarm::Corrupt => Diagnostic::finding(
                 "etcd members have inconsistent data",
                 "etcd raised the CORRUPT alarm and rejects all writes until it is disarmed.",
-            )
-            .help(Advice::InconsistentData.to_string()),
+            ),
+        };
+        finding.help(self.advice().to_string())
+    }
+
+    /// Returns how to clear the alarm.
+    pub fn advice(self) -> Advice {
+        match self {
+            Alarm::NoSpace => Advice::FullDatabase,
+            Alarm::Corrupt => Advice::InconsistentData,
         }
     }
 }

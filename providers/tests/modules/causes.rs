@@ -11,7 +11,7 @@ use quorate_engine::world::{
 use crate::Bench;
 use crate::hosts::three_members;
 use crate::members::{ALL, hcl};
-use crate::status::status;
+use crate::status::{assert_advice_needs_no_state, status};
 
 const CRC_MISMATCH: &str = r#"{"level":"fatal","msg":"failed to read WAL, cannot be repaired","error":"walpb: crc mismatch"}"#;
 const STOPPING: &str = r#"{"level":"fatal","msg":"listener failed","error":"server is stopping"}"#;
@@ -35,6 +35,7 @@ async fn assert_cause(bench: &Bench, member: &str, name: &str, words: &[&str]) -
     let [(found_name, text)] = &found[..] else { panic!("{found:#?}") };
     assert_eq!(*found_name, name, "{text}");
     assert!(words.iter().all(|words| text.contains(words)), "{words:?} are not all in:\n{text}");
+    assert_advice_needs_no_state(bench).await;
     text.clone()
 }
 

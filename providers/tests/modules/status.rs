@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 use quorate_providers::etcd::health::report::{Report, Request, report};
+use quorate_providers::etcd::health::status::MemberHost;
 use quorate_providers::registry::registry;
 use tokio::time::{Instant, sleep};
 
@@ -15,6 +16,23 @@ use crate::{Bench, NOW};
 
 pub(crate) async fn status(bench: &Bench, look: &dyn Look) -> Report {
     report(look, Request { hosts: member_hosts(bench), now: NOW, ..Request::default() }).await
+}
+
+/// Asserts that `status HOST`, on each host, advises only commands that work without a state.
+pub(crate) async fn assert_advice_needs_no_state(bench: &Bench) {
+    let stateless = ["status", "adopt", "snapshot save -host", "snapshot show FILE"];
+    for member in member_hosts(bench) {
+        let hosts = vec![MemberHost::unknown(member.host)];
+        let request = Request { hosts, now: bench.env.now, ..Request::default() };
+        let Report { findings, recommendations, .. } = report(&*bench.hosts, request).await;
+        for finding in findings.iter().chain(&recommendations) {
+            let help = finding.diagnostic.help.as_deref().unwrap_or_default();
+            for command in help.split("quorate ").skip(1) {
+                let works = stateless.iter().any(|start| command.starts_with(start));
+                assert!(works, "{}: {help}", finding.name);
+            }
+        }
+    }
 }
 
 /// Returns the objects of one type in the state.

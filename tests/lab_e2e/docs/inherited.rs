@@ -20,7 +20,11 @@ mod slow {
     }
 
     fn assert_diagnosed(reader: &Reader, address: &str, cause: &str) {
-        assert_contains(&status_with(reader, address, cause), "docs/repair-before-adoption.md");
+        let output = status_with(reader, address, cause);
+        assert_contains(&output, "docs/repair-before-adoption.md");
+        for command in ["quorate plan", "quorate apply", "quorate restore"] {
+            assert!(!output.contains(command), "{command} needs a configuration");
+        }
     }
 
     /// Adopts the cluster, without the configuration and the state from an earlier incident.

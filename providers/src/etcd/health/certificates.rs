@@ -10,6 +10,7 @@ use quorate_engine::world::{Host, Look};
 use super::diagnosis::{DAY, age};
 use super::problem::Problem;
 use super::view::View;
+use crate::advice::REPAIR_GUIDE;
 use crate::attrs;
 use crate::etcd::topology::exchange::in_one_round_trip;
 use crate::etcd::topology::observation::Expiry;
@@ -70,7 +71,8 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
         }
         let left = age(not_after - view.now);
         let detail = format!("{path} of {owner} expires in {left}. Connections will then fail.");
-        Some(Problem::new("Certificate expires soon", detail, RENEW))
+        let by_hand = format!("Renew it as {REPAIR_GUIDE} describes.");
+        Some(Problem::new("Certificate expires soon", detail, RENEW).without_state(by_hand))
     };
     let mut problems = view.each_host(|observed| {
         let earliest = observed.certificates.iter().min_by_key(|expiry| expiry.not_after)?;

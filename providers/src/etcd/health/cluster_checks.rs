@@ -79,7 +79,7 @@ pub(super) fn alarm(view: &View<'_>, alarm: Alarm) -> Vec<Problem> {
                 reclaimable_space(view, status).join(", ")
             );
         }
-        Some(finding.into())
+        Some(Problem::from(finding).without_state(alarm.advice().without_state()))
     })
 }
 
@@ -144,6 +144,7 @@ pub(super) fn member_never_started(observed: &Observation, _: &Status) -> Vec<Pr
         let detail = format!("Member {id} at {url} is listed but has never started. {consequence}");
         let advice = Advice::NeverStarted(id.to_string());
         Problem::new("Member was added but never started", detail, advice.to_string())
+            .without_state(advice.without_state())
     };
     let listed = observed.state.api.list.iter().flat_map(|list| &list.members);
     // An initial member has its name from the beginning, and may since have left the configuration.
@@ -165,7 +166,9 @@ pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
             format!("The cluster is being downgraded to etcd {target}, so no member can join.");
         let help = "Run `quorate apply`. It finishes the downgrade if that version is configured, \
                     and cancels it otherwise. Members in `keep_existing_config` hold it up.";
-        Some(Problem::new("Downgrade in progress", detail, help))
+        let by_hand = "Restart the remaining members on that version, one at a time. If none runs \
+                       it yet, you can run `etcdctl downgrade cancel` instead.";
+        Some(Problem::new("Downgrade in progress", detail, help).without_state(by_hand))
     })
 }
 

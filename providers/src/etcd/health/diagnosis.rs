@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost, MemberStatus};
+use crate::advice::UPGRADE_BY_HAND;
 use crate::etcd::spec::lint;
 use crate::etcd_api::metrics::{Metrics, Period};
 use crate::units::size;
@@ -324,7 +325,16 @@ impl ClusterMetrics<'_> {
              \"{:.0}\" }}` for all members, or reduce the latency between them.",
             heartbeat * 10.0
         );
-        Some(Problem::new("High peer latency", detail, help).of(&member.status.name))
+        let by_hand = format!(
+            "Restart the members one at a time with --heartbeat-interval={heartbeat:.0} and \
+             --election-timeout={:.0}, or reduce the latency between them.",
+            heartbeat * 10.0
+        );
+        Some(
+            Problem::new("High peer latency", detail, help)
+                .without_state(by_hand)
+                .of(&member.status.name),
+        )
     }
 
     fn nearly_full(&self, member: &MemberMetrics<'_>) -> Option<Problem> {
@@ -355,7 +365,10 @@ impl ClusterMetrics<'_> {
             "That is not enough. To see whether old revisions or live keys fill the database, and \
              what to do, run `quorate snapshot show`."
         };
-        Some(Problem::new("Database nearly full", detail, help).of(name))
+        let by_hand = "To see what fills it, run `quorate snapshot save -host=HOST FILE` and \
+                       `quorate snapshot show FILE`. After `quorate adopt HOST`, Quorate can \
+                       compact and defragment it.";
+        Some(Problem::new("Database nearly full", detail, help).without_state(by_hand).of(name))
     }
 
     /// Extrapolates the seconds until the database is full from the first and last snapshot sizes.
@@ -392,7 +405,11 @@ impl ClusterMetrics<'_> {
         let unsafe_release = lint::corrupts_data(&version.parse().ok()?)?;
         let detail = format!("{name} runs etcd {version}. {}", unsafe_release.detail);
         let help = "Set a newer patch release and apply. The members restart one at a time.";
-        Some(Problem::new(unsafe_release.summary, detail, help).of(name))
+        Some(
+            Problem::new(unsafe_release.summary, detail, help)
+                .without_state(UPGRADE_BY_HAND)
+                .of(name),
+        )
     }
 }
 

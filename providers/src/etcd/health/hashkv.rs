@@ -84,7 +84,7 @@ impl Hashes {
 
     /// Reports the members that were not compared.
     pub fn gaps(&self) -> Option<Problem> {
-        let help = "Run `quorate status -hashkv` once all members are healthy.";
+        let help = "Run this command with -hashkv once all members are healthy.";
         Some(Problem::new("Data not compared", self.comparison.gaps(&[])?, help))
     }
 }

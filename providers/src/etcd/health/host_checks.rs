@@ -93,19 +93,21 @@ pub(super) fn mount_missing(observed: &Observation) -> Option<Problem> {
     let path = observed.state.missing_mount.as_ref()?;
     let detail =
         format!("The member data belongs on {path}, which is not mounted on the host of {name}.");
-    let help = if observed.state.has_data {
-        format!(
+    let summary = "Data mount is missing";
+    if observed.state.has_data {
+        let help = format!(
             "Mount it, or remove it from /etc/fstab if it is no longer used. If {name} has run \
              without it, the data on that disk is outdated, which Quorate cannot detect after the \
              mount. In that case, rebuild the member once the others are healthy{}",
             rebuild_command(observed.member.addr.as_ref())
-        )
-    } else {
-        "Mount the file system, then run `quorate apply` to start the member. Do not replace the \
-         member unless the disk is permanently lost."
-            .to_owned()
-    };
-    Some(Problem::new("Data mount is missing", detail, help))
+        );
+        return Some(Problem::new(summary, detail, help));
+    }
+    let help = "Mount the file system, then run `quorate apply` to start the member. Do not \
+                replace the member unless the disk is permanently lost.";
+    let by_hand = "Mount the file system, and only then start etcd. Do not remove the member \
+                   unless the disk is permanently lost.";
+    Some(Problem::new(summary, detail, help).without_state(by_hand))
 }
 
 /// Without quorum, `quorum_lost` reports the missing data, because `apply` cannot repair it.

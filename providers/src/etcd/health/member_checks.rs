@@ -15,7 +15,7 @@ use super::peer_links::{Outcome, blocked, command_to_open};
 use super::problem::Problem;
 use super::status::MemberHost;
 use super::view::View;
-use crate::advice::{Advice, rebuild_command};
+use crate::advice::{Advice, REPAIR_GUIDE, rebuild_command};
 use crate::kubelet::failure_log::quotes;
 
 const SIGKILL: u32 = 9;
@@ -38,7 +38,7 @@ pub(super) fn report(view: &View<'_>, cause: Cause) -> Vec<Problem> {
         if cause_of(view, evidence) != Some(cause) {
             continue;
         }
-        let (summary, headline, help) = match cause {
+        let mut problem = match cause {
             Cause::Hangs => hangs(evidence),
             Cause::Killed => killed(evidence),
             Cause::Exited => exited(evidence),
@@ -46,11 +46,10 @@ pub(super) fn report(view: &View<'_>, cause: Cause) -> Vec<Problem> {
             Cause::PeerHandshake => peer_handshake(evidence),
             Cause::NotIdentified => not_identified(evidence),
         };
-        let mut detail = headline;
         for fact in facts(evidence, cause) {
-            detail += &format!("\n  - {fact}.");
+            problem.diagnostic.detail += &format!("\n  - {fact}.");
         }
-        problems.push(Problem::new(summary, detail, help).of(&evidence.observed.member.name));
+        problems.push(problem.of(&evidence.observed.member.name));
     }
     problems
 }
@@ -96,10 +95,7 @@ fn cause_of(view: &View<'_>, evidence: &Evidence<'_>) -> Option<Cause> {
     Some(Cause::NotIdentified)
 }
 
-/// The summary, the first line of the detail, and the advice.
-type Wording = (&'static str, String, String);
-
-fn hangs(evidence: &Evidence<'_>) -> Wording {
+fn hangs(evidence: &Evidence<'_>) -> Problem {
     let MemberHost { name, host, data_dir, .. } = &evidence.observed.member;
     let (state, help) = match evidence.stall() {
         Some(Stall::Suspended) => (
@@ -119,10 +115,10 @@ fn hangs(evidence: &Evidence<'_>) -> Wording {
             ),
         ),
     };
-    ("etcd member hangs", format!("The process of {name} {state}."), help)
+    Problem::new("etcd member hangs", format!("The process of {name} {state}."), help)
 }
 
-fn killed(evidence: &Evidence<'_>) -> Wording {
+fn killed(evidence: &Evidence<'_>) -> Problem {
     let MemberHost { name, host, .. } = &evidence.observed.member;
     let ending = evidence.decisive_run().map(|run| &run.ending);
     let help = match ending {
@@ -142,28 +138,38 @@ fn killed(evidence: &Evidence<'_>) -> Wording {
         _ => read_log(&evidence.observed.member),
     };
     let how = ending.map(describe).unwrap_or_default();
-    ("etcd member was killed", format!("{name} {how}."), help)
+    Problem::new("etcd member was killed", format!("{name} {how}."), help)
 }
 
-fn exited(evidence: &Evidence<'_>) -> Wording {
+fn exited(evidence: &Evidence<'_>) -> Problem {
     let member = &evidence.observed.member;
     let ending = evidence.decisive_run().map(|run| &run.ending);
     let how = ending.map_or_else(|| "is no longer running".to_owned(), describe);
-    let help = match &evidence.exit_log {
+    let problem = |help: String| {
+        Problem::new("etcd member has exited", format!("{} {how}.", member.name), help)
+    };
+    match &evidence.exit_log {
         Some((_, Some(advice @ Advice::DamagedData))) => {
-            format!("{advice}{}", rebuild_command(member.addr.as_ref()))
+            problem(format!("{advice}{}", rebuild_command(member.addr.as_ref())))
+                .without_state(advice.without_state())
         }
-        Some((_, Some(advice))) => advice.to_string(),
-        Some((quote, None)) if quote.contains("address already in use") => format!(
+        Some((_, Some(advice))) => {
+            problem(advice.to_string()).without_state(advice.without_state())
+        }
+        Some((quote, None)) if quote.contains("address already in use") => problem(format!(
             "Stop the process that listens on that port. `ss -tlnp` on {} names it.",
             member.host
-        ),
-        _ => format!("Fix the cause, and run `quorate apply`. {}", read_log(member)),
-    };
-    ("etcd member has exited", format!("{} {how}.", member.name), help)
+        )),
+        _ => {
+            let log = read_log(member);
+            problem(format!("Fix the cause, and run `quorate apply`. {log}")).without_state(
+                format!("Fix the cause, and start etcd unless its data is missing. {log}"),
+            )
+        }
+    }
 }
 
-fn peer_unreachable(view: &View<'_>, evidence: &Evidence<'_>) -> Wording {
+fn peer_unreachable(view: &View<'_>, evidence: &Evidence<'_>) -> Problem {
     let member = &evidence.observed.member;
     let links = blocked(evidence, &view.evidence);
     let names: Vec<&str> = links.iter().map(|(link, _)| &*link.peer.name).collect();
@@ -201,7 +207,7 @@ fn peer_unreachable(view: &View<'_>, evidence: &Evidence<'_>) -> Wording {
         let hosts: Vec<String> = hosts.into_iter().collect();
         help += &format!("\nAs root on {}:\n  {command}", hosts.join(", "));
     }
-    ("Member cannot reach its peers", headline, help)
+    Problem::new("Member cannot reach its peers", headline, help)
 }
 
 /// Returns true for the table of the input `clients`, which admits all members.
@@ -210,16 +216,22 @@ fn is_clients_firewall(member: &MemberHost, firewall: &Firewall) -> bool {
     member.firewall_unit.is_some() && table.starts_with("etcd")
 }
 
-fn peer_handshake(evidence: &Evidence<'_>) -> Wording {
+fn peer_handshake(evidence: &Evidence<'_>) -> Problem {
     let name = &evidence.observed.member.name;
-    let help = "Run `quorate apply`, which replaces expired or changed certificates. If it has no \
-                changes, check the hosts' clocks, and that the member connects from an address in \
-                its peer certificate. The peer logs the reason as `rejected connection`.";
+    let other_causes = "check the hosts' clocks, and that the member connects from an address in \
+                        its peer certificate. The peer logs the reason as `rejected connection`.";
+    let help = format!(
+        "Run `quorate apply`, which replaces expired or changed certificates. If it has no \
+         changes, {other_causes}"
+    );
+    let by_hand = format!(
+        "Renew any expired certificate as {REPAIR_GUIDE} describes. Otherwise, {other_causes}"
+    );
     let headline = format!("{name} and its peers do not accept each other's certificates.");
-    ("Peer certificate rejected", headline, help.to_owned())
+    Problem::new("Peer certificate rejected", headline, help).without_state(by_hand)
 }
 
-fn not_identified(evidence: &Evidence<'_>) -> Wording {
+fn not_identified(evidence: &Evidence<'_>) -> Problem {
     let member = &evidence.observed.member;
     let name = &member.name;
     let state = &evidence.observed.state;
@@ -228,11 +240,15 @@ fn not_identified(evidence: &Evidence<'_>) -> Wording {
         Err(why) => format!("{name} runs, but {why}."),
         Ok(()) => format!("{name} responds on its own host, but is not healthy in its cluster."),
     };
+    let log = read_log(member);
     let help = format!(
-        "Fix any other finding first. `quorate apply` starts a member that was stopped. {}",
-        read_log(member)
+        "Fix any other finding first. `quorate apply` starts a member that was stopped. {log}"
     );
-    ("Member is unhealthy", headline, help)
+    let by_hand = format!(
+        "Fix any other finding first. Start a member that was stopped, unless its data is \
+         missing. {log}"
+    );
+    Problem::new("Member is unhealthy", headline, help).without_state(by_hand)
 }
 
 /// Returns the evidence that every finding lists below its first line.

@@ -14,17 +14,24 @@ pub(super) struct Problem {
     /// probes its cluster.
     pub witness: Option<InstanceAddr>,
     pub diagnostic: Diagnostic,
+    /// The advice of `status HOST`, if that of the diagnostic needs a configuration or a state.
+    pub help_without_state: Option<String>,
 }
 
 impl From<Diagnostic> for Problem {
     fn from(diagnostic: Diagnostic) -> Problem {
-        Problem { member: None, witness: None, diagnostic }
+        Problem { member: None, witness: None, diagnostic, help_without_state: None }
     }
 }
 
 impl Problem {
     pub fn new(summary: &'static str, detail: String, help: impl Into<String>) -> Problem {
         Diagnostic::warning(summary, detail).help(help).into()
+    }
+
+    /// Sets the advice for an operator who has no configuration and no state.
+    pub fn without_state(self, help: impl Into<String>) -> Problem {
+        Problem { help_without_state: Some(help.into()), ..self }
     }
 
     /// Names the responsible member.

@@ -85,6 +85,10 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
     let ((mut clusters, mut observations, failed), returned) =
         tokio::join!(survey(look, hosts.clone()), returned(look, &request.former_members, hosts));
+    let lacks_state = hosts.iter().any(|host| host.addr.is_none());
+    for cluster in &mut clusters {
+        cluster.lacks_state = lacks_state;
+    }
     quorum::read_leaders(look, &mut observations).await;
     let evidence = evidence::collect(look, hosts, &observations, &clusters).await;
     let firewalls = peer_links::firewalls(look, &evidence).await;
@@ -137,6 +141,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         returned,
         kubernetes: &kubernetes,
         now: *now,
+        lacks_state,
         clusters: &clusters,
         evidence,
         firewalls,

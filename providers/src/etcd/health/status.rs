@@ -55,6 +55,8 @@ pub struct ClusterStatus {
     pub proven_restore: Option<(i64, i64)>,
     /// True if the last attempt to prove a restore has failed.
     pub has_failed_restore: bool,
+    /// True if the cluster was found without a state, which most commands need.
+    pub lacks_state: bool,
 }
 
 /// The status of a member.

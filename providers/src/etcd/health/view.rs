@@ -36,6 +36,8 @@ pub(super) struct View<'a> {
     pub kubernetes: &'a [Kubernetes],
     /// The current Unix time.
     pub now: i64,
+    /// True if the hosts do not come from a state, as in `status HOST`.
+    pub lacks_state: bool,
     /// The clusters, as the members see each other.
     pub clusters: &'a [ClusterStatus],
     /// What the members' hosts know about why they are unhealthy.

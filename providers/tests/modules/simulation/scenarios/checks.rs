@@ -7,6 +7,7 @@ use quorate_providers::etcd::health::report::{Request, report};
 use super::super::outages::Outage;
 use super::*;
 use crate::hosts::member_hosts;
+use crate::status::assert_advice_needs_no_state;
 
 async fn systemd(steps: fn(&mut Run) -> ScenarioFuture<'_>) {
     scenario_from(3, |desired| (desired.is_systemd, desired.release) = (true, 2), steps).await;
@@ -28,6 +29,7 @@ pub(super) async fn assert_findings(run: &Run, expected: &[&str]) -> String {
         let is_reported = planned.iter().any(|of| *of == finding.diagnostic);
         assert_eq!(is_reported, in_plan, "{}", text(planned));
     }
+    assert_advice_needs_no_state(&run.bench).await;
     findings.into_iter().map(|of| of.diagnostic.detail + &of.diagnostic.help.unwrap()).collect()
 }
 
