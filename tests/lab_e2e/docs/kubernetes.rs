@@ -67,9 +67,17 @@ pub(super) fn wait_for_nodes(reader: &Reader, count: usize) {
     });
 }
 
-/// The documented addresses of h1 to h7: three members, two nodes, a worker and a spare host.
-const ADDRESSES: [&str; 7] =
-    ["10.0.0.6", "10.0.0.7", "10.0.0.8", "10.0.0.11", "10.0.0.12", "10.0.0.20", "10.0.0.13"];
+/// The documented addresses of h1 to h8: three members, two nodes, a worker and two spare hosts.
+const ADDRESSES: [&str; 8] = [
+    "10.0.0.6",
+    "10.0.0.7",
+    "10.0.0.8",
+    "10.0.0.11",
+    "10.0.0.12",
+    "10.0.0.20",
+    "10.0.0.13",
+    "10.0.0.9",
+];
 
 /// Creates the documented cluster with this Kubernetes version, in a lab of `hosts` hosts.
 pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Balancer) {
@@ -96,10 +104,45 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     (reader, balancer)
 }
 
+/// Upgrades etcd and moves a member to h8 while a client on h5 writes, and then restores etcd.
+fn check_client_that_retries_once_sees_no_failure_with_500_mb(reader: &Reader) {
+    reader.run(&format!(
+        "quorate cert issue bulk; head -c 750000 /dev/urandom | base64 -w 0 > ~/value
+         for key in $(seq 500); do
+           {}/3.6.17/etcdctl --endpoints=https://10.77.0.11:2379 --command-timeout=60s \\
+             --cacert=bulk/ca.crt --cert=bulk/tls.crt --key=bulk/tls.key put $key < ~/value
+         done",
+        lab::env("LAB_ETCD")
+    ));
+    let writer = lab::begin(
+        "h5",
+        r#"create() { kubectl --kubeconfig=/etc/kubernetes/admin.conf create configmap "$1" 2>&1; }
+           n=0; until test -e /tmp/enough; do
+             n=$((n + 1)); create first-$n || create retry-$n || echo FAILED; sleep 2
+           done"#,
+    );
+    reader.configure("etcd", r#"etcd_version = "3.7.4""#);
+    reader.run("quorate apply");
+    reader.run("sed -i 's/infra2 = .*/infra3 = \"10.77.0.18\"/' main.hcl; quorate apply");
+    lab::on("h5", "touch /tmp/enough");
+    let requests = String::from_utf8(writer.wait_with_output().unwrap().stdout).unwrap();
+    println!("{requests}");
+    assert!(requests.lines().count() > 10 && !requests.contains("FAILED"));
+
+    reader.run("quorate snapshot save ~/etcd.db; quorate restore ~/etcd.db");
+    wait_for_nodes(&reader, 3);
+    let objects = reader.run("kubectl get configmaps -o name");
+    let created = requests.lines().filter_map(|line| line.strip_suffix(" created"));
+    created.for_each(|name| assert!(objects.lines().any(|line| line.trim() == name), "{name}"));
+    reader.assert_converged(&["infra0", "infra1", "infra3"]);
+}
+
 #[test]
 #[ignore = "needs the lab"]
 fn kubernetes_is_created_and_loses_its_first_node() {
-    let (mut reader, balancer) = create(7, &lab::env("LAB_KUBERNETES"), "");
+    let has_large_step = lab::is_step_selected("changes with 500 MB");
+    let hosts = if has_large_step { 8 } else { 7 };
+    let (mut reader, balancer) = create(hosts, &lab::env("LAB_KUBERNETES"), "");
     reader.follow("connect-clients.md#connect-an-application-in-kubernetes");
     let checked = reader.follow("kubernetes.md#check-the-nodes");
     println!("{checked}");
@@ -128,45 +171,14 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     reader.assert_converged(&THREE);
     let secret = reader.run("kubectl --server=https://10.77.0.17:6443 describe secret app-etcd");
     assert_contains(&secret, "tls.key");
+
+    if has_large_step {
+        check_client_that_retries_once_sees_no_failure_with_500_mb(&reader);
+    }
 }
 
 mod slow {
     use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn client_that_retries_once_sees_no_failure_with_500_mb() {
-        let (reader, _balancer) = create(7, &lab::env("LAB_KUBERNETES"), "");
-        reader.run(&format!(
-            "quorate cert issue app; head -c 750000 /dev/urandom | base64 -w 0 > ~/value
-             for key in $(seq 500); do
-               {}/3.6.17/etcdctl --endpoints=https://10.77.0.11:2379 --command-timeout=60s \\
-                 --cacert=app/ca.crt --cert=app/tls.crt --key=app/tls.key put $key < ~/value
-             done",
-            lab::env("LAB_ETCD")
-        ));
-        let writer = lab::begin(
-            "h4",
-            r#"create() { kubectl --kubeconfig=/etc/kubernetes/admin.conf create configmap "$1" 2>&1; }
-               n=0; until test -e /tmp/enough; do
-                 n=$((n + 1)); create first-$n || create retry-$n || echo FAILED; sleep 2
-               done"#,
-        );
-        reader.configure("etcd", r#"etcd_version = "3.7.4""#);
-        reader.run("quorate apply");
-        reader.run("sed -i 's/infra2 = .*/infra3 = \"10.77.0.17\"/' main.hcl; quorate apply");
-        lab::on("h4", "touch /tmp/enough");
-        let requests = String::from_utf8(writer.wait_with_output().unwrap().stdout).unwrap();
-        println!("{requests}");
-        assert!(requests.lines().count() > 10 && !requests.contains("FAILED"));
-
-        reader.run("quorate snapshot save ~/etcd.db; quorate restore ~/etcd.db");
-        wait_for_nodes(&reader, 3);
-        let objects = reader.run("kubectl get configmaps -o name");
-        let created = requests.lines().filter_map(|line| line.strip_suffix(" created"));
-        created.for_each(|name| assert!(objects.lines().any(|line| line.trim() == name), "{name}"));
-        reader.assert_converged(&["infra0", "infra1", "infra3"]);
-    }
 
     /// The members run under systemd.
     #[test]
