@@ -22,6 +22,7 @@ mod kubernetes;
 mod lost_kubernetes;
 mod page;
 mod reader;
+mod readme_kubernetes;
 mod reconfigured_kubernetes;
 mod recovery;
 mod screens;
