@@ -106,79 +106,81 @@ fn adopt() -> Workspace {
     workspace
 }
 
+fn check_flags_and_guard_survive_kubeadm_upgrade(workspace: &Workspace) {
+    const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+    const QUOTA: &str = "--quota-backend-bytes=4294967296";
+    let managed = "extra_args = { quota-backend-bytes = \"4294967296\" }";
+    workspace.edit("keep_existing_config = [\n    \"h1\",\n  ]", managed);
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+
+    upgrade("h1", "node");
+    let manifest = read("h1", MANIFEST);
+    assert!(manifest.contains(QUOTA) && !manifest.contains("bootstrap-guard"), "{manifest}");
+    let status = || workspace.run(&["status", "-json"]).out;
+    assert!(!status().contains("no_bootstrap_guard"));
+
+    // Without its data, the member exits instead of forming an empty cluster.
+    lab::on("h1", "mv /var/lib/etcd/member /var/lib/member; kill -KILL $(pidof etcd)");
+    let refusal = "grep -qs 'cannot fetch cluster info' /var/log/pods/*etcd*/etcd/*.log";
+    until("etcd refuses to start", || lab::succeeds_on("h1", refusal));
+    lab::on("h1", "rm -rf /var/lib/etcd/member; mv -T /var/lib/member /var/lib/etcd/member");
+
+    lab::on("h1", &format!("sed /initial-cluster-state/d {MANIFEST} >/etc/kubernetes/edited"));
+    lab::on("h1", &format!("mv /etc/kubernetes/edited {MANIFEST}"));
+    wait_for_api_server("h1");
+    assert!(status().contains("no_bootstrap_guard"));
+    workspace.run(&APPLY).expect_exit(0);
+    assert!(!status().contains("no_bootstrap_guard"));
+    workspace.run(&PLAN).expect_exit(0);
+}
+
+fn check_commands_in_the_findings_renew_the_certificates(workspace: &Workspace) {
+    lab::on(
+        "h1",
+        "cd /etc/kubernetes/pki
+         openssl req -new -key apiserver.key -subj /CN=kube-apiserver -CA ca.crt -CAkey ca.key \\
+           -days 2 -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth \\
+           -addext subjectAltName=IP:10.77.0.11 -out apiserver.crt
+         kubeadm kubeconfig user --org system:nodes --client-name system:node:h1 \\
+           --validity-period 1s | sed -n 's/.*client-.*-data: //p' |
+           base64 -d > /var/lib/kubelet/pki/kubelet-client-current.pem
+         sleep 2",
+    );
+    let status = || workspace.run(&["status", "-json"]);
+    let planned = workspace.run(&PLAN).expect_exit(3).err;
+    assert!(planned.contains("h1: apiserver") && planned.contains("h1: kubelet"), "{planned}");
+    println!("{}", workspace.run(&["status"]).expect_exit(3).out);
+    let report: serde_json::Value = serde_json::from_str(&status().out).unwrap();
+    for finding in report["findings"].as_array().unwrap() {
+        if finding["name"].as_str().unwrap().starts_with("kubernetes_certificate") {
+            let help = finding["help"].as_str().unwrap().lines();
+            let commands: Vec<&str> = help.filter(|line| line.starts_with("  ")).collect();
+            lab::on("h1", &commands.join("\n"));
+        }
+    }
+    let served = "openssl s_client -connect 10.77.0.11:6443 </dev/null 2>/dev/null |
+                  openssl x509 -checkend 864000";
+    until("the API server has its new certificate", || lab::succeeds_on("h1", served));
+    wait_for_api_server("h1");
+    let as_kubelet = "kubectl --kubeconfig=/etc/kubernetes/kubelet.conf get node h1";
+    lab::on("h1", &format!("systemctl is-active kubelet && {as_kubelet}"));
+    assert!(!status().expect_exit(0).out.contains("kubernetes_certificate"));
+}
+
 mod slow {
     use super::*;
 
     #[test]
     #[ignore = "needs the lab"]
-    fn flags_and_guard_of_a_stacked_member_survive_kubeadm_upgrade() {
-        const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
-        const QUOTA: &str = "--quota-backend-bytes=4294967296";
+    fn stacked_node_survives_kubeadm_upgrade_and_expired_certificates() {
         lab::reset();
         script("layout", &["stacked", "1", "10.77.0.11:6443"]);
         let workspace = adopt();
-        let managed = "extra_args = { quota-backend-bytes = \"4294967296\" }";
-        workspace.edit("keep_existing_config = [\n    \"h1\",\n  ]", managed);
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-
-        upgrade("h1", "node");
-        let manifest = read("h1", MANIFEST);
-        assert!(manifest.contains(QUOTA) && !manifest.contains("bootstrap-guard"), "{manifest}");
-        let status = || workspace.run(&["status", "-json"]).out;
-        assert!(!status().contains("no_bootstrap_guard"));
-
-        // Without its data, the member exits instead of forming an empty cluster.
-        lab::on("h1", "mv /var/lib/etcd/member /var/lib/member; kill -KILL $(pidof etcd)");
-        let refusal = "grep -qs 'cannot fetch cluster info' /var/log/pods/*etcd*/etcd/*.log";
-        until("etcd refuses to start", || lab::succeeds_on("h1", refusal));
-        lab::on("h1", "rm -rf /var/lib/etcd/member; mv -T /var/lib/member /var/lib/etcd/member");
-
-        lab::on("h1", &format!("sed /initial-cluster-state/d {MANIFEST} >/etc/kubernetes/edited"));
-        lab::on("h1", &format!("mv /etc/kubernetes/edited {MANIFEST}"));
+        check_flags_and_guard_survive_kubeadm_upgrade(&workspace);
+        // The only member has just restarted, and kubeadm needs the API server.
         wait_for_api_server("h1");
-        assert!(status().contains("no_bootstrap_guard"));
-        workspace.run(&APPLY).expect_exit(0);
-        assert!(!status().contains("no_bootstrap_guard"));
-        workspace.run(&PLAN).expect_exit(0);
-    }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn commands_in_the_findings_renew_the_certificates_of_a_node() {
-        lab::reset();
-        script("layout", &["stacked", "1", "10.77.0.11:6443"]);
-        let workspace = adopt();
-        lab::on(
-            "h1",
-            "cd /etc/kubernetes/pki
-             openssl req -new -key apiserver.key -subj /CN=kube-apiserver -CA ca.crt -CAkey ca.key \\
-               -days 2 -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth \\
-               -addext subjectAltName=IP:10.77.0.11 -out apiserver.crt
-             kubeadm kubeconfig user --org system:nodes --client-name system:node:h1 \\
-               --validity-period 1s | sed -n 's/.*client-.*-data: //p' |
-               base64 -d > /var/lib/kubelet/pki/kubelet-client-current.pem
-             sleep 2",
-        );
-        let status = || workspace.run(&["status", "-json"]);
-        let planned = workspace.run(&PLAN).expect_exit(3).err;
-        assert!(planned.contains("h1: apiserver") && planned.contains("h1: kubelet"), "{planned}");
-        println!("{}", workspace.run(&["status"]).expect_exit(3).out);
-        let report: serde_json::Value = serde_json::from_str(&status().out).unwrap();
-        for finding in report["findings"].as_array().unwrap() {
-            if finding["name"].as_str().unwrap().starts_with("kubernetes_certificate") {
-                let help = finding["help"].as_str().unwrap().lines();
-                let commands: Vec<&str> = help.filter(|line| line.starts_with("  ")).collect();
-                lab::on("h1", &commands.join("\n"));
-            }
-        }
-        let served = "openssl s_client -connect 10.77.0.11:6443 </dev/null 2>/dev/null |
-                      openssl x509 -checkend 864000";
-        until("the API server has its new certificate", || lab::succeeds_on("h1", served));
-        wait_for_api_server("h1");
-        let as_kubelet = "kubectl --kubeconfig=/etc/kubernetes/kubelet.conf get node h1";
-        lab::on("h1", &format!("systemctl is-active kubelet && {as_kubelet}"));
-        assert!(!status().expect_exit(0).out.contains("kubernetes_certificate"));
+        check_commands_in_the_findings_renew_the_certificates(&workspace);
     }
 
     /// kubeadm upgrades etcd and renews its certificates. After a CA rotation, it can still sign.
