@@ -5,6 +5,7 @@ use std::fs;
 
 use serde_json::Value;
 
+use crate::findings::assert_no_findings;
 use crate::guides::APPLY;
 use crate::lab;
 use crate::workspace::{Run, Workspace};
@@ -100,5 +101,7 @@ mod slow {
         workspace.run(&APPLY).expect_exit(0);
         compare_edit(&workspace, &both, &cas("\"next\""), "old CA are still in use");
         compare_edit(&workspace, &both, &cas("\"next\", \"etcd-ca\""), "pki_certificate");
+
+        assert_no_findings(&workspace);
     }
 }

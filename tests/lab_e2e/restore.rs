@@ -5,6 +5,7 @@ use std::fs;
 use std::time::Instant;
 
 use crate::cluster::{self, Client};
+use crate::findings::assert_no_findings;
 use crate::lab::{self, HOSTS};
 use crate::workspace::{Workspace, signal};
 
@@ -125,10 +126,15 @@ fn check_restore_in_place(workspace: &Workspace, restore: &[&str]) {
     assert_cluster_has_keys(workspace, &["key/before"]);
 }
 
-/// `etcdutl` is the version of the operator's etcdutl, if the hosts have none that is suitable.
-fn check_snapshot_restore(workspace: Workspace, etcdutl: Option<&str>) {
+/// Creates the workspace's cluster on fresh hosts.
+fn create(workspace: Workspace) -> Workspace {
     lab::reset();
     workspace.run(&APPLY).expect_exit(0);
+    workspace
+}
+
+/// `etcdutl` is the version of the operator's etcdutl, if the hosts have none that is suitable.
+fn check_snapshot_restore(workspace: Workspace, etcdutl: Option<&str>) {
     let client = Client::new();
     put(&client, "key/before");
     // The alarms are stored in the snapshot, and would make every restored cluster reject writes.
@@ -278,14 +284,16 @@ mod slow {
     #[test]
     #[ignore = "needs the lab"]
     fn a_snapshot_restores_the_cluster() {
-        check_snapshot_restore(Workspace::new(), None);
+        check_snapshot_restore(create(Workspace::new()), None);
     }
 
     /// etcd 3.4.23 cannot bump the revision.
     #[test]
     #[ignore = "needs the lab"]
     fn a_snapshot_restores_etcd_3_4_with_a_newer_etcdutl() {
-        check_snapshot_restore(Workspace::packaged(), Some("3.5.16"));
+        let workspace = create(Workspace::packaged());
+        assert_no_findings(&workspace);
+        check_snapshot_restore(workspace, Some("3.5.16"));
     }
 
     /// The image of Kubernetes 1.34.1 has no etcdutl.
@@ -294,7 +302,7 @@ mod slow {
     fn a_snapshot_restores_static_pods_without_etcdutl() {
         let workspace = Workspace::static_pods();
         workspace.edit("1.34.3", "1.34.1");
-        check_snapshot_restore(workspace, Some("3.6.17"));
+        check_snapshot_restore(create(workspace), Some("3.6.17"));
     }
 
     /// `docs::recovery` recovers from one of three systemd members.
