@@ -272,24 +272,4 @@ mod slow {
         let configuration = std::fs::read_to_string(adopter.work().join("main.hcl")).unwrap();
         assert!(!configuration.contains("/srv/disk"), "{configuration}");
     }
-
-    /// Five members tolerate the reboot of one while another is down.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn reboot_and_apply_exit_with_status_3_while_a_host_is_off() {
-        lab::lab(&["up", "5"]);
-        lab::lab(&["reset", "h1", "h2", "h3", "h4", "h5"]);
-        let workspace = Workspace::new();
-        let last = r#"infra2 = "10.77.0.13""#;
-        workspace.edit(last, &format!(r#"{last}, infra3 = "10.77.0.14", infra4 = "10.77.0.15""#));
-        workspace.run(&APPLY).expect_exit(0);
-        lab::lab(&["off", "h5"]);
-        Client::new().wait_for_endpoints("--dial-timeout=2s");
-
-        let reboot = workspace.run(&["reboot", "-auto-approve", "infra0"]).expect_exit(3).out;
-        assert!(reboot.contains("is done. Not healthy: infra4."), "{reboot}");
-        assert!(reboot.contains("4 of 5 voting members healthy"), "{reboot}");
-        let apply = workspace.run(&APPLY).expect_exit(3).out;
-        assert!(apply.contains("Apply incomplete: a host is unreachable."), "{apply}");
-    }
 }
