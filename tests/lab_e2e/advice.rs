@@ -99,16 +99,6 @@ impl Scenario {
         self.assert_advises(&["status"], &Advice::DamagedData);
         self.workspace.run(&[&APPLY[..], &[INFRA2]].concat()).expect_exit(0);
     }
-
-    fn full_database(&self) {
-        self.workspace.with_argument("quota-backend-bytes = \"16777216\"");
-        self.workspace.run(&APPLY).expect_exit(0);
-        let large = "x".repeat(100_000);
-        while self.put("large", &large).status.success() {}
-        self.assert_advises(&PLAN, &Advice::FullDatabase);
-        self.assert_advises(&["status"], &Advice::FullDatabase);
-        self.workspace.run(&["defrag", "-auto-approve"]).expect_exit(0);
-    }
 }
 
 mod slow {
@@ -127,7 +117,6 @@ mod slow {
             Advice::NeverStarted(String::new()),
             Advice::UnknownLearner(String::new()),
             Advice::DamagedData,
-            Advice::FullDatabase,
         ];
         for advice in all {
             println!("-- {advice:?}");
@@ -135,7 +124,8 @@ mod slow {
                 Advice::NeverStarted(_) => scenario.never_started(),
                 Advice::UnknownLearner(_) => scenario.unknown_learner(),
                 Advice::DamagedData => scenario.damaged_data(),
-                Advice::FullDatabase => scenario.full_database(),
+                // `defrag_recovers_a_full_database` covers this.
+                Advice::FullDatabase => {}
                 // `data_faults` covers this.
                 Advice::DataDiffers(_) => {}
                 // Divergent member data cannot be provoked here. Other tests, including those of

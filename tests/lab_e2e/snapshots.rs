@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use quorate_providers::advice::Advice;
+
 use crate::cluster::Client;
 use crate::findings::findings;
 use crate::lab::{self, HOSTS};
@@ -239,9 +241,11 @@ mod slow {
         }
         while put("large", &large) {}
         let status = workspace.run(&["status"]).expect_exit(3);
-        for words in ["`quorate defrag`", "would free", "`quorate snapshot show`"] {
+        let advice = Advice::FullDatabase.to_string();
+        for words in [&advice, "`quorate defrag`", "would free", "`quorate snapshot show`"] {
             assert_prints(&status, words);
         }
+        assert_prints(&workspace.run(&["plan"]), &advice);
         let shown = workspace.run(&["snapshot", "show"]).expect_exit(0);
         assert_prints(&shown, "Old revisions, led by");
         let done = AtomicBool::new(false);
@@ -261,6 +265,7 @@ mod slow {
         });
         client.wait_until_healthy();
         workspace.run(&["status"]).expect_exit(0);
+        workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
         // Without an alarm, defrag does not compact.
         let idle = workspace.run(&["defrag"]).expect_exit(0);
         assert_prints(&idle, "nothing was defragmented");
