@@ -366,84 +366,85 @@ fn damaged_moved_or_misdated_backup_is_not_proven() {
     check_earlier_version(&backup, &whole);
 }
 
+/// Needs members that have never restarted, and leaves a healthy cluster.
+fn check_damaged_member_is_named_blocks_rollouts_and_is_no_source(
+    workspace: &Workspace,
+    client: &Client,
+) {
+    workspace.with_argument("max-txn-ops = \"256\"");
+    let mut commands = [APPLY, ["restart", "-auto-approve"]].into_iter().cycle();
+    for (host, name, _) in HOSTS {
+        for damage in SILENT {
+            let undo = damage.inflict(host);
+            let run = workspace.run(&commands.next().unwrap()).expect_exit(3);
+            assert_prints(&run, &format!("the data of {name} differs from the majority"));
+            undo();
+        }
+    }
+    assert_eq!(HOSTS.map(|(host, ..)| crate::cluster::service_starts(host)), [1; 3]);
+    workspace.edit("extra_args", "# extra_args");
+
+    drop(SILENT[0].inflict("h1"));
+    lab::on("h1", &format!("! ({JOB}) && test $(ls /var/backups/etcd | wc -l) = 1"));
+    lab::on("h2", JOB);
+    workspace.run(&["snapshot", "save", "s.db"]).expect_exit(0);
+    workspace.shell("grep -q value-00 s.db");
+    assert_prints(&rebuild(workspace, "infra1").expect_exit(3), "the data of infra0 differs");
+
+    // etcd's startup check stops a healthy member beside the damaged one.
+    lab::on("h2", "systemctl restart etcd");
+    assert_prints(&status_naming(workspace, "infra0"), "First stop etcd on infra0");
+    // Rebuilt from the damaged member, it would make that data the majority.
+    assert_ne!(rebuild(workspace, "infra1").code, Some(0));
+    lab::on("h1", "systemctl stop etcd");
+    assert!((0..20).any(|_| client.run(HOSTS[1].2, &["get", "key"]).status.success()));
+
+    // The damaged member does not get to serve again.
+    lab::on("h1", "systemctl start etcd");
+    assert_prints(&status_naming(workspace, "infra0"), "member[\"infra0\"]");
+    assert!(!client.run(HOSTS[0].2, &["--command-timeout=2s", "get", "key/00"]).status.success());
+    rebuild(workspace, "infra0").expect_exit(0);
+
+    drop(SILENT[1].inflict("h3"));
+    rebuild(workspace, "infra2").expect_exit(0);
+    lab::on("h1", JOB);
+    workspace.run(&["status", "-hashkv"]).expect_exit(0);
+}
+
+/// etcd repairs some of these from its log, and exits on the others.
+fn check_stale_or_zeroed_disk_serves_no_wrong_data(workspace: &Workspace, client: &Client) {
+    for (round, stale) in [Some("member/snap/db"), Some("member"), None].into_iter().enumerate() {
+        let (host, name, _) = HOSTS[round];
+        let stopped = |script: &str| {
+            lab::on(host, &format!("set -e; systemctl stop etcd; cd /var/lib/etcd; {script}"))
+        };
+        stopped("cp -a member /srv; systemctl start etcd");
+        client.wait_until_healthy();
+        assert!(client.run(HOSTS[0].2, &["put", "key/new", name]).status.success());
+        let keys = |address| client.run(address, &["get", "--prefix", "key"]).stdout;
+        let expected = keys(HOSTS[round].2);
+        stopped(
+            &stale.map_or(String::new(), |path| format!("rm -r {path}; cp -a /srv/{path} {path}")),
+        );
+        if stale.is_none() {
+            drop(Damage::Zero("value-00", 0).inflict(host));
+        }
+        lab::on(host, "systemctl start etcd; sleep 3");
+        if workspace.run(&["restart", "-auto-approve"]).code != Some(0) {
+            rebuild(workspace, name).expect_exit(0);
+        }
+        assert!(HOSTS.iter().all(|(.., address)| keys(address) == expected), "{stale:?}");
+    }
+}
+
 mod slow {
     use super::*;
 
     #[test]
     #[ignore = "needs the lab"]
-    fn damaged_member_is_named_blocks_rollouts_and_is_no_source() {
+    fn damaged_or_stale_member_spreads_no_wrong_data() {
         let (workspace, client) = filled_cluster();
-        workspace.with_argument("max-txn-ops = \"256\"");
-        let mut commands = [APPLY, ["restart", "-auto-approve"]].into_iter().cycle();
-        for (host, name, _) in HOSTS {
-            for damage in SILENT {
-                let undo = damage.inflict(host);
-                let run = workspace.run(&commands.next().unwrap()).expect_exit(3);
-                assert_prints(&run, &format!("the data of {name} differs from the majority"));
-                undo();
-            }
-        }
-        assert_eq!(HOSTS.map(|(host, ..)| crate::cluster::service_starts(host)), [1; 3]);
-        workspace.edit("extra_args", "# extra_args");
-
-        drop(SILENT[0].inflict("h1"));
-        lab::on("h1", &format!("! ({JOB}) && test $(ls /var/backups/etcd | wc -l) = 1"));
-        lab::on("h2", JOB);
-        workspace.run(&["snapshot", "save", "s.db"]).expect_exit(0);
-        workspace.shell("grep -q value-00 s.db");
-        assert_prints(&rebuild(&workspace, "infra1").expect_exit(3), "the data of infra0 differs");
-
-        // etcd's startup check stops a healthy member beside the damaged one.
-        lab::on("h2", "systemctl restart etcd");
-        assert_prints(&status_naming(&workspace, "infra0"), "First stop etcd on infra0");
-        // Rebuilt from the damaged member, it would make that data the majority.
-        assert_ne!(rebuild(&workspace, "infra1").code, Some(0));
-        lab::on("h1", "systemctl stop etcd");
-        assert!((0..20).any(|_| client.run(HOSTS[1].2, &["get", "key"]).status.success()));
-
-        // The damaged member does not get to serve again.
-        lab::on("h1", "systemctl start etcd");
-        assert_prints(&status_naming(&workspace, "infra0"), "member[\"infra0\"]");
-        assert!(
-            !client.run(HOSTS[0].2, &["--command-timeout=2s", "get", "key/00"]).status.success()
-        );
-        rebuild(&workspace, "infra0").expect_exit(0);
-
-        drop(SILENT[1].inflict("h3"));
-        rebuild(&workspace, "infra2").expect_exit(0);
-        lab::on("h1", JOB);
-        workspace.run(&["status", "-hashkv"]).expect_exit(0);
-    }
-
-    /// etcd repairs some of these from its log, and exits on the others.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn member_with_a_stale_or_zeroed_disk_serves_no_wrong_data() {
-        let (workspace, client) = filled_cluster();
-        for (round, stale) in [Some("member/snap/db"), Some("member"), None].into_iter().enumerate()
-        {
-            let (host, name, _) = HOSTS[round];
-            let stopped = |script: &str| {
-                lab::on(host, &format!("set -e; systemctl stop etcd; cd /var/lib/etcd; {script}"))
-            };
-            stopped("cp -a member /srv; systemctl start etcd");
-            client.wait_until_healthy();
-            assert!(client.run(HOSTS[0].2, &["put", "key/new", name]).status.success());
-            let keys = |address| client.run(address, &["get", "--prefix", "key"]).stdout;
-            let expected = keys(HOSTS[round].2);
-            stopped(
-                &stale.map_or(String::new(), |path| {
-                    format!("rm -r {path}; cp -a /srv/{path} {path}")
-                }),
-            );
-            if stale.is_none() {
-                drop(Damage::Zero("value-00", 0).inflict(host));
-            }
-            lab::on(host, "systemctl start etcd; sleep 3");
-            if workspace.run(&["restart", "-auto-approve"]).code != Some(0) {
-                rebuild(&workspace, name).expect_exit(0);
-            }
-            assert!(HOSTS.iter().all(|(.., address)| keys(address) == expected), "{stale:?}");
-        }
+        check_damaged_member_is_named_blocks_rollouts_and_is_no_source(&workspace, &client);
+        check_stale_or_zeroed_disk_serves_no_wrong_data(&workspace, &client);
     }
 }
