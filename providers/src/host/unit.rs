@@ -32,6 +32,8 @@ use crate::{attrs, import_id};
 const ACTIVE_WITHIN: Duration = Duration::from_secs(100);
 /// The timeout of a job, long enough to save and upload a large snapshot.
 const JOB_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The states of a unit that can be neither enabled nor disabled (`systemctl(1)`, `is-enabled`).
+const NOT_INSTALLABLE: [&str; 3] = ["static", "generated", "transient"];
 
 attributes! {
     /// The observed or desired state of a unit.
@@ -99,8 +101,7 @@ impl Resource for SystemdService {
         let loaded = Unit::loaded(!unit.needs_reload);
         let known = Unit::read(attrs).ok();
         let enabled = match &known {
-            // Without an `[Install]` section, a unit can be neither enabled nor disabled.
-            Some(known) if unit.enabled == "static" => known.enabled,
+            Some(known) if NOT_INSTALLABLE.contains(&&*unit.enabled) => known.enabled,
             _ => is_enabled(unit),
         };
         // A job is inactive between runs, which is not drift.
@@ -179,7 +180,7 @@ impl Unit {
         let was = |is: fn(&Unit) -> bool| seen.is_some_and(is);
         let mut verbs = Vec::new();
         // A static unit counts as enabled, but its new files may have an `[Install]` section.
-        let may_become_installable = self.enabled && restarts && !self.is_job();
+        let may_become_installable = self.enabled && restarts;
         if was(|unit| unit.enabled) != self.enabled || may_become_installable {
             verbs.push(if self.enabled { UnitVerb::Enable } else { UnitVerb::Disable });
         }

@@ -252,8 +252,9 @@ unit() {
     case $2,$(systemctl show -p LoadState -p ActiveState -p UnitFileState -- "$3" 2>/dev/null | sort) in
     disable,*LoadState=not-found*) return 0 ;;
     stop,ActiveState=inactive*LoadState=not-found*) return 0 ;;
-    # systemctl refuses to enable such units.
-    enable,*State=generated | enable,*State=transient | enable,*State=alias) return 0 ;;
+    # systemctl cannot enable such units.
+    enable,*State=static | enable,*State=alias) return 0 ;;
+    enable,*State=generated | enable,*State=transient) return 0 ;;
     enable,*UnitFileState=enabled) [ ! -e "/etc/systemd/system/multi-user.target.wants/$3" ] || return 0 ;;
     esac
     run "$1" systemctl "$2" -- "$3" || return 1
