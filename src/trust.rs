@@ -8,8 +8,8 @@ use std::path::Path;
 
 use quorate_engine::config::{Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Plan;
-use quorate_engine::world::{Host, WorldError};
+use quorate_engine::offline::OfflinePlan;
+use quorate_engine::world::WorldError;
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::LOCK_FILE;
 use quorate_providers::transport::connection::{Connection, Transport};
@@ -43,14 +43,14 @@ fn connection_grant(to: &Connection) -> Option<String> {
 /// runs after the merge would fail without their grants.
 pub fn check_for_later_runs(
     environment: &Environment,
-    plan: &Plan,
+    offline: &OfflinePlan,
     settings: &Settings,
 ) -> Result<(), Diagnostic> {
     let mut grants = Vec::new();
-    for object in &plan.objects {
-        let host = object.host().and_then(Host::from_value);
-        let connection = host.and_then(|host| Connection::of(&host).ok());
-        grants.extend(connection.as_ref().and_then(connection_grant));
+    for host in offline.hosts() {
+        grants.extend(Connection::of(host).ok().as_ref().and_then(connection_grant));
+    }
+    for object in &offline.plan().objects {
         let bucket = object.change.after().and_then(Bucket::of);
         grants.extend(bucket.map(|bucket| format!("bucket={}", bucket.address())));
     }

@@ -59,7 +59,7 @@ pub fn run(
         }
     }
     // This comes last, so that a reviewer can read a plan without granting anything.
-    trust::check_for_later_runs(&context.environment, plan, settings).map_err(as_verdict)?;
+    trust::check_for_later_runs(&context.environment, &offline, settings).map_err(as_verdict)?;
     Ok(exit_status(args, plan))
 }
 

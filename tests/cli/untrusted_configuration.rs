@@ -72,6 +72,8 @@ fn confined_configuration_needs_consent_to_reach_this_machine() {
         write(&workspace, "main.hcl", &format!("data \"host\" \"a\" {{\n{settings}\n}}"));
         let why = refused(&workspace, &format!("{confined} quorate plan"), 3);
         assert!(why.contains(&format!("{grant} requires your consent")), "{why}");
+        let why = refused(&workspace, &format!("{confined} quorate plan -offline"), 1);
+        assert!(why.contains(&format!("{grant} requires your consent")), "{why}");
     }
     assert!(!path(&workspace, "marker").exists());
     succeeds(&workspace, &format!("{confined} QUORATE_ALLOW=root_dir=hosts quorate plan"));

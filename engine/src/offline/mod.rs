@@ -10,6 +10,8 @@
 mod hosts;
 mod observe;
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 pub use hosts::ExpectedHost;
@@ -20,18 +22,28 @@ use crate::evaluation::Inputs;
 use crate::plan::{Plan, PlanOptions, make, schedule};
 use crate::state::State;
 use crate::value::Text;
+use crate::world::Host;
 
 /// A plan that rests on assumptions, and can only be shown.
 ///
 /// It has neither the [`Planning`](crate::plan::Planning) that an apply takes, nor the inputs and
 /// observations from which a saved plan is recomputed.
 #[derive(Debug)]
-pub struct OfflinePlan(Plan);
+pub struct OfflinePlan {
+    plan: Plan,
+    hosts: BTreeSet<Host>,
+}
 
 impl OfflinePlan {
     /// Returns the changes. [`Plan::offline`] is set.
     pub fn plan(&self) -> &Plan {
-        &self.0
+        &self.plan
+    }
+
+    /// Returns the hosts that a real plan would connect to: those of its data sources, and the old
+    /// and new hosts of its objects.
+    pub fn hosts(&self) -> &BTreeSet<Host> {
+        &self.hosts
     }
 }
 
@@ -83,5 +95,10 @@ pub fn plan(
         new_hosts: hosts::new_hosts(state, &observed, &inputs.registry),
         withheld_variables: withheld.map(|(name, _)| name.clone()).collect(),
     };
-    Ok(OfflinePlan(Plan { offline: Some(assumptions), ..planning.plan }))
+    let mut hosts = hosts::configured_hosts(&observed, &inputs.registry);
+    for object in &planning.plan.objects {
+        hosts.extend(object.change.before().and_then(Host::of_object));
+        hosts.extend(object.change.after().and_then(Host::of_object));
+    }
+    Ok(OfflinePlan { plan: Plan { offline: Some(assumptions), ..planning.plan }, hosts })
 }
