@@ -57,11 +57,16 @@ impl Advice {
                 "Its data is damaged, or too new for its etcd. While the other members are \
                  healthy, remove it {by_hand}."
             ),
-            Advice::DataDiffers(_) => format!(
-                "Its data differs from a peer's, and either may be wrong. Run `quorate status \
-                 -hashkv HOST` on a healthy member's host. Remove the member that it names, or \
-                 this one if all others agree, {by_hand}. If a majority exits in this way, stop \
-                 the members that run instead, and remove those."
+            // Only this member's host has its hash, so `status -hashkv HOST` could not break a tie.
+            Advice::DataDiffers(Some((hash, revision, _))) => format!(
+                "Its data differs from a peer's, and either may be wrong. Its hash is {hash}. Run \
+                 `etcdctl endpoint hashkv --rev={revision}` on each other member, and remove the \
+                 one that differs from a majority, {by_hand}."
+            ),
+            Advice::DataDiffers(None) => format!(
+                "Its data differs from a peer's, and either may be wrong. If `quorate status \
+                 -hashkv HOST` on another member's host finds that all others agree, remove this \
+                 member {by_hand}."
             ),
             Advice::FullDatabase => "Adopt the cluster with `quorate adopt HOST`, which the alarm \
                                      does not prevent. Quorate can then compact and defragment it."

@@ -107,8 +107,9 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
     };
     let now = stamp(now());
     let file = file.map_or_else(|| PathBuf::from(format!("etcd-{now}.db")), Path::to_owned);
+    let status = if host.is_some() { "quorate status HOST" } else { "quorate status" };
     let saved = with_hosts(None, async |hosts, interrupts| {
-        let source = healthy_source(context, hosts, vantages).await?;
+        let source = healthy_source(context, hosts, vantages, status).await?;
         audit::log_on_host(hosts, &source.host, &context.environment.who(), OPERATION).await;
         // Dropping the future removes the partial file.
         interrupts.begin_changes();
@@ -123,21 +124,23 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
     Ok(Exit::Success)
 }
 
-/// Picks the member of the only cluster on these hosts that a snapshot is taken from.
+/// Picks the member of the only cluster on these hosts that a snapshot is taken from. `status` is
+/// the command that an error advises.
 async fn healthy_source(
     context: &mut Context,
     hosts: &Hosts,
     vantages: Vec<MemberHost>,
+    status: &str,
 ) -> Result<save::Source, Stop> {
     let vantages = detect_members(hosts, vantages).await;
     let (found, failed) = clusters(hosts, vantages.clone()).await;
     failed.iter().for_each(|error| context.diagnostics.push(error.diagnostic().as_warning()));
     let responding: Vec<_> = found.iter().filter(|cluster| cluster.id.is_some()).collect();
     let [cluster] = responding[..] else {
-        return Err(no_single_cluster(responding.len()).into());
+        return Err(no_single_cluster(responding.len(), status).into());
     };
     let picked = pick_snapshot_source(hosts, &vantages, cluster).await;
-    let (source, warnings) = picked.ok_or_else(no_healthy)?;
+    let (source, warnings) = picked.ok_or_else(|| no_healthy(status))?;
     warnings.into_iter().for_each(|warning| context.diagnostics.push(warning.as_warning()));
     Ok(source)
 }
@@ -169,19 +172,22 @@ fn print_snapshot(context: &mut Context, lead: &str, snapshot: &Snapshot) -> Res
     Ok(())
 }
 
-fn no_single_cluster(found: usize) -> Diagnostic {
+fn no_single_cluster(found: usize, status: &str) -> Diagnostic {
     let detail = match found {
         0 => "No etcd member is reachable.".to_owned(),
         found => format!("The state contains {found} clusters, but a snapshot covers only one."),
     };
-    let help = "Check the members with `quorate status`, then select a host: quorate snapshot save \
-            -host=root@10.0.0.6";
+    let help = format!(
+        "Check the members with `{status}`, then select a host: quorate snapshot save \
+         -host=root@10.0.0.6"
+    );
     Diagnostic::external("Cannot save a snapshot", detail).help(help)
 }
 
-fn no_healthy() -> Diagnostic {
+fn no_healthy(status: &str) -> Diagnostic {
     let detail = "No member of the cluster is healthy.";
-    Diagnostic::external("Cannot save a snapshot", detail).help("Run `quorate status` for details.")
+    Diagnostic::external("Cannot save a snapshot", detail)
+        .help(format!("Run `{status}` for details."))
 }
 
 fn list(context: &mut Context) -> Result<Exit, Stop> {

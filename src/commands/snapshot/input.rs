@@ -101,7 +101,7 @@ impl<'a> Inputs<'a> {
                         the cluster. To save one, run: quorate snapshot save -host=root@10.0.0.6";
             return Err(Diagnostic::error("No members found", detail).help(help).into());
         };
-        let source = healthy_source(self.context, self.hosts, vantages).await?;
+        let source = healthy_source(self.context, self.hosts, vantages, "quorate status").await?;
         let who = self.context.environment.who();
         audit::log_on_host(self.hosts, &source.host, &who, self.operation).await;
         init::make_dir()?;

@@ -8,7 +8,7 @@ use quorate_engine::world::{Look, Reply};
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost, MemberStatus};
-use crate::advice::Advice;
+use crate::advice::{Advice, REPAIR_GUIDE};
 use crate::etcd::backup::save::Source;
 use crate::etcd::topology::exchange::ask_one;
 use crate::etcd_api::DataHash;
@@ -77,7 +77,13 @@ impl Hashes {
                  has. "
             );
         }
-        help.extend(error.help);
+        // The advice is also part of `snapshot save -host`, which runs no list of checks.
+        let lacks_state = self.addrs.is_empty();
+        if lacks_state {
+            help += &by_hand(&minority);
+        } else {
+            help.extend(error.help);
+        }
         let problem = Problem::new(error.summary, error.detail, help);
         Some(if let [only] = &minority[..] { problem.of(only) } else { problem })
     }
@@ -87,6 +93,18 @@ impl Hashes {
         let help = "Run this command with -hashkv once all members are healthy.";
         Some(Problem::new("Data not compared", self.comparison.gaps(&[])?, help))
     }
+}
+
+/// Returns the advice about differing data for an operator who has no state.
+fn by_hand(minority: &[String]) -> String {
+    if minority.is_empty() {
+        return format!(
+            "No majority shows which data is right. Delete no data. Start all members, and run \
+             `quorate status -hashkv HOST`. If it names none but you know which member is right, \
+             restart from that one, as {REPAIR_GUIDE} describes."
+        );
+    }
+    format!("Remove {} from the cluster, as {REPAIR_GUIDE} describes.", minority.join(", "))
 }
 
 /// Picks the source of a snapshot: a healthy voter outside any proven minority, preferably one that

@@ -278,8 +278,8 @@ pub(crate) fn refusal(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagno
 fn remediation(requirement: &StartRequirement) -> String {
     match requirement {
         UnitLoads(unit) => format!(
-            "Unmask or repair {unit}, and run `systemctl daemon-reload`. `quorate apply` restores \
-             the files that it manages."
+            "Unmask or repair {unit}, and run `systemctl daemon-reload`. If Quorate manages the \
+             member, an apply restores its files."
         ),
         UnitDependencies(unit) => format!(
             "Restore what is missing, or remove it from the unit. See `systemctl cat {unit}`."
@@ -291,8 +291,8 @@ fn remediation(requirement: &StartRequirement) -> String {
              `journalctl -u {unit}`."
         ),
         UnitCommand(_) | UnitEnvironment(_) | ReadablePem { .. } => {
-            "Restore the file and its permissions. `quorate apply` does so for the files that it \
-             manages."
+            "Restore the file and its permissions. If Quorate manages the file, an apply does \
+             that."
                 .to_owned()
         }
         WritableData { path, .. } => {
