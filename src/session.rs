@@ -453,7 +453,9 @@ impl Session {
         let made = self.plan(state, &PlanOptions::default(), &IgnoreEvents, diagnostics).await;
         self.hosts.close().await;
         let planning = made?.planning;
-        planning.plan.unreached.iter().for_each(|host| diagnostics.push(host.diagnostic()));
+        for host in &planning.plan.unreached {
+            diagnostics.push(host.diagnostic(&planning.plan.options));
+        }
         Ok(planning)
     }
 

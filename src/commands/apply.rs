@@ -206,11 +206,7 @@ impl Work<'_> {
         let events = reporter.events();
         let planning = session.plan(locked.state(), options, &*events, &mut context.diagnostics);
         let result = runtime.block_on(reporter.during(0, planning)).inspect_err(|_| {
-            resume_hint::add_variables(
-                &mut context.diagnostics,
-                &args.work,
-                &session.inputs.config,
-            );
+            resume_hint::add_options(&mut context.diagnostics, &args.work, &session.inputs.config);
         })?;
         let plan = &result.planning.plan;
         session.check_recipients(plan, locked, &mut context.diagnostics)?;

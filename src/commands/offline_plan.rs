@@ -42,7 +42,7 @@ pub fn run(
 
     let offline = offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)
         .inspect_err(|_| {
-            resume_hint::add_variables(&mut context.diagnostics, &args.work, &inputs.config);
+            resume_hint::add_options(&mut context.diagnostics, &args.work, &inputs.config);
         })?;
     let plan = offline.plan();
     let settings = &inputs.config.settings;

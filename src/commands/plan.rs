@@ -62,7 +62,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
         planning
     });
     let made = made.inspect_err(|_| {
-        resume_hint::add_variables(&mut context.diagnostics, &args.work, &session.inputs.config);
+        resume_hint::add_options(&mut context.diagnostics, &args.work, &session.inputs.config);
     })?;
     let plan = &made.planning.plan;
     session.check_recipients(plan, &locked, &mut context.diagnostics)?;

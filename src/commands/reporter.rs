@@ -75,7 +75,9 @@ impl Reporter {
 
     /// Reports a plan that has already been reviewed, without rendering it as text.
     pub fn report_reviewed(&self, context: &mut Context, plan: &Plan) -> Summary {
-        plan.unreached.iter().for_each(|host| context.diagnostics.push(host.diagnostic()));
+        plan.unreached
+            .iter()
+            .for_each(|host| context.diagnostics.push(host.diagnostic(&plan.options)));
         plan.warnings.iter().for_each(|warning| context.diagnostics.push(warning.clone()));
         let summary = Summary::of(plan, context.diagnostics.iter().map(|found| found.summary));
         match self {

@@ -7,7 +7,7 @@ use std::path::Path;
 use quorate_engine::addr::{InstanceAddr, ModulePath};
 use quorate_engine::apply::Outcome;
 use quorate_engine::config::{Config, VarSource};
-use quorate_engine::diag::Diagnostics;
+use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Severity};
 
 use crate::args::{PlanOptionArgs, WorkArgs};
 use crate::text::shell_word;
@@ -29,21 +29,36 @@ pub fn command(
     parts.chain(options(work, config, outcome)).collect::<Vec<_>>().join(" ")
 }
 
-/// Adds the variables of this run to the refusals that advise another. The planner writes their
+/// Adds the options of this run to the refusals that advise another. The planner writes their
 /// commands, and does not know how a variable got its value.
-pub fn add_variables(diagnostics: &mut Diagnostics, work: &WorkArgs, config: &Config) {
-    if work.variables.given.is_empty() {
-        return;
+pub fn add_options(diagnostics: &mut Diagnostics, work: &WorkArgs, config: &Config) {
+    let mut reminder = String::new();
+    let is_partial = !work.options.target.is_empty() || !work.options.exclude.is_empty();
+    if is_partial {
+        reminder += "\nA command without your -target or -exclude can change more. Read its plan.";
     }
     let variables: Vec<String> =
         work.variables.given.iter().map(|given| assignment(given, config)).collect();
-    for diagnostic in diagnostics.iter_mut() {
-        if diagnostic.next.is_some()
-            && let Some(help) = &mut diagnostic.help
-        {
-            *help += &format!("\nPass your variables again:\n  {}", variables.join(" "));
+    if !variables.is_empty() {
+        reminder += &format!("\nPass your variables again:\n  {}", variables.join(" "));
+    }
+    for diagnostic in diagnostics.iter_mut().filter(|diagnostic| is_refusal(diagnostic)) {
+        if let Some(help) = &mut diagnostic.help {
+            *help += &reminder;
         }
     }
+}
+
+/// Returns true for an error about the plan. A mistake in a file or a failed host needs no other
+/// command than the one that has failed.
+fn is_refusal(diagnostic: &Diagnostic) -> bool {
+    if diagnostic.severity != Severity::Error {
+        return false;
+    }
+    if diagnostic.next.is_some() {
+        return true;
+    }
+    diagnostic.fault == Fault::User && diagnostic.span.is_none()
 }
 
 fn options(work: &WorkArgs, config: &Config, outcome: Option<&Outcome>) -> Vec<String> {

@@ -230,6 +230,7 @@ fn certificate_in_use_is_revoked_only_after_its_replacement() {
         for flag in ["", &format!("-replace={object}"), &format!("-target={module}.pki_crl.this")] {
             let why = refused(&workspace, &format!("quorate plan {flag}"), 1);
             assert!(why.contains("Cannot revoke a certificate in use"), "{why}");
+            assert_eq!(why.contains("without your -target"), flag.starts_with("-target"), "{why}");
         }
         fs::write(path(&workspace, "site.hcl"), "variable \"site\" { default = 1 }").unwrap();
         let why = refused(&workspace, "quorate plan -var=site=b", 1);

@@ -341,8 +341,8 @@ pub struct UnreachableHost {
 }
 
 impl UnreachableHost {
-    /// Returns the message for the user.
-    pub fn diagnostic(&self) -> Diagnostic {
+    /// Returns the message for the user of a plan with these options.
+    pub fn diagnostic(&self, options: &PlanOptions) -> Diagnostic {
         let mut diagnostic = self.error.diagnostic();
         match self.objects.iter().filter(|addr| addr.block.mode == Mode::Managed).count() {
             0 => {}
@@ -354,8 +354,10 @@ impl UnreachableHost {
         }
         // Excluding a data source excludes the host that it reads.
         if let Some(data_source) = self.objects.iter().find(|addr| addr.block.mode == Mode::Data) {
+            let is_targeted = matches!(options.extent, Extent::Only(_));
+            let how = if is_targeted { "replace -target with" } else { "add" };
             let exclude = format!(
-                "To plan and apply without contacting this host, add: -exclude={}",
+                "To plan and apply without contacting this host, {how}: -exclude={}",
                 shell_quoted(data_source)
             );
             diagnostic.help = Some(match diagnostic.help.take() {
