@@ -8,8 +8,7 @@ with_test_pod() (
     started_at=$(date +%s)
     pod=quorate-test-$(date +%s%N)-$$
     manifest=$2 staged=${2%/*}/.${2##*/}
-    # This script can outlive an interrupted run, so the manifest may be that of the next one.
-    trap 'rm -f -- "$staged"; ! grep -qsF -- "name: $pod," "$manifest" || rm -f -- "$manifest"' EXIT
+    trap remove_test_pod EXIT
     trap 'exit 1' HUP INT TERM PIPE
     case $3 in *[!A-Za-z0-9._:/@-]*) echo "$3 is not the name of an image." && exit 1 ;; esac
     kubelet_setting pod-logs-dir podLogsDir || value=
@@ -48,7 +47,28 @@ X
             explain_test_pod && exit 1
         fi
     done
+    remove_test_pod
+    await_mirror_pod_deletion
 ) 2>&1 </dev/null 8>&-
+# The script can outlive an interrupted run, so the manifest may be that of the next one.
+remove_test_pod() {
+    rm -f -- "$staged"
+    ! grep -qsF -- "name: $pod," "$manifest" || rm -f -- "$manifest"
+}
+# Gives the kubelet of a Kubernetes node 30 seconds to delete the test pod from the API.
+#
+# The kubelet starts no pod while it waits for that request (kubernetes/kubernetes#139502). If the
+# only member stopped first, the request would hang, and etcd would stay down for minutes. The
+# kubelet sends it right after it has removed the pod's directory (HandlePodCleanups).
+await_mirror_pod_deletion() {
+    kubelet_setting kubeconfig '' && [ -n "$value" ] || return 0
+    kubelet_setting root-dir '' || value=
+    set -- "$logs"*
+    pod_dir=${value:-/var/lib/kubelet}/pods/${1##*_}
+    deadline=$(($(date +%s) + 30 * SCALE))
+    while [ -d "$pod_dir" ] && [ "$(date +%s)" -lt "$deadline" ]; do sleep 0.2; done
+    sleep 1
+}
 # Prints the pod's last output, and the kubelet's first error. Later ones only report a back-off.
 explain_test_pod() {
     tail -q -n 2 -- "$logs"*/test/*.log 2>/dev/null | cut -d ' ' -f 4- | sed 's/^/The pod printed: /' | tail -n 2
