@@ -130,7 +130,7 @@ fn check_client_that_retries_once_sees_no_failure_with_500_mb(reader: &Reader) {
     assert!(requests.lines().count() > 10 && !requests.contains("FAILED"));
 
     reader.run("quorate snapshot save ~/etcd.db; quorate restore ~/etcd.db");
-    wait_for_nodes(&reader, 3);
+    wait_for_nodes(reader, 3);
     let objects = reader.run("kubectl get configmaps -o name");
     let created = requests.lines().filter_map(|line| line.strip_suffix(" created"));
     created.for_each(|name| assert!(objects.lines().any(|line| line.trim() == name), "{name}"));
