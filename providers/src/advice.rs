@@ -49,10 +49,6 @@ impl Advice {
             Advice::NeverStarted(id) => {
                 format!("To remove it, run `etcdctl member remove {id}`, {by_hand}.")
             }
-            Advice::UnknownLearner(id) => format!(
-                "Find out who uses this learner. Then promote it with `etcdctl member promote \
-                 {id}`, or remove it {by_hand}."
-            ),
             Advice::DamagedData => format!(
                 "Its data is damaged, or too new for its etcd. While the other members are \
                  healthy, remove it {by_hand}."
@@ -75,16 +71,14 @@ impl Advice {
                 "Run `quorate status -hashkv HOST` to find the member whose data differs, and \
                  remove it {by_hand}. Then run `etcdctl alarm disarm`."
             ),
-            Advice::NoQuorum(down) if !down.is_empty() => format!(
-                "Start one of the members that are down: {}. Do not delete any member's data. If a \
-                 majority has permanently lost its hosts or its data, see {REPAIR_GUIDE}.",
-                down.join(", ")
-            ),
-            Advice::NoQuorum(_)
-            | Advice::AddressesChanged
-            | Advice::PossiblyLost(_)
-            | Advice::PeerUrlMismatch(..)
-            | Advice::UnsupportedName => self.to_string(),
+            // Only `adopt` gives these, so they assume no state.
+            Advice::PossiblyLost(_) | Advice::PeerUrlMismatch(..) | Advice::UnsupportedName => {
+                self.to_string()
+            }
+            // Only a plan gives these, and it has a state.
+            Advice::UnknownLearner(_) | Advice::NoQuorum(_) | Advice::AddressesChanged => {
+                self.to_string()
+            }
         }
     }
 }
