@@ -187,7 +187,9 @@ def check_snapshot_job(cluster: Cluster, host: Host) -> Iterator[str]:
     if job is None:
         return
     started = time.time()
-    result = host.shell("systemctl start etcd-snapshot.service")
+    # The first run of a rewritten job deletes nothing, and a name has the time in whole seconds.
+    start = "systemctl start etcd-snapshot.service"
+    result = host.shell(f"{start} && sleep 1 && {start}")
     if result.status != 0:
         yield f"has a snapshot job that fails: {result.output.strip()}"
         return
