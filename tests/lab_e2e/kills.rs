@@ -107,3 +107,24 @@ fn killed_runs_converge_to_the_same_result() {
     println!("{runs} runs, {killed} killed before completion, no loss");
     assert!(killed * 2 > runs, "only {killed} of {runs} runs were killed before completion");
 }
+
+/// A run that ends between deleting a member's unit and reloading systemd leaves the unit loaded,
+/// if it has failed, as after the SIGKILL of a restore, or if another unit refers to it.
+#[test]
+#[ignore = "needs the lab"]
+fn unit_that_is_loaded_but_has_no_file_is_removed() {
+    lab::reset();
+    let workspace = Workspace::single_service("");
+    workspace.run(&["apply", "-auto-approve"]).expect_exit(0);
+    lab::on(
+        "h1",
+        "systemd-run -p After=etcd.service sleep 600
+         systemctl disable --now etcd
+         rm /etc/systemd/system/etcd.service",
+    );
+    let load_state = || lab::on("h1", "systemctl show -p LoadState --value etcd");
+    assert_eq!(load_state(), "loaded\n");
+
+    workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
+    assert_eq!(load_state(), "not-found\n");
+}

@@ -249,6 +249,10 @@ validate() {
 }
 # `systemctl enable` reloads systemd even if it changes nothing, so it is skipped in that case.
 unit() {
+    # A unit whose file was deleted stays loaded until a reload, and cannot be disabled until then.
+    if [ "$2" = disable ] && [ "$(systemctl show -p NeedDaemonReload --value -- "$3" 2>/dev/null)" = yes ]; then
+        run "$1" systemctl daemon-reload || return 1
+    fi
     case $2,$(systemctl show -p LoadState -p ActiveState -p UnitFileState -- "$3" 2>/dev/null | sort) in
     disable,*LoadState=not-found*) return 0 ;;
     stop,ActiveState=inactive*LoadState=not-found*) return 0 ;;
