@@ -28,6 +28,9 @@ use crate::view::status::condition;
 /// How long to wait after a failed run, whose hosts may be unreachable.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
+/// How long a member that appears unhealthy at the end has to respond.
+pub const SECOND_QUERY_AFTER: Duration = Duration::from_secs(5);
+
 const CHECK: &str = "For details, run: quorate status";
 
 /// The condition of the clusters that a command has changed.

@@ -12,7 +12,7 @@ use quorate_providers::etcd::find_cluster;
 use quorate_providers::etcd::health::report::PlanChecks;
 use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
-use super::condition::{self, Condition};
+use super::condition::{self, Condition, SECOND_QUERY_AFTER};
 use super::maintenance::{begin, printer};
 use crate::args::{LockArgs, duration};
 use crate::audit;
@@ -24,9 +24,6 @@ use crate::review::{Field, step_line};
 use crate::session::{lock_state, registry, with_hosts};
 use crate::text::{clean, count, some_of};
 use crate::ui::APPLY;
-
-/// How long a member that appears unhealthy at the end has to respond.
-const SECOND_QUERY_AFTER: Duration = Duration::from_secs(5);
 
 /// Arguments of `restart`.
 #[derive(Clone, Debug, ClapArgs)]
