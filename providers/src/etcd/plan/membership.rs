@@ -624,7 +624,7 @@ pub(crate) fn cannot_join(name: &str, running: &Cluster) -> Refusal {
     }
     if running.voters_up() < running.quorum() {
         let detail = format!(
-            "{name} cannot join: {} of {} voting members are up, and quorum requires {}.",
+            "{name} cannot join: {} of {} voting members have a leader, and quorum requires {}.",
             running.voters_up(),
             running.voters(),
             running.quorum()
