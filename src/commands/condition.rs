@@ -11,7 +11,7 @@ use quorate_engine::apply::Stop;
 use quorate_engine::plan::UnreachableHost;
 use quorate_engine::state::State;
 use quorate_engine::timeout::scaled;
-use quorate_engine::world::Host;
+use quorate_engine::world::{Host, WorldError};
 use quorate_providers::etcd::health::report::report_on_nodes;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::kubeadm::status::Kubernetes;
@@ -21,7 +21,7 @@ use crate::identity::now;
 use crate::interrupt::Interrupts;
 use crate::review::{ca_rotation, kubernetes};
 use crate::session::registry;
-use crate::text::clean;
+use crate::text::{clean, count, some_of};
 use crate::view::Page;
 use crate::view::status::condition;
 
@@ -31,15 +31,35 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a member that appears unhealthy at the end has to respond.
 pub const SECOND_QUERY_AFTER: Duration = Duration::from_secs(5);
 
-const CHECK: &str = "For details, run: quorate status";
+/// The advice about a cluster that is not known to be healthy.
+pub const CHECK: &str = "For details, run: quorate status";
 
 /// The condition of the clusters that a command has changed.
 #[derive(Default)]
 pub struct Condition {
     /// The lines to show.
     pub lines: Vec<String>,
-    /// The names of the members that those lines count as not healthy.
-    pub unhealthy: Vec<String>,
+    /// Why the members are not known to be healthy, as [`health_problem`] describes it.
+    pub problem: Option<String>,
+}
+
+/// Returns a sentence that says why a query does not show all members healthy, or `None` if it
+/// does. `failed` has an error for each host that could not be queried.
+///
+/// Maintenance commands fail with such a problem, because they may have caused it, and a scheduled
+/// job sees only the exit status.
+pub fn health_problem(found: &[ClusterStatus], failed: &[WorldError]) -> Option<String> {
+    let members = found.iter().flat_map(|cluster| &cluster.members);
+    let unhealthy: Vec<&String> =
+        members.filter(|member| !member.is_healthy).map(|member| &member.name).collect();
+    if !unhealthy.is_empty() {
+        return Some(format!("Not healthy: {}.", clean(&some_of(unhealthy))));
+    }
+    // A cluster is missing from `found` if none of its hosts responds.
+    if !failed.is_empty() {
+        return Some(format!("{} could not be checked afterwards.", count(failed.len(), "host")));
+    }
+    None
 }
 
 /// Describes the Kubernetes clusters and the etcd clusters that have a node or a member on one of
@@ -58,7 +78,7 @@ pub async fn query(
     );
     // Kubernetes depends on etcd, so the advice for etcd is the more important.
     lines.extend(etcd.lines);
-    Condition { lines, unhealthy: etcd.unhealthy }
+    Condition { lines, problem: etcd.problem }
 }
 
 async fn query_nodes(
@@ -110,20 +130,19 @@ async fn query_members(
     let mut skipped = unreached.iter().flat_map(|host| &host.objects);
     let has_all_members = is_ok && !skipped.any(|addr| registry.membership(addr).is_some());
     let mut lines = Vec::new();
-    let mut unhealthy = Vec::new();
-    if let Ok((found, _)) = found {
+    let mut problem = None;
+    if let Ok((found, failed)) = found {
+        problem = health_problem(&found, &failed);
         for cluster in found.iter().filter(|cluster| cluster.id.is_some()) {
             lines.push(condition(cluster));
             lines.extend(advice(cluster, has_all_members));
-            let members = cluster.members.iter().filter(|member| !member.is_healthy);
-            unhealthy.extend(members.map(|member| member.name.clone()));
         }
     }
     // Members on other hosts may respond although these do not.
     if lines.is_empty() {
         lines.push(format!("The cluster's condition is unknown. {CHECK}"));
     }
-    Condition { lines, unhealthy }
+    Condition { lines, problem }
 }
 
 fn advice(cluster: &ClusterStatus, has_all_members: bool) -> Option<String> {
@@ -166,9 +185,33 @@ pub fn write(page: &mut Page<'_>, lines: &[String]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_engine::world::FailureEffect;
     use quorate_providers::etcd::health::status::MemberStatus;
 
     use super::*;
+
+    #[test]
+    fn member_that_is_not_healthy_is_a_problem() {
+        let problem = |is_healthy| {
+            let member = MemberStatus { name: "b".into(), is_healthy, ..MemberStatus::default() };
+            let cluster = ClusterStatus { members: vec![member], ..ClusterStatus::default() };
+            health_problem(&[cluster], &[])
+        };
+        assert_eq!(problem(true), None);
+        assert_eq!(problem(false).unwrap(), "Not healthy: b.");
+    }
+
+    #[test]
+    fn failed_query_does_not_count_as_healthy() {
+        let error = WorldError {
+            summary: "Host unreachable",
+            detail: String::new(),
+            help: None,
+            effect: FailureEffect::NotDone,
+        };
+        let problem = health_problem(&[], &[error]);
+        assert_eq!(problem.unwrap(), "1 host could not be checked afterwards.");
+    }
 
     #[test]
     fn more_members_are_advised_only_if_all_configured_ones_have_joined() {

@@ -8,7 +8,7 @@ use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, cluster
 use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_providers::transport::Hosts;
 
-use super::condition::SECOND_QUERY_AFTER;
+use super::condition::{CHECK, SECOND_QUERY_AFTER, health_problem};
 use super::maintenance::{begin, printer};
 use super::status::member_hosts;
 use crate::args::LockArgs;
@@ -18,7 +18,6 @@ use crate::exit::Exit;
 use crate::identity::now;
 use crate::review::rollout::health;
 use crate::session::{lock_state, with_hosts};
-use crate::text::{clean, some_of};
 use crate::ui::APPLY;
 use crate::view::status::{condition, write_cluster};
 
@@ -62,40 +61,28 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
         context.ui.line("")?;
         runner.in_order(&steps, Finish, printer(context)).await.map_err(failed)?;
         context.ui.line("")?;
-        let (mut found, _) = clusters(hosts, vantages.clone()).await;
-        // One slow response must not fail the command.
-        if !unhealthy(&found).is_empty() {
-            tokio::time::sleep(SECOND_QUERY_AFTER).await;
-            (found, _) = clusters(hosts, vantages.clone()).await;
-        }
-        print_status(context, &found)?;
-        let (lines, exit) = conclusion(&found);
-        lines.iter().try_for_each(|line| context.ui.last_page().prose(line))?;
-        Ok(exit)
+        conclude(context, hosts, &vantages).await
     });
     audit::finish(context, &mut locked, outcome)
 }
 
-fn unhealthy(found: &[ClusterStatus]) -> Vec<&str> {
-    let members = found.iter().flat_map(|cluster| &cluster.members);
-    members.filter(|member| !member.is_healthy).map(|member| member.name.as_str()).collect()
-}
-
-/// Returns the last lines and the exit status after all steps have succeeded.
-///
-/// All members were healthy before, so the defragmentation may be why one is not. A scheduled job
-/// sees only the exit status.
-fn conclusion(found: &[ClusterStatus]) -> (Vec<String>, Exit) {
-    let mut lines: Vec<String> = found.iter().map(condition).collect();
-    let names = unhealthy(found);
-    if names.is_empty() {
-        return (lines, Exit::Success);
+/// Shows the clusters after all steps have succeeded, and fails unless they are healthy.
+async fn conclude(
+    context: &mut Context,
+    hosts: &Hosts,
+    vantages: &[MemberHost],
+) -> Result<Exit, Stop> {
+    let (mut found, mut unreachable) = clusters(hosts, vantages.to_vec()).await;
+    // One slow response must not fail the command.
+    if health_problem(&found, &unreachable).is_some() {
+        tokio::time::sleep(SECOND_QUERY_AFTER).await;
+        (found, unreachable) = clusters(hosts, vantages.to_vec()).await;
     }
-    lines.push(format!(
-        "The defragmentation is done. Not healthy: {}. For details, run: quorate status",
-        clean(&some_of(names))
-    ));
-    (lines, Exit::World)
+    print_status(context, &found)?;
+    found.iter().try_for_each(|cluster| context.ui.last_page().prose(&condition(cluster)))?;
+    let Some(problem) = health_problem(&found, &unreachable) else { return Ok(Exit::Success) };
+    context.ui.last_page().prose(&format!("The defragmentation is done. {problem} {CHECK}"))?;
+    Ok(Exit::World)
 }
 
 fn print_status(context: &mut Context, found: &[ClusterStatus]) -> Result<(), Stop> {
@@ -149,30 +136,4 @@ fn failed(halt: Halt) -> Stop {
                 `extra_args = { quota-backend-bytes = \"8589934592\" }` and run `quorate apply`. \
                 Then run `quorate defrag` again.";
     error.diagnostic().help(help).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_providers::etcd::health::status::MemberStatus;
-
-    use super::*;
-
-    #[test]
-    fn a_member_that_is_unhealthy_afterwards_fails_the_command() {
-        let voter = |name: &str, is_healthy| MemberStatus {
-            name: name.to_owned(),
-            votes: true,
-            is_healthy,
-            ..MemberStatus::default()
-        };
-        let conclude = |is_healthy| {
-            let members = vec![voter("a", true), voter("b", is_healthy), voter("c", true)];
-            conclusion(&[ClusterStatus { members, ..ClusterStatus::default() }])
-        };
-        assert_eq!(conclude(true).1, Exit::Success);
-
-        let (lines, exit) = conclude(false);
-        assert_eq!(exit, Exit::World);
-        assert!(lines.last().unwrap().contains("Not healthy: b."), "{lines:?}");
-    }
 }

@@ -127,25 +127,25 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             || condition::query(hosts, locked.state(), &changed, &[], result.is_ok(), interrupts);
         let mut found = query().await;
         // One slow response must not fail the command.
-        if result.is_ok() && !found.unhealthy.is_empty() {
+        if result.is_ok() && found.problem.is_some() {
             tokio::time::sleep(SECOND_QUERY_AFTER).await;
             found = query().await;
         }
-        let Condition { mut lines, unhealthy } = found;
+        let Condition { mut lines, problem } = found;
         let left: BTreeSet<_> =
             step_members.iter().skip(started.saturating_sub(test_pods + 1)).collect();
         let left = some_of(left);
-        if result.is_ok() && unhealthy.is_empty() {
-            lines.insert(0, format!("The rolling {command} of {members} is complete."));
-        } else if result.is_ok() {
-            let names = some_of(&unhealthy);
-            let line = format!("The rolling {command} of {members} is done. Not healthy: {names}.");
-            lines.insert(0, clean(&line).into_owned());
+        if result.is_ok() {
+            let line = match &problem {
+                None => format!("The rolling {command} of {members} is complete."),
+                Some(problem) => format!("The rolling {command} of {members} is done. {problem}"),
+            };
+            lines.insert(0, line);
         } else if !left.is_empty() {
             lines.push(format!("Not done: {left}. The same command continues there."));
         }
         condition::write(&mut context.ui.last_page(), &lines)?;
-        result.map(|()| if unhealthy.is_empty() { Exit::Success } else { Exit::World })
+        result.map(|()| if problem.is_none() { Exit::Success } else { Exit::World })
     });
     audit::finish(context, &mut locked, outcome)
 }
