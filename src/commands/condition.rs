@@ -123,7 +123,10 @@ async fn query_members(
     let mut stop = interrupts.stop.clone();
     let found = tokio::select! {
         biased;
-        Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => return Condition::default(),
+        Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => {
+            let problem = Some("The members were not checked afterwards.".to_owned());
+            return Condition { lines: Vec::new(), problem };
+        }
         found = tokio::time::timeout(limit, clusters(hosts, members)) => found,
     };
     // Members that are configured but have yet to join make the cluster small. None must be added.
