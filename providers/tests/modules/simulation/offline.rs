@@ -61,6 +61,10 @@ impl Run {
             return false;
         };
         let planned = &pending.planned;
+        // With quorum, this is only a warning. An offline plan assumes that all members are up.
+        if planned.diagnostics.iter().any(|found| found.summary == "Unhealthy members") {
+            return false;
+        }
         let has_findings = planned.diagnostics.iter().any(|found| found.fault == Fault::External);
         planned.changes.is_empty() && planned.unreached.is_empty() && !has_findings
     }

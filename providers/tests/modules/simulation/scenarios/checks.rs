@@ -278,10 +278,13 @@ async fn clock_that_is_months_behind_is_named() {
 
 /// An offline plan assumes a healthy cluster, so it must not be compared with a plan of this one.
 #[tokio::test(start_paused = true)]
-async fn cluster_with_all_peer_ports_blocked_is_not_as_recorded() {
+async fn cluster_with_unhealthy_members_is_not_as_recorded() {
     scenario(3, |run| {
         Box::pin(async move {
             assert!(run.is_as_recorded().await);
+            run.begin_outage(0, Outage::Crashing);
+            assert!(!run.is_as_recorded().await);
+            run.recover_all();
             (0..3).for_each(|host| run.begin_outage(host, Outage::PeerPortBlocked));
             assert!(!run.is_as_recorded().await);
             Ok(())
