@@ -345,6 +345,7 @@ impl Run {
                 self.reach(Situation::NameAndHostReusedAsAdvised);
                 let mut first = now;
                 first.members.remove(name);
+                first.blocks = without_imports_of(name, &first.blocks);
                 first
             }
             NextStep::KeepVersion { minor } => {
@@ -419,6 +420,13 @@ impl Run {
         remediation.first.push((first, PlanOptions::default()));
         Ok(true)
     }
+}
+
+/// Drops the `import` blocks of a member's objects, which are invalid without the member.
+fn without_imports_of(member: &str, blocks: &str) -> String {
+    let keys = [format!("[\"{member}\"]"), format!("[\"{member}/")];
+    let is_of_member = |block: &str| keys.iter().any(|key| block.contains(key));
+    blocks.split_inclusive("}\n").filter(|block| !is_of_member(block)).collect()
 }
 
 fn summary(diagnostics: &Diagnostics) -> &'static str {
