@@ -64,4 +64,9 @@ impl Footprint {
     pub fn overlaps(&self, other: &Footprint) -> bool {
         !self.0.is_disjoint(&other.0)
     }
+
+    /// Returns true if this object owns everything that the other one does.
+    pub(crate) fn contains(&self, other: &Footprint) -> bool {
+        self.0.is_superset(&other.0)
+    }
 }

@@ -17,6 +17,7 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
+use crate::footprint::Footprint;
 use crate::inspect::inspect;
 use crate::lost_host::observe_returned;
 use crate::observed::Observed;
@@ -27,7 +28,7 @@ use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::resource::{Env, Resource, Seen};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
-use crate::state::{State, Status, reconnected};
+use crate::state::{State, Status, Stored, reconnected};
 use crate::value::Value;
 use crate::world::{Ask, FailureEffect, Host, Look, Query, Reply, WorldError};
 
@@ -152,7 +153,7 @@ impl<'a> Waves<'a> {
 pub(crate) enum Subject {
     /// An object where the state has it, or a new object.
     Object,
-    /// The configured location of an object that the state has on another host.
+    /// The configured location of an object that the state has on another host or at another path.
     Destination,
     /// A data source, with its configuration.
     Data(Configured),
@@ -627,15 +628,16 @@ fn object_lookup(
     Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks })
 }
 
-/// Returns the queries for the new host of an object that moves. A member's probe covers that host.
+/// Returns the queries for the new location of an object that moves. A member's probe covers it.
 fn destination_lookup(
     inputs: &Inputs,
     state: &State,
     addr: &InstanceAddr,
     configured: &Value,
 ) -> Option<Lookup> {
-    let recorded_host = state.objects.get(addr)?.host_address()?;
-    if host_address(configured)? == recorded_host {
+    let stored = state.objects.get(addr)?;
+    let changes_host = stored.host_address()? != host_address(configured)?;
+    if !changes_host && !changes_path(inputs, addr, stored, configured) {
         return None;
     }
     if inputs.registry.membership(addr).is_some() {
@@ -647,6 +649,17 @@ fn destination_lookup(
     }
     let attrs = configured.clone();
     Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Destination, asks })
+}
+
+/// Returns true if an object may be replaced by one that owns another path.
+fn changes_path(inputs: &Inputs, addr: &InstanceAddr, stored: &Stored, configured: &Value) -> bool {
+    let registry = &inputs.registry;
+    let Some(resource) = registry.find_resource(&addr.block.kind) else { return false };
+    if !resource.schema().attrs.iter().any(|attr| attr.replaces) {
+        return false;
+    }
+    let Some(recorded) = stored.value(addr, registry) else { return false };
+    !Footprint::of(addr, &recorded, registry).contains(&Footprint::of(addr, configured, registry))
 }
 
 /// Queries each host in one round trip. Returns the replies for each lookup, or `None` if one of

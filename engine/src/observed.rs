@@ -20,7 +20,7 @@ use crate::world::{Host, WorldError};
 pub struct Observed {
     /// The objects in the state, and existing objects at the locations of new ones.
     pub objects: BTreeMap<InstanceAddr, Seen>,
-    /// What already exists on the new host of each object that moves there.
+    /// What already exists at the new location of each object that moves.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub destinations: BTreeMap<InstanceAddr, Seen>,
     /// Data sources, with the configuration that they were read with and the result.

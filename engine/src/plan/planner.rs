@@ -6,6 +6,7 @@
 mod change;
 mod checks;
 mod deposed;
+mod destinations;
 mod destruction;
 mod existing_files;
 mod lost_hosts;
@@ -54,6 +55,7 @@ use crate::state::{LostHost, State, Stored, StoredOutput, known, reconnected};
 use crate::value::{Text, Type, Value};
 use crate::world::{Host, WorldError};
 use change::{ManagedChange, create_before_destroy};
+use destinations::OccupiedDestination;
 use members::{ClustersByMember, Turns};
 use safety::Scope;
 
@@ -251,6 +253,7 @@ struct Planner<'a> {
     skipped: Vec<(InstanceAddr, Value)>,
     /// The covered objects whose changes have turned out to need a missing host.
     held_back: BTreeMap<InstanceAddr, HeldBack>,
+    occupied_destinations: Vec<OccupiedDestination>,
     plan: Plan,
     sources: Vec<Source>,
     removed_before: Vec<(usize, usize)>,
@@ -305,6 +308,7 @@ impl<'a> Planner<'a> {
             configured: HashMap::default(),
             skipped: Vec::new(),
             held_back: BTreeMap::new(),
+            occupied_destinations: Vec::new(),
             plan,
             sources: Vec::new(),
             removed_before: Vec::new(),
@@ -381,6 +385,9 @@ impl<'a> Planner<'a> {
         self.protect_member_inputs();
         self.annotate(&tables);
         super::check::check(&self.plan, &self.inputs.registry, diagnostics);
+        diagnostics.reported()?;
+        // Those checks come first, because they name the member whose files are in the way.
+        self.refuse_occupied_destinations(diagnostics);
         diagnostics.reported()?;
         let unprobed = self.unprobed();
         let (clusters, assumed) = self.affected_clusters();

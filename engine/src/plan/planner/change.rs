@@ -105,16 +105,23 @@ impl Planner<'_> {
             // An object whose creation was interrupted has no prior value. If it is now configured
             // at another location, creating it there would leave the first attempt behind,
             // untracked.
-            let because =
+            let mut because =
                 replacing(schema, |attr| is_known_to_differ(attr, partial, &configured.typed));
+            because.extend(self.move_of_partial(instance, configured, resource, partial));
             if !because.is_empty() {
                 return self.replace_partial(instance, configured, resource, partial, because);
             }
         }
+        let lost = match &drift {
+            Some(Drift::Gone { stored }) => Some(stored.clone()),
+            _ => None,
+        };
+        // An object that is gone from its old host can still find files on its new one.
+        let old = prior.as_ref().or(lost.as_ref());
+        let changes_host =
+            old.is_some_and(|old| host_address(old) != host_address(&configured.typed));
         // Overwrite what a lost host has left as if resuming a change. Members are exempt: their
         // probe results decide whether their data is stale.
-        let changes_host =
-            prior.as_ref().is_some_and(|old| host_address(old) != host_address(&configured.typed));
         let may_have_predecessor = found.is_some() || changes_host;
         let overwrites_predecessor = may_have_predecessor
             && self.inherits(addr, &configured.typed)?
@@ -124,15 +131,13 @@ impl Planner<'_> {
         let in_flight = status.is_some_and(Status::is_in_flight)
             || overwrites_predecessor
             || self.waits_for_member_recovery(instance, resource);
-        if changes_host && !in_flight {
-            self.check_destination(instance, configured, resource)?;
-        }
-        let lost = match &drift {
-            Some(Drift::Gone { stored }) => Some(stored.clone()),
-            _ => None,
-        };
         let mut request = Request { prior, found, lost, in_flight, ..self.request(instance) };
         let change = self.change(instance, configured, resource, &mut request, status)?;
+        // An unfinished change excuses only the files at the old location.
+        let is_created = matches!(change, Change::Create { .. } | Change::Replace { .. });
+        if is_created && !overwrites_predecessor {
+            self.check_destination(instance, configured, resource)?;
+        }
         let change = match (change, &drift) {
             // The object already matches the plan, so only the state needs updating.
             (Change::NoOp { object }, Some(Drift::Changed { stored, .. })) => {
@@ -144,32 +149,22 @@ impl Planner<'_> {
         Ok(ManagedChange { change, drift, request, importing: None })
     }
 
-    /// Refuses to move an object onto a file that Quorate does not manage. Otherwise only the write
-    /// would notice, in every apply.
-    fn check_destination(
+    /// Returns the reason to replace a partially created object that is on another machine. Only
+    /// its type knows whether a different `host` is one.
+    fn move_of_partial(
         &self,
         instance: &InstanceAt<'_>,
         configured: &Configured,
         resource: &dyn Resource,
-    ) -> Result<(), Diagnostic> {
-        let addr = &instance.addr;
-        let Some(Seen::Present(found)) = self.observed.destinations.get(addr) else {
-            return Ok(());
-        };
-        // Then the file is that of another instance of the block, which gives way.
-        let destination = host_address(&configured.typed);
-        let is_taken_over = self.state.objects.iter().any(|(other, stored)| {
-            other.config() == addr.config() && stored.host_address() == destination
-        });
-        if is_taken_over {
-            return Ok(());
+        partial: &Value,
+    ) -> Option<ReplaceReason> {
+        if !self.observed.is_on_other_host(&instance.addr, &configured.typed) {
+            return None;
         }
-        let request = Request { found: Some(found.clone()), ..self.request(instance) };
-        let Err(mut error) = request.plan(resource, configured, None, addr) else { return Ok(()) };
-        // The real plan of the object reports every other error.
-        let Some(obstacle) = &mut error.obstacle else { return Ok(()) };
-        obstacle.blocks_move = true;
-        Err(error)
+        let request = Request { in_flight: true, ..self.request(instance) };
+        // The real plan of the object reports any error.
+        let planned = request.plan(resource, configured, Some(partial), &instance.addr).ok()?;
+        planned.replace.map(ReplaceReason::Type)
     }
 
     /// Replaces a partially created object that is not at the configured location. Nothing depends
@@ -182,9 +177,13 @@ impl Planner<'_> {
         partial: &Value,
         because: Vec<ReplaceReason>,
     ) -> Result<ManagedChange, Diagnostic> {
-        let request = self.request(instance);
+        let overwrites_predecessor = self.inherits(&instance.addr, &configured.typed)?;
+        let request = Request { in_flight: overwrites_predecessor, ..self.request(instance) };
         let refused = |refusal| configured.refused(refusal, &instance.addr);
         resource.check_replace(partial).map_err(refused)?;
+        if !overwrites_predecessor {
+            self.check_destination(instance, configured, resource)?;
+        }
         let planned = request.plan(resource, configured, None, &instance.addr)?;
         let destroy_request = self.destroy_request(&instance.addr, partial, None, None);
         let destroy = self.removal(&instance.addr, resource, &destroy_request, &planned.steps)?;
@@ -194,7 +193,7 @@ impl Planner<'_> {
     }
 
     /// Returns the request for an object that does not exist yet.
-    fn request(&self, instance: &InstanceAt<'_>) -> Request {
+    pub(super) fn request(&self, instance: &InstanceAt<'_>) -> Request {
         let mut removed_cas = self.state.cas_removed_from(&instance.addr);
         // A forgotten CA that is in use, as after `state push`, must be planned to be rotated out.
         if self.stored.contains_key(&instance.addr) {

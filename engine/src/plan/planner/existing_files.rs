@@ -95,7 +95,7 @@ fn leftover_files_error(obstacles: &[&Obstacle]) -> Diagnostic {
     Diagnostic::error("Files already exist", detail).help(help)
 }
 
-/// Reports files on the host that objects move to. An `import` block cannot take them over.
+/// Reports files at the paths that objects move to. An `import` block cannot take them over.
 fn blocked_move_error(obstacles: &[&Obstacle]) -> Diagnostic {
     let mut files = BTreeSet::new();
     for obstacle in obstacles.iter().filter(|obstacle| obstacle.blocks_move) {
@@ -104,12 +104,11 @@ fn blocked_move_error(obstacles: &[&Obstacle]) -> Diagnostic {
         }
     }
     let detail = format!(
-        "This plan moves objects to a host that has other files at their paths:\n{}\nNothing was \
-         changed.",
+        "This plan moves objects to paths that have other files:\n{}\nNothing was changed.",
         rows(files.iter().map(|(host, path)| format!("  - {host}: {path}")))
     );
     let help = "If nothing on that host uses them, as after an adopted member has left it, move them \
-                aside and plan again. Otherwise, choose another host.";
+                aside and plan again. Otherwise, choose another host or path.";
     Diagnostic::error("Files already exist", detail).help(help).next(NextStep::MoveAside { files })
 }
 

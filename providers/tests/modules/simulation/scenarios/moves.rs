@@ -126,6 +126,53 @@ async fn files_that_an_adopted_member_has_left_are_found_by_the_plan() {
     .await;
 }
 
+/// No step removes the imported certificates of m1, so every apply failed to write those of m0.
+#[tokio::test(start_paused = true)]
+async fn destroyed_member_returns_on_the_host_of_a_removed_adopted_member() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            adopt_and_edit_host(run).await?;
+            let destroy = PlanOptions { goal: Goal::Destroy, ..target(&run.desired.addr_of("m0")) };
+            assert_eq!(run.apply(destroy, FOREVER).await?.status, ApplyStatus::Complete);
+            run.desired.members.remove("m1");
+            run.desired.members.insert("m0".to_owned(), placement(1));
+            assert_refused(run, PlanOptions::default(), "First apply without m0").await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// The certificates are gone from the reinstalled host, so they are created, and not replaced.
+#[tokio::test(start_paused = true)]
+async fn move_from_a_reinstalled_host_finds_the_files_on_the_new_one() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            adopt_and_edit_host(run).await?;
+            run.converge().await?;
+            reinstall(run, 3);
+            run.desired.members.insert("m0".to_owned(), placement(0));
+            let file = "h0: /etc/kubernetes/pki/etcd/peer.crt";
+            assert_refused(run, PlanOptions::default(), file).await?;
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn certificate_does_not_move_onto_one_that_the_plan_does_not_cover() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.desired.members.remove("m1");
+            run.desired.members.insert("m0".to_owned(), placement(1));
+            let certificate = target("module.etcd.pki_certificate.peer[\"m0\"]");
+            assert_refused(run, certificate, "which still owns that file").await
+        })
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn redirected_move_leaves_no_firewall_behind() {
     for steps in [6, 10] {

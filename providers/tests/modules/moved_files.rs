@@ -1,0 +1,70 @@
+//! Tests a file that moves to another host or path.
+
+use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_providers::transport::Hosts;
+use quorate_providers::transport::fake::{Fakes, HostFault};
+
+use crate::Bench;
+use crate::cluster::{HOSTS, MEMBERS, healthy_host, simulated};
+
+fn hcl(host: &str, path: &str, content: &str) -> String {
+    format!(
+        r#"{HOSTS}
+        resource "host_file" "moved" {{
+          host    = data.host.fake["{host}"]
+          path    = "{path}"
+          content = "{content}"
+        }}"#
+    )
+}
+
+/// Returns hosts that have an unmanaged file at `/taken`.
+fn hosts() -> (Bench, Fakes) {
+    let (fakes, _) = simulated();
+    for (name, _) in MEMBERS {
+        healthy_host(&fakes, name).put("/taken", 0o644, b"foreign");
+    }
+    (Bench::with(Hosts::with_fakes(fakes.clone())), fakes)
+}
+
+/// Writes `/file` on infra0, but loses the connection before the result arrives.
+async fn interrupt_write(bench: &Bench, fakes: &Fakes) {
+    fakes.host("infra0").fault(0, HostFault::Drop);
+    let (_, outcome) = bench.try_run(&hcl("infra0", "/file", "new"), Goal::Converge, true).await;
+    assert!(!outcome.unwrap().is_complete());
+    assert_eq!(fakes.host("infra0").world().text("/file"), Some("new"));
+}
+
+async fn assert_moves_are_refused(bench: &Bench) {
+    for host in ["infra0", "infra1"] {
+        let plan = bench.attempt(&hcl(host, "/taken", "new"), PlanOptions::default(), false).await;
+        let error = plan.err().unwrap_or_default();
+        assert!(error.contains(&format!("{host}: /taken")), "{host}: {error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn move_onto_an_unmanaged_file_is_refused_in_every_status() {
+    let (bench, fakes) = hosts();
+    interrupt_write(&bench, &fakes).await;
+    assert_moves_are_refused(&bench).await;
+
+    bench.apply(&hcl("infra0", "/file", "old")).await;
+    assert_moves_are_refused(&bench).await;
+
+    interrupt_write(&bench, &fakes).await;
+    assert_moves_are_refused(&bench).await;
+
+    bench.apply(&hcl("infra0", "/file", "new")).await;
+    fakes.host("infra0").world().files.remove("/file");
+    assert_moves_are_refused(&bench).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_creation_leaves_nothing_on_its_old_host() {
+    let (bench, fakes) = hosts();
+    interrupt_write(&bench, &fakes).await;
+    bench.apply(&hcl("infra1", "/file", "new")).await;
+    assert_eq!(fakes.host("infra0").world().text("/file"), None);
+    assert_eq!(fakes.host("infra1").world().text("/file"), Some("new"));
+}
