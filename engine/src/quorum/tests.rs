@@ -431,3 +431,142 @@ fn unstarted_member_takes_the_name_of_its_object() {
     let ClusterCondition::Running(cluster) = condition(&reports) else { panic!("running") };
     assert!(cluster.find("b").is_some_and(|member| !member.is_abandoned), "{cluster:?}");
 }
+
+#[test]
+fn refusal_names_the_members_that_are_down_and_the_next_step() {
+    for (before, kind, member, down, next) in [
+        ("a* b c-", Restart, "b", "c", None),
+        ("a* b c-", Join, "d", "c", None),
+        ("a~ b- c-", Join, "d", "b c", Some(NextStep::Restore)),
+        ("a~ b- c-", Leave, "c", "b", Some(NextStep::Restore)),
+        ("a~ b- c-", Restart, "a", "b c", Some(NextStep::Restore)),
+        ("a*", Leave, "a", "", Some(NextStep::AddMember)),
+    ] {
+        let cluster = cluster(before);
+        let refusal = cluster.after(&step(kind, member)).unwrap_err();
+        assert_eq!(refusal.down().join(" "), down, "{before}: {member} {kind}");
+        assert_eq!(refusal.next_step(&cluster), next, "{before}: {member} {kind}");
+    }
+}
+
+#[test]
+fn learner_does_not_count_as_a_healthy_voter() {
+    assert_eq!(cluster("a* b c- d?").healthy(), 2);
+}
+
+#[test]
+fn voter_of_two_is_not_stopped_while_the_other_is_down() {
+    let recovery = MemberChange { is_recovery: true, ..step(Restart, "a") };
+    assert!(cluster("a* b-").after(&recovery).is_err());
+}
+
+#[test]
+fn changed_member_is_predicted_to_be_up() {
+    for (before, kind, member, after) in [
+        ("a* b c-", Restart, "c", "a* b c"),
+        ("a* b c", Restart, "a", "a b c"),
+        ("a*", Restart, "a", "a*"),
+        ("a-", Restart, "a", "a"),
+        ("a* b", Join, "c", "a* b c"),
+        ("a* b c!", Join, "c", "a* b c"),
+        // The others have had quorum all along, so this does not help a member that is cut off.
+        ("a* b c d~ e-", Restart, "e", "a* b c d~ e"),
+    ] {
+        let predicted = cluster(before).after(&step(kind, member));
+        assert_eq!(predicted, Ok(cluster(after)), "{before}: {member} {kind}");
+    }
+    let moved = cluster("a*").after(&MemberChange::new(Restart, "a", "new")).unwrap();
+    assert_eq!(&*moved.members[0].peer_url, "new");
+}
+
+#[test]
+fn simulated_members_are_healthy_but_cannot_join_or_leave() {
+    let ClusterCondition::Running(simulated) = condition(&[("a", Some(ProbeResult::Simulated))])
+    else {
+        panic!("expected a running cluster")
+    };
+    let healthy = Member { peer_url: "a".into(), ..cluster("a").members.remove(0) };
+    assert_eq!(simulated.members, [healthy]);
+    assert_eq!(simulated.after(&step(Join, "b")), Err(UnsafeChange::NoApi));
+    assert_eq!(simulated.after(&step(Leave, "a")), Err(UnsafeChange::NoApi));
+}
+
+#[test]
+fn turn_starts_from_the_cluster_after_the_previous_one() {
+    let by = |object| ChangeRef { object, phase: ChangePhase::Removal };
+    let changes = vec![(by(0), step(Leave, "b")), (by(1), step(Leave, "c"))];
+    let turn = Rollout::of(cluster("a* b c"), changes).unwrap().turn(by(1));
+    assert_eq!(turn, Turn { before: cluster("a* c"), changes: vec![step(Leave, "c")] });
+    assert_eq!(turn.leaving().map(|member| &*member.name).collect::<Vec<_>>(), ["c"]);
+}
+
+#[test]
+fn input_restarts_a_member_that_is_down_before_one_without_a_leader() {
+    let by = |object| ChangeRef { object, phase: ChangePhase::Input };
+    let changes = vec![(by(0), step(Restart, "d")), (by(1), step(Restart, "e"))];
+    let rollout = Rollout::of(cluster("a* b c d~ e-"), changes).unwrap();
+    assert_eq!(&*rollout.stages[0].change.member, "e");
+}
+
+#[test]
+fn member_that_is_down_is_replaced_before_others_restart() {
+    let rolled = order("a* b c-", &[(1, Restart, "b"), (2, Leave, "c"), (2, Join, "c")]);
+    assert_eq!(rolled.unwrap(), ["c leaves", "c joins", "b restarts"]);
+}
+
+/// Returns the response of a member of the cluster `a* b c`, after an edit.
+fn edited_view(own: &str, edit: fn(&mut MemberView)) -> ProbeResult {
+    let Some(ProbeResult::Responding(mut view)) = view(own, "a", "a b c") else { panic!("a view") };
+    edit(&mut view);
+    ProbeResult::Responding(view)
+}
+
+fn failed_query(has_leader: bool) -> ProbeResult {
+    ProbeResult::QueryFailed { why: "it timed out".into(), trusted_until: 7, has_leader }
+}
+
+#[test]
+fn plan_is_stale_only_if_a_fact_that_it_relies_on_has_changed() {
+    let healthy = edited_view("a", |_| ());
+    let ids = MemberIds { cluster_id: "c".into(), member_id: "a".into() };
+    let identified = ProbeResult::Down(Some(ids));
+    let unidentified = ProbeResult::Down(None);
+    for (planned, current, is_stale) in [
+        (&healthy, edited_view("a", |view| view.leader = Some("b".into())), false),
+        (&healthy, edited_view("a", |view| view.revision = 9), false),
+        (&healthy, edited_view("a", |view| view.members.reverse()), false),
+        (&healthy, edited_view("a", |view| view.members.truncate(2)), true),
+        (&healthy, edited_view("a", |view| view.version = "2".into()), true),
+        (&healthy, edited_view("a", |view| view.is_healthy = false), true),
+        (&identified, unidentified.clone(), false),
+        (&unidentified, identified.clone(), true),
+    ] {
+        assert_eq!(change_since(planned, Some(&current)).is_some(), is_stale, "{current:?}");
+    }
+    assert_eq!(change_since(&healthy, None).unwrap(), "was healthy and is now unreachable");
+}
+
+#[test]
+fn failed_query_is_tolerated_only_if_quorum_cannot_depend_on_it_unseen() {
+    let voter = |own| edited_view(own, |_| ());
+    let learner = edited_view("b", |view| view.members[1].is_voter = false);
+    let beside_learner = edited_view("a", |view| view.members[1].is_voter = false);
+    let down = || ProbeResult::Down(None);
+    for (case, a, b, c, is_running) in [
+        ("quorum without it", voter("a"), voter("b"), failed_query(false), true),
+        ("it is known to vote", voter("a"), down(), failed_query(true), true),
+        ("it may be needed", voter("a"), down(), failed_query(false), false),
+        ("a voter responds", beside_learner, down(), failed_query(true), true),
+        ("only a learner responds", failed_query(true), learner, failed_query(true), false),
+    ] {
+        let found = condition(&[("a", Some(a)), ("b", Some(b)), ("c", Some(c))]);
+        assert_eq!(matches!(found, ClusterCondition::Running(_)), is_running, "{case}");
+    }
+}
+
+#[test]
+fn member_lists_agree_although_one_lacks_a_new_name() {
+    let behind = edited_view("b", |view| view.members[2].name = "".into());
+    let found = condition(&[("a", view("a", "a", "a b c")), ("b", Some(behind))]);
+    assert!(matches!(found, ClusterCondition::Running(_)), "{found:?}");
+}
