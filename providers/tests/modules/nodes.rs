@@ -51,7 +51,7 @@ fn config(more: &str) -> String {
     hcl(&ALL[..1], "") + &kubernetes(more)
 }
 
-fn set_fact(host: &Fake, name: &str, value: Value) {
+pub(crate) fn set_fact(host: &Fake, name: &str, value: Value) {
     let mut world = host.world();
     let mut facts = world.facts.as_ref().unwrap().entries().unwrap().clone();
     facts.insert(name.into(), value);

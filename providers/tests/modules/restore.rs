@@ -6,9 +6,11 @@ use quorate_engine::plan::PlanOptions;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::find_cluster;
 use quorate_providers::registry::registry;
+use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fake, HostFault};
 
 use crate::Bench;
+use crate::cluster::{healthy_host, simulated};
 use crate::members::{ALL, NAMES, hcl, running, running_services, with_systemd};
 
 fn wipe(host: &Fake) {
@@ -133,4 +135,33 @@ async fn restore_applies_no_changes_outside_the_cluster() {
     assert_eq!(pending.len(), 1);
     bench.restore(&hcl).await.unwrap();
     assert_eq!(bench.plan(&hcl).await.changes, pending);
+}
+
+fn one_service_with(release: &str) -> String {
+    with_systemd(&hcl(&ALL[..1], "")).replace("3.6.5", release)
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_that_cannot_bump_the_revision_is_refused() {
+    let (fakes, _) = simulated();
+    healthy_host(&fakes, "infra0");
+    let bench = Bench::with(Hosts::with_fakes(fakes));
+    let hcl = one_service_with("3.5.9");
+    bench.apply(&hcl).await;
+    let snapshot = Snapshot { version: None, ..bench.snapshot(1) };
+    let refused = bench.restore_snapshot(&hcl, snapshot).await.unwrap_err();
+    assert!(refused.contains("Cannot bump the revision"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn patch_release_only_goes_back_and_only_with_data_of_its_minor_version() {
+    let (bench, ..) = running_services(1).await;
+    let written_by =
+        |version: &str| Snapshot { version: Some(version.to_owned()), ..bench.snapshot(1) };
+    for (release, data) in [("3.6.6", "3.6.0"), ("3.6.4", "3.5.0")] {
+        let hcl = one_service_with(release);
+        let refused = bench.restore_snapshot(&hcl, written_by(data)).await.unwrap_err();
+        assert!(refused.contains("A restore cannot change settings"), "{release}: {refused}");
+    }
+    bench.restore_snapshot(&one_service_with("3.6.4"), written_by("3.6.0")).await.unwrap();
 }

@@ -19,6 +19,7 @@ use crate::host::unit;
 use crate::registry::registry;
 use crate::testing::{host, host_value, list};
 
+const CA_FILE: &str = "/etc/kubernetes/pki/etcd/ca.crt";
 const SERVER_CERTIFICATE: &str = "/etc/kubernetes/pki/etcd/server.crt";
 
 /// An object of a plan. Its job is its position in the plan.
@@ -179,27 +180,72 @@ fn data_is_compared_only_while_a_majority_is_known_to_be_healthy() {
     assert_eq!((steps(&[("d", "c")]), steps(&[("c", "c"), ("d", "c")])), (1, 0));
 }
 
-/// etcd reads its certificate at every handshake, so it presents a new one before it restarts.
-#[test]
-fn member_that_distrusts_a_new_ca_stops_before_its_certificates_are_written() {
-    // The verifier only compares these certificates, so a leaf can stand for the new CA.
-    const OLD: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/ca.crt");
-    const NEW: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/peer.crt");
-    let trusting = |object: Object, bundle: &str| {
-        let with = |member: Value| attrs::with(&member, [("ca_certificate_pem", bundle.into())]);
-        Object { before: object.before.map(with), after: object.after.map(with), ..object }
-    };
+// The verifier only compares these certificates, so a leaf can stand for the new CA.
+const OLD: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/ca.crt");
+const NEW: &str = include_str!("../../../tests/x509/fixtures/kubeadm-1.20.2/peer.crt");
+
+/// Returns an object that writes a file on host a.
+fn rewritten(addr: &str, path: &str, before: Value, after: Value) -> Object {
+    let file = WantedFile::new(path, 0o644, Content::Unknown);
+    let steps = vec![Step::on(&host("a"), files::write(&file, Expect::Anything))];
+    Object { after: Some(after), steps, ..unchanged(addr, before) }
+}
+
+fn certificate_from_new_ca() -> Object {
     let issued_by = |ca: &str| {
         let ca = Value::object([("certificate_pem", ca.into())]);
         let path = SERVER_CERTIFICATE.into();
         Value::object([("host", host_value("a")), ("cert_path", path), ("ca", ca)])
     };
-    let file = WantedFile::new(SERVER_CERTIFICATE, 0o644, Content::Unknown);
-    let reissued = Object {
-        after: Some(issued_by(NEW)),
-        steps: vec![Step::on(&host("a"), files::write(&file, Expect::Anything))],
-        ..unchanged("pki_certificate.a", issued_by(OLD))
+    rewritten("pki_certificate.a", SERVER_CERTIFICATE, issued_by(OLD), issued_by(NEW))
+}
+
+fn changed_ca_file(before: &str, after: &str) -> Object {
+    let with = |cas: &str| {
+        Value::object([
+            ("host", host_value("a")),
+            ("path", CA_FILE.into()),
+            ("content", cas.into()),
+        ])
     };
+    rewritten("host_file.ca", CA_FILE, with(before), with(after))
+}
+
+/// The member trusts the new CA now, and would reject the certificate only after a restart.
+#[test]
+fn certificate_is_not_issued_by_a_ca_that_leaves_the_bundle() {
+    let findings = |bundle: &str| {
+        let ca_file = changed_ca_file(&format!("{OLD}{NEW}"), bundle);
+        verify(&[member("a"), certificate_from_new_ca(), ca_file], true)
+    };
+    assert_eq!(findings(&format!("{NEW}{OLD}")), [""; 0]);
+    assert_eq!(findings(OLD), ["A member does not trust the new CA yet"]);
+}
+
+#[test]
+fn cas_do_not_change_in_the_plan_that_first_records_a_running_api_server() {
+    let is_refused = |running_on: &str| {
+        let value = Value::object([
+            ("control_planes", Value::object([("a", Value::object([("host", host_value("a"))]))])),
+            ("ca_file", CA_FILE.into()),
+            ("etcd_servers", Value::map(Type::String, [(running_on, url("b").into())])),
+        ]);
+        let servers = Object { before: None, ..unchanged("kubeadm_external_etcd.x", value) };
+        let plan = [member("b"), changed_ca_file(OLD, &format!("{OLD}{NEW}")), servers];
+        verify(&plan, true).contains(&"API server is not managed yet")
+    };
+    assert!(is_refused("a"));
+    assert!(!is_refused("other"));
+}
+
+/// etcd reads its certificate at every handshake, so it presents a new one before it restarts.
+#[test]
+fn member_that_distrusts_a_new_ca_stops_before_its_certificates_are_written() {
+    let trusting = |object: Object, bundle: &str| {
+        let with = |member: Value| attrs::with(&member, [("ca_certificate_pem", bundle.into())]);
+        Object { before: object.before.map(with), after: object.after.map(with), ..object }
+    };
+    let reissued = certificate_from_new_ca();
     let restarts = trusting(changed(MemberChangeKind::Restart, "a"), &format!("{OLD}{NEW}"));
     let leaves = trusting(leaving("b"), OLD);
     let is_refused =
