@@ -320,6 +320,30 @@ const WITHOUT_KEY: &str = "Set the module's ca_private_key_pem to the CA key, or
                            from keep_existing_config, if any, and apply. Then append a new name to \
                            certificate_authorities and apply. The plan shows the next step.";
 
+/// Returns the remediation for a certificate that must be issued by a CA without a key.
+///
+/// A rotation starts with an apply, which a missing certificate of an adopted member blocks. A
+/// client certificate names no host, so another one can stand in until then.
+fn help_without_key(request: &PlanRequest<'_>, wanted: &Value) -> String {
+    let is_client = matches!(
+        profile::profile(wanted),
+        Ok(Profile::HealthcheckClient | Profile::ApiserverEtcdClient)
+    );
+    let is_adopted = KeepExistingConfig::of(wanted).keep_existing_config() == Some(true);
+    let is_missing = request.prior.is_none();
+    if is_client && is_adopted && is_missing {
+        return format!(
+            "Set the module's ca_private_key_pem to the CA key, or ca_sign_command if a signer has \
+             it. If the key is lost, copy another client certificate of this CA to {}, and its key \
+             to {}. Unless the cluster is in the state already, then run `quorate adopt` again in \
+             an empty directory.",
+            located(wanted),
+            Place::of(wanted).key_path().unwrap_or_default()
+        );
+    }
+    WITHOUT_KEY.to_owned()
+}
+
 /// Returns `PATH on HOST` for a certificate.
 pub(super) fn located(object: &Value) -> String {
     let host = attrs::host(object).map_or_else(|_| String::new(), |host| format!(" on {host}"));
@@ -345,7 +369,8 @@ fn not_issued(request: &PlanRequest<'_>, object: &Value, reason: &str) -> Vec<Di
 fn issue(request: &PlanRequest<'_>, host: &Host, wanted: &Value) -> Result<Planned, Refusal> {
     if has_no_key(request.config) {
         let detail = format!("Signing the {} requires the CA key.", profile::describe(wanted));
-        let diagnostic = Diagnostic::error("The CA has no key", detail).help(WITHOUT_KEY);
+        let help = help_without_key(request, wanted);
+        let diagnostic = Diagnostic::error("The CA has no key", detail).help(help);
         return Err(Refusal::of(Names::<Signed>::ca, diagnostic));
     }
     let algorithm = algorithm(wanted)?;

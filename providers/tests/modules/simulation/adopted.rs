@@ -22,6 +22,10 @@ impl Run {
         if !std::mem::take(&mut self.desired.keep_existing_config).is_empty() {
             self.converge().await?;
         }
+        if self.has_diverged_states {
+            // A member whose move has not finished may have lost one.
+            self.copy_missing_client_certificates();
+        }
         self.adopt(None).await?;
         if self.has_diverged_states {
             // What the two states left on the hosts needs manual cleanup.
@@ -29,6 +33,19 @@ impl Run {
         }
         self.desired.keep_existing_config.clear();
         self.converge().await
+    }
+
+    /// Follows the advice for a member that lacks a client certificate, if the CA key is lost.
+    pub fn copy_missing_client_certificates(&self) {
+        for host in &self.hosts {
+            let mut world = host.world();
+            for suffix in ["crt", "key"] {
+                let other = format!("/etc/kubernetes/pki/etcd/healthcheck-client.{suffix}");
+                let Some(file) = world.files.get(&other).cloned() else { continue };
+                let path = format!("/etc/kubernetes/pki/apiserver-etcd-client.{suffix}");
+                world.files.entry(path).or_insert(file);
+            }
+        }
     }
 
     /// Adopts the cluster with its CA key. All members keep their existing configuration.

@@ -291,3 +291,20 @@ async fn renamed_member_that_kept_its_configuration_converges() {
     })
     .await;
 }
+
+/// Seed 226115696: the advice was to rotate the CA, which the missing certificate also blocks.
+#[tokio::test(start_paused = true)]
+async fn member_without_a_client_certificate_is_adopted_without_the_ca_key() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.hosts[1].world().files.retain(|path, _| !path.contains("apiserver-etcd-client"));
+            let refused = run.adopt(None).await.unwrap_err();
+            assert!(refused.contains("apiserver-etcd-client.crt on h1, and its key"), "{refused}");
+            run.copy_missing_client_certificates();
+            run.adopt(None).await?;
+            run.desired.keep_existing_config.clear();
+            run.converge().await
+        })
+    })
+    .await;
+}
