@@ -591,10 +591,13 @@ fn rejected_peer(model: &Model<'_>) -> Option<Diagnostic> {
 
 /// Returns true if the certificate at `path` is known not to have [`PEER_NAME`] after the plan.
 fn lacks_peer_name(model: &Model<'_>, setup: &Setup<'_>, path: &str) -> bool {
-    let objects = model.on(&setup.host).iter();
-    let certificate = objects
-        .filter_map(|object| object.after.or(object.before))
-        .find(|object| attrs::text(object, "cert_path") == Some(path));
+    let objects = model.on(&setup.host);
+    let planned = objects.iter().filter_map(|object| object.after);
+    // A certificate that moves or is removed stays as it is until its member has stopped.
+    let current = objects.iter().filter_map(|object| object.before);
+    let certificate = planned.chain(current).find(|&object| {
+        attrs::text(object, "cert_path") == Some(path) && is_on(Some(object), &setup.host)
+    });
     let Some(certificate) = certificate else { return false };
     if attrs::any_unknown(certificate, &["sans"]) {
         return false;

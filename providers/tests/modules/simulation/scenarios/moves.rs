@@ -1,5 +1,6 @@
 //! Regression scenarios in which a member's name moves to another host.
 
+use super::super::optional_inputs::Restriction;
 use super::super::outages::Outage;
 use super::*;
 
@@ -221,6 +222,23 @@ async fn cluster_is_restored_after_a_reverted_move() {
             let result = run.restore().await?;
             assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
             assert!(!run.simulation.running().contains_key("h3"));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
+/// Seed 226115742: m1 gets a certificate with the required name only on its new host, so a member
+/// that restarted first rejected it.
+#[tokio::test(start_paused = true)]
+async fn peers_are_not_restricted_while_a_member_moves() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.desired.optional.restrict_peers = Restriction::Off;
+            run.converge().await?;
+            run.desired.optional.restrict_peers = Restriction::On;
+            run.desired.members.insert("m1".to_owned(), placement(3));
+            assert_refused(run, PlanOptions::default(), "Members would reject each other").await?;
             run.converge().await
         })
     })
