@@ -4,8 +4,8 @@ use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fakes, HostFault};
 
-use crate::Bench;
 use crate::cluster::{HOSTS, MEMBERS, healthy_host, simulated};
+use crate::Bench;
 
 fn hcl(host: &str, path: &str, content: &str) -> String {
     format!(
@@ -67,4 +67,26 @@ async fn interrupted_creation_leaves_nothing_on_its_old_host() {
     bench.apply(&hcl("infra1", "/file", "new")).await;
     assert_eq!(fakes.host("infra0").world().text("/file"), None);
     assert_eq!(fakes.host("infra1").world().text("/file"), Some("new"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn move_after_an_interrupted_update_keeps_a_file_that_appears_after_the_plan() {
+    for (host, is_old_file_gone) in [("infra0", false), ("infra1", false), ("infra1", true)] {
+        let (bench, fakes) = hosts();
+        bench.apply(&hcl("infra0", "/file", "old")).await;
+        interrupt_write(&bench, &fakes).await;
+        if is_old_file_gone {
+            fakes.host("infra0").world().files.remove("/file");
+        }
+        let destination = fakes.host(host);
+        *bench.before_apply.lock().unwrap() = Some(Box::new(move || {
+            destination.put("/late", 0o644, b"foreign");
+        }));
+        let (_, outcome) = bench.try_run(&hcl(host, "/late", "new"), Goal::Converge, true).await;
+        assert!(!outcome.unwrap().is_complete());
+        assert_eq!(fakes.host(host).world().text("/late"), Some("foreign"));
+
+        let retry = bench.attempt(&hcl(host, "/late", "new"), PlanOptions::default(), false).await;
+        assert!(retry.err().unwrap_or_default().contains("/late"));
+    }
 }

@@ -237,6 +237,7 @@ impl Planner<'_> {
     ) -> Result<Change, Diagnostic> {
         let addr = &instance.addr;
         let Some(prior) = request.prior.clone() else {
+            self.protect_destination(addr, configured, request)?;
             let planned = request.plan(resource, configured, None, addr)?;
             self.note_held_back(addr, &planned);
             return Ok(Change::Create { planned });
@@ -257,6 +258,7 @@ impl Planner<'_> {
         }
         if !because.is_empty() {
             if cannot_update_in_place || !resource.renews_in_place() {
+                self.protect_destination(addr, configured, request)?;
                 return self.replacement(instance, configured, resource, request, &prior, because);
             }
             // Only the user wants a new object, and this type can make one without a removal.

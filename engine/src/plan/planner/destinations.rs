@@ -59,6 +59,22 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Keeps the creation of an object that moves from overwriting a file that appears after the
+    /// plan. An unfinished change has written only to the old location.
+    pub(super) fn protect_destination(
+        &self,
+        addr: &InstanceAddr,
+        configured: &Configured,
+        request: &mut Request,
+    ) -> Result<(), Diagnostic> {
+        // A creation that continues with what it has found stays where it is.
+        let moves = self.observed.destinations.contains_key(addr) && request.found.is_none();
+        if moves && request.in_flight {
+            request.in_flight = self.inherits(addr, &configured.typed)?;
+        }
+        Ok(())
+    }
+
     /// Refuses each move whose destination the finished plan does not clear. The occupant keeps its
     /// files if it was imported, or if the plan does not cover it.
     pub(super) fn refuse_occupied_destinations(&self, diagnostics: &mut Diagnostics) {
